@@ -6,7 +6,7 @@
 use crate::disk::Disk;
 use crate::log::{Ballot, Log, LogError, Record};
 use crate::member::{MemberError, lost_since_clean_stop};
-use crate::state_machine::{AppliedRequests, Machine, PendingResults, SnapshotStore};
+use crate::state_machine::{AppliedRequests, PendingResults, SnapshotStore, StateMachine};
 use crate::types::{Entry, MemberId, Membership, Peer, SnapshotMeta, StoredMembership, Vote, log_id};
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std::LeaderId;
@@ -24,32 +24,32 @@ use steersman_store::{InitialState, KeyRing, Replica};
 pub async fn create_single_member(
     (disk, keys): (Arc<dyn Disk>, Option<KeyRing>),
     (id, peer): (MemberId, Peer),
-    (beginning, term): (InitialState, u64),
+    (initial, term): (InitialState, u64),
 ) -> Result<(), MemberError> {
-    if !disk.names().map_err(LogError::Io)?.is_empty() {
-        return Err(MemberError::Group("the directory already contains a cluster".into()));
+    if !disk.list().map_err(LogError::Io)?.is_empty() {
+        return Err(MemberError::Raft("the directory already contains a cluster".into()));
     }
     keys.as_ref().map(KeyRing::ready).transpose()?;
-    let state = Replica::from(beginning);
-    let images = SnapshotStore::open(disk.clone(), keys.clone()).map_err(MemberError::Image)?;
+    let state = Replica::from(initial);
+    let snapshots = SnapshotStore::open(disk.clone(), keys.clone()).map_err(MemberError::Snapshot)?;
     let members = Membership::new(vec![[id].into()], BTreeMap::from([(id, peer)]));
-    let members = members.map_err(|error| MemberError::Group(error.to_string()))?;
+    let members = members.map_err(|error| MemberError::Raft(error.to_string()))?;
     let first = log_id(0, 0);
     let meta = SnapshotMeta { last_log_id: Some(first), last_membership: StoredMembership::new(Some(first), members) };
     let (meta, file) =
-        images.write(meta, AppliedRequests::default(), state.snapshot()).await.map_err(MemberError::Image)?;
-    let (_, restored) = images.install(meta, file).await.map_err(MemberError::Image)?;
+        snapshots.write(meta, AppliedRequests::default(), state.snapshot()).await.map_err(MemberError::Snapshot)?;
+    let (_, restored) = snapshots.install(meta, file).await.map_err(MemberError::Snapshot)?;
     let read = Replica::default();
     read.replace(restored);
     if read != state {
-        return Err(MemberError::Image(io::Error::other(
+        return Err(MemberError::Snapshot(io::Error::other(
             "verification failed: the written files differ from their \
             source",
         )));
     }
     let vote = Vote { leader_id: LeaderId { term, voted_for: id }, committed: false };
-    let begun = vec![Record::Purged(first), Record::Vote(Ballot { vote, given: None })];
-    Ok(Log::open(disk, keys, 0)?.change_durably(begun).await.map_err(LogError::Io)?)
+    let records = vec![Record::Purged(first), Record::Vote(Ballot { vote, granted: None })];
+    Ok(Log::open(disk, keys, 0)?.submit_and_sync(records).await.map_err(LogError::Io)?)
 }
 
 /// Returns the state of a stopped member from its files, and the other members of its cluster. The
@@ -63,26 +63,27 @@ pub async fn read(
     id: MemberId,
 ) -> Result<(InitialState, BTreeMap<MemberId, Peer>), MemberError> {
     let log = Log::open(disk.clone(), keys.clone(), 0)?;
-    let images = SnapshotStore::open(disk.clone(), keys).map_err(MemberError::Image)?;
-    lost_since_clean_stop(&*disk, &log, &images, id)?;
+    let snapshots = SnapshotStore::open(disk.clone(), keys).map_err(MemberError::Snapshot)?;
+    lost_since_clean_stop(&*disk, &log, &snapshots, id)?;
     let replica = Replica::default();
-    let mut machine = Machine::new(replica.clone(), log.clone(), images.clone(), Arc::new(PendingResults::new(id, 0)));
-    if let Some((meta, file)) = images.current() {
-        machine.install_snapshot(&meta, file).await.map_err(MemberError::Image)?;
+    let mut machine =
+        StateMachine::new(replica.clone(), log.clone(), snapshots.clone(), Arc::new(PendingResults::new(id, 0)));
+    if let Some((meta, file)) = snapshots.current() {
+        machine.install_snapshot(&meta, file).await.map_err(MemberError::Snapshot)?;
     }
-    let (applied, known) = machine.applied_state().await.map_err(MemberError::Image)?;
+    let (applied, applied_members) = machine.applied_state().await.map_err(MemberError::Snapshot)?;
     let from = applied.map_or(0, |applied| applied.index + 1);
-    let entries: Vec<Entry> = log.all(from..u64::MAX).map_err(LogError::Io)?;
+    let entries: Vec<Entry> = log.read_range(from..u64::MAX).map_err(LogError::Io)?;
     let members = entries.iter().rev().find_map(|entry| match &entry.payload {
         EntryPayload::Membership(members) => Some(members.clone()),
         EntryPayload::Blank | EntryPayload::Normal(_) => None,
     });
-    let members = members.unwrap_or_else(|| known.membership().clone());
+    let members = members.unwrap_or_else(|| applied_members.membership().clone());
     // A single voter's log is committed as a whole. Other members record the commit index with some
     // delay.
-    let committed = if members.voter_ids().eq([id]) { u64::MAX } else { log.committed() };
+    let committed = if members.voter_ids().eq([id]) { u64::MAX } else { log.committed_count() };
     for entry in entries.into_iter().take_while(|entry| entry.log_id.index < committed) {
-        machine.apply_one(entry).map_err(MemberError::Image)?;
+        machine.apply_one(entry).map_err(MemberError::Snapshot)?;
     }
     let peers = members.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
     Ok((replica.view().initial_state(), peers))

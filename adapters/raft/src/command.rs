@@ -4,7 +4,7 @@
 
 mod text;
 
-pub(crate) use text::add;
+pub(crate) use text::push_fmt;
 
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use steersman_domain::ports::Txn;
 use steersman_domain::{Kind, Revision};
 use steersman_store::KeyRing;
-use text::{list, read, subject, write};
+use text::{operation_text, read, write, write_list};
 
 /// Replicated operation.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,11 +23,11 @@ pub(crate) enum Operation {
     /// Compacts the history before a revision.
     Compact(Revision),
     /// Sets the controllers' term.
-    Term(u64),
+    SetTerm(u64),
     /// Encrypts Secrets with a new key, in the key ring's format.
-    Key(String),
+    RotateKey(String),
     /// An entry of the host's own log, which does not affect the store.
-    Note(Value),
+    HostEntry(Value),
 }
 
 /// ID of a proposal. The member that proposed it returns the result from its own state machine once
@@ -36,10 +36,10 @@ pub(crate) enum Operation {
 pub(crate) struct ProposalId {
     pub(crate) member: u64,
     /// Start count of the proposing member.
-    pub(crate) start: u64,
+    pub(crate) start_count: u64,
     pub(crate) number: u64,
     /// All proposals with smaller numbers are complete: no caller waits for them.
-    pub(crate) settled: u64,
+    pub(crate) completed_below: u64,
 }
 
 /// An operation with the ID of its proposal.
@@ -48,35 +48,36 @@ pub(crate) type ProposedOperation = (Option<ProposalId>, Operation);
 /// Maximum size of an entry that combines concurrent transactions, in bytes.
 const MAX_COMBINED_BYTES: usize = 256 << 10;
 
-struct Said {
+struct CommandInner {
     /// JSON of the command, with Secrets in plain text.
     text: Box<[u8]>,
-    /// Whether it may contain Secrets, which are encrypted on disk.
+    /// True if it may contain Secrets, which are encrypted on disk.
     secret: bool,
     /// Decoded operations, until they are applied.
-    orders: Mutex<Option<Vec<ProposedOperation>>>,
+    operations: Mutex<Option<Vec<ProposedOperation>>>,
 }
 
 /// A command with its encoded form. Clones share it. The proposing member encodes a command once,
 /// and each member decodes it once: log, network and memory use the same text.
 #[derive(Clone)]
-pub(crate) struct Command(Arc<Said>);
+pub(crate) struct Command(Arc<CommandInner>);
 
 impl Command {
-    pub(crate) fn new(ticket: Option<ProposalId>, what: Operation) -> Self {
-        Command::of(vec![(ticket, what)])
+    pub(crate) fn new(id: Option<ProposalId>, operation: Operation) -> Self {
+        Command::from_operations(vec![(id, operation)])
     }
 
-    fn of(orders: Vec<ProposedOperation>) -> Self {
+    fn from_operations(operations: Vec<ProposedOperation>) -> Self {
         let mut text = Vec::with_capacity(2048);
-        write(&mut text, &orders, None);
-        let ops = |txns: &[Txn]| txns.iter().flat_map(|txn| &txn.ops).any(|op| op.key().kind == Kind::Secret);
-        let secret = orders.iter().any(|(_, what)| match what {
-            Operation::Commit(txns) => ops(txns),
-            Operation::Key(_) => true,
+        write(&mut text, &operations, None);
+        let touches_secret =
+            |txns: &[Txn]| txns.iter().flat_map(|txn| &txn.ops).any(|op| op.key().kind == Kind::Secret);
+        let secret = operations.iter().any(|(_, operation)| match operation {
+            Operation::Commit(txns) => touches_secret(txns),
+            Operation::RotateKey(_) => true,
             _ => false,
         });
-        Command(Arc::new(Said { text: text.into(), secret, orders: Mutex::new(Some(orders)) }))
+        Command(Arc::new(CommandInner { text: text.into(), secret, operations: Mutex::new(Some(operations)) }))
     }
 
     /// Combines consecutive transactions into larger commands, up to a size limit.
@@ -95,27 +96,27 @@ impl Command {
                 bytes += next.text().len();
                 group.push(next);
             }
-            joined.push(if group.len() == 1 { group.swap_remove(0) } else { Command::all(&group, bytes)? });
+            joined.push(if group.len() == 1 { group.swap_remove(0) } else { Command::concat(&group, bytes)? });
         }
         Ok(joined)
     }
 
     /// Returns one command with the operations of several, in order.
-    fn all(commands: &[Command], bytes: usize) -> Result<Self, String> {
-        let (mut text, mut orders) = (Vec::with_capacity(bytes + commands.len() + 16), Vec::new());
+    fn concat(commands: &[Command], bytes: usize) -> Result<Self, String> {
+        let (mut text, mut operations) = (Vec::with_capacity(bytes + commands.len() + 16), Vec::new());
         text.extend_from_slice(b"{\"all\":");
-        list(&mut text, commands, |out, command| out.extend_from_slice(command.text()));
+        write_list(&mut text, commands, |out, command| out.extend_from_slice(command.text()));
         text.push(b'}');
         for command in commands {
-            orders.append(&mut command.operations()?);
+            operations.append(&mut command.operations()?);
         }
         let secret = commands.iter().any(Command::has_secret);
-        Ok(Command(Arc::new(Said { text: text.into(), secret, orders: Mutex::new(Some(orders)) })))
+        Ok(Command(Arc::new(CommandInner { text: text.into(), secret, operations: Mutex::new(Some(operations)) })))
     }
 
     /// Creates a command from the text that another member sent.
     pub(crate) fn from_peer(text: &[u8], secret: bool) -> Self {
-        Command(Arc::new(Said { text: text.into(), secret, orders: Mutex::default() }))
+        Command(Arc::new(CommandInner { text: text.into(), secret, operations: Mutex::default() }))
     }
 
     /// Creates a command from the text on disk, which was written with these keys or unencrypted.
@@ -125,10 +126,10 @@ impl Command {
     pub(crate) fn from_disk(text: &str, keys: Option<&KeyRing>) -> Result<Self, String> {
         // Quotes inside objects are escaped, so no Secret is missed, and few texts are decoded
         // unnecessarily.
-        let secret = text.contains("\"kind\":\"Secret\"") || subject(text.as_bytes()).starts_with(b"\"key\"");
+        let secret = text.contains("\"kind\":\"Secret\"") || operation_text(text.as_bytes()).starts_with(b"\"key\"");
         match keys.filter(|_| secret) {
             None => Ok(Command::from_peer(text.as_bytes(), secret)),
-            Some(keys) => read(text.as_bytes(), Some(keys)).map(Command::of),
+            Some(keys) => read(text.as_bytes(), Some(keys)).map(Command::from_operations),
         }
     }
 
@@ -142,22 +143,22 @@ impl Command {
     }
 
     /// Returns whether the command is an entry of the host's own log.
-    pub(crate) fn is_note(&self) -> bool {
-        subject(self.text()).starts_with(b"\"note\"")
+    pub(crate) fn is_host_entry(&self) -> bool {
+        operation_text(self.text()).starts_with(b"\"note\"")
     }
 
     fn is_commit(&self) -> bool {
-        subject(self.text()).starts_with(b"\"commit\"")
+        operation_text(self.text()).starts_with(b"\"commit\"")
     }
 
     /// Checks that this member can decode the command.
     ///
     /// # Errors
     /// The unknown part.
-    pub(crate) fn understand(&self) -> Result<(), String> {
-        let mut orders = self.0.orders.lock();
-        if orders.is_none() {
-            *orders = Some(read(self.text(), None)?);
+    pub(crate) fn ensure_decoded(&self) -> Result<(), String> {
+        let mut operations = self.0.operations.lock();
+        if operations.is_none() {
+            *operations = Some(read(self.text(), None)?);
         }
         Ok(())
     }
@@ -168,17 +169,21 @@ impl Command {
     /// # Errors
     /// A part that this member cannot decode.
     pub(crate) fn operations(&self) -> Result<Vec<ProposedOperation>, String> {
-        let orders = self.0.orders.lock().take();
-        orders.map_or_else(|| read(self.text(), None), Ok)
+        let operations = self.0.operations.lock().take();
+        operations.map_or_else(|| read(self.text(), None), Ok)
     }
 
     /// Appends the JSON for storage on disk. With keys, Secrets are encrypted.
-    pub(crate) fn keep(&self, out: &mut Vec<u8>, keys: Option<&KeyRing>) {
+    pub(crate) fn write_for_disk(&self, out: &mut Vec<u8>, keys: Option<&KeyRing>) {
         match keys.filter(|_| self.0.secret) {
             None => out.extend_from_slice(self.text()),
             Some(keys) => {
-                let orders = read(self.text(), None);
-                write(out, &orders.expect("commands with Secrets are decoded before they are accepted"), Some(keys));
+                let operations = read(self.text(), None);
+                write(
+                    out,
+                    &operations.expect("commands with Secrets are decoded before they are accepted"),
+                    Some(keys),
+                );
             }
         }
     }
@@ -211,7 +216,7 @@ mod tests {
     use steersman_domain::{ConfigMap, Key, Object, ObjectMeta, Resource as _, Str, Time};
 
     #[test]
-    fn what_is_written_is_read() {
+    fn commands_round_trip() {
         let metadata = ObjectMeta { name: "it's \"ö\"\n".into(), namespace: "ns".into(), ..ObjectMeta::default() };
         let map =
             ConfigMap { metadata, data: [("v", "\u{0}船".into())].into_iter().collect(), ..ConfigMap::default() };
@@ -227,37 +232,37 @@ mod tests {
             at: Time::from_micros(-5),
             by: "\"me\"".into(),
         };
-        let ticket = ProposalId { member: 1, start: u64::MAX, number: 3, settled: 2 };
-        for what in [
+        let id = ProposalId { member: 1, start_count: u64::MAX, number: 3, completed_below: 2 };
+        for operation in [
             Operation::Commit(vec![txn, bare()]),
             Operation::Commit(Vec::new()),
             Operation::Compact(Revision(9)),
-            Operation::Term(4),
-            Operation::Key("abc=".into()),
-            Operation::Note(json!({"a": [1, null]})),
-            Operation::Note(Value::Null),
+            Operation::SetTerm(4),
+            Operation::RotateKey("abc=".into()),
+            Operation::HostEntry(json!({"a": [1, null]})),
+            Operation::HostEntry(Value::Null),
         ] {
-            for ticket in [None, Some(ticket)] {
-                let command = Command::new(ticket, what.clone());
-                let heard = Command::from_peer(command.text(), command.has_secret());
-                heard.understand().expect("read");
-                assert_eq!(heard.operations(), Ok(vec![(ticket, what.clone())]), "{heard:?}");
-                assert_eq!(heard.operations().expect("read again"), command.operations().expect("never read"));
-                assert_eq!(heard.is_note(), matches!(what, Operation::Note(_)), "{heard:?}");
+            for id in [None, Some(id)] {
+                let command = Command::new(id, operation.clone());
+                let received = Command::from_peer(command.text(), command.has_secret());
+                received.ensure_decoded().expect("read");
+                assert_eq!(received.operations(), Ok(vec![(id, operation.clone())]), "{received:?}");
+                assert_eq!(received.operations().expect("read again"), command.operations().expect("never read"));
+                assert_eq!(received.is_host_entry(), matches!(operation, Operation::HostEntry(_)), "{received:?}");
             }
         }
         let wrong = br#"{"commit":[{"at":0,"ops":[{"object":{},"kind":"Pod"}]}]}"#;
         assert!(
             Command::from_peer(wrong, false)
-                .understand()
+                .ensure_decoded()
                 .expect_err("it would be a removal")
                 .contains("before its kind")
         );
-        assert!(Command::from_peer(b"{}", false).understand().expect_err("nothing").contains("says nothing"));
+        assert!(Command::from_peer(b"{}", false).ensure_decoded().expect_err("nothing").contains("says nothing"));
     }
 
     #[test]
-    fn transactions_that_come_together_share_an_entry() {
+    fn concurrent_transactions_share_an_entry() {
         let dir = tempfile::tempdir().expect("a directory");
         let keys = KeyRing::open(dir.path().join("keys")).expect("new");
         keys.ready().expect("a key is made");
@@ -266,9 +271,12 @@ mod tests {
             let json = r#"{"metadata":{"name":"n"},"stringData":{"a":"canary"}}"#;
             let object = Object::decode(kind, json.as_bytes()).expect("an object");
             let txn = Txn { ops: vec![Op::Put(key, object)], ..bare() };
-            Command::new(Some(ProposalId { member: 1, start: 1, number, settled: 1 }), Operation::Commit(vec![txn]))
+            Command::new(
+                Some(ProposalId { member: 1, start_count: 1, number, completed_below: 1 }),
+                Operation::Commit(vec![txn]),
+            )
         };
-        let note = || Command::new(None, Operation::Note(Value::Null));
+        let note = || Command::new(None, Operation::HostEntry(Value::Null));
         let apart = vec![
             commit(1, Kind::Pod, 1),
             commit(2, Kind::Secret, 1),
@@ -278,15 +286,15 @@ mod tests {
             note(),
             commit(5, Kind::Pod, 1),
         ];
-        let said: Vec<ProposedOperation> =
+        let proposed: Vec<ProposedOperation> =
             apart.iter().flat_map(|one| read(one.text(), None).expect("known")).collect();
         let joined = Command::join(apart).expect("known");
         let counts = joined.iter().map(|one| read(one.text(), None).expect("known").len());
         assert_eq!(counts.collect::<Vec<_>>(), [3, 1, 1, 1, 1]);
-        let orders = joined.iter().flat_map(|one| one.operations().expect("known"));
-        assert_eq!(orders.collect::<Vec<_>>(), said, "in their order");
+        let operations = joined.iter().flat_map(|one| one.operations().expect("known"));
+        assert_eq!(operations.collect::<Vec<_>>(), proposed, "in their order");
         let mut kept = Vec::new();
-        joined[0].keep(&mut kept, Some(&keys));
+        joined[0].write_for_disk(&mut kept, Some(&keys));
         let kept = String::from_utf8(kept).expect("JSON");
         assert_eq!(kept.matches("canary").count(), 2, "that of the Secret is not legible: {kept}");
         assert_eq!(Command::from_disk(&kept, Some(&keys)), Ok(joined[0].clone()));

@@ -21,9 +21,9 @@ pub enum Lane {
     /// The log, which every commit waits for.
     Log,
     /// Snapshots, which are not urgent.
-    Images,
+    Snapshots,
     /// Old log entries, for members that are far behind.
-    Past,
+    OldEntries,
 }
 
 /// Returns whether an error means that the disk is full.
@@ -35,30 +35,30 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 /// Synced data survives.
 pub trait Disk: Send + Sync + 'static {
     /// Returns the names of all files, in any order.
-    fn names(&self) -> io::Result<Vec<String>>;
+    fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Reads up to `most` bytes from an offset. Returns fewer only at the end of the file.
-    fn read(&self, name: &str, from: u64, most: usize) -> io::Result<Vec<u8>>;
+    /// Reads up to `max` bytes from an offset. Returns fewer only at the end of the file.
+    fn read(&self, name: &str, from: u64, max: usize) -> io::Result<Vec<u8>>;
 
     /// Appends to a file, and creates it if it does not exist.
     fn append(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
 
     /// Preallocates a file to a total length, since syncing is faster if the file does not grow.
     /// The new bytes read as zeros until they are appended over. Failures are ignored.
-    fn make_room(&self, name: &str, length: u64) {
+    fn preallocate(&self, name: &str, length: u64) {
         let _ = (name, length);
     }
 
     /// Rewrites bytes that are already readable at this offset. After a failed sync, the operating
     /// system may regard dirty pages as clean, so a later sync would not write them. Disks without
     /// a page cache need not implement this.
-    fn renew(&self, name: &str, from: u64, bytes: &[u8]) -> io::Result<()> {
+    fn rewrite(&self, name: &str, from: u64, bytes: &[u8]) -> io::Result<()> {
         let _ = (name, from, bytes);
         Ok(())
     }
 
     /// Truncates a file, including preallocated space.
-    fn cut(&self, name: &str, length: u64) -> io::Result<()>;
+    fn truncate(&self, name: &str, length: u64) -> io::Result<()>;
 
     /// Makes the content of a file durable.
     fn sync(&self, name: &str) -> io::Result<()>;
@@ -70,13 +70,13 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// Makes created, renamed and removed names durable.
-    fn sync_names(&self) -> io::Result<()>;
+    fn sync_dir(&self) -> io::Result<()>;
 
     /// Returns the free space in bytes.
-    fn space(&self) -> io::Result<u64>;
+    fn free_space(&self) -> io::Result<u64>;
 
     /// Runs blocking work on another thread.
-    fn perform(&self, lane: Lane, work: Work);
+    fn spawn_blocking(&self, lane: Lane, work: Work);
 
     /// Releases the files. Another process can then open them, and this one no longer writes to
     /// them.
@@ -90,27 +90,27 @@ const LOCK: &str = "lock";
 static ZEROS: [u8; 16 * 1024] = [0; 16 * 1024];
 
 /// A file that is open for writing.
-struct Open {
+struct OpenFile {
     file: File,
     /// Offset of the next append, and end of the preallocated space.
     ends: Mutex<(u64, u64)>,
 }
 
 /// A local directory, locked by this process.
-pub struct Folder {
+pub struct LocalDisk {
     path: PathBuf,
-    open: Mutex<BTreeMap<String, Arc<Open>>>,
+    open: Mutex<BTreeMap<String, Arc<OpenFile>>>,
     log: Sender<Work>,
-    images: Sender<Work>,
-    past: Sender<Work>,
+    snapshots: Sender<Work>,
+    old_entries: Sender<Work>,
     /// Locked until the file is closed or the process exits.
     lock: File,
     closed: AtomicBool,
 }
 
-impl std::fmt::Debug for Folder {
+impl std::fmt::Debug for LocalDisk {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Folder").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("LocalDisk").field("path", &self.path).finish_non_exhaustive()
     }
 }
 
@@ -119,13 +119,13 @@ impl std::fmt::Debug for Folder {
 const NICE: i32 = 5;
 
 /// Starts a thread that runs work in order until all senders are dropped.
-fn worker(name: &str, nice: i32) -> io::Result<Sender<Work>> {
+fn spawn_worker(name: &str, nice: i32) -> io::Result<Sender<Work>> {
     let (sender, receiver) = channel::<Work>();
     let work = move || {
         // Sets the priority of the thread on Linux; elsewhere it would apply to the whole process.
         // If this fails, the thread keeps the normal priority.
         if cfg!(target_os = "linux") && nice > 0 {
-            let _refused = rustix::process::nice(nice);
+            let _ignored = rustix::process::nice(nice);
         }
         receiver.into_iter().for_each(|work| work());
     };
@@ -133,7 +133,7 @@ fn worker(name: &str, nice: i32) -> io::Result<Sender<Work>> {
     Ok(sender)
 }
 
-impl Folder {
+impl LocalDisk {
     /// Opens a directory, and creates it if it does not exist.
     ///
     /// # Errors
@@ -148,13 +148,14 @@ impl Folder {
                 format!("{} is in use by another server: stop it, or choose another data directory", path.display()),
             ),
         })?;
-        let (log, images, past) = (worker("raft-log", 0)?, worker("raft-images", NICE)?, worker("raft-past", 0)?);
+        let (log, snapshots, old_entries) =
+            (spawn_worker("raft-log", 0)?, spawn_worker("raft-images", NICE)?, spawn_worker("raft-past", 0)?);
         let (path, open, closed) = (path.to_owned(), Mutex::default(), AtomicBool::new(false));
-        Ok(Folder { path, open, log, images, past, lock, closed })
+        Ok(LocalDisk { path, open, log, snapshots, old_entries, lock, closed })
     }
 
     /// Returns the file for writing.
-    fn file(&self, name: &str) -> io::Result<Arc<Open>> {
+    fn file(&self, name: &str) -> io::Result<Arc<OpenFile>> {
         let mut open = self.open.lock();
         if self.closed.load(Ordering::Relaxed) {
             return Err(io::Error::other("the data directory is closed"));
@@ -164,23 +165,23 @@ impl Folder {
         }
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(self.path.join(name))?;
         let end = file.metadata()?.len();
-        let file = Arc::new(Open { file, ends: Mutex::new((end, end)) });
+        let file = Arc::new(OpenFile { file, ends: Mutex::new((end, end)) });
         open.insert(name.into(), file.clone());
         Ok(file)
     }
 }
 
-impl Disk for Folder {
-    fn names(&self) -> io::Result<Vec<String>> {
+impl Disk for LocalDisk {
+    fn list(&self) -> io::Result<Vec<String>> {
         let entries = std::fs::read_dir(&self.path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
         entries.filter(|name| name.as_ref().map_or(true, |name| name != LOCK)).collect()
     }
 
-    fn read(&self, name: &str, from: u64, most: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, name: &str, from: u64, max: usize) -> io::Result<Vec<u8>> {
         let mut file = File::open(self.path.join(name))?;
         file.seek(SeekFrom::Start(from))?;
         let mut bytes = Vec::new();
-        file.take(most as u64).read_to_end(&mut bytes)?;
+        file.take(max as u64).read_to_end(&mut bytes)?;
         Ok(bytes)
     }
 
@@ -193,27 +194,27 @@ impl Disk for Folder {
         Ok(())
     }
 
-    fn make_room(&self, name: &str, length: u64) {
+    fn preallocate(&self, name: &str, length: u64) {
         let Ok(open) = self.file(name) else { return };
         let mut ends = open.ends.lock();
         let mut end = ends.1;
         while end < length {
-            let some = usize::try_from(length - end).map_or(ZEROS.len(), |missing| missing.min(ZEROS.len()));
-            if open.file.write_all_at(&ZEROS[..some], end).is_err() {
+            let chunk_len = usize::try_from(length - end).map_or(ZEROS.len(), |missing| missing.min(ZEROS.len()));
+            if open.file.write_all_at(&ZEROS[..chunk_len], end).is_err() {
                 // Releases the partly preallocated space for appends. If truncating fails too,
                 // appends overwrite it.
                 return drop(open.file.set_len(ends.1));
             }
-            end += some as u64;
+            end += chunk_len as u64;
         }
         ends.1 = end;
     }
 
-    fn renew(&self, name: &str, from: u64, bytes: &[u8]) -> io::Result<()> {
+    fn rewrite(&self, name: &str, from: u64, bytes: &[u8]) -> io::Result<()> {
         self.file(name)?.file.write_all_at(bytes, from)
     }
 
-    fn cut(&self, name: &str, length: u64) -> io::Result<()> {
+    fn truncate(&self, name: &str, length: u64) -> io::Result<()> {
         let open = self.file(name)?;
         let mut ends = open.ends.lock();
         open.file.set_len(length)?;
@@ -238,20 +239,20 @@ impl Disk for Folder {
         std::fs::remove_file(self.path.join(name))
     }
 
-    fn sync_names(&self) -> io::Result<()> {
+    fn sync_dir(&self) -> io::Result<()> {
         File::open(&self.path)?.sync_all()
     }
 
-    fn space(&self) -> io::Result<u64> {
+    fn free_space(&self) -> io::Result<u64> {
         let disk = rustix::fs::statvfs(&self.path)?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
-    fn perform(&self, lane: Lane, work: Work) {
+    fn spawn_blocking(&self, lane: Lane, work: Work) {
         let worker = match lane {
             Lane::Log => &self.log,
-            Lane::Images => &self.images,
-            Lane::Past => &self.past,
+            Lane::Snapshots => &self.snapshots,
+            Lane::OldEntries => &self.old_entries,
         };
         worker.send(work).expect("the thread runs until the directory is closed, unless its work panicked");
     }
@@ -261,6 +262,6 @@ impl Disk for Folder {
         self.closed.store(true, Ordering::Relaxed);
         open.clear();
         // If unlocking fails, the lock is released when the process exits.
-        let _locked = self.lock.unlock();
+        let _ignored = self.lock.unlock();
     }
 }

@@ -11,9 +11,9 @@ use steersman_domain::ports::{Clock, Entropy, Spawner};
 
 /// Clock, spawner and random numbers of a member. Clones share them.
 #[derive(Clone)]
-pub struct Host(Arc<Parts>);
+pub struct Host(Arc<HostInner>);
 
-struct Parts {
+struct HostInner {
     clock: Arc<dyn Clock>,
     spawner: Arc<dyn Spawner>,
     entropy: Arc<dyn Entropy>,
@@ -33,7 +33,7 @@ impl std::fmt::Debug for Host {
 impl Host {
     /// Creates a host from these ports.
     pub fn new(clock: Arc<dyn Clock>, spawner: Arc<dyn Spawner>, entropy: Arc<dyn Entropy>) -> Self {
-        Host(Arc::new(Parts { clock, spawner, entropy }))
+        Host(Arc::new(HostInner { clock, spawner, entropy }))
     }
 
     pub(crate) fn clock(&self) -> &Arc<dyn Clock> {
@@ -55,22 +55,22 @@ impl Host {
     }
 
     /// Calls a function within this host.
-    pub(crate) fn within<T>(&self, call: impl FnOnce() -> T) -> T {
-        let _leave = Leave(CURRENT.replace(Some(self.clone())));
+    pub(crate) fn in_scope<T>(&self, call: impl FnOnce() -> T) -> T {
+        let _guard = EnterGuard(CURRENT.replace(Some(self.clone())));
         call()
     }
 
     /// Polls a future within this host.
     pub(crate) async fn run<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
-        poll_fn(|context| self.within(|| future.as_mut().poll(context))).await
+        poll_fn(|context| self.in_scope(|| future.as_mut().poll(context))).await
     }
 }
 
 /// Guard that restores the previous host, also on panic.
-struct Leave(Option<Host>);
+struct EnterGuard(Option<Host>);
 
-impl Drop for Leave {
+impl Drop for EnterGuard {
     fn drop(&mut self) {
         CURRENT.set(self.0.take());
     }

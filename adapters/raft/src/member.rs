@@ -25,7 +25,7 @@ use crate::rpc::messages::RaftRequest;
 use crate::rpc::network::{NetworkFactory, PeerConnection};
 use crate::rpc::payloads::Restart;
 use crate::runtime::Runtime;
-use crate::state_machine::{Machine, PendingResults, SnapshotStore};
+use crate::state_machine::{PendingResults, SnapshotStore, StateMachine};
 use crate::types::{LogId, MemberId, Membership, Peer, Types};
 use openraft::async_runtime::AsyncRuntime as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -43,23 +43,23 @@ use tokio::sync::{oneshot, watch};
 
 pub(crate) struct Inner {
     pub(crate) settings: Settings,
-    pub(crate) raft: Raft<Types, Machine>,
+    pub(crate) raft: Raft<Types, StateMachine>,
     pub(crate) log: Log,
     pub(crate) replica: Replica,
-    pub(crate) answers: Arc<PendingResults>,
-    pub(crate) ways: NetworkFactory,
-    pub(crate) asking: PendingProposals,
-    pub(crate) images: Arc<SnapshotStore>,
-    pub(crate) receiving: tokio::sync::Mutex<Option<SnapshotReceiver>>,
+    pub(crate) results: Arc<PendingResults>,
+    pub(crate) network: NetworkFactory,
+    pub(crate) proposals: PendingProposals,
+    pub(crate) snapshots: Arc<SnapshotStore>,
+    pub(crate) incoming_snapshot: tokio::sync::Mutex<Option<SnapshotReceiver>>,
     /// Time of the last message from a leader.
     pub(crate) last_heartbeat: Mutex<Time>,
-    /// Whether the member has fully caught up since it started.
+    /// True if the member has fully caught up since it started.
     pub(crate) caught_up: AtomicBool,
-    /// What the member has learned from others since it started.
+    /// Progress of the recovery after the start.
     pub(crate) recovery: Recovery,
     /// Reason why it has shut itself down.
     pub(crate) halted: watch::Sender<Option<String>>,
-    /// Whether its disk is too full to accept writes as the leader.
+    /// True if its disk is too full to accept writes as the leader.
     pub(crate) disk_full: AtomicBool,
 }
 
@@ -78,27 +78,28 @@ impl std::fmt::Debug for Member {
 pub(crate) fn lost_since_clean_stop(
     disk: &dyn Disk,
     log: &Log,
-    images: &SnapshotStore,
-    own: MemberId,
+    snapshots: &SnapshotStore,
+    own_id: MemberId,
 ) -> Result<Option<LogId>, MemberError> {
-    let Some(mark) = CleanStop::read(disk).map_err(LogError::Io)? else { return Ok(None) };
-    let Some(stopped) = mark.missing(log) else { return Ok(None) };
-    let members = last_members(log, images).map_err(LogError::Io)?;
-    if members.is_some_and(|members| !members.voter_ids().eq([own])) {
+    let Some(marker) = CleanStop::read(disk).map_err(LogError::Io)? else { return Ok(None) };
+    let Some(stopped) = marker.lost_entry(log) else { return Ok(None) };
+    let members = last_members(log, snapshots).map_err(LogError::Io)?;
+    if members.is_some_and(|members| !members.voter_ids().eq([own_id])) {
         return Ok(Some(stopped));
     }
     let last = log.last().map_or(0, |last| last.index);
-    Err(LogError::Short { revision: mark.revision, stopped: stopped.index, last, file: clean_stop::FILE.into() }.into())
+    Err(LogError::Truncated { revision: marker.revision, stopped: stopped.index, last, file: clean_stop::FILE.into() }
+        .into())
 }
 
 /// Returns the cluster membership according to the files of one member.
-pub(crate) fn last_members(log: &Log, images: &SnapshotStore) -> io::Result<Option<Membership>> {
-    let entries = log.all(0..u64::MAX)?;
+pub(crate) fn last_members(log: &Log, snapshots: &SnapshotStore) -> io::Result<Option<Membership>> {
+    let entries = log.read_range(0..u64::MAX)?;
     let logged = entries.into_iter().rev().find_map(|entry| match entry.payload {
         EntryPayload::Membership(members) => Some(members),
         EntryPayload::Blank | EntryPayload::Normal(_) => None,
     });
-    Ok(logged.or_else(|| images.current().map(|(meta, _)| meta.last_membership.membership().clone())))
+    Ok(logged.or_else(|| snapshots.current().map(|(meta, _)| meta.last_membership.membership().clone())))
 }
 
 impl Member {
@@ -111,53 +112,53 @@ impl Member {
         let config = Arc::new(settings.timing.config()?);
         let keys = settings.keys.clone();
         keys.as_ref().map(KeyRing::ready).transpose()?;
-        let log = Log::open(settings.disk.clone(), keys.clone(), settings.timing.in_memory)?;
-        let images = SnapshotStore::open(settings.disk.clone(), keys).map_err(MemberError::Image)?;
-        let lost = lost_since_clean_stop(&*settings.disk, &log, &images, settings.id)?;
+        let log = Log::open(settings.disk.clone(), keys.clone(), settings.timing.log_cache_bytes)?;
+        let snapshots = SnapshotStore::open(settings.disk.clone(), keys).map_err(MemberError::Snapshot)?;
+        let lost = lost_since_clean_stop(&*settings.disk, &log, &snapshots, settings.id)?;
         let term = log.ballot().map_or(0, |ballot| ballot.vote.leader_id.term);
-        let started = log.start().await.map_err(LogError::Io)?;
-        let last = log.last().max(images.current().and_then(|(meta, _)| meta.last_log_id));
+        let started = log.record_start().await.map_err(LogError::Io)?;
+        let last = log.last().max(snapshots.current().and_then(|(meta, _)| meta.last_log_id));
         let last = last.map(|last| (last.leader_id.term, last.index));
         let restart = Restart { member: settings.id, started, term, last };
-        let answers = Arc::new(PendingResults::new(settings.id, started));
+        let results = Arc::new(PendingResults::new(settings.id, started));
         let replica = Replica::default();
-        let machine = Machine::new(replica.clone(), log.clone(), images.clone(), answers.clone());
-        let ways = NetworkFactory::new(settings.peers.clone(), settings.timing.election);
+        let machine = StateMachine::new(replica.clone(), log.clone(), snapshots.clone(), results.clone());
+        let network = NetworkFactory::new(settings.peers.clone(), settings.timing.election);
         let host = settings.host.clone();
-        let begun = host.run(Raft::new(settings.id, config, ways.clone(), log.clone(), machine));
-        let raft = Box::pin(begun).await.map_err(|error| MemberError::Group(error.to_string()))?;
+        let starting = host.run(Raft::new(settings.id, config, network.clone(), log.clone(), machine));
+        let raft = Box::pin(starting).await.map_err(|error| MemberError::Raft(error.to_string()))?;
         // Read from the Raft state, since the metrics are updated later.
         let voters = raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect());
-        let voters: Vec<_> = host.run(voters).await.map_err(|error| MemberError::Group(error.to_string()))?;
-        let is_alone = voters == [settings.id];
-        let heard = Mutex::new(settings.host.clock().now());
-        let (asking, receiving) = (PendingProposals::new(), tokio::sync::Mutex::default());
-        let (settled, full) = (AtomicBool::new(false), AtomicBool::new(false));
+        let voters: Vec<_> = host.run(voters).await.map_err(|error| MemberError::Raft(error.to_string()))?;
+        let is_only_voter = voters == [settings.id];
+        let last_heartbeat = Mutex::new(settings.host.clock().now());
+        let (proposals, incoming_snapshot) = (PendingProposals::new(), tokio::sync::Mutex::default());
+        let (caught_up, disk_full) = (AtomicBool::new(false), AtomicBool::new(false));
         let (recovery, halted) = (Recovery::default(), watch::Sender::default());
         let member = Member(Arc::new(Inner {
             settings,
             raft,
             log,
             replica,
-            answers,
-            ways,
-            asking,
-            images,
-            receiving,
-            last_heartbeat: heard,
-            caught_up: settled,
+            results,
+            network,
+            proposals,
+            snapshots,
+            incoming_snapshot,
+            last_heartbeat,
+            caught_up,
             recovery,
             halted,
-            disk_full: full,
+            disk_full,
         }));
-        host.within(|| {
-            member.keep_up();
+        host.in_scope(|| {
+            member.spawn_disk_monitor();
             member.recover(restart, lost, voters);
         });
-        if is_alone {
+        if is_only_voter {
             // With a single voter, there is no other candidate to wait for.
             let elected = host.run(member.0.raft.trigger().elect(false)).await;
-            elected.map_err(|error| MemberError::Group(error.to_string()))?;
+            elected.map_err(|error| MemberError::Raft(error.to_string()))?;
         }
         Ok(member)
     }
@@ -168,8 +169,8 @@ impl Member {
     /// # Errors
     /// If the cluster is already initialized, or this member is not part of it.
     pub async fn bootstrap(&self, members: BTreeMap<MemberId, Peer>) -> Result<(), MemberError> {
-        let founded = self.0.settings.host.run(self.0.raft.initialize(members)).await;
-        founded.map_err(|error| MemberError::Group(error.to_string()))?;
+        let initialized = self.0.settings.host.run(self.0.raft.initialize(members)).await;
+        initialized.map_err(|error| MemberError::Raft(error.to_string()))?;
         // Openraft returns before the disk has synced.
         Ok(self.0.log.synced().await.map_err(LogError::Io)?)
     }
@@ -206,8 +207,8 @@ impl Member {
         let ended = self.0.settings.host.run(self.0.raft.shutdown()).await;
         // Writes that wait for disk space are dropped.
         if ended.is_ok() && !self.has_halted() && !self.0.log.is_full() {
-            let limit = self.0.settings.timing.election * 2;
-            let marked = async { Runtime::timeout(limit, self.leave_mark()).await };
+            let timeout = self.0.settings.timing.election * 2;
+            let marked = async { Runtime::timeout(timeout, self.write_clean_stop()).await };
             if !matches!(Box::pin(self.0.settings.host.run(marked)).await, Ok(Ok(()))) {
                 tracing::debug!("writing the clean-stop marker failed");
             }
@@ -216,33 +217,33 @@ impl Member {
     }
 
     /// Writes the clean-stop marker for the next start.
-    async fn leave_mark(&self) -> io::Result<()> {
+    async fn write_clean_stop(&self) -> io::Result<()> {
         self.0.log.synced().await?;
-        let Some(mark) = CleanStop::new(&self.0.log, self.0.replica.revision().0) else { return Ok(()) };
+        let Some(marker) = CleanStop::new(&self.0.log, self.0.replica.revision().0) else { return Ok(()) };
         let ((sender, written), disk) = (oneshot::channel(), self.0.settings.disk.clone());
         // The caller may have been cancelled.
-        self.0.settings.disk.perform(Lane::Log, Box::new(move || drop(sender.send(mark.write(&*disk)))));
+        self.0.settings.disk.spawn_blocking(Lane::Log, Box::new(move || drop(sender.send(marker.write(&*disk)))));
         written.await.map_err(io::Error::other)?
     }
 
     /// Shuts this member down, since the cluster has replaced an entry that it had applied. Returns
     /// the reason.
     pub(crate) fn halt(&self, lost: LogId) -> String {
-        let why = format!(
+        let reason = format!(
             "the other servers have replaced entries that this one had applied (entry {} of term {}): acknowledged \
                 writes may be lost",
             lost.index, lost.leader_id.term
         );
-        if self.0.halted.send_replace(Some(why.clone())).is_none() {
-            tracing::error!(server = %self.0.settings.peer.name, "{why}; this server shuts down and leaves its data \
+        if self.0.halted.send_replace(Some(reason.clone())).is_none() {
+            tracing::error!(server = %self.0.settings.peer.name, "{reason}; this server shuts down and leaves its data \
                 unchanged");
             self.view().close();
             let raft = self.0.raft.clone();
             drop(Runtime::spawn(async move {
-                let _ended = raft.shutdown().await;
+                let _ignored = raft.shutdown().await;
             }));
         }
-        why
+        reason
     }
 
     /// Returns whether the member has shut down because others replaced entries that it had
@@ -256,8 +257,8 @@ impl Member {
     pub async fn halted(&self) -> String {
         let mut halted = self.0.halted.subscribe();
         // The sender lives as long as the member.
-        let why = halted.wait_for(Option::is_some).await.map(|why| why.clone()).unwrap_or_default();
-        why.unwrap_or_default()
+        let reason = halted.wait_for(Option::is_some).await.map(|reason| reason.clone()).unwrap_or_default();
+        reason.unwrap_or_default()
     }
 
     /// Rotates the key that encrypts Secrets on all members, and recreates snapshots that use an
@@ -267,18 +268,18 @@ impl Member {
     /// # Errors
     /// If the change is not committed within the timeout, or encryption is off.
     pub async fn rotate_keys(&self) -> Result<(), StoreError> {
-        let unavailable = |why: String| StoreError::Unavailable(why);
+        let unavailable = |reason: String| StoreError::Unavailable(reason);
         let keys = self.0.settings.keys.as_ref().ok_or_else(|| unavailable("encryption is off".into()))?;
         let next = keys.next().map_err(|error| unavailable(error.to_string()))?;
-        self.propose(Operation::Key(next)).await?;
+        self.propose(Operation::RotateKey(next)).await?;
         let work = async {
             for id in self.peers().into_keys() {
                 if id == self.0.settings.id {
                     self.create_snapshot().await.map_err(unavailable)?;
                 } else {
                     // A member that is down does this later, with its next snapshot.
-                    let _away =
-                        self.connection(id).ask(&RaftRequest::CreateSnapshot, self.0.settings.timing.election).await;
+                    let _ignored =
+                        self.connection(id).call(&RaftRequest::CreateSnapshot, self.0.settings.timing.election).await;
                 }
             }
             Ok(())
@@ -288,7 +289,7 @@ impl Member {
 
     /// Creates a snapshot now, even if none is due.
     pub(crate) async fn create_snapshot(&self) -> Result<(), String> {
-        self.0.images.want();
+        self.0.snapshots.request();
         self.0.raft.trigger().snapshot().await.map_err(|error| error.to_string())
     }
 
@@ -299,49 +300,50 @@ impl Member {
 
     /// Returns openraft's metrics.
     pub(crate) fn metrics(&self) -> RaftMetrics<Types> {
-        self.look(Clone::clone)
+        self.with_metrics(Clone::clone)
     }
 
     /// Calls a function with openraft's current metrics, without cloning them.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&RaftMetrics<Types>) -> T) -> T {
-        look(&self.0.raft.metrics().borrow_watched())
+    pub(crate) fn with_metrics<T>(&self, read: impl FnOnce(&RaftMetrics<Types>) -> T) -> T {
+        read(&self.0.raft.metrics().borrow_watched())
     }
 
     /// Returns whether the cluster has no other voter or learner.
-    pub(crate) fn is_only(&self) -> bool {
+    pub(crate) fn is_only_member(&self) -> bool {
         let metrics = self.0.raft.metrics();
-        metrics.borrow_watched().membership_config.membership().nodes().count() == 1 && self.is_alone()
+        metrics.borrow_watched().membership_config.membership().nodes().count() == 1 && self.is_only_voter()
     }
 
-    pub(crate) fn is_alone(&self) -> bool {
-        self.look(|metrics| metrics.membership_config.voter_ids().eq([self.0.settings.id]))
+    pub(crate) fn is_only_voter(&self) -> bool {
+        self.with_metrics(|metrics| metrics.membership_config.voter_ids().eq([self.0.settings.id]))
     }
 
     /// Returns the reason why the member cannot work until a restart, if there is one.
     pub(crate) fn stop_reason(&self) -> Option<String> {
-        if let Some(why) = self.0.halted.borrow().clone() {
-            return Some(why);
+        if let Some(reason) = self.0.halted.borrow().clone() {
+            return Some(reason);
         }
-        let end = self.look(|metrics| metrics.running_state.as_ref().err().cloned())?;
-        let why = match end {
+        let fatal = self.with_metrics(|metrics| metrics.running_state.as_ref().err().cloned())?;
+        let reason = match fatal {
             Fatal::Stopped => "this server has stopped taking part in the cluster".to_owned(),
             other => other.to_string(),
         };
-        Some(format!("{why}; no more changes until a restart"))
+        Some(format!("{reason}; no more changes until a restart"))
     }
 
     /// Returns the connection to another member.
     pub(crate) fn connection(&self, to: MemberId) -> PeerConnection {
-        let peer = self.look(|metrics| metrics.membership_config.membership().get_node(&to).cloned());
-        self.0.ways.to(to, &peer.unwrap_or_default())
+        let peer = self.with_metrics(|metrics| metrics.membership_config.membership().get_node(&to).cloned());
+        self.0.network.connect(to, &peer.unwrap_or_default())
     }
 
     /// Returns the connection to the leader, or `None` if this member is the leader.
     pub(crate) fn leader(&self) -> Result<Option<PeerConnection>, String> {
-        if let Some(why) = self.stop_reason() {
-            return Err(why);
+        if let Some(reason) = self.stop_reason() {
+            return Err(reason);
         }
-        let leader = self.look(|metrics| metrics.current_leader.ok_or_else(|| String::from("no leader elected")))?;
+        let leader =
+            self.with_metrics(|metrics| metrics.current_leader.ok_or_else(|| String::from("no leader elected")))?;
         Ok(Some(leader).filter(|leader| *leader != self.0.settings.id).map(|leader| self.connection(leader)))
     }
 }

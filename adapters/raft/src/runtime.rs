@@ -17,50 +17,50 @@ use tokio::sync::oneshot;
 
 /// Offset of the clock. Host clocks start at 0, and openraft subtracts up to this much from the
 /// current time.
-const BEFORE: Duration = Duration::from_secs(365 * 24 * 3600);
+const CLOCK_OFFSET: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// An instant on the current host's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment(Duration);
+pub(crate) struct HostInstant(Duration);
 
-impl Instant for Moment {
+impl Instant for HostInstant {
     fn now() -> Self {
-        Moment(BEFORE + Host::current().clock().monotonic())
+        HostInstant(CLOCK_OFFSET + Host::current().clock().monotonic())
     }
 }
 
-impl Add<Duration> for Moment {
-    type Output = Moment;
+impl Add<Duration> for HostInstant {
+    type Output = HostInstant;
 
-    fn add(self, by: Duration) -> Moment {
-        Moment(self.0.saturating_add(by))
+    fn add(self, by: Duration) -> HostInstant {
+        HostInstant(self.0.saturating_add(by))
     }
 }
 
-impl AddAssign<Duration> for Moment {
+impl AddAssign<Duration> for HostInstant {
     fn add_assign(&mut self, by: Duration) {
         *self = *self + by;
     }
 }
 
-impl Sub<Duration> for Moment {
-    type Output = Moment;
+impl Sub<Duration> for HostInstant {
+    type Output = HostInstant;
 
-    fn sub(self, by: Duration) -> Moment {
-        Moment(self.0.saturating_sub(by))
+    fn sub(self, by: Duration) -> HostInstant {
+        HostInstant(self.0.saturating_sub(by))
     }
 }
 
-impl SubAssign<Duration> for Moment {
+impl SubAssign<Duration> for HostInstant {
     fn sub_assign(&mut self, by: Duration) {
         *self = *self - by;
     }
 }
 
-impl Sub<Moment> for Moment {
+impl Sub<HostInstant> for HostInstant {
     type Output = Duration;
 
-    fn sub(self, earlier: Moment) -> Duration {
+    fn sub(self, earlier: HostInstant) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 }
@@ -119,23 +119,23 @@ impl<T> Future for TaskHandle<T> {
     type Output = Result<T, TaskError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0).poll(context).map(|answer| answer.unwrap_or(Err(TaskError { panicked: false })))
+        Pin::new(&mut self.0).poll(context).map(|result| result.unwrap_or(Err(TaskError { panicked: false })))
     }
 }
 
 /// Sends the result of a task, also after a panic.
-struct Answer<T>(Option<oneshot::Sender<Result<T, TaskError>>>);
+struct ResultSender<T>(Option<oneshot::Sender<Result<T, TaskError>>>);
 
-impl<T> Answer<T> {
-    fn give(&mut self, answer: Result<T, TaskError>) {
+impl<T> ResultSender<T> {
+    fn send(&mut self, result: Result<T, TaskError>) {
         // The join handle may have been dropped.
-        let _unheard = self.0.take().map(|sender| sender.send(answer));
+        let _ignored = self.0.take().map(|sender| sender.send(result));
     }
 }
 
-impl<T> Drop for Answer<T> {
+impl<T> Drop for ResultSender<T> {
     fn drop(&mut self) {
-        self.give(Err(TaskError { panicked: std::thread::panicking() }));
+        self.send(Err(TaskError { panicked: std::thread::panicking() }));
     }
 }
 
@@ -169,7 +169,7 @@ impl AsyncRuntime for Runtime {
     type JoinError = TaskError;
     type JoinHandle<T: Send + 'static> = TaskHandle<T>;
     type Sleep = Sleep;
-    type Instant = Moment;
+    type Instant = HostInstant;
     type TimeoutError = Elapsed;
     type Timeout<R, T: Future<Output = R> + Send> = Timeout<T>;
     type ThreadLocalRng = HostRng;
@@ -184,26 +184,26 @@ impl AsyncRuntime for Runtime {
         T::Output: Send + 'static,
     {
         let (host, (sender, receiver)) = (Host::current(), oneshot::channel());
-        let mut answer = Answer(Some(sender));
+        let mut result_sender = ResultSender(Some(sender));
         let spawner = host.spawner().clone();
         let task = async move {
             let output = host.run(future).await;
-            answer.give(Ok(output));
+            result_sender.send(Ok(output));
         };
         spawner.spawn("raft", Box::pin(task)).detach();
         TaskHandle(receiver)
     }
 
     fn sleep(duration: Duration) -> Sleep {
-        Self::sleep_until(Moment::now() + duration)
+        Self::sleep_until(HostInstant::now() + duration)
     }
 
-    fn sleep_until(end: Moment) -> Sleep {
+    fn sleep_until(deadline: HostInstant) -> Sleep {
         let clock = Host::current().clock().clone();
         Sleep(Box::pin(async move {
             // The duration counts from the first poll of the sleep.
-            let left = end.0.saturating_sub(BEFORE + clock.monotonic());
-            clock.sleep(left).await;
+            let remaining = deadline.0.saturating_sub(CLOCK_OFFSET + clock.monotonic());
+            clock.sleep(remaining).await;
         }))
     }
 
@@ -211,8 +211,8 @@ impl AsyncRuntime for Runtime {
         Timeout(Box::pin(future), Self::sleep(duration))
     }
 
-    fn timeout_at<R, F: Future<Output = R> + Send>(end: Moment, future: F) -> Timeout<F> {
-        Timeout(Box::pin(future), Self::sleep_until(end))
+    fn timeout_at<R, F: Future<Output = R> + Send>(deadline: HostInstant, future: F) -> Timeout<F> {
+        Timeout(Box::pin(future), Self::sleep_until(deadline))
     }
 
     fn is_panic(error: &TaskError) -> bool {

@@ -1,7 +1,7 @@
 //! Tests of a single-member cluster as a store.
 
-use crate::testing::{ForgetfulDisk, host};
-use crate::{Disk, Folder, Member, MemberError, NoPeers, Peer, Settings, Timing};
+use crate::testing::{SimulatedDisk, host};
+use crate::{Disk, LocalDisk, Member, MemberError, NoPeers, Peer, Settings, Timing};
 use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2 as _};
 use openraft::raft::TransferLeaderRequest;
 use serde_json::json;
@@ -18,7 +18,7 @@ fn settings(disk: Arc<dyn Disk>, timing: Timing) -> Settings {
     Settings { id: 1, peer, disk, keys: None, host: host(1), peers: Arc::new(NoPeers), timing }
 }
 
-async fn alone(disk: Arc<dyn Disk>, timing: Timing) -> Member {
+async fn open_single(disk: Arc<dyn Disk>, timing: Timing) -> Member {
     let member = Member::open_single(settings(disk, timing)).await.expect("whole");
     // Waits until it is the leader and has reapplied its log.
     member.fresh().await.expect("it elects itself");
@@ -28,7 +28,7 @@ async fn alone(disk: Arc<dyn Disk>, timing: Timing) -> Member {
 #[tokio::test]
 async fn conforms_as_a_store() {
     store::conformance(async || {
-        Arc::new(alone(Arc::new(ForgetfulDisk::new()), Timing::default()).await) as Arc<dyn Store>
+        Arc::new(open_single(Arc::new(SimulatedDisk::new()), Timing::default()).await) as Arc<dyn Store>
     })
     .await;
 }
@@ -36,13 +36,13 @@ async fn conforms_as_a_store() {
 #[tokio::test]
 async fn conforms_as_a_group() {
     consensus::conformance(async || {
-        vec![Arc::new(alone(Arc::new(ForgetfulDisk::new()), Timing::default()).await) as Arc<dyn Consensus>]
+        vec![Arc::new(open_single(Arc::new(SimulatedDisk::new()), Timing::default()).await) as Arc<dyn Consensus>]
     })
     .await;
 }
 
 #[tokio::test]
-async fn differs_in_nothing_from_the_store_in_memory() {
+async fn matches_the_in_memory_store() {
     // Frequent snapshots, so that restarts use them.
     let timing = Timing { snapshot_after_entries: 40, log_entries_to_keep: 10, ..Timing::default() };
     for seed in 0..4 {
@@ -53,8 +53,8 @@ async fn differs_in_nothing_from_the_store_in_memory() {
             if let Some(before) = before {
                 before.close().await;
             }
-            let folder = Folder::open(dir.path()).expect("free again");
-            let member = alone(Arc::new(folder), timing).await;
+            let dir = LocalDisk::open(dir.path()).expect("free again");
+            let member = open_single(Arc::new(dir), timing).await;
             last.replace(Some(member.clone()));
             Arc::new(member) as Arc<dyn Store>
         };
@@ -63,31 +63,31 @@ async fn differs_in_nothing_from_the_store_in_memory() {
 }
 
 #[tokio::test]
-async fn a_folder_is_one_members_until_it_is_closed() {
+async fn directory_is_locked_until_the_member_closes() {
     let dir = tempfile::tempdir().expect("a directory");
-    let member = alone(Arc::new(Folder::open(dir.path()).expect("new")), Timing::default()).await;
-    let error = Folder::open(dir.path()).expect_err("it is taken").to_string();
+    let member = open_single(Arc::new(LocalDisk::open(dir.path()).expect("new")), Timing::default()).await;
+    let error = LocalDisk::open(dir.path()).expect_err("it is taken").to_string();
     assert!(error.contains("in use by another server: stop it"), "{error}");
     member.close().await;
     assert!(matches!(
         member.append(json!(1)).await,
         Err(ConsensusError::Unavailable(_) | ConsensusError::NotLeader { .. })
     ));
-    alone(Arc::new(Folder::open(dir.path()).expect("free again")), Timing::default()).await;
+    open_single(Arc::new(LocalDisk::open(dir.path()).expect("free again")), Timing::default()).await;
 }
 
 #[tokio::test]
-async fn times_that_do_not_go_together_are_refused() {
+async fn inconsistent_timeouts_are_rejected() {
     let timing = Timing { heartbeat: Timing::default().election * 3, ..Timing::default() };
-    let refused = Member::open(settings(Arc::new(ForgetfulDisk::new()), timing)).await;
+    let refused = Member::open(settings(Arc::new(SimulatedDisk::new()), timing)).await;
     assert!(matches!(refused, Err(MemberError::Timing(_))), "{refused:?}");
 }
 
 #[tokio::test]
-async fn secrets_are_not_legible_on_the_disk() {
+async fn secrets_are_encrypted_on_disk() {
     let dir = tempfile::tempdir().expect("a directory");
     let keys = KeyRing::open(dir.path().join("keys")).expect("readable");
-    let disk = Arc::new(ForgetfulDisk::new());
+    let disk = Arc::new(SimulatedDisk::new());
     let timing = Timing { snapshot_after_entries: 5, log_entries_to_keep: 1, ..Timing::default() };
     let open = async || {
         let settings = Settings { keys: Some(keys.clone()), ..settings(disk.clone(), timing) };
@@ -104,7 +104,7 @@ async fn secrets_are_not_legible_on_the_disk() {
         let txn = Txn { preconditions: Vec::new(), ops: vec![op], at: Time::default(), by: Default::default() };
         member.commit(vec![txn]).await.expect("written").remove(0).expect("nothing is required");
     }
-    let names = disk.names().expect("readable");
+    let names = disk.list().expect("readable");
     for name in &names {
         let text = disk.read(name, 0, usize::MAX).expect("readable");
         assert!(!text.windows(6).any(|window| window == b"canary"), "{name}");
@@ -118,8 +118,8 @@ async fn secrets_are_not_legible_on_the_disk() {
 #[tokio::test]
 async fn a_log_that_lost_its_end_after_a_clean_stop_is_refused_until_that_is_accepted() {
     const LOG: &str = "log-0000000000000001";
-    let disk = Arc::new(ForgetfulDisk::new());
-    let member = alone(disk.clone(), Timing::default()).await;
+    let disk = Arc::new(SimulatedDisk::new());
+    let member = open_single(disk.clone(), Timing::default()).await;
     let secret = Arc::new(Secret::default());
     for _ in 0..20 {
         let op = Op::Put(secret.key(), Secret::into_object(secret.clone()));
@@ -129,25 +129,25 @@ async fn a_log_that_lost_its_end_after_a_clean_stop_is_refused_until_that_is_acc
     member.close().await;
     let disk = Arc::new(disk.copy(|_, work| work()));
     let whole = disk.read(LOG, 0, usize::MAX).expect("there").len();
-    disk.cut(LOG, whole as u64 / 2).expect("there");
+    disk.truncate(LOG, whole as u64 / 2).expect("there");
     let left = disk.read(LOG, 0, usize::MAX).expect("there");
     let refused =
         Member::open_single(settings(disk.clone(), Timing::default())).await.expect_err("it is short").to_string();
     assert!(refused.contains("stopped at revision 20") && refused.contains("remove the file stopped"), "{refused}");
     assert_eq!(disk.read(LOG, 0, usize::MAX).expect("there"), left, "it is left as it is");
     disk.remove("stopped").expect("there");
-    let revision = alone(disk, Timing::default()).await.head().await.expect("open").revision.0;
+    let revision = open_single(disk, Timing::default()).await.head().await.expect("open").revision.0;
     assert!((1..20).contains(&revision), "{revision}");
 }
 
 #[tokio::test]
-async fn who_asks_another_to_lead_does_not_say_that_it_leads() {
-    let member = alone(Arc::new(ForgetfulDisk::new()), Timing::default()).await;
+async fn leader_gives_up_its_lease_when_a_transfer_starts() {
+    let member = open_single(Arc::new(SimulatedDisk::new()), Timing::default()).await;
     assert!(member.leadership().is_self);
     let request = TransferLeaderRequest::new(member.metrics().vote, 2, None);
-    let mut way = member.0.ways.clone().new_client(2, &Peer::default()).await;
-    let asked = way.transfer_leader(request, RPCOption::new(Duration::from_secs(1)));
-    host(1).run(asked).await.expect_err("there is no other");
+    let mut connection = member.0.network.clone().new_client(2, &Peer::default()).await;
+    let transfer = connection.transfer_leader(request, RPCOption::new(Duration::from_secs(1)));
+    host(1).run(transfer).await.expect_err("there is no other");
     // It cannot know whether the other member has received the request and been elected.
     assert!(!member.leadership().is_self);
 }

@@ -42,14 +42,14 @@ pub trait LeaseObserver: Send + Sync + 'static {
 pub struct Heartbeats {
     inner: Arc<dyn Store>,
     /// `None`: readers of this store detect silent nodes themselves.
-    judge: Option<Arc<dyn LeaseObserver>>,
+    observer: Option<Arc<dyn LeaseObserver>>,
     shared: Arc<Shared>,
     /// Held while leases are written or renewed, so that no renewal overtakes a deletion.
-    turn: tokio::sync::Mutex<()>,
+    write_lock: tokio::sync::Mutex<()>,
 }
 
 struct Shared {
-    beats: Mutex<Renewals>,
+    renewals: Mutex<Renewals>,
     /// Number of the latest renewal.
     newest: Signal,
 }
@@ -99,13 +99,13 @@ impl std::fmt::Debug for Heartbeats {
 impl Heartbeats {
     /// Keeps the lease renewals of this store in memory.
     pub fn new(inner: Arc<dyn Store>) -> Self {
-        let shared = Shared { beats: Mutex::default(), newest: Signal::new(0) };
-        Heartbeats { inner, judge: None, shared: Arc::new(shared), turn: tokio::sync::Mutex::new(()) }
+        let shared = Shared { renewals: Mutex::default(), newest: Signal::new(0) };
+        Heartbeats { inner, observer: None, shared: Arc::new(shared), write_lock: tokio::sync::Mutex::new(()) }
     }
 
     /// Like [`Heartbeats::new`], for a cluster in which another server may detect silent nodes.
-    pub fn with_observer(inner: Arc<dyn Store>, judge: Arc<dyn LeaseObserver>) -> Self {
-        Heartbeats { judge: Some(judge), ..Heartbeats::new(inner) }
+    pub fn with_observer(inner: Arc<dyn Store>, observer: Arc<dyn LeaseObserver>) -> Self {
+        Heartbeats { observer: Some(observer), ..Heartbeats::new(inner) }
     }
 
     /// Applies a renewal from another server. Renewals that are older than the known one are
@@ -116,20 +116,20 @@ impl Heartbeats {
             return;
         }
         let number = {
-            let mut beats = self.shared.beats.lock();
-            let known = beats.by_key.get(&lease.key).map(|(_, known)| (known.revision, renewed(known)));
+            let mut renewals = self.shared.renewals.lock();
+            let known = renewals.by_key.get(&lease.key).map(|(_, known)| (known.revision, renewed(known)));
             if known.is_some_and(|known| known >= (lease.revision, renewed(lease))) {
                 return;
             }
-            beats.put(lease.clone())
+            renewals.put(lease.clone())
         };
-        self.shared.newest.ring(number, &BTreeSet::new());
+        self.shared.newest.notify(number, &BTreeSet::new());
     }
 
     /// Applies a transaction that only renews a lease. Returns `None` for any other transaction,
     /// without effect.
     async fn renew(&self, txn: &Txn) -> Result<Option<Committed>, StoreError> {
-        let [Op::Put(key, Object::Lease(wanted))] = txn.ops.as_slice() else { return Ok(None) };
+        let [Op::Put(key, Object::Lease(update))] = txn.ops.as_slice() else { return Ok(None) };
         if !is_heartbeat(key) {
             return Ok(None);
         }
@@ -142,19 +142,19 @@ impl Heartbeats {
         };
         let Some(lease) = stored.typed::<Lease>().filter(|_| txn.preconditions.iter().all(at)) else { return Ok(None) };
         let mut renewed = Lease::clone(lease);
-        renewed.spec.renew_time = wanted.spec.renew_time;
-        renewed.metadata.resource_version = wanted.metadata.resource_version;
-        match wanted.metadata.annotations.get(USAGE) {
+        renewed.spec.renew_time = update.spec.renew_time;
+        renewed.metadata.resource_version = update.metadata.resource_version;
+        match update.metadata.annotations.get(USAGE) {
             Some(usage) => drop(renewed.metadata.annotations.insert(USAGE, usage.clone())),
             None => drop(renewed.metadata.annotations.remove(USAGE)),
         }
-        if renewed != **wanted {
+        if renewed != **update {
             return Ok(None);
         }
         let renewed =
             Arc::new(Stored::new(key.clone(), stored.revision, Object::Lease(Arc::new(renewed))).written_by(&txn.by));
-        let number = self.shared.beats.lock().put(renewed.clone());
-        self.shared.newest.ring(number, &BTreeSet::new());
+        let number = self.shared.renewals.lock().put(renewed.clone());
+        self.shared.newest.notify(number, &BTreeSet::new());
         Ok(Some(Committed { results: vec![renewed], removed: vec![false] }))
     }
 
@@ -165,7 +165,7 @@ impl Heartbeats {
             return Ok(Vec::new());
         }
         for key in txns.iter().flat_map(|txn| &txn.ops).map(Op::key).filter(|key| is_heartbeat(key)) {
-            self.shared.beats.lock().remove(key);
+            self.shared.renewals.lock().remove(key);
         }
         self.inner.commit(txns).await
     }
@@ -177,9 +177,9 @@ impl Store for Heartbeats {
         if !txns.iter().flat_map(|txn| &txn.ops).any(|op| is_heartbeat(op.key())) {
             return self.inner.commit(txns).await;
         }
-        let turn = self.turn.lock().await;
+        let guard = self.write_lock.lock().await;
         let mut renewals = Vec::new();
-        let mut answers = Vec::with_capacity(txns.len());
+        let mut results = Vec::with_capacity(txns.len());
         let mut others = Vec::new();
         for txn in txns {
             if !txn.ops.iter().any(|op| is_heartbeat(op.key())) {
@@ -187,23 +187,23 @@ impl Store for Heartbeats {
                 continue;
             }
             // A transaction must see the earlier ones.
-            answers.extend(self.forward(std::mem::take(&mut others)).await?);
+            results.extend(self.forward(std::mem::take(&mut others)).await?);
             match self.renew(&txn).await? {
                 Some(renewed) => {
                     renewals.extend(renewed.results.iter().cloned());
-                    answers.push(Ok(renewed));
+                    results.push(Ok(renewed));
                 }
                 None => others.push(txn),
             }
         }
-        answers.extend(self.forward(others).await?);
-        drop(turn);
-        if let Some(judge) = &self.judge {
+        results.extend(self.forward(others).await?);
+        drop(guard);
+        if let Some(observer) = &self.observer {
             for renewal in &renewals {
-                judge.on_renewal(renewal).await?;
+                observer.on_renewal(renewal).await?;
             }
         }
-        Ok(answers)
+        Ok(results)
     }
 
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError> {
@@ -211,16 +211,16 @@ impl Store for Heartbeats {
         if at.is_some() || !is_heartbeat(key) {
             return Ok(stored);
         }
-        Ok(stored.map(|stored| self.shared.beats.lock().renewed(&stored).unwrap_or(stored)))
+        Ok(stored.map(|stored| self.shared.renewals.lock().renewed(&stored).unwrap_or(stored)))
     }
 
     async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError> {
-        let now = query.at.is_none();
+        let is_current = query.at.is_none();
         let mut page = self.inner.list(query).await?;
-        if now {
-            let beats = self.shared.beats.lock();
+        if is_current {
+            let renewals = self.shared.renewals.lock();
             for item in page.items.iter_mut().filter(|item| is_heartbeat(&item.key)) {
-                if let Some(renewed) = beats.renewed(item) {
+                if let Some(renewed) = renewals.renewed(item) {
                     *item = renewed;
                 }
             }
@@ -229,13 +229,13 @@ impl Store for Heartbeats {
     }
 
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {
-        let any = scope.kind.is_none_or(|kind| kind == Kind::Lease)
+        let includes_leases = scope.kind.is_none_or(|kind| kind == Kind::Lease)
             && scope.namespace.as_deref().is_none_or(|namespace| namespace == NAMESPACE);
         // Subscribed first: a renewal between a list and its watch is then delivered twice instead
         // of never.
         let newest = self.shared.newest.subscribe(None);
         let inner = self.inner.watch(scope, after).await?;
-        if !any {
+        if !includes_leases {
             return Ok(inner);
         }
         Ok(Box::new(Watcher { inner, shared: self.shared.clone(), newest, seen: 0, last: BTreeMap::new() }))
@@ -284,7 +284,7 @@ impl Watcher {
         let progress = self.inner.progress();
         let mut changes = Vec::new();
         let mut all_so_far = true;
-        for (number, lease) in self.shared.beats.lock().after(self.seen) {
+        for (number, lease) in self.shared.renewals.lock().after(self.seen) {
             if lease.revision > progress {
                 all_so_far = false;
                 continue;
@@ -302,7 +302,7 @@ impl Watcher {
     }
 
     /// Updates the delivered versions and drops deleted leases.
-    fn note(&mut self, changes: &[Change]) {
+    fn track(&mut self, changes: &[Change]) {
         for change in changes.iter().filter(|change| is_heartbeat(change.key())) {
             match change {
                 Change::Put { after, .. } => drop(self.last.insert(after.key.clone(), after.clone())),
@@ -326,7 +326,7 @@ impl WatchStream for Watcher {
                 biased;
                 changes = self.inner.next() => {
                     let changes = changes?;
-                    self.note(&changes);
+                    self.track(&changes);
                     return Ok(changes);
                 }
                 () = self.newest.notified() => {}

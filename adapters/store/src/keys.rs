@@ -24,14 +24,14 @@ use steersman_domain::{Key, Kind};
 
 /// Length of a key in bytes, and of the random salt before the ciphertext.
 const KEY_BYTES: usize = 32;
-const SALT: usize = 24;
+const SALT_BYTES: usize = 24;
 
 /// Prefix of an encrypted object: the opening quote, a tag, and the format version. The key ID and
 /// the base64 data follow.
 const SEALED_PREFIX: &str = "\"sealed:1:";
 
 /// Header of the key file.
-const HEAD: &str = "\
+const FILE_HEADER: &str = "\
 # Keys by which Steersman encrypts Secrets at rest: 32 random bytes each, as base64. The first encrypts; the others read what was
 # encrypted before. Without this file nobody can read them: keep a copy, and not beside the data.
 ";
@@ -114,7 +114,7 @@ fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-fn associated(key: &Key) -> Aad<String> {
+fn associated_data(key: &Key) -> Aad<String> {
     Aad::from(format!("{}\n{}\n{}", key.kind.info().kind, key.namespace, key.name))
 }
 
@@ -154,24 +154,24 @@ fn read(path: &Path) -> Result<Vec<SealingKey>, KeyError> {
 /// Atomically writes a file with these keys.
 fn write(path: &Path, keys: &[SealingKey]) -> Result<(), KeyError> {
     let lines = keys.iter().map(|key| format!("{}\n", key.text));
-    let text: String = std::iter::once(HEAD.to_owned()).chain(lines).collect();
+    let text: String = std::iter::once(FILE_HEADER.to_owned()).chain(lines).collect();
     let write = || {
         // Several servers on a host may use the same file.
-        let beside = path.with_extension(format!("new-{}", std::process::id()));
+        let temp = path.with_extension(format!("new-{}", std::process::id()));
         let mut options = OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
+        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&temp)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&beside, path)?;
+        fs::rename(&temp, path)?;
         // The directory is synced, so that encrypted data never outlives its key.
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        File::open(folder)?.sync_all()
+        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        File::open(dir)?.sync_all()
     };
     write().map_err(|source| KeyError::Io { path: path.to_owned(), source })
 }
 
 /// Inserts a key before the existing ones in a file.
-fn add(path: &Path, key: SealingKey, before: Vec<SealingKey>) -> Result<Vec<SealingKey>, KeyError> {
+fn prepend_key(path: &Path, key: SealingKey, before: Vec<SealingKey>) -> Result<Vec<SealingKey>, KeyError> {
     let all: Vec<SealingKey> = std::iter::once(key).chain(before).collect();
     write(path, &all).map(|()| all)
 }
@@ -208,10 +208,10 @@ impl KeyRing {
         self.0.keys.read().clone()
     }
 
-    /// Replaces the keys in memory. The key with ID `encrypts` encrypts from now on if it is among
+    /// Replaces the keys in memory. The key with ID `active_id` encrypts from now on if it is among
     /// them. Returns the ID of the key that does.
-    fn set_keys(&self, mut keys: Vec<SealingKey>, encrypts: &str) -> String {
-        if let Some(at) = keys.iter().position(|key| key.id == encrypts) {
+    fn set_keys(&self, mut keys: Vec<SealingKey>, active_id: &str) -> String {
+        if let Some(at) = keys.iter().position(|key| key.id == active_id) {
             keys[..=at].rotate_right(1);
         }
         let first = keys.first().map(|key| key.id.clone()).unwrap_or_default();
@@ -220,7 +220,7 @@ impl KeyRing {
     }
 
     /// Returns the ID of the key that encrypts, or an empty string if there is none.
-    pub(crate) fn first(&self) -> String {
+    pub(crate) fn active_id(&self) -> String {
         self.keys().first().map(|key| key.id.clone()).unwrap_or_default()
     }
 
@@ -229,14 +229,17 @@ impl KeyRing {
     /// # Errors
     /// If the file cannot be read or written.
     pub fn ready(&self) -> Result<String, KeyError> {
-        let first = self.first();
+        let first = self.active_id();
         if !first.is_empty() {
             return Ok(first);
         }
-        let _changing = self.0.file.lock();
+        let _guard = self.0.file.lock();
         // Another store may have created it in the meantime.
-        let now = read(&self.0.path)?;
-        Ok(self.set_keys(if now.is_empty() { add(&self.0.path, SealingKey::new(), now)? } else { now }, ""))
+        let on_disk = read(&self.0.path)?;
+        Ok(self.set_keys(
+            if on_disk.is_empty() { prepend_key(&self.0.path, SealingKey::new(), on_disk)? } else { on_disk },
+            "",
+        ))
     }
 
     /// Returns the text of the next encryption key: the first one in the file if it was added by
@@ -246,8 +249,8 @@ impl KeyRing {
     /// # Errors
     /// If the file cannot be read.
     pub fn next(&self) -> Result<String, KeyError> {
-        let (encrypts, now) = (self.first(), read(&self.0.path)?);
-        let waiting = now.into_iter().next().filter(|key| key.id != encrypts);
+        let (active_id, on_disk) = (self.active_id(), read(&self.0.path)?);
+        let waiting = on_disk.into_iter().next().filter(|key| key.id != active_id);
         Ok(waiting.unwrap_or_else(SealingKey::new).text)
     }
 
@@ -256,13 +259,13 @@ impl KeyRing {
     /// # Errors
     /// If the key is invalid, or the file cannot be read or written.
     pub fn learn(&self, key: &str) -> Result<(), KeyError> {
-        let given = SealingKey::read(key).ok_or(KeyError::NoKey)?;
-        let _changing = self.0.file.lock();
-        let mut now = read(&self.0.path)?;
-        if now.iter().all(|key| key.id != given.id) {
-            now = add(&self.0.path, given, now)?;
+        let new_key = SealingKey::read(key).ok_or(KeyError::NoKey)?;
+        let _guard = self.0.file.lock();
+        let mut on_disk = read(&self.0.path)?;
+        if on_disk.iter().all(|key| key.id != new_key.id) {
+            on_disk = prepend_key(&self.0.path, new_key, on_disk)?;
         }
-        self.set_keys(now, &self.first());
+        self.set_keys(on_disk, &self.active_id());
         Ok(())
     }
 
@@ -271,12 +274,12 @@ impl KeyRing {
     /// # Errors
     /// If the key is invalid, or the file cannot be written.
     pub fn put_first(&self, key: &str) -> Result<(), KeyError> {
-        let given = SealingKey::read(key).ok_or(KeyError::NoKey)?;
-        let _changing = self.0.file.lock();
-        let mut now = read(&self.0.path)?;
-        now.retain(|known| known.id != given.id);
-        let now = add(&self.0.path, given, now)?;
-        self.set_keys(now, "");
+        let new_key = SealingKey::read(key).ok_or(KeyError::NoKey)?;
+        let _guard = self.0.file.lock();
+        let mut on_disk = read(&self.0.path)?;
+        on_disk.retain(|known| known.id != new_key.id);
+        let on_disk = prepend_key(&self.0.path, new_key, on_disk)?;
+        self.set_keys(on_disk, "");
         Ok(())
     }
 
@@ -290,22 +293,22 @@ impl KeyRing {
     /// Activates the next key and returns its ID.
     pub(crate) fn rotate(&self) -> Result<String, KeyError> {
         let next = self.next_id()?;
-        self.encrypt_by(&next)?;
+        self.activate(&next)?;
         Ok(next)
     }
 
     /// Encrypts with the key of this ID from now on, and moves it to the first line of the file,
     /// from which the next rotation starts.
-    pub(crate) fn encrypt_by(&self, id: &str) -> Result<(), KeyError> {
-        if self.first() == id {
+    pub(crate) fn activate(&self, id: &str) -> Result<(), KeyError> {
+        if self.active_id() == id {
             return Ok(());
         }
         self.check_key(id)?;
-        let _changing = self.0.file.lock();
+        let _guard = self.0.file.lock();
         self.set_keys(self.keys().to_vec(), id);
         if read(&self.0.path)?.first().is_none_or(|first| first.id != id) {
             // If the file is managed by others, it stays as they wrote it.
-            let _as_it_is = write(&self.0.path, &self.keys());
+            let _ignored = write(&self.0.path, &self.keys());
         }
         Ok(())
     }
@@ -317,11 +320,11 @@ impl KeyRing {
         if has(&self.keys()) {
             return Ok(());
         }
-        let now = read(&self.0.path)?;
-        if !has(&now) {
+        let on_disk = read(&self.0.path)?;
+        if !has(&on_disk) {
             return Err(KeyError::Missing { id: id.to_owned(), path: self.0.path.clone() });
         }
-        self.set_keys(now, &self.first());
+        self.set_keys(on_disk, &self.active_id());
         Ok(())
     }
 
@@ -335,9 +338,9 @@ impl KeyRing {
         }
         let keys = self.keys();
         let first = keys.first().expect("stores call `ready` before they write");
-        let salt = random::<SALT>();
+        let salt = random::<SALT_BYTES>();
         let mut sealed = json.to_vec();
-        let done = first.cipher(&salt).seal_in_place_append_tag(nonce(), associated(key), &mut sealed);
+        let done = first.cipher(&salt).seal_in_place_append_tag(nonce(), associated_data(key), &mut sealed);
         done.expect("the object is within the maximum length of the cipher");
         Bytes::from(format!("{SEALED_PREFIX}{}:{}\"", first.id, STANDARD.encode([&salt[..], &sealed].concat())))
     }
@@ -353,11 +356,15 @@ impl KeyRing {
         let (id, text) = rest.split_once(':').ok_or_else(altered)?;
         self.check_key(id)?;
         let bytes = STANDARD.decode(text).map_err(|_| altered())?;
-        let (salt, sealed) = bytes.split_at_checked(SALT).ok_or_else(altered)?;
+        let (salt, sealed) = bytes.split_at_checked(SALT_BYTES).ok_or_else(altered)?;
         let mut sealed = sealed.to_vec();
         let keys = self.keys();
-        let by = keys.iter().find(|key| key.id == id).ok_or_else(altered)?;
-        let length = by.cipher(salt).open_in_place(nonce(), associated(key), &mut sealed).map_err(|_| altered())?.len();
+        let sealing_key = keys.iter().find(|key| key.id == id).ok_or_else(altered)?;
+        let length = sealing_key
+            .cipher(salt)
+            .open_in_place(nonce(), associated_data(key), &mut sealed)
+            .map_err(|_| altered())?
+            .len();
         sealed.truncate(length);
         Ok(Cow::Owned(sealed))
     }
@@ -365,11 +372,11 @@ impl KeyRing {
     /// Returns whether the stored form uses the current key, if it needs one.
     #[cfg(any(test, feature = "sql"))]
     pub(crate) fn is_current(&self, kind: Kind, written: &[u8]) -> bool {
-        let by_first = |keys: &[SealingKey]| {
+        let uses_active_key = |keys: &[SealingKey]| {
             let rest = written.strip_prefix(SEALED_PREFIX.as_bytes());
             rest.zip(keys.first()).is_some_and(|(rest, first)| rest.starts_with(first.id.as_bytes()))
         };
-        kind != Kind::Secret || by_first(&self.keys())
+        kind != Kind::Secret || uses_active_key(&self.keys())
     }
 }
 
@@ -391,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_opens_under_its_name_alone() {
+    fn ciphertext_decrypts_only_under_its_own_name() {
         let dir = tempfile::tempdir().expect("a directory");
         let ring = ring(&dir);
         let sealed = ring.seal(&secret("a"), Bytes::from_static(JSON));
@@ -417,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_grows_at_its_head_and_opens_what_older_keys_sealed() {
+    fn rotation_prepends_a_key_and_older_keys_still_decrypt() {
         let dir = tempfile::tempdir().expect("a directory");
         let ring = ring(&dir);
         let mode = fs::metadata(ring.path()).expect("made").permissions().mode();
@@ -448,12 +455,12 @@ mod tests {
         let former = ring.ready().expect("there");
         let next = ring.next().expect("readable");
         [&ring, &other, &other].into_iter().for_each(|ring| ring.learn(&next).expect("a key"));
-        assert_eq!(ring.next().expect("readable"), next, "asked again it is the same");
-        assert!([&ring, &other].iter().all(|ring| ring.first() == former), "it encrypts nothing yet");
+        assert_eq!(ring.next().expect("readable"), next, "a second call returns the same key");
+        assert!([&ring, &other].iter().all(|ring| ring.active_id() == former), "it encrypts nothing yet");
         let id = ring.rotate().expect("readable");
         let sealed = ring.seal(&secret("a"), Bytes::from_static(JSON));
         assert_eq!(&*other.unseal(&secret("a"), &sealed).expect("it was given"), JSON);
-        other.encrypt_by(&id).expect("it was given");
+        other.activate(&id).expect("it was given");
         let files = [&ring, &other].map(|ring| fs::read_to_string(ring.path()).expect("readable"));
         assert_eq!(files[0], files[1]);
         // After servers have agreed on a key, its position in the file does not make it the next
@@ -461,21 +468,21 @@ mod tests {
         let text: String = files[0].lines().rev().map(|line| format!("{line}\n")).collect();
         fs::write(other.path(), text).expect("writable");
         let again = KeyRing::open(other.path()).expect("readable");
-        again.encrypt_by(&id).expect("there");
+        again.activate(&id).expect("there");
         assert_eq!(fs::read_to_string(other.path()).expect("readable"), files[0]);
         assert!(matches!(other.learn("short"), Err(KeyError::NoKey)));
     }
 
     #[test]
-    fn wrong_keys_are_told_by_name() {
+    fn errors_identify_missing_and_invalid_keys() {
         let dir = tempfile::tempdir().expect("a directory");
         let sealed = ring(&dir).seal(&secret("a"), Bytes::from_static(JSON));
         let other = KeyRing::open(dir.path().join("other")).expect("there is none yet");
-        let told = other.unseal(&secret("a"), &sealed).expect_err("it has no key").to_string();
-        assert!(told.contains("which is missing in") && told.contains("--encryption-keys"), "{told}");
+        let message = other.unseal(&secret("a"), &sealed).expect_err("it has no key").to_string();
+        assert!(message.contains("which is missing in") && message.contains("--encryption-keys"), "{message}");
         assert!(!other.path().exists(), "nothing was made in its place");
         fs::write(other.path(), "# mine\n\nnonsense\n").expect("writable");
-        let told = KeyRing::open(other.path()).expect_err("no key").to_string();
-        assert!(told.contains("invalid key in line 3"), "{told}");
+        let message = KeyRing::open(other.path()).expect_err("no key").to_string();
+        assert!(message.contains("invalid key in line 3"), "{message}");
     }
 }

@@ -61,16 +61,16 @@ pub enum JournalError {
 
 /// An open line file.
 #[derive(Debug)]
-pub(crate) struct Lines {
+pub(crate) struct LineFile {
     path: PathBuf,
     pub(crate) file: File,
     /// Length of the file in bytes.
     length: u64,
     /// Reason why the file can no longer be written. All acknowledged lines are in it.
-    pub(crate) broken: Option<String>,
+    pub(crate) failure: Option<String>,
 }
 
-impl Lines {
+impl LineFile {
     /// Opens or creates the file and returns the result of `read`. An incomplete last line is
     /// dropped: it comes from a crash during a write that was never acknowledged.
     pub(crate) fn open<T>(
@@ -80,11 +80,11 @@ impl Lines {
         let io_error = |source| JournalError::Io { path: path.to_owned(), source };
         let mut options = OpenOptions::new();
         let file = options.read(true).append(true).create(true).mode(0o600).open(path).map_err(io_error)?;
-        let mut reader = Reader { path, lines: BufReader::new(&file), number: 0, whole: 0 };
-        let told = read(&mut reader)?;
-        let length = reader.whole;
+        let mut reader = Reader { path, lines: BufReader::new(&file), number: 0, complete_bytes: 0 };
+        let content = read(&mut reader)?;
+        let length = reader.complete_bytes;
         file.set_len(length).map_err(io_error)?;
-        Ok((Lines { path: path.to_owned(), file, length, broken: None }, told))
+        Ok((LineFile { path: path.to_owned(), file, length, failure: None }, content))
     }
 
     /// Returns the length of the file in bytes.
@@ -93,11 +93,11 @@ impl Lines {
     }
 
     /// Returns an error if the file accepts no more lines.
-    pub(crate) fn usable(&self) -> Result<(), String> {
-        match &self.broken {
+    pub(crate) fn check_writable(&self) -> Result<(), String> {
+        match &self.failure {
             None => Ok(()),
-            Some(why) => Err(format!(
-                "writing the journal {} failed ({why}): no more changes until a restart; free disk space and restart",
+            Some(reason) => Err(format!(
+                "writing the journal {} failed ({reason}): no more changes until a restart; free disk space and restart",
                 self.path.display()
             )),
         }
@@ -106,14 +106,14 @@ impl Lines {
     /// Appends whole lines atomically. If a failed write cannot be undone, the file accepts nothing
     /// more.
     pub(crate) fn append(&mut self, text: &[u8]) -> Result<(), String> {
-        self.usable()?;
+        self.check_writable()?;
         let Err(error) = self.file.write_all(text) else {
             self.length += text.len() as u64;
             return Ok(());
         };
-        if let Err(worse) = self.file.set_len(self.length) {
-            self.broken = Some(format!("{error}, then {worse}"));
-            self.usable()?;
+        if let Err(truncate_error) = self.file.set_len(self.length) {
+            self.failure = Some(format!("{error}, then {truncate_error}"));
+            self.check_writable()?;
         }
         Err(format!(
             "writing the journal {} failed ({error}): nothing was changed; free disk space and retry",
@@ -145,7 +145,7 @@ pub(crate) struct Reader<'a> {
     lines: BufReader<&'a File>,
     number: usize,
     /// Total length of the complete lines in bytes.
-    whole: u64,
+    complete_bytes: u64,
 }
 
 impl Reader<'_> {
@@ -158,17 +158,17 @@ impl Reader<'_> {
             return Ok(None);
         }
         self.number += 1;
-        self.whole += count as u64;
+        self.complete_bytes += count as u64;
         String::from_utf8(line).map(Some).map_err(|e| self.damaged(e))
     }
 
     /// Returns an error for the last line that was read.
-    pub(crate) fn damaged(&self, what: impl std::fmt::Display) -> JournalError {
-        JournalError::Damaged { path: self.path.to_owned(), line: self.number, what: what.to_string() }
+    pub(crate) fn damaged(&self, reason: impl std::fmt::Display) -> JournalError {
+        JournalError::Damaged { path: self.path.to_owned(), line: self.number, what: reason.to_string() }
     }
 
     /// Returns an error if this version does not support the file's format.
-    pub(crate) fn format(&self, found: u32, known: u32) -> Result<(), JournalError> {
+    pub(crate) fn check_format(&self, found: u32, known: u32) -> Result<(), JournalError> {
         if (1..=known).contains(&found) {
             return Ok(());
         }

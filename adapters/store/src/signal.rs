@@ -27,7 +27,7 @@ pub(crate) enum Topic {
 #[derive(Debug, Default)]
 struct Subscribers {
     /// Number of notifications, since the signal can fire without a new number.
-    rings: u64,
+    notifications: u64,
     subscribers: usize,
     /// Wakers in the order of subscription. A tree, since there can be ten thousand and any of them
     /// may leave.
@@ -37,7 +37,7 @@ struct Subscribers {
 #[derive(Debug)]
 struct State {
     value: u64,
-    subscribed: u64,
+    last_id: u64,
     /// Subscribers of all topics.
     all: Subscribers,
     /// Subscribers of single topics.
@@ -55,7 +55,7 @@ impl State {
 
 impl Subscribers {
     fn notify(&mut self) -> BTreeMap<u64, Waker> {
-        self.rings += 1;
+        self.notifications += 1;
         std::mem::take(&mut self.waiting)
     }
 }
@@ -63,12 +63,12 @@ impl Subscribers {
 impl Signal {
     pub(crate) fn new(value: u64) -> Self {
         let (all, topics) = (Subscribers::default(), BTreeMap::new());
-        Signal(Arc::new(Mutex::new(State { value, subscribed: 0, all, topics })))
+        Signal(Arc::new(Mutex::new(State { value, last_id: 0, all, topics })))
     }
 
     /// Sets the number and wakes the subscribers of all topics and of these ones, in the order of
     /// subscription.
-    pub(crate) fn ring(&self, value: u64, topics: &BTreeSet<Topic>) {
+    pub(crate) fn notify(&self, value: u64, topics: &BTreeSet<Topic>) {
         let woken = {
             let mut state = self.0.lock();
             state.value = value;
@@ -89,20 +89,20 @@ impl Signal {
     /// Sets the number and wakes all subscribers.
     pub(crate) fn notify_all(&self, value: u64) {
         let topics = self.0.lock().topics.keys().cloned().collect();
-        self.ring(value, &topics);
+        self.notify(value, &topics);
     }
 
     /// Subscribes to a topic, or to all. Earlier notifications count as seen.
     pub(crate) fn subscribe(&self, topic: Option<Topic>) -> Subscriber {
         let mut state = self.0.lock();
-        state.subscribed += 1;
-        let id = state.subscribed;
+        state.last_id += 1;
+        let id = state.last_id;
         if let Some(topic) = &topic {
             state.topics.entry(topic.clone()).or_default();
         }
-        let entered = state.topic(topic.as_ref());
-        entered.subscribers += 1;
-        let seen = entered.rings;
+        let group = state.topic(topic.as_ref());
+        group.subscribers += 1;
+        let seen = group.notifications;
         drop(state);
         Subscriber { signal: self.clone(), topic, id, seen }
     }
@@ -121,7 +121,7 @@ impl Subscriber {
     /// Returns the number, and marks all notifications as seen.
     pub(crate) fn mark_seen(&mut self) -> u64 {
         let mut state = self.signal.0.lock();
-        self.seen = state.topic(self.topic.as_ref()).rings;
+        self.seen = state.topic(self.topic.as_ref()).notifications;
         state.value
     }
 
@@ -133,8 +133,8 @@ impl Subscriber {
     fn poll_notified(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.signal.0.lock();
         let topic = state.topic(self.topic.as_ref());
-        if topic.rings != self.seen {
-            self.seen = topic.rings;
+        if topic.notifications != self.seen {
+            self.seen = topic.notifications;
             return Poll::Ready(());
         }
         match topic.waiting.get_mut(&self.id) {
@@ -167,63 +167,63 @@ mod tests {
     use std::sync::Mutex as StdMutex;
     use std::task::Wake;
 
-    struct Noted(usize, Arc<StdMutex<Vec<usize>>>);
+    struct RecordingWaker(usize, Arc<StdMutex<Vec<usize>>>);
 
-    impl Wake for Noted {
+    impl Wake for RecordingWaker {
         fn wake(self: Arc<Self>) {
             self.1.lock().expect("no holder panics").push(self.0);
         }
     }
 
     /// Polls a wait once, as the task with this number.
-    fn poll(subscriber: &mut Subscriber, number: usize, noted: &Arc<StdMutex<Vec<usize>>>) -> bool {
-        let waker = Waker::from(Arc::new(Noted(number, noted.clone())));
+    fn poll(subscriber: &mut Subscriber, number: usize, woken: &Arc<StdMutex<Vec<usize>>>) -> bool {
+        let waker = Waker::from(Arc::new(RecordingWaker(number, woken.clone())));
         let wait = pin!(subscriber.notified());
         wait.poll(&mut Context::from_waker(&waker)).is_ready()
     }
 
     #[test]
     fn wakes_in_the_order_of_subscription() {
-        let (signal, noted) = (Signal::new(0), Arc::<StdMutex<Vec<usize>>>::default());
+        let (signal, woken) = (Signal::new(0), Arc::<StdMutex<Vec<usize>>>::default());
         let mut all: Vec<Subscriber> = (0..100).map(|_| signal.subscribe(None)).collect();
         for (number, subscriber) in all.iter_mut().enumerate().rev() {
-            assert!(!poll(subscriber, number, &noted));
+            assert!(!poll(subscriber, number, &woken));
         }
-        signal.ring(7, &BTreeSet::new());
-        assert_eq!(*noted.lock().expect("no holder panics"), (0..100).collect::<Vec<_>>());
+        signal.notify(7, &BTreeSet::new());
+        assert_eq!(*woken.lock().expect("no holder panics"), (0..100).collect::<Vec<_>>());
         assert_eq!(all[3].mark_seen(), 7);
-        assert!(!poll(&mut all[3], 3, &noted), "it was heard");
-        assert!(poll(&mut all[4], 4, &noted), "it was not");
+        assert!(!poll(&mut all[3], 3, &woken), "the notification was consumed");
+        assert!(poll(&mut all[4], 4, &woken), "it was not");
     }
 
     #[test]
-    fn a_wait_that_is_given_up_loses_no_ring_and_leaves_nothing_behind() {
-        let (signal, noted) = (Signal::new(0), Arc::<StdMutex<Vec<usize>>>::default());
+    fn cancelled_wait_loses_no_notification_and_leaks_no_waker() {
+        let (signal, woken) = (Signal::new(0), Arc::<StdMutex<Vec<usize>>>::default());
         let mut subscriber = signal.subscribe(None);
-        assert!(!poll(&mut subscriber, 1, &noted), "the future is dropped here");
-        signal.ring(1, &BTreeSet::new());
-        assert!(poll(&mut subscriber, 2, &noted));
-        assert!(!poll(&mut subscriber, 2, &noted));
+        assert!(!poll(&mut subscriber, 1, &woken), "the future is dropped here");
+        signal.notify(1, &BTreeSet::new());
+        assert!(poll(&mut subscriber, 2, &woken));
+        assert!(!poll(&mut subscriber, 2, &woken));
         drop(subscriber);
         assert!(signal.0.lock().all.waiting.is_empty());
-        signal.ring(2, &BTreeSet::new());
-        assert_eq!(*noted.lock().expect("no holder panics"), [1]);
+        signal.notify(2, &BTreeSet::new());
+        assert_eq!(*woken.lock().expect("no holder panics"), [1]);
     }
 
     #[test]
-    fn a_topic_wakes_those_who_wait_for_it_and_for_everything() {
-        let (signal, noted) = (Signal::new(0), Arc::<StdMutex<Vec<usize>>>::default());
+    fn topic_wakes_its_own_and_global_subscribers() {
+        let (signal, woken) = (Signal::new(0), Arc::<StdMutex<Vec<usize>>>::default());
         let of = |node: &str| Topic::Node(node.into());
         let mut all = [Some("a"), None, Some("b"), Some("a")].map(|node| signal.subscribe(node.map(of)));
         let wait = |all: &mut [Subscriber; 4]| {
             for (number, subscriber) in all.iter_mut().enumerate() {
-                while poll(subscriber, number, &noted) {}
+                while poll(subscriber, number, &woken) {}
             }
         };
-        let woken = || std::mem::take(&mut *noted.lock().expect("no holder panics"));
+        let woken = || std::mem::take(&mut *woken.lock().expect("no holder panics"));
         for (topics, expected) in [(&["a"][..], &[0, 1, 3][..]), (&["a", "b", "c"], &[0, 1, 2, 3]), (&[], &[1])] {
             wait(&mut all);
-            signal.ring(1, &topics.iter().map(|node| of(node)).collect());
+            signal.notify(1, &topics.iter().map(|node| of(node)).collect());
             assert_eq!(woken(), expected, "{topics:?}");
             wait(&mut all);
         }

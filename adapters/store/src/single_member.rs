@@ -1,7 +1,7 @@
 //! Consensus port for a single server. It elects itself in a new term at each start, and its log
 //! entries are committed as soon as they are written. With a file, log and term survive restarts.
 
-use crate::lines::{JournalError, Lines, Reader};
+use crate::lines::{JournalError, LineFile, Reader};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -24,7 +24,7 @@ const MAX_LOG_BYTES: usize = 16 << 20;
 /// Maximum size of an entry, in bytes.
 const MAX_ENTRY_BYTES: usize = 1 << 20;
 /// The file is rewritten when it exceeds twice the size of the kept entries by this many bytes.
-const SLACK: u64 = 1 << 20;
+const REWRITE_SLACK_BYTES: u64 = 1 << 20;
 
 /// Reported election timeout. A single server never waits for it, but a cluster that grows from it
 /// starts with this value.
@@ -43,7 +43,7 @@ pub struct SingleMemberGroup {
 
 impl std::fmt::Debug for SingleMemberGroup {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GroupOfOne").field("member", &self.member).finish_non_exhaustive()
+        f.debug_struct("SingleMemberGroup").field("member", &self.member).finish_non_exhaustive()
     }
 }
 
@@ -56,7 +56,7 @@ struct Log {
     entries: VecDeque<(LogEntry, String)>,
     /// Total length of the lines in bytes.
     bytes: usize,
-    file: Option<Lines>,
+    file: Option<LineFile>,
 }
 
 /// First line of the file.
@@ -75,7 +75,7 @@ impl Log {
         let mut log = Log::default();
         let Some(first) = lines.line()? else { return Ok(log) };
         let header: Header = serde_json::from_str(&first).map_err(|e| lines.damaged(e))?;
-        lines.format(header.format, FORMAT)?;
+        lines.check_format(header.format, FORMAT)?;
         log.term = header.term;
         while let Some(text) = lines.line()? {
             let entry: LogEntry = serde_json::from_str(&text).map_err(|e| lines.damaged(e))?;
@@ -92,8 +92,8 @@ impl Log {
         self.bytes += line.len();
         self.entries.push_back((entry, line));
         while self.entries.len() > MAX_ENTRIES || self.bytes > MAX_LOG_BYTES {
-            let forgotten = self.entries.pop_front();
-            self.bytes -= forgotten.map_or(0, |(_, line)| line.len());
+            let evicted = self.entries.pop_front();
+            self.bytes -= evicted.map_or(0, |(_, line)| line.len());
         }
     }
 
@@ -109,15 +109,15 @@ impl Log {
         file.replace(text.as_bytes())
     }
 
-    fn is_long(&self) -> bool {
-        self.file.as_ref().is_some_and(|file| file.length() > 2 * self.bytes as u64 + SLACK)
+    fn needs_rewrite(&self) -> bool {
+        self.file.as_ref().is_some_and(|file| file.length() > 2 * self.bytes as u64 + REWRITE_SLACK_BYTES)
     }
 }
 
 impl SingleMemberGroup {
     /// Creates a cluster whose log is only in memory.
     pub fn new(member: &str, clock: Arc<dyn Clock>) -> Self {
-        Self::lead(member, clock, Log::default())
+        Self::elect_self(member, clock, Log::default())
     }
 
     /// Opens the cluster whose log is in this file, and creates the file if it does not exist.
@@ -126,8 +126,8 @@ impl SingleMemberGroup {
     /// If the file cannot be read or written, or is damaged before its last line. It then stays
     /// unchanged.
     pub fn open(path: &Path, member: &str, clock: Arc<dyn Clock>) -> Result<Self, JournalError> {
-        let (file, log) = Lines::open(path, Log::read)?;
-        let group = Self::lead(member, clock, Log { file: Some(file), ..log });
+        let (file, log) = LineFile::open(path, Log::read)?;
+        let group = Self::elect_self(member, clock, Log { file: Some(file), ..log });
         // The vote must be durable before it counts.
         group.log.lock().rewrite()?;
         Ok(group)
@@ -148,7 +148,7 @@ impl SingleMemberGroup {
     }
 
     /// Elects itself at the start: a single vote is a majority.
-    fn lead(member: &str, clock: Arc<dyn Clock>, mut log: Log) -> Self {
+    fn elect_self(member: &str, clock: Arc<dyn Clock>, mut log: Log) -> Self {
         log.term += 1;
         SingleMemberGroup { member: member.into(), clock, log: Mutex::new(log) }
     }
@@ -199,7 +199,7 @@ impl Consensus for SingleMemberGroup {
             file.append(line.as_bytes()).map_err(ConsensusError::Unavailable)?;
         }
         log.push(entry, line);
-        if log.is_long() {
+        if log.needs_rewrite() {
             // The entry is already written. A failed rewrite is retried with the next entry.
             let _ = log.rewrite();
         }
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn conforms_with_a_file_and_is_there_again() {
+    async fn conforms_with_a_file_and_survives_reopening() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("consensus");
         // Each part of the suite continues with the log of the previous one.
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn leads_after_those_who_led_before() {
+    async fn term_starts_after_earlier_leaders() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("consensus");
         let open = || SingleMemberGroup::open(&path, "a", clock()).expect("whole");
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_could_not_be_written_was_not_taken() {
+    async fn failed_append_leaves_the_log_unchanged() {
         let dir = tempfile::tempdir().expect("a directory");
         let group = SingleMemberGroup::open(&dir.path().join("consensus"), "a", clock()).expect("new");
         // A read-only file simulates a full disk.

@@ -64,7 +64,7 @@ pub enum StateFileError {
 
 /// The header line.
 #[derive(Deserialize)]
-struct Head {
+struct Header {
     steersman: String,
     format: u32,
     revision: u64,
@@ -74,7 +74,7 @@ struct Head {
 
 /// The footer line.
 #[derive(Deserialize)]
-struct End {
+struct Footer {
     sha256: String,
 }
 
@@ -96,11 +96,11 @@ fn hexadecimal(context: Context) -> String {
 
 /// Writer that returns the text in chunks.
 pub struct StateText {
-    head: Option<String>,
+    header: Option<String>,
     items: std::vec::IntoIter<Arc<Stored>>,
     /// Keys that encrypt Secrets; `None`: Secrets are in plain text.
     keys: Option<KeyRing>,
-    sum: Option<Context>,
+    checksum: Option<Context>,
 }
 
 impl std::fmt::Debug for StateText {
@@ -118,23 +118,28 @@ impl StateText {
     pub fn new(page: ListPage, time: Time, keys: Option<KeyRing>) -> Result<Self, KeyError> {
         keys.as_ref().map(KeyRing::ready).transpose()?;
         let (revision, objects) = (page.revision, page.items.len());
-        let head = format!(
+        let header = format!(
             "{{\"steersman\":\"state\",\"format\":{FORMAT},\"revision\":{revision},\"time\":\"{time}\",\"objects\":{objects}}}\n"
         );
-        Ok(StateText { head: Some(head), items: page.items.into_iter(), keys, sum: Some(Context::new(&SHA256)) })
+        Ok(StateText {
+            header: Some(header),
+            items: page.items.into_iter(),
+            keys,
+            checksum: Some(Context::new(&SHA256)),
+        })
     }
 
     fn line(&self, stored: &Stored, into: &mut BytesMut) {
         let text = |value: &str| serde_json::to_string(value).expect("strings always serialize to JSON");
         let Key { kind, namespace, name } = &stored.key;
-        let head = format!(
+        let header = format!(
             "{{\"kind\":\"{kind}\",\"namespace\":{},\"name\":{},\"revision\":{},\"by\":{},\"object\":",
             text(namespace),
             text(name),
             stored.revision,
             text(&stored.by)
         );
-        into.extend_from_slice(head.as_bytes());
+        into.extend_from_slice(header.as_bytes());
         // Not the shared cached JSON, which would stay in memory.
         let json = Bytes::from(stored.object.encode());
         into.extend_from_slice(
@@ -148,20 +153,20 @@ impl Iterator for StateText {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
-        let mut sum = self.sum.take()?;
-        let mut piece = BytesMut::with_capacity(CHUNK_BYTES + 4096);
-        piece.extend_from_slice(self.head.take().unwrap_or_default().as_bytes());
-        while piece.len() < CHUNK_BYTES {
+        let mut checksum = self.checksum.take()?;
+        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES + 4096);
+        chunk.extend_from_slice(self.header.take().unwrap_or_default().as_bytes());
+        while chunk.len() < CHUNK_BYTES {
             let Some(stored) = self.items.next() else {
-                sum.update(&piece);
-                piece.extend_from_slice(format!("{{\"sha256\":\"{}\"}}\n", hexadecimal(sum)).as_bytes());
-                return Some(piece.freeze());
+                checksum.update(&chunk);
+                chunk.extend_from_slice(format!("{{\"sha256\":\"{}\"}}\n", hexadecimal(checksum)).as_bytes());
+                return Some(chunk.freeze());
             };
-            self.line(&stored, &mut piece);
+            self.line(&stored, &mut chunk);
         }
-        sum.update(&piece);
-        self.sum = Some(sum);
-        Some(piece.freeze())
+        checksum.update(&chunk);
+        self.checksum = Some(checksum);
+        Some(chunk.freeze())
     }
 }
 
@@ -200,8 +205,8 @@ impl SavedObject {
     }
 
     fn stored(&self, keys: &KeyRing) -> Result<Stored, StateFileError> {
-        let wrong = |what: String| StateFileError::Foreign(format!("{}: {what}", self.key));
-        let object = Object::decode(self.key.kind, &self.json(keys)?).map_err(|error| wrong(error.to_string()))?;
+        let invalid = |reason: String| StateFileError::Foreign(format!("{}: {reason}", self.key));
+        let object = Object::decode(self.key.kind, &self.json(keys)?).map_err(|error| invalid(error.to_string()))?;
         Ok(Stored::new(self.key.clone(), self.revision, object).written_by(&self.by))
     }
 }
@@ -223,20 +228,21 @@ impl StateFile {
     /// # Errors
     /// The reason why the text is rejected.
     pub fn read(text: &str) -> Result<Self, StateFileError> {
-        let foreign = |what: &str| StateFileError::Foreign(what.to_owned());
+        let foreign = |reason: &str| StateFileError::Foreign(reason.to_owned());
         let first = text.lines().next().ok_or_else(|| foreign("it is empty"))?;
-        let head: Head = serde_json::from_str(first).map_err(|_| foreign("the header is invalid"))?;
-        if head.steersman != "state" || head.format == 0 {
+        let header: Header = serde_json::from_str(first).map_err(|_| foreign("the header is invalid"))?;
+        if header.steersman != "state" || header.format == 0 {
             return Err(foreign("the header is invalid"));
         }
-        if head.format > FORMAT {
-            return Err(StateFileError::Newer { found: head.format });
+        if header.format > FORMAT {
+            return Err(StateFileError::Newer { found: header.format });
         }
-        let (body, end) = text.strip_suffix('\n').and_then(|text| text.rsplit_once('\n')).ok_or(StateFileError::Cut)?;
-        let End { sha256: expected } = serde_json::from_str(end).map_err(|_| StateFileError::Cut)?;
-        let mut sum = Context::new(&SHA256);
-        sum.update(&text.as_bytes()[..=body.len()]);
-        let found = hexadecimal(sum);
+        let (body, footer) =
+            text.strip_suffix('\n').and_then(|text| text.rsplit_once('\n')).ok_or(StateFileError::Cut)?;
+        let Footer { sha256: expected } = serde_json::from_str(footer).map_err(|_| StateFileError::Cut)?;
+        let mut checksum = Context::new(&SHA256);
+        checksum.update(&text.as_bytes()[..=body.len()]);
+        let found = hexadecimal(checksum);
         if found != expected {
             return Err(StateFileError::Altered { found, expected });
         }
@@ -248,14 +254,14 @@ impl StateFile {
     /// # Errors
     /// The reason why the lines are rejected.
     pub fn of_lines(body: &str) -> Result<Self, StateFileError> {
-        let foreign = |what: &str| StateFileError::Foreign(what.to_owned());
+        let foreign = |reason: &str| StateFileError::Foreign(reason.to_owned());
         let first = body.lines().next().unwrap_or_default();
-        let head: Head = serde_json::from_str(first).map_err(|_| foreign("the header is invalid"))?;
-        let objects: Vec<SavedObject> = (2..).zip(body.lines().skip(1)).map(object).collect::<Result<_, _>>()?;
-        if objects.len() != head.objects {
-            return Err(foreign(&format!("it has {} objects instead of {}", objects.len(), head.objects)));
+        let header: Header = serde_json::from_str(first).map_err(|_| foreign("the header is invalid"))?;
+        let objects: Vec<SavedObject> = (2..).zip(body.lines().skip(1)).map(parse_object).collect::<Result<_, _>>()?;
+        if objects.len() != header.objects {
+            return Err(foreign(&format!("it has {} objects instead of {}", objects.len(), header.objects)));
         }
-        Ok(StateFile { revision: Revision(head.revision), time: head.time, objects })
+        Ok(StateFile { revision: Revision(header.revision), time: header.time, objects })
     }
 
     /// Returns the initial content for a store with these objects, including their UIDs, revisions
@@ -265,20 +271,20 @@ impl StateFile {
     /// # Errors
     /// If an object is encrypted with a key that is not in the ring, or is invalid for its kind.
     pub fn beginning(&self, keys: &KeyRing) -> Result<InitialState, StateFileError> {
-        let mut now = CurrentState::default();
+        let mut current = CurrentState::default();
         for object in &self.objects {
-            now.insert(object.stored(keys)?);
+            current.insert(object.stored(keys)?);
         }
-        (now.revision, now.time) = (Revision(self.revision.0.saturating_add(REVISION_OFFSET)), self.time);
-        Ok(InitialState(State::restored(now)))
+        (current.revision, current.time) = (Revision(self.revision.0.saturating_add(REVISION_OFFSET)), self.time);
+        Ok(InitialState(State::restored(current)))
     }
 }
 
-fn object((line, text): (usize, &str)) -> Result<SavedObject, StateFileError> {
-    let wrong = |what: String| StateFileError::Line { line, what };
-    let read: Line = serde_json::from_str(text).map_err(|error| wrong(error.to_string()))?;
+fn parse_object((line, text): (usize, &str)) -> Result<SavedObject, StateFileError> {
+    let invalid = |reason: String| StateFileError::Line { line, what: reason };
+    let read: Line = serde_json::from_str(text).map_err(|error| invalid(error.to_string()))?;
     let kind = Kind::ALL.iter().copied().find(|kind| kind.info().kind == read.kind);
-    let kind = kind.ok_or_else(|| wrong(format!("unknown kind {:?}", read.kind)))?;
+    let kind = kind.ok_or_else(|| invalid(format!("unknown kind {:?}", read.kind)))?;
     let key = Key::new(kind, &read.namespace, &read.name);
     Ok(SavedObject { key, revision: Revision(read.revision), by: read.by, written: read.object })
 }
@@ -310,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_saved_comes_back_whole() {
+    async fn saved_state_round_trips() {
         let dir = tempfile::tempdir().expect("a directory");
         let keys = KeyRing::open(dir.path().join("keys")).expect("readable");
         for given in [None, Some(keys.clone())] {
@@ -319,10 +325,10 @@ mod tests {
             let state = StateFile::read(&text).expect("whole");
             let secret = state.objects.iter().find(|object| object.key.kind == Kind::Secret).expect("it is there");
             assert_eq!(secret.is_encrypted(), encrypted);
-            let InitialState(began) = state.beginning(&keys).expect("its keys");
-            let told = |stored: &Arc<Stored>| (stored.key.clone(), stored.revision, stored.object.clone());
-            assert!(began.now.objects().map(told).eq(page.items.iter().map(told)));
-            assert!(began.now.revision.0 > page.revision.0 + 1_000_000, "nobody has seen such a revision");
+            let InitialState(restored) = state.beginning(&keys).expect("its keys");
+            let fields = |stored: &Arc<Stored>| (stored.key.clone(), stored.revision, stored.object.clone());
+            assert!(restored.current.objects().map(fields).eq(page.items.iter().map(fields)));
+            assert!(restored.current.revision.0 > page.revision.0 + 1_000_000, "no client has seen such a revision");
         }
         let (text, _) = text(Some(keys)).await;
         let others = KeyRing::open(dir.path().join("others")).expect("readable");
@@ -331,11 +337,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_as_it_was_written_is_refused_in_words() {
+    async fn modified_state_is_rejected_with_a_reason() {
         let (text, _) = text(None).await;
-        let refused = |text: &str, words: &str| {
-            let told = StateFile::read(text).expect_err(words).to_string();
-            assert!(told.contains(words), "{told}");
+        let refused = |text: &str, expected: &str| {
+            let message = StateFile::read(text).expect_err(expected).to_string();
+            assert!(message.contains(expected), "{message}");
         };
         refused("", "it is empty");
         refused("kind: Pod\n", "not a state saved by `steer state save`");

@@ -35,7 +35,7 @@ async fn pods_are_saved_by_their_revision() {
 }
 
 #[tokio::test]
-async fn lists_are_by_namespace_and_removal_is_told() {
+async fn lists_are_namespaced_and_removal_is_reported() {
     let pods = repository();
     for (namespace, name) in [("b", "x"), ("a", "y"), ("a", "x")] {
         PodRepository::save(&pods, pod(namespace, name)).await.expect("new");

@@ -68,7 +68,7 @@ impl ClusterBuilder {
         if let Some(path) =
             self.data_dir.as_deref().filter(|path| storage::is_replicated(self) && replication::has_files(path))
         {
-            return replication::others(path, keys).await;
+            return replication::other_server_names(path, keys).await;
         }
         let _unused = keys;
         Vec::new()

@@ -184,7 +184,7 @@ async fn read_replica(path: &Path, keys: &KeyRing, beginning: Option<InitialStat
             return Err(JournalError::Occupied { path: path.join("raft") }.into());
         }
         let term = beginning.term();
-        replication::begin(path, (keys, &Member::default()), (beginning, term)).await?;
+        replication::bootstrap_from(path, (keys, &Member::default()), (beginning, term)).await?;
     }
     let (beginning, others) = replication::read(path, keys).await?;
     let store = Replica::from(beginning).view().clone();
@@ -217,10 +217,10 @@ async fn replicated(options: &ClusterBuilder, home: &DataDirLease, opener: Opene
     let ground = replication::GroupConfig {
         path,
         keys: keys.clone(),
-        own: opener.member.clone(),
+        local: opener.member.clone(),
         clock: opener.clock.clone(),
-        doors: opener.doors.clone(),
-        wires: options.wires.clone(),
+        router: opener.doors.clone(),
+        partitions: options.wires.clone(),
     };
     let group = Arc::new(replication::open(ground, before).await?);
     let left = beside(path.join(FILE));

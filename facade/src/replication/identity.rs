@@ -9,10 +9,10 @@ use steersman_http::auth::pki::{PkiError, write_private};
 use steersman_raft::MemberId;
 
 /// Name of the file in the data directory.
-pub(super) const MEMBER: &str = "member.json";
+pub(super) const MEMBER_FILE: &str = "member.json";
 /// Member ID of the first server. The others use the revision of their join token, which is always
 /// greater.
-pub(super) const FOUNDER: MemberId = 1;
+pub(super) const FIRST_MEMBER_ID: MemberId = 1;
 /// The part of the file that every release can read. A file without a format has version 1.
 #[derive(Deserialize)]
 struct FormatHeader {
@@ -47,7 +47,7 @@ impl Identity {
 
     /// As [`Identity::read`], for a release that supports formats up to `known`.
     pub(super) fn read_up_to(directory: &Path, known: u32) -> Result<Option<Self>, GroupError> {
-        let path = directory.join(MEMBER);
+        let path = directory.join(MEMBER_FILE);
         let text = match std::fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -72,14 +72,15 @@ impl Identity {
     ///
     /// # Errors
     /// When the file cannot be read or written.
-    pub(super) fn note_format(directory: &Path, format: u32) -> Result<(), GroupError> {
+    pub(super) fn write_format(directory: &Path, format: u32) -> Result<(), GroupError> {
         let Some(identity) = Self::read_up_to(directory, format)? else { return Ok(()) };
-        let kept = Identity { format, ..identity }.keep(directory);
-        kept.map_err(|error| GroupError::Io { path: directory.join(MEMBER), source: std::io::Error::other(error) })
+        let saved = Identity { format, ..identity }.save(directory);
+        saved
+            .map_err(|error| GroupError::Io { path: directory.join(MEMBER_FILE), source: std::io::Error::other(error) })
     }
 
-    pub(super) fn keep(&self, directory: &Path) -> Result<(), PkiError> {
-        write_private(&directory.join(MEMBER), &serde_json::to_string(self).expect("strings always serialize"))
+    pub(super) fn save(&self, directory: &Path) -> Result<(), PkiError> {
+        write_private(&directory.join(MEMBER_FILE), &serde_json::to_string(self).expect("strings always serialize"))
     }
 }
 
@@ -88,11 +89,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_newer_version_wrote_is_not_taken_for_damage() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn newer_format_is_not_reported_as_damage() {
+        let dir = tempfile::tempdir().expect("a folder");
         let read = |text: &str| {
-            std::fs::write(folder.path().join(MEMBER), text).expect("written");
-            Identity::read(folder.path())
+            std::fs::write(dir.path().join(MEMBER_FILE), text).expect("written");
+            Identity::read(dir.path())
         };
         assert!(
             matches!(read(r#"{"id": 7}"#), Ok(Some(Identity { id: 7, .. }))),
@@ -100,8 +101,8 @@ mod tests {
         );
         assert!(matches!(read(r#"{"format": 2, "member": "b"}"#), Err(GroupError::Newer { found: 2, known: 1, .. })));
         assert!(matches!(read(r#"{"format": 1, "member": "b"}"#), Err(GroupError::Unreadable { .. })));
-        Identity::new(8, Vec::new()).keep(folder.path()).expect("written");
-        let kept = std::fs::read_to_string(folder.path().join(MEMBER)).expect("a file");
-        assert_eq!(kept, r#"{"format":1,"id":8,"servers":[]}"#);
+        Identity::new(8, Vec::new()).save(dir.path()).expect("written");
+        let saved = std::fs::read_to_string(dir.path().join(MEMBER_FILE)).expect("a file");
+        assert_eq!(saved, r#"{"format":1,"id":8,"servers":[]}"#);
     }
 }

@@ -1,9 +1,9 @@
 //! The [`Membership`] port of this server. It refuses changes that would reduce the fault tolerance
 //! of the Raft cluster.
 
+use super::promotion::is_healthy;
 use super::raft_handler::RaftHandler;
-use super::votes::is_healthy;
-use super::{GroupError, PEERS, POLL_INTERVAL, issue_certificate};
+use super::{GroupError, PEERS_DIR, POLL_INTERVAL, issue_certificate};
 use crate::cluster::StartError;
 use async_trait::async_trait;
 use std::collections::BTreeMap;
@@ -32,11 +32,11 @@ pub(crate) struct Group {
     member: Member,
     path: PathBuf,
     keys: KeyRing,
-    guest: Arc<RaftHandler>,
+    handler: Arc<RaftHandler>,
     /// Connections to the other servers.
-    way: Arc<TlsPeers>,
+    transport: Arc<TlsPeers>,
     /// Set when this server has left the cluster; holds the reason, or `None` if it was removed.
-    dismissed: Arc<tokio::sync::OnceCell<Option<String>>>,
+    departure: Arc<tokio::sync::OnceCell<Option<String>>>,
 }
 
 impl std::fmt::Debug for Group {
@@ -45,9 +45,9 @@ impl std::fmt::Debug for Group {
     }
 }
 
-fn failed(error: MemberError) -> MembershipError {
+fn to_membership_error(error: MemberError) -> MembershipError {
     match error {
-        MemberError::Impossible(why) => MembershipError::Refused(why),
+        MemberError::Impossible(reason) => MembershipError::Refused(reason),
         other => MembershipError::Unavailable(other.to_string()),
     }
 }
@@ -56,19 +56,19 @@ impl Group {
     pub(super) fn new(
         member: Member,
         (path, keys): (PathBuf, KeyRing),
-        (guest, way): (Arc<RaftHandler>, Arc<TlsPeers>),
+        (handler, transport): (Arc<RaftHandler>, Arc<TlsPeers>),
     ) -> Self {
-        Group { member, path, keys, guest, way, dismissed: Arc::default() }
+        Group { member, path, keys, handler, transport, departure: Arc::default() }
     }
 
     /// Issues a new certificate, presents it to the other servers from now on, and returns it
     /// (PEM).
     pub(crate) fn renew_certificate(&self) -> Result<String, StartError> {
-        let shown = issue_certificate(&self.path, self.member.id())?;
-        let unusable = |source| GroupError::Io { path: self.path.join(PEERS), source };
-        self.guest.renew(&shown).map_err(unusable)?;
-        self.way.renew(&shown).map_err(unusable)?;
-        Ok(shown.certificate)
+        let peer_keys = issue_certificate(&self.path, self.member.id())?;
+        let unusable = |source| GroupError::Io { path: self.path.join(PEERS_DIR), source };
+        self.handler.renew(&peer_keys).map_err(unusable)?;
+        self.transport.renew(&peer_keys).map_err(unusable)?;
+        Ok(peer_keys.certificate)
     }
 
     pub(crate) fn member(&self) -> &Member {
@@ -77,25 +77,25 @@ impl Group {
 
     /// Stops the Raft member.
     pub(crate) async fn close(&self) {
-        self.guest.leave(true);
+        self.handler.set_closed(true);
         self.member.close().await;
     }
 
     /// Rejects servers that join or reconnect, because the objects are in another store.
-    pub(crate) fn reject_joins(&self, secluded: bool) {
-        self.guest.leave(secluded);
+    pub(crate) fn reject_joins(&self, reject: bool) {
+        self.handler.set_closed(reject);
     }
 
     /// Finds a server by name, and returns the status of the cluster with its ID. Waits for a
     /// leader, since only a leader can change the membership.
     async fn find(&self, name: &str) -> Result<(GroupStatus, MemberId), MembershipError> {
-        let begun = tokio::time::Instant::now();
+        let started = tokio::time::Instant::now();
         let mut status = self.status().await;
         while !status.servers.iter().any(|server| server.role == ServerRole::Leader) {
-            if begun.elapsed() > LEADER_TIMEOUT {
-                let why = "no leader elected: a majority of the servers is unreachable, and the membership cannot \
+            if started.elapsed() > LEADER_TIMEOUT {
+                let reason = "no leader elected: a majority of the servers is unreachable, and the membership cannot \
                     change until it is back";
-                return Err(MembershipError::Unavailable(why.into()));
+                return Err(MembershipError::Unavailable(reason.into()));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
             status = self.status().await;
@@ -107,20 +107,20 @@ impl Group {
 
 /// Returns why removing a server would reduce the fault tolerance, or `None` if it would not.
 fn removal_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
-    let votes = |server: &&ServerStatus| server.role != ServerRole::Learner;
-    let (left, gone): (Vec<_>, Vec<_>) = status.servers.iter().partition(|server| server.id != id);
-    if gone.iter().all(|server| !votes(server)) {
+    let is_voter = |server: &&ServerStatus| server.role != ServerRole::Learner;
+    let (remaining, removed): (Vec<_>, Vec<_>) = status.servers.iter().partition(|server| server.id != id);
+    if removed.iter().all(|server| !is_voter(server)) {
         return None;
     }
-    let voters = left.iter().copied().filter(votes).count();
-    let well = left.iter().copied().filter(votes).filter(|server| is_healthy(server)).count();
-    if well * 2 <= voters {
+    let voters = remaining.iter().copied().filter(is_voter).count();
+    let healthy = remaining.iter().copied().filter(is_voter).filter(|server| is_healthy(server)).count();
+    if healthy * 2 <= voters {
         return Some(format!(
-            "only {well} of the {voters} remaining voters are healthy, and the cluster would lose its quorum"
+            "only {healthy} of the {voters} remaining voters are healthy, and the cluster would lose its quorum"
         ));
     }
-    let heirs = left.iter().filter(|server| server.role == ServerRole::Learner && is_healthy(server)).count();
-    (voters % 2 == 0 && heirs == 0).then(|| {
+    let learners = remaining.iter().filter(|server| server.role == ServerRole::Learner && is_healthy(server)).count();
+    (voters % 2 == 0 && learners == 0).then(|| {
         format!(
             "{voters} voters would remain, which tolerate no more failures than {}: add another server first (`steer \
                 cluster add`)",
@@ -135,8 +135,8 @@ fn promotion_objection(status: &GroupStatus, id: MemberId) -> Option<String> {
     let (learners, voters): (Vec<_>, Vec<_>) =
         status.servers.iter().partition(|server| server.role == ServerRole::Learner);
     let is_new = learners.iter().any(|server| server.id == id);
-    let follows = learners.iter().any(|server| server.id != id && is_healthy(server));
-    (is_new && voters.len() % 2 == 1 && !follows).then(|| {
+    let has_second_learner = learners.iter().any(|server| server.id != id && is_healthy(server));
+    (is_new && voters.len() % 2 == 1 && !has_second_learner).then(|| {
         format!(
             "{} voters tolerate no more failures than {}, and need one more server for a quorum: add another server \
                 (`steer cluster add`), and both become voters",
@@ -158,18 +158,18 @@ impl Membership for Group {
                 GroupRole::Voter => ServerRole::Voter,
                 GroupRole::Learner => ServerRole::Learner,
             },
-            behind: server.behind,
-            heard: server.heard,
+            behind: server.lag,
+            heard: server.last_contact,
         };
         GroupStatus { term: status.term, servers: status.members.into_iter().map(server).collect() }
     }
 
     async fn troubles(&self) -> BTreeMap<u64, String> {
-        self.member.troubles().await
+        self.member.leadership_blockers().await
     }
 
     async fn inheritance(&self) -> Result<JoinBundle, MembershipError> {
-        if self.guest.has_left() {
+        if self.handler.is_closed() {
             return Err(MembershipError::Refused("the objects of this cluster were moved to another store".into()));
         }
         let read = |name: &str| {
@@ -189,34 +189,35 @@ impl Membership for Group {
         if status.servers.len() == 1 {
             return Err(MembershipError::Refused("this is the only server: to end the cluster, stop it".into()));
         }
-        if let Some(why) = removal_objection(&status, id).filter(|_| !force) {
-            return Err(MembershipError::Refused(format!("{why}; --force removes it anyway")));
+        if let Some(reason) = removal_objection(&status, id).filter(|_| !force) {
+            return Err(MembershipError::Refused(format!("{reason}; --force removes it anyway")));
         }
-        self.member.remove_member(id).await.map_err(failed)
+        self.member.remove_member(id).await.map_err(to_membership_error)
     }
 
     async fn promote(&self, name: &str) -> Result<(), MembershipError> {
         let (status, id) = self.find(name).await?;
-        if let Some(why) = promotion_objection(&status, id) {
-            return Err(MembershipError::Refused(why));
+        if let Some(reason) = promotion_objection(&status, id) {
+            return Err(MembershipError::Refused(reason));
         }
-        self.member.promote(id).await.map_err(failed)
+        self.member.promote(id).await.map_err(to_membership_error)
     }
 
     async fn transfer_leader(&self, name: &str) -> Result<(), MembershipError> {
         let (_, id) = self.find(name).await?;
-        self.member.transfer_leader(id).await.map_err(failed)
+        self.member.transfer_leader(id).await.map_err(to_membership_error)
     }
 
     async fn resign(&self) {
-        let (status, own) = (self.member.status().await, self.member.id());
-        let heir = status.members.iter().filter(|other| other.id != own && other.role == GroupRole::Voter);
-        let heir = heir
-            .filter(|other| other.heard.is_some_and(|heard| heard < MAX_SILENCE))
-            .min_by_key(|other| (other.behind, other.heard));
-        if let (true, Some(heir)) = (status.leader == Some(own), heir) {
+        let (status, own_id) = (self.member.status().await, self.member.id());
+        let successor = status.members.iter().filter(|other| other.id != own_id && other.role == GroupRole::Voter);
+        let successor = successor
+            .filter(|other| other.last_contact.is_some_and(|silence| silence < MAX_SILENCE))
+            .min_by_key(|other| (other.lag, other.last_contact));
+        if let (true, Some(successor)) = (status.leader == Some(own_id), successor) {
             // If the transfer fails, the others elect a leader after the election timeout.
-            let _led = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, self.member.transfer_leader(heir.id)).await;
+            let _ignored =
+                tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, self.member.transfer_leader(successor.id)).await;
         }
     }
 
@@ -224,17 +225,17 @@ impl Membership for Group {
         let end = async {
             let failure = tokio::select! {
                 biased;
-                why = self.member.halted() => Some(why),
+                reason = self.member.halted() => Some(reason),
                 () = self.member.removed() => None,
             };
             self.close().await;
             failure
         };
-        self.dismissed.get_or_init(|| end).await;
+        self.departure.get_or_init(|| end).await;
     }
 
     fn failure(&self) -> Option<String> {
-        self.dismissed.get().cloned().flatten()
+        self.departure.get().cloned().flatten()
     }
 }
 
@@ -245,18 +246,18 @@ mod tests {
 
     /// Builds servers 1, 2, …, each with its role and the seconds since its last heartbeat.
     fn group(servers: &[(ServerRole, u64)]) -> GroupStatus {
-        let server = |(id, (role, heard)): (u64, &(ServerRole, u64))| ServerStatus {
+        let server = |(id, (role, silence)): (u64, &(ServerRole, u64))| ServerStatus {
             id,
             member: ports::Member::default(),
             role: *role,
             behind: Some(0),
-            heard: Some(Duration::from_secs(*heard)),
+            heard: Some(Duration::from_secs(*silence)),
         };
         GroupStatus { term: 1, servers: (1..).zip(servers).map(server).collect() }
     }
 
     #[test]
-    fn a_group_is_not_made_worse() {
+    fn removal_must_not_reduce_fault_tolerance() {
         let three = group(&[(Leader, 0), (Voter, 0), (Voter, 60)]);
         assert!(
             removal_objection(&three, 3)
@@ -273,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_are_not_made_even_for_nothing() {
+    fn promotion_to_an_even_voter_count_needs_a_second_learner() {
         let two = group(&[(Leader, 0), (Learner, 0)]);
         assert!(promotion_objection(&two, 2).expect("two votes").contains("2 voters tolerate no more failures than 1"));
         assert_eq!(

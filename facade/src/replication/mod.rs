@@ -6,18 +6,18 @@ mod formats;
 mod identity;
 mod membership;
 mod partitions;
+mod promotion;
 mod raft_handler;
 mod servers;
-mod votes;
 
 pub(crate) use membership::Group;
 pub(crate) use partitions::Partitions;
+pub(crate) use promotion::promote_learners;
 pub use servers::{Servers, ServersBuilder};
-pub(crate) use votes::promote_learners;
 
 use crate::cluster::StartError;
 use crate::live::{OsEntropy, TokioSpawner};
-use identity::{FOUNDER, Identity, MEMBER};
+use identity::{FIRST_MEMBER_ID, Identity, MEMBER_FILE};
 use partitions::PartitionedPeers;
 use raft_handler::RaftHandler;
 use std::future::Future;
@@ -30,14 +30,14 @@ use steersman_http::auth::pki::{Authority, write_private};
 use steersman_http::serve::SniRouter;
 use steersman_http::{ApiService, ClientError, JoinToken, join_servers};
 use steersman_raft::{
-    Disk as _, Folder, Host, Member, MemberError, MemberId, Peer, PeerKeys, Settings, Timing, TlsPeers,
+    Disk as _, Host, LocalDisk, Member, MemberError, MemberId, Peer, PeerKeys, Settings, Timing, TlsPeers,
 };
 use steersman_store::{InitialState, KeyRing};
 
 /// Folder of the Raft log and its snapshots.
-const FOLDER: &str = "raft";
+const RAFT_DIR: &str = "raft";
 /// Folder of the CA that signs the certificates between servers.
-const PEERS: &str = "peers";
+const PEERS_DIR: &str = "peers";
 /// Interval between checks whether the server has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between log lines while the server waits for the others.
@@ -139,31 +139,31 @@ pub(crate) struct GroupConfig<'a> {
     pub(crate) path: &'a Path,
     pub(crate) keys: KeyRing,
     /// Name and API address of this server.
-    pub(crate) own: ports::Member,
+    pub(crate) local: ports::Member,
     pub(crate) clock: Arc<dyn Clock>,
     /// Router for connections from other servers. `None`: the server does not listen.
-    pub(crate) doors: Option<Arc<SniRouter<ApiService>>>,
+    pub(crate) router: Option<Arc<SniRouter<ApiService>>>,
     /// Simulated network partitions between the servers of this process.
-    pub(crate) wires: Option<Partitions>,
+    pub(crate) partitions: Option<Partitions>,
 }
 
 /// Returns the folder of the CA for certificates between servers, and creates it if it is missing.
-fn peers(path: &Path) -> Result<PathBuf, GroupError> {
-    let folder = path.join(PEERS);
-    let made = std::fs::create_dir_all(&folder);
-    made.map(|()| folder.clone()).map_err(|source| GroupError::Io { path: folder, source })
+fn ensure_peers_dir(path: &Path) -> Result<PathBuf, GroupError> {
+    let dir = path.join(PEERS_DIR);
+    let created = std::fs::create_dir_all(&dir);
+    created.map(|()| dir.clone()).map_err(|source| GroupError::Io { path: dir, source })
 }
 
 /// Issues the certificate that a server presents to the others.
 fn issue_certificate(path: &Path, id: MemberId) -> Result<PeerKeys, StartError> {
-    let authority = Authority::open(&peers(path)?)?;
-    let shown = authority.both_ways(&PeerKeys::name(id))?;
-    Ok(PeerKeys { authority: authority.certificate().to_owned(), certificate: shown.certificate, key: shown.key })
+    let authority = Authority::open(&ensure_peers_dir(path)?)?;
+    let issued = authority.both_ways(&PeerKeys::name(id))?;
+    Ok(PeerKeys { authority: authority.certificate().to_owned(), certificate: issued.certificate, key: issued.key })
 }
 
 /// Returns whether a data directory has the files of a Raft member.
 pub(crate) fn has_files(path: &Path) -> bool {
-    path.join(FOLDER).exists() || path.join(MEMBER).exists()
+    path.join(RAFT_DIR).exists() || path.join(MEMBER_FILE).exists()
 }
 
 /// Rejects a data directory that a newer release wrote.
@@ -182,156 +182,157 @@ pub(crate) async fn join(
     (server, token): (&str, Option<&JoinToken>),
     name: &str,
 ) -> Result<(), StartError> {
-    if Identity::read(path)?.is_some_and(|identity| identity.id != FOUNDER) {
+    if Identity::read(path)?.is_some_and(|identity| identity.id != FIRST_MEMBER_ID) {
         return Ok(());
     }
-    let theirs = ["ca.crt", "objects.db", "journal", FOLDER, KeyRing::FILE, MEMBER];
-    if theirs.iter().any(|file| path.join(file).exists()) {
+    let cluster_files = ["ca.crt", "objects.db", "journal", RAFT_DIR, KeyRing::FILE, MEMBER_FILE];
+    if cluster_files.iter().any(|file| path.join(file).exists()) {
         return Err(GroupError::Occupied { path: path.to_owned() }.into());
     }
     let token = token.ok_or(GroupError::NoToken)?;
     let joined = join_servers(server, token, name).await;
     let (id, JoinBundle { files, servers }) =
         joined.map_err(|source| GroupError::Join { server: server.to_owned(), source })?;
-    peers(path)?;
+    ensure_peers_dir(path)?;
     for (file, text) in files.iter().filter(|(file, _)| membership::SHARED_FILES.contains(&file.as_str())) {
         write_private(&path.join(file), text)?;
     }
     // Written last: a directory without it counts as an incomplete join and is rejected.
-    Ok(Identity::new(id, servers).keep(path)?)
+    Ok(Identity::new(id, servers).save(path)?)
 }
 
-/// Opens the replicated store. A new Raft cluster starts with the content of `before`.
+/// Opens the replicated store. A new Raft cluster starts with the content of `load_initial`.
 ///
 /// # Errors
 /// When its files are unusable, or this server was removed from the cluster.
 pub(crate) async fn open(
-    ground: GroupConfig<'_>,
-    before: impl AsyncFnOnce() -> Result<Option<(InitialState, u64)>, StartError>,
+    config: GroupConfig<'_>,
+    load_initial: impl AsyncFnOnce() -> Result<Option<(InitialState, u64)>, StartError>,
 ) -> Result<Group, StartError> {
-    let GroupConfig { path, keys, own, clock, doors, wires } = ground;
-    formats::bring_up_to_date(path, &keys).await?;
+    let GroupConfig { path, keys, local, clock, router, partitions } = config;
+    formats::migrate(path, &keys).await?;
     let identity = match Identity::read(path)? {
-        Some(identity) if identity.servers.is_empty() && !path.join(FOLDER).exists() => {
+        Some(identity) if identity.servers.is_empty() && !path.join(RAFT_DIR).exists() => {
             return Err(GroupError::Lost { path: path.to_owned() }.into());
         }
         Some(identity) => identity,
         None => {
-            if !path.join(FOLDER).exists()
-                && let Some(beginning) = before().await?
+            if !path.join(RAFT_DIR).exists()
+                && let Some(initial) = load_initial().await?
             {
-                begin(path, (&keys, &own), beginning).await?;
+                bootstrap_from(path, (&keys, &local), initial).await?;
             }
-            Identity::new(FOUNDER, Vec::new())
+            Identity::new(FIRST_MEMBER_ID, Vec::new())
         }
     };
     let id = identity.id;
-    let shown = issue_certificate(path, id)?;
-    let folder = path.join(FOLDER);
-    let disk = Folder::open(&folder).map_err(|source| GroupError::Io { path: folder, source })?;
+    let peer_keys = issue_certificate(path, id)?;
+    let dir = path.join(RAFT_DIR);
+    let disk = LocalDisk::open(&dir).map_err(|source| GroupError::Io { path: dir, source })?;
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
-    let unusable = |source| GroupError::Io { path: path.join(PEERS), source };
-    let peer = Peer { name: own.name.clone(), address: own.address.clone() };
-    let way = Arc::new(TlsPeers::new(&shown).map_err(unusable)?);
+    let unusable = |source| GroupError::Io { path: path.join(PEERS_DIR), source };
+    let peer = Peer { name: local.name.clone(), address: local.address.clone() };
+    let transport = Arc::new(TlsPeers::new(&peer_keys).map_err(unusable)?);
     let settings = Settings {
         id,
         peer: peer.clone(),
         disk: Arc::new(disk),
         keys: Some(keys.clone()),
         host: Host::new(clock.clone(), spawner, Arc::new(OsEntropy)),
-        peers: Arc::new(PartitionedPeers { own: own.name, wires, way: way.clone() }),
+        peers: Arc::new(PartitionedPeers { local_name: local.name, partitions, transport: transport.clone() }),
         timing: Timing::default(),
     };
-    let joins = !identity.servers.is_empty();
-    let member = if id == FOUNDER { Member::open_single(settings).await } else { Member::open(settings).await };
+    let is_joining = !identity.servers.is_empty();
+    let member = if id == FIRST_MEMBER_ID { Member::open_single(settings).await } else { Member::open(settings).await };
     let member = member.map_err(GroupError::from)?;
-    let guest = Arc::new(RaftHandler::new(member.clone(), &shown).map_err(unusable)?);
-    let group = Group::new(member.clone(), (path.to_owned(), keys), (guest.clone(), way));
-    match doors {
-        Some(doors) => doors.register(guest),
-        None if joins => return Err(GroupError::Unheard.into()),
+    let handler = Arc::new(RaftHandler::new(member.clone(), &peer_keys).map_err(unusable)?);
+    let group = Group::new(member.clone(), (path.to_owned(), keys), (handler.clone(), transport));
+    match router {
+        Some(router) => router.register(handler),
+        None if is_joining => return Err(GroupError::Unheard.into()),
         None => {}
     }
-    if !joins && id != FOUNDER && !member.is_initialized().await {
+    if !is_joining && id != FIRST_MEMBER_ID && !member.is_initialized().await {
         // This server was a member. Without its log it could vote twice in one term.
         group.close().await;
         return Err(GroupError::Lost { path: path.to_owned() }.into());
     }
-    if joins {
+    if is_joining {
         let servers = identity.servers.into_iter();
         let known = servers.map(|(id, name, address)| (id, Peer { name: name.into(), address: address.into() }));
         log_while_waiting(member.join(known.collect()), &*clock, &member).await.map_err(GroupError::from)?;
     }
     // A new Raft cluster is recognised by this file, too.
-    Identity::new(id, Vec::new()).keep(path)?;
+    Identity::new(id, Vec::new()).save(path)?;
     wait_until_ready(&member, &peer, &*clock).await?;
     Ok(group)
 }
 
 /// Creates the files of a Raft cluster with this server as its only member. It starts with the
 /// content of another store, at a given term.
-pub(crate) async fn begin(
+pub(crate) async fn bootstrap_from(
     path: &Path,
-    (keys, own): (&KeyRing, &ports::Member),
-    beginning: (InitialState, u64),
+    (keys, local): (&KeyRing, &ports::Member),
+    initial: (InitialState, u64),
 ) -> Result<(), GroupError> {
     // Built beside its final path and renamed when complete, so that an interrupted start is
     // repeated.
-    let (half, whole) = (path.join(format!("{FOLDER}.new")), path.join(FOLDER));
-    let failed = |source| GroupError::Io { path: half.clone(), source };
-    if half.exists() {
-        std::fs::remove_dir_all(&half).map_err(failed)?;
+    let (temp, target) = (path.join(format!("{RAFT_DIR}.new")), path.join(RAFT_DIR));
+    let failed = |source| GroupError::Io { path: temp.clone(), source };
+    if temp.exists() {
+        std::fs::remove_dir_all(&temp).map_err(failed)?;
     }
-    let disk = Arc::new(Folder::open(&half).map_err(failed)?);
-    let peer = Peer { name: own.name.clone(), address: own.address.clone() };
+    let disk = Arc::new(LocalDisk::open(&temp).map_err(failed)?);
+    let peer = Peer { name: local.name.clone(), address: local.address.clone() };
     let written =
-        steersman_raft::create_single_member((disk.clone(), Some(keys.clone())), (FOUNDER, peer), beginning).await;
+        steersman_raft::create_single_member((disk.clone(), Some(keys.clone())), (FIRST_MEMBER_ID, peer), initial)
+            .await;
     disk.close();
     written?;
-    std::fs::rename(&half, &whole).map_err(failed)
+    std::fs::rename(&temp, &target).map_err(failed)
 }
 
 /// Reads the content of a stopped member, and the names of the other servers.
 pub(crate) async fn read(path: &Path, keys: &KeyRing) -> Result<(InitialState, Vec<String>), GroupError> {
-    formats::bring_up_to_date(path, keys).await?;
-    let id = Identity::read(path)?.map_or(FOUNDER, |identity| identity.id);
-    let folder = path.join(FOLDER);
-    let disk = Arc::new(Folder::open(&folder).map_err(|source| GroupError::Io { path: folder, source })?);
+    formats::migrate(path, keys).await?;
+    let id = Identity::read(path)?.map_or(FIRST_MEMBER_ID, |identity| identity.id);
+    let dir = path.join(RAFT_DIR);
+    let disk = Arc::new(LocalDisk::open(&dir).map_err(|source| GroupError::Io { path: dir, source })?);
     let read = steersman_raft::read(disk.clone(), Some(keys.clone()), id).await;
     disk.close();
-    let (beginning, mut peers) = read?;
+    let (initial, mut peers) = read?;
     peers.remove(&id);
-    Ok((beginning, peers.into_values().map(|peer| peer.name.to_string()).collect()))
+    Ok((initial, peers.into_values().map(|peer| peer.name.to_string()).collect()))
 }
 
-/// Returns the names of the other servers, as far as the files of a stopped server tell.
-pub(crate) async fn others(path: &Path, keys: &KeyRing) -> Vec<String> {
+/// Returns the names of the other servers, according to the files of a stopped server.
+pub(crate) async fn other_server_names(path: &Path, keys: &KeyRing) -> Vec<String> {
     read(path, keys).await.map(|(_, others)| others).unwrap_or_default()
 }
 
 /// Waits until a server has caught up, or was removed from the cluster.
-async fn wait_until_ready(member: &Member, own: &Peer, clock: &dyn Clock) -> Result<(), GroupError> {
-    let settled = async {
+async fn wait_until_ready(member: &Member, local: &Peer, clock: &dyn Clock) -> Result<(), GroupError> {
+    let ready = async {
         tokio::select! {
             biased;
-            settled = catch_up(member, own) => settled,
+            ready = catch_up(member, local) => ready,
             // A removed server receives no entries.
             () = member.removed() => Err(MemberError::Impossible("this server was removed from the cluster".into())),
-            why = member.halted() => Err(MemberError::Group(why)),
+            reason = member.halted() => Err(MemberError::Raft(reason)),
         }
     };
-    log_while_waiting(settled, clock, member).await.map_err(|error| match error {
+    log_while_waiting(ready, clock, member).await.map_err(|error| match error {
         MemberError::Impossible(_) => GroupError::Dismissed,
-        MemberError::Group(why) if member.has_halted() => GroupError::Replaced(why),
+        MemberError::Raft(reason) if member.has_halted() => GroupError::Replaced(reason),
         other => other.into(),
     })
 }
 
 /// Updates the address of this server in the cluster, and waits until it has caught up, however
 /// long the others take to start.
-async fn catch_up(member: &Member, own: &Peer) -> Result<(), MemberError> {
+async fn catch_up(member: &Member, local: &Peer) -> Result<(), MemberError> {
     let peers = member.peers();
-    if peers.len() > 1 && peers.get(&member.id()).is_some_and(|known| known != own) {
+    if peers.len() > 1 && peers.get(&member.id()).is_some_and(|known| known != local) {
         // The others cannot replicate to its old address.
         member.update_address().await?;
     }
@@ -339,7 +340,7 @@ async fn catch_up(member: &Member, own: &Peer) -> Result<(), MemberError> {
         tracing::debug!(%error, "this server has not caught up yet");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    if member.peers().get(&member.id()) != Some(own) { member.update_address().await } else { Ok(()) }
+    if member.peers().get(&member.id()) != Some(local) { member.update_address().await } else { Ok(()) }
 }
 
 /// Runs `work`, and logs from time to time what it waits for.
@@ -349,8 +350,8 @@ async fn log_while_waiting<T>(work: impl Future<Output = T>, clock: &dyn Clock, 
         tokio::select! {
             biased;
             done = &mut work => return done,
-            () = clock.sleep(LOG_INTERVAL) => match member.troubles().await.remove(&member.id()) {
-                Some(trouble) => tracing::warn!("this server is not ready: {trouble}"),
+            () = clock.sleep(LOG_INTERVAL) => match member.leadership_blockers().await.remove(&member.id()) {
+                Some(blocker) => tracing::warn!("this server is not ready: {blocker}"),
                 None => tracing::warn!("waiting for a majority of the servers"),
             },
         }

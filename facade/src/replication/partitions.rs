@@ -15,23 +15,23 @@ impl Partitions {
         *self.0.lock() = names;
     }
 
-    fn is_cut(&self, one: &Str, other: &Str) -> bool {
-        let apart = self.0.lock();
-        apart.contains(one) != apart.contains(other)
+    fn is_partitioned(&self, one: &Str, other: &Str) -> bool {
+        let isolated = self.0.lock();
+        isolated.contains(one) != isolated.contains(other)
     }
 }
 
 /// The connections of one server, which fail while it is cut off.
 pub(super) struct PartitionedPeers<P> {
-    pub(super) own: Str,
-    pub(super) wires: Option<Partitions>,
-    pub(super) way: Arc<P>,
+    pub(super) local_name: Str,
+    pub(super) partitions: Option<Partitions>,
+    pub(super) transport: Arc<P>,
 }
 
 impl<P: Peers> PartitionedPeers<P> {
-    fn passes(&self, peer: &Peer) -> Result<(), Unreachable> {
-        match &self.wires {
-            Some(wires) if wires.is_cut(&self.own, &peer.name) => {
+    fn check_reachable(&self, peer: &Peer) -> Result<(), Unreachable> {
+        match &self.partitions {
+            Some(partitions) if partitions.is_partitioned(&self.local_name, &peer.name) => {
                 Err(Unreachable(format!("{} is unreachable (simulated partition)", peer.name)))
             }
             Some(_) | None => Ok(()),
@@ -41,11 +41,11 @@ impl<P: Peers> PartitionedPeers<P> {
 
 #[async_trait::async_trait]
 impl<P: Peers> Peers for PartitionedPeers<P> {
-    async fn ask(&self, to: MemberId, peer: &Peer, question: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
-        self.passes(peer)?;
-        let answer = self.way.ask(to, peer, question).await;
+    async fn call(&self, to: MemberId, peer: &Peer, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
+        self.check_reachable(peer)?;
+        let response = self.transport.call(to, peer, request).await;
         // A partition also drops responses in flight.
-        self.passes(peer)?;
-        answer
+        self.check_reachable(peer)?;
+        response
     }
 }

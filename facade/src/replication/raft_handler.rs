@@ -6,7 +6,7 @@ use rustls::ServerConfig;
 use std::io;
 use std::sync::Arc;
 use steersman_http::serve;
-use steersman_raft::{Member, PeerKeys, converse};
+use steersman_raft::{Member, PeerKeys, serve_connection};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
@@ -15,13 +15,13 @@ use tokio_rustls::server::TlsStream;
 pub(super) struct RaftHandler {
     member: Member,
     tls: Mutex<Arc<ServerConfig>>,
-    gone: watch::Sender<bool>,
+    closed: watch::Sender<bool>,
 }
 
 impl RaftHandler {
     pub(super) fn new(member: Member, keys: &PeerKeys) -> io::Result<Self> {
         let tls = Mutex::new(Arc::new(keys.server_config()?));
-        Ok(RaftHandler { member, tls, gone: watch::Sender::new(false) })
+        Ok(RaftHandler { member, tls, closed: watch::Sender::new(false) })
     }
 
     /// Uses other keys for new connections.
@@ -31,12 +31,12 @@ impl RaftHandler {
     }
 
     /// Closes all connections and rejects new ones, or accepts connections again.
-    pub(super) fn leave(&self, gone: bool) {
-        self.gone.send_replace(gone);
+    pub(super) fn set_closed(&self, closed: bool) {
+        self.closed.send_replace(closed);
     }
 
-    pub(super) fn has_left(&self) -> bool {
-        *self.gone.borrow()
+    pub(super) fn is_closed(&self) -> bool {
+        *self.closed.borrow()
     }
 }
 
@@ -51,12 +51,12 @@ impl serve::SniHandler for RaftHandler {
     }
 
     async fn talk(&self, stream: TlsStream<TcpStream>) {
-        let mut gone = self.gone.subscribe();
+        let mut closed = self.closed.subscribe();
         tokio::select! {
             biased;
-            _ = gone.wait_for(|gone| *gone) => {}
+            _ = closed.wait_for(|closed| *closed) => {}
             // The peer sees the error on its side of the connection.
-            _ended = converse(stream, &self.member) => {}
+            _ended = serve_connection(stream, &self.member) => {}
         }
     }
 }

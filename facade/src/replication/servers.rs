@@ -29,8 +29,8 @@ pub struct Servers {
     running: Vec<Option<Cluster>>,
     /// Listen address of each server, which it keeps across restarts.
     addresses: Vec<SocketAddr>,
-    wires: Partitions,
-    folder: PathBuf,
+    partitions: Partitions,
+    dir: PathBuf,
     _temporary: Option<tempfile::TempDir>,
 }
 
@@ -64,26 +64,26 @@ impl ServersBuilder {
     /// When a server does not start. Nothing is left running.
     pub async fn start(self) -> Result<Servers, StartError> {
         let ServersBuilder { options, count } = self;
-        let (folder, temporary) = match &options.data_dir {
-            Some(folder) => (folder.clone(), None),
+        let (dir, temporary) = match &options.data_dir {
+            Some(dir) => (dir.clone(), None),
             None => {
-                let made = tempfile::tempdir()
+                let temp_dir = tempfile::tempdir()
                     .map_err(|source| super::GroupError::Io { path: std::env::temp_dir(), source })?;
-                (made.path().to_owned(), Some(made))
+                (temp_dir.path().to_owned(), Some(temp_dir))
             }
         };
-        let wires = Partitions::default();
+        let partitions = Partitions::default();
         let mut servers =
-            Servers { options, running: Vec::new(), addresses: Vec::new(), wires, folder, _temporary: temporary };
+            Servers { options, running: Vec::new(), addresses: Vec::new(), partitions, dir, _temporary: temporary };
         for number in 0..usize::from(count.max(1)) {
-            let anywhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-            let mut builder = servers.builder(number, anywhere);
+            let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+            let mut builder = servers.builder(number, any_port);
             if let Some(Some(first)) = servers.running.first() {
                 let url = first.url().unwrap_or_default();
                 builder = builder.join(&url, first.invite(JOIN_TOKEN_LIFETIME).await?);
             }
             let server = builder.start().await?;
-            servers.addresses.push(server.address().unwrap_or(anywhere));
+            servers.addresses.push(server.address().unwrap_or(any_port));
             servers.running.push(Some(server));
         }
         servers.wait_for_voters().await;
@@ -93,9 +93,9 @@ impl ServersBuilder {
 
 impl Servers {
     fn builder(&self, number: usize, listen: SocketAddr) -> ClusterBuilder {
-        let builder = self.options.clone().data_dir(self.folder.join(name(number))).storage(Storage::Raft);
+        let builder = self.options.clone().data_dir(self.dir.join(name(number))).storage(Storage::Raft);
         let mut builder = builder.listen(listen).member(&name(number)).node_name(&name(number));
-        builder.wires = Some(self.wires.clone());
+        builder.wires = Some(self.partitions.clone());
         builder
     }
 
@@ -117,8 +117,8 @@ impl Servers {
 
     /// Returns the number of the leader, or `None` during an election.
     pub fn leader(&self) -> Option<usize> {
-        let leads = |server: &Option<Cluster>| server.as_ref().is_some_and(|s| s.consensus().leadership().is_self);
-        self.running.iter().position(leads)
+        let is_leader = |server: &Option<Cluster>| server.as_ref().is_some_and(|s| s.consensus().leadership().is_self);
+        self.running.iter().position(is_leader)
     }
 
     /// Waits until there is a leader, and returns its number.
@@ -175,7 +175,7 @@ impl Servers {
     /// Partitions the network: these servers on one side, all others on the other. Replaces any
     /// earlier partition. Clients reach every server.
     pub fn cut_off(&self, numbers: &[usize]) {
-        self.wires.cut_off(numbers.iter().map(|number| name(*number).as_str().into()).collect());
+        self.partitions.cut_off(numbers.iter().map(|number| name(*number).as_str().into()).collect());
     }
 
     /// Shuts down all servers, the leader last.

@@ -143,7 +143,7 @@ pub(crate) fn slow_disk(
     move |lane, work| {
         let at = {
             let mut free = free.lock().unwrap_or_else(PoisonError::into_inner);
-            let free = &mut free[usize::from(lane == Lane::Images)];
+            let free = &mut free[usize::from(lane == Lane::Snapshots)];
             *free = clock.monotonic().max(*free) + dice.duration(slowest) + Duration::from_micros(1);
             *free
         };

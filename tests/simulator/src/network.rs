@@ -86,7 +86,7 @@ impl Network {
         let Some(server) = self.world.servers().get(&to).cloned() else { return pending().await };
         let answer = Answer::new();
         let given = answer.clone();
-        let task = async move { given.give(server.member.answer(&question).await) };
+        let task = async move { given.give(server.member.handle_rpc(&question).await) };
         server.life.spawn("answer", Box::pin(task)).detach();
         let answer = answer.taken().await;
         if self.carry(to, from, &format!("answer of {} bytes", answer.len())).await { answer } else { pending().await }
@@ -153,7 +153,7 @@ pub(crate) struct Plug {
 
 #[async_trait::async_trait]
 impl Peers for Plug {
-    async fn ask(&self, to: MemberId, _: &Peer, question: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
+    async fn call(&self, to: MemberId, _: &Peer, question: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
         let (network, weather) = (&self.network, self.network.lock().0);
         let asks_nobody = matches!(network.world.bug, Some(Bug::LostVotes | Bug::UnaskedRestarts));
         if let (true, [format, RESTARTED, ..]) = (asks_nobody, &question[..]) {

@@ -13,7 +13,7 @@ use steersman_application::snapshot::Snapshot as Cluster;
 use steersman_domain::ports::{Change, Consensus as _, ListQuery, Store as _};
 use steersman_domain::{Revision, Uid};
 use steersman_raft::MemberId;
-use steersman_raft::testing::Logged;
+use steersman_raft::testing::EntryDigest;
 use steersman_store::Replica;
 use steersman_tests::register::Record;
 
@@ -29,7 +29,7 @@ struct Seen {
 pub(crate) struct Oracle {
     /// Leader of each term.
     leaders: BTreeMap<u64, MemberId>,
-    log: BTreeMap<u64, Logged>,
+    log: BTreeMap<u64, EntryDigest>,
     /// Unapplied log entries by term and index: hash of the contents, and term of the previous
     /// entry.
     pending: BTreeMap<(u64, u64), (u64, u64)>,
@@ -108,7 +108,7 @@ impl Oracle {
         let mut states = BTreeMap::new();
         for Server { id, member, .. } in servers {
             let now = member.inspect();
-            if now.leads {
+            if now.is_leader {
                 let leader = *self.leaders.entry(now.term).or_insert(*id);
                 self.expect(leader == *id, || format!("members {leader} and {id} both lead term {}", now.term));
             }
@@ -137,7 +137,7 @@ impl Oracle {
 
     /// Logs with an entry of the same term and index are identical up to it (the Log Matching
     /// Property of Raft).
-    fn match_logs(&mut self, id: MemberId, pending: &[Logged]) {
+    fn match_logs(&mut self, id: MemberId, pending: &[EntryDigest]) {
         for pair in pending.windows(2) {
             let (told, at) = ((pair[1].hash, pair[0].term), (pair[1].term, pair[1].index));
             let first = *self.pending.entry(at).or_insert(told);
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn logs_that_part_before_anything_is_applied_are_found() {
-        let entry = |index, term, hash| Logged { index, term, hash };
+        let entry = |index, term, hash| EntryDigest { index, term, hash };
         let mut oracle = Oracle::default();
         oracle.match_logs(1, &[entry(4, 1, 10), entry(5, 2, 11), entry(6, 2, 12)]);
         oracle.match_logs(2, &[entry(4, 1, 10), entry(5, 2, 11)]);

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use steersman_domain::ports::{Clock, Consensus as _, Entropy as _, Spawner as _, Store as _};
 use steersman_driver::virtual_time::{SeededRng, TaskSpawner};
-use steersman_raft::testing::{Fault, ForgetfulDisk};
+use steersman_raft::testing::{Fault, SimulatedDisk};
 use steersman_raft::{Host, Member, MemberId, Peer, Settings, Timing};
 
 /// Maximum error of a server's wall clock in microseconds.
@@ -37,7 +37,7 @@ pub(crate) struct Servers {
     pub(crate) dice: SeededRng,
     pub(crate) ids: Vec<MemberId>,
     pub(crate) crashes: usize,
-    disks: BTreeMap<MemberId, Arc<ForgetfulDisk>>,
+    disks: BTreeMap<MemberId, Arc<SimulatedDisk>>,
     /// Offsets of the wall clocks.
     offsets: BTreeMap<MemberId, Arc<AtomicI64>>,
     lives: u64,
@@ -87,16 +87,16 @@ impl Servers {
         SeededRng::of(self.plan.seed, 100 + self.lives)
     }
 
-    fn disk(&mut self, id: MemberId, life: &Mortal) -> Arc<ForgetfulDisk> {
+    fn disk(&mut self, id: MemberId, life: &Mortal) -> Arc<SimulatedDisk> {
         let (clock, dice) = (self.world.clock.clone(), self.next_dice());
         let perform = slow_disk(life.clone(), clock, dice, Duration::from_millis(8));
         let disk = match self.disks.get(&id) {
             Some(before) => before.after_crash(&self.dice, perform),
-            None => ForgetfulDisk::with(perform),
+            None => SimulatedDisk::with_executor(perform),
         };
         match self.plan.bug {
-            Some(Bug::EarlyAnswers) => disk.fail(Fault::LyingSync),
-            Some(Bug::EarlySyncs) => disk.fail(Fault::EarlySync),
+            Some(Bug::EarlyAnswers) => disk.inject(Fault::LyingSync),
+            Some(Bug::EarlySyncs) => disk.inject(Fault::EarlySync),
             Some(Bug::LostVotes) => disk.forget_votes(),
             Some(
                 Bug::UnaskedRestarts | Bug::StaleReads | Bug::UncheckedBinds | Bug::MissedFence | Bug::UncheckedBudgets,
@@ -182,7 +182,7 @@ impl Servers {
         self.start(id).await;
         let restarted = self.world.servers().get(&id).map(|server| server.member.clone());
         if let Some(member) = restarted {
-            let _late = within(&self.world.clock, Duration::from_secs(5), member.has_asked(leader)).await;
+            let _late = within(&self.world.clock, Duration::from_secs(5), member.wait_recovered_from(leader)).await;
         }
         self.crash(leader);
         self.start_all_but(leader).await;
@@ -212,7 +212,7 @@ impl Servers {
     /// Injects a disk fault if the server has ever run.
     pub(crate) fn harm(&self, id: MemberId, fault: Fault) {
         self.world.trace.note(format_args!("the disk of server {id}: {fault:?}"));
-        self.disks.get(&id).into_iter().for_each(|disk| disk.fail(fault));
+        self.disks.get(&id).into_iter().for_each(|disk| disk.inject(fault));
     }
 
     /// Changes the wall clock of a server.

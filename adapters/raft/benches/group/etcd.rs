@@ -110,7 +110,7 @@ fn fields(mut message: &[u8]) -> Option<Vec<(u64, u64, &[u8])>> {
 
 /// Returns whether a member is the leader: its status contains its own ID in the header, and the
 /// leader's ID.
-async fn leads(member: u16) -> Option<bool> {
+async fn is_leader(member: u16) -> Option<bool> {
     let answer = call(&connect(member).await?, "Maintenance/Status", &[]).await?;
     let status = fields(&answer)?;
     let header = fields(status.iter().find(|field| field.0 == 1)?.2)?;
@@ -134,7 +134,7 @@ fn put(key: &str, value: &[u8]) -> Vec<u8> {
     message
 }
 
-pub(crate) async fn beside() {
+pub(crate) async fn compare() {
     let directory = directory();
     let _processes = match start(directory.path()) {
         Ok(processes) => processes,
@@ -148,7 +148,7 @@ pub(crate) async fn beside() {
     let leader = loop {
         let mut found = None;
         for member in 0..3 {
-            found = found.or(leads(member).await.filter(|leads| *leads).map(|_| member));
+            found = found.or(is_leader(member).await.filter(|leads| *leads).map(|_| member));
         }
         match found {
             Some(member) => break member,
@@ -173,9 +173,9 @@ pub(crate) async fn beside() {
         println!(
             "{count} clients: {:.0} commits/s, p50 {:.2} ms; etcd {:.0}/s, {:.2} ms; {:.2} times its rate",
             ours.per_second(),
-            ours.part(50),
+            ours.percentile(50),
             theirs.per_second(),
-            theirs.part(50),
+            theirs.percentile(50),
             ours.per_second() / theirs.per_second(),
         );
     }

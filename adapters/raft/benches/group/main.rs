@@ -7,7 +7,7 @@
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod etcd;
-mod trouble;
+mod recovery;
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -15,15 +15,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use steersman_domain::ports::{Store as _, Txn};
 use steersman_domain::{ConfigMap, ObjectMeta, Resource as _, Time};
-use steersman_raft::testing::{Bare, Neighbours, host};
-use steersman_raft::{Disk, Folder, Member, MemberId, Peer, Settings, Timing};
+use steersman_raft::testing::{Bare, LocalNetwork, host};
+use steersman_raft::{Disk, LocalDisk, Member, MemberId, Peer, Settings, Timing};
 
 /// The allocator of `steer`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const CLIENTS: usize = 64;
-const ROUND: Duration = Duration::from_secs(4);
+const ROUND_DURATION: Duration = Duration::from_secs(4);
 
 fn main() {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with("--")).collect();
@@ -31,25 +31,25 @@ fn main() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.expect("a runtime").block_on(async {
         if is_wanted("rate") {
-            beside_bare(CLIENTS).await;
+            compare_with_bare(CLIENTS).await;
         }
         if is_wanted("latency") {
-            beside_bare(1).await;
+            compare_with_bare(1).await;
         }
         if is_wanted("leader") {
-            trouble::leader().await;
+            recovery::leader_failover().await;
         }
         if is_wanted("behind") {
-            trouble::behind().await;
+            recovery::follower_catch_up().await;
         }
         if is_wanted("start") {
-            trouble::start().await;
+            recovery::restart().await;
         }
         if is_wanted("image") {
-            trouble::image().await;
+            recovery::snapshot().await;
         }
         if is_wanted("etcd") {
-            etcd::beside().await;
+            etcd::compare().await;
         }
     });
 }
@@ -70,7 +70,7 @@ fn create(name: &str) -> Txn {
 /// Three members with their disks and network.
 struct Group {
     directory: PathBuf,
-    way: Neighbours,
+    network: LocalNetwork,
     timing: Timing,
     members: Vec<Member>,
 }
@@ -80,32 +80,32 @@ fn peer(id: MemberId) -> Peer {
 }
 
 impl Group {
-    async fn found(directory: PathBuf, timing: Timing) -> Self {
-        let mut group = Group { directory, way: Neighbours::default(), timing, members: Vec::new() };
+    async fn bootstrap(directory: PathBuf, timing: Timing) -> Self {
+        let mut group = Group { directory, network: LocalNetwork::default(), timing, members: Vec::new() };
         for id in 1..=3 {
             group.start(id).await;
         }
         group.members[0].bootstrap((1..=3).map(|id| (id, peer(id))).collect()).await.expect("new");
         for member in &group.members {
-            member.fresh().await.expect("somebody leads");
+            member.fresh().await.expect("a leader is elected");
         }
         group
     }
 
     /// Starts a member with its existing files.
     async fn start(&mut self, id: MemberId) -> Member {
-        let disk = Arc::new(Folder::open(&self.directory.join(id.to_string())).expect("free"));
-        let (host, peers, timing) = (host(id), Arc::new(self.way.clone()), self.timing);
+        let disk = Arc::new(LocalDisk::open(&self.directory.join(id.to_string())).expect("free"));
+        let (host, peers, timing) = (host(id), Arc::new(self.network.clone()), self.timing);
         let settings = Settings { id, peer: peer(id), disk, keys: None, host, peers, timing };
         let member = Member::open(settings).await.expect("whole");
-        self.way.join(id, member.clone());
+        self.network.join(id, member.clone());
         self.members.push(member.clone());
         member
     }
 
     /// Stops a member.
-    async fn end(&mut self, id: MemberId) {
-        self.way.leave(id);
+    async fn stop(&mut self, id: MemberId) {
+        self.network.leave(id);
         let gone = self.members.extract_if(.., |member| member.id() == id);
         for member in gone.collect::<Vec<_>>() {
             member.close().await;
@@ -124,21 +124,21 @@ impl Group {
 
     async fn close(mut self) {
         for id in 1..=3 {
-            self.end(id).await;
+            self.stop(id).await;
         }
     }
 }
 
 /// Sorted latencies of many calls, and the total duration.
-struct Taken(Vec<Duration>, Duration);
+struct Latencies(Vec<Duration>, Duration);
 
-impl Taken {
+impl Latencies {
     fn per_second(&self) -> f64 {
         self.0.len() as f64 / self.1.as_secs_f64()
     }
 
     /// Returns a latency percentile in milliseconds.
-    fn part(&self, percent: usize) -> f64 {
+    fn percentile(&self, percent: usize) -> f64 {
         self.0.get(self.0.len() * percent / 100).or(self.0.last()).map_or(0.0, Duration::as_secs_f64) * 1e3
     }
 }
@@ -147,83 +147,83 @@ impl Taken {
 async fn clients<F: Future<Output = ()> + Send + 'static>(
     count: usize,
     call: impl Fn(usize, usize) -> F + Clone + Send + Sync + 'static,
-) -> Taken {
+) -> Latencies {
     let begin = Instant::now();
     let clients = (0..count).map(|client| {
         let call = call.clone();
         tokio::spawn(async move {
-            let mut taken = Vec::new();
+            let mut latencies = Vec::new();
             for number in 0.. {
-                let begun = Instant::now();
-                if begun.duration_since(begin) > ROUND {
+                let call_start = Instant::now();
+                if call_start.duration_since(begin) > ROUND_DURATION {
                     break;
                 }
                 call(client, number).await;
-                taken.push(begun.elapsed());
+                latencies.push(call_start.elapsed());
             }
-            taken
+            latencies
         })
     });
-    let mut taken = Vec::new();
+    let mut latencies = Vec::new();
     for client in clients.collect::<Vec<_>>() {
-        taken.extend(client.await.expect("it does not panic"));
+        latencies.extend(client.await.expect("it does not panic"));
     }
-    taken.sort_unstable();
-    Taken(taken, begin.elapsed())
+    latencies.sort_unstable();
+    Latencies(latencies, begin.elapsed())
 }
 
-async fn members(count: usize, round: usize) -> Taken {
+async fn members(count: usize, round: usize) -> Latencies {
     let directory = directory();
-    let group = Group::found(directory.path().into(), Timing::default()).await;
+    let group = Group::bootstrap(directory.path().into(), Timing::default()).await;
     let leader = group.leader().await;
-    let taken = clients(count, move |client, number| {
+    let latencies = clients(count, move |client, number| {
         let leader = leader.clone();
         async move {
             let written = leader.commit(vec![create(&format!("{round}-{client}-{number}"))]).await;
             assert!(written.expect("written").iter().all(Result::is_ok));
         }
     });
-    let taken = taken.await;
+    let latencies = latencies.await;
     group.close().await;
-    taken
+    latencies
 }
 
-async fn bare(count: usize) -> Taken {
+async fn bare(count: usize) -> Latencies {
     let directory = directory();
     let disks = (1..=3).map(|id: u64| {
-        let disk = Folder::open(&directory.path().join(id.to_string())).expect("free");
+        let disk = LocalDisk::open(&directory.path().join(id.to_string())).expect("free");
         (host(id), Arc::new(disk) as Arc<dyn Disk>)
     });
-    let leader = Arc::new(Bare::lead(disks.collect()).await);
+    let leader = Arc::new(Bare::bootstrap(disks.collect()).await);
     // Same size as the commands of members.
     let text: Arc<str> = format!("{{\"note\":[\"{}\"]}}", "x".repeat(1150)).into();
-    let taken = {
+    let latencies = {
         let leader = leader.clone();
         clients(count, move |_, _| {
             let (leader, text) = (leader.clone(), text.clone());
             async move { leader.write(text.as_bytes()).await }
         })
     };
-    let taken = taken.await;
+    let latencies = latencies.await;
     Arc::into_inner(leader).expect("clients have ended").close().await;
-    taken
+    latencies
 }
 
 /// Alternates between members and plain openraft.
-async fn beside_bare(count: usize) {
+async fn compare_with_bare(count: usize) {
     for round in 0..3 {
         let (bare, members) = (bare(count).await, members(count, round).await);
         println!(
             "{count} clients: {:.0} commits/s, p50 {:.2} ms, p99 {:.2} ms; plain openraft {:.0}/s, {:.2} ms, {:.2} \
                 ms; {:.2} of its rate, {:.2} of its p50",
             members.per_second(),
-            members.part(50),
-            members.part(99),
+            members.percentile(50),
+            members.percentile(99),
             bare.per_second(),
-            bare.part(50),
-            bare.part(99),
+            bare.percentile(50),
+            bare.percentile(99),
             members.per_second() / bare.per_second(),
-            members.part(50) / bare.part(50),
+            members.percentile(50) / bare.percentile(50),
         );
     }
 }

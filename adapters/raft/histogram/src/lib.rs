@@ -6,9 +6,9 @@ use std::fmt;
 use std::marker::PhantomData;
 
 /// Buckets per power of two.
-const PARTS: usize = 4;
-/// Values below `PARTS` have one bucket each. Each higher power of two has `PARTS` buckets.
-const BUCKETS: usize = PARTS * 63;
+const SUB_BUCKETS: usize = 4;
+/// Values below `SUB_BUCKETS` have one bucket each. Each higher power of two has `SUB_BUCKETS`.
+const BUCKETS: usize = SUB_BUCKETS * 63;
 
 /// Histogram of integers. `T` is a marker type that distinguishes histograms.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,15 +31,15 @@ fn bucket(value: u64) -> usize {
     match digits.checked_sub(3) {
         None => value as usize,
         // The first binary digit is always 1. The next two select the bucket.
-        Some(shift) => PARTS * (shift + 1) + (value >> shift) as usize % PARTS,
+        Some(shift) => SUB_BUCKETS * (shift + 1) + (value >> shift) as usize % SUB_BUCKETS,
     }
 }
 
 /// Returns the smallest value of a bucket.
-fn least(bucket: usize) -> u64 {
-    match (bucket / PARTS).checked_sub(1) {
+fn lower_bound(bucket: usize) -> u64 {
+    match (bucket / SUB_BUCKETS).checked_sub(1) {
         None => bucket as u64,
-        Some(shift) => ((PARTS + bucket % PARTS) as u64) << shift,
+        Some(shift) => ((SUB_BUCKETS + bucket % SUB_BUCKETS) as u64) << shift,
     }
 }
 
@@ -65,14 +65,14 @@ impl<T> Histogram<T> {
 
     /// Returns a quantile in thousandths, with the precision of its bucket, or 0 if the histogram
     /// is empty.
-    fn permille(&self, part: u64) -> u64 {
-        let wanted = (self.samples.saturating_mul(part) / 1000).max(1);
+    fn permille(&self, quantile: u64) -> u64 {
+        let rank = (self.samples.saturating_mul(quantile) / 1000).max(1);
         let mut seen = 0;
         let found = self.counts.iter().position(|count| {
             seen += count;
-            seen >= wanted
+            seen >= rank
         });
-        found.map_or(0, least)
+        found.map_or(0, lower_bound)
     }
 
     /// Returns the main percentiles.
@@ -93,7 +93,7 @@ impl<T> Histogram<T> {
 
 /// Number of values, and their main percentiles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the parts")]
+#[allow(missing_docs, reason = "the names are the percentiles")]
 pub struct PercentileStats {
     pub samples: u64,
     pub p0_1: u64,
@@ -147,18 +147,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_has_a_bucket_that_is_near() {
+    fn bucket_bounds_are_close_to_their_values() {
         let powers = (0..64).map(|power| 1_u64 << power);
         for value in (0..1000).chain(powers.flat_map(|power| [power - 1, power, power + power / 3])).chain([u64::MAX]) {
             let bucket = bucket(value);
-            assert!(bucket < BUCKETS && least(bucket) <= value, "{value}");
-            assert!(value - least(bucket) <= value / 4, "{value}");
-            assert!(bucket + 1 == BUCKETS || least(bucket + 1) > value, "{value}");
+            assert!(bucket < BUCKETS && lower_bound(bucket) <= value, "{value}");
+            assert!(value - lower_bound(bucket) <= value / 4, "{value}");
+            assert!(bucket + 1 == BUCKETS || lower_bound(bucket + 1) > value, "{value}");
         }
     }
 
     #[test]
-    fn parts_of_a_hundred_are_found() {
+    fn percentiles_are_computed() {
         let mut histogram = Histogram::<()>::new();
         assert_eq!(histogram.percentile_stats().p99, 0);
         (0..1024).for_each(|value| histogram.record(value));

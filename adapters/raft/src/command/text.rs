@@ -13,12 +13,12 @@ use steersman_store::KeyRing;
 
 /// Key name under which encryption keys are encrypted with their predecessors. No object has this
 /// name.
-fn key_of_keys() -> Key {
+fn key_for_wrapping() -> Key {
     Key::new(Kind::Secret, "", "")
 }
 
 /// Returns the text of a command from its operation on, without the proposal ID.
-pub(super) fn subject(text: &[u8]) -> &[u8] {
+pub(super) fn operation_text(text: &[u8]) -> &[u8] {
     let rest = match text.strip_prefix(b"{\"ticket\":") {
         Some(rest) => rest.iter().position(|byte| *byte == b']').and_then(|end| rest.get(end + 2..)),
         None => text.get(1..),
@@ -27,114 +27,119 @@ pub(super) fn subject(text: &[u8]) -> &[u8] {
 }
 
 /// Appends the JSON of a command. With keys, Secrets are encrypted.
-pub(super) fn write(out: &mut Vec<u8>, orders: &[ProposedOperation], keys: Option<&KeyRing>) {
-    if let [order] = orders {
-        return write_one(out, order, keys);
+pub(super) fn write(out: &mut Vec<u8>, operations: &[ProposedOperation], keys: Option<&KeyRing>) {
+    if let [operation] = operations {
+        return write_one(out, operation, keys);
     }
     out.extend_from_slice(b"{\"all\":");
-    list(out, orders, |out, order| write_one(out, order, keys));
+    write_list(out, operations, |out, operation| write_one(out, operation, keys));
     out.push(b'}');
 }
 
-fn write_one(out: &mut Vec<u8>, (ticket, what): &ProposedOperation, keys: Option<&KeyRing>) {
+fn write_one(out: &mut Vec<u8>, (id, operation): &ProposedOperation, keys: Option<&KeyRing>) {
     out.push(b'{');
-    if let Some(ProposalId { member, start, number, settled }) = ticket {
-        add(out, format_args!("\"ticket\":[{member},{start},{number},{settled}],"));
+    if let Some(ProposalId { member, start_count, number, completed_below }) = id {
+        push_fmt(out, format_args!("\"ticket\":[{member},{start_count},{number},{completed_below}],"));
     }
-    match what {
+    match operation {
         Operation::Commit(txns) => {
             out.extend_from_slice(b"\"commit\":");
-            list(out, txns, |out, one| txn(out, one, keys));
+            write_list(out, txns, |out, one| write_txn(out, one, keys));
         }
-        Operation::Compact(before) => add(out, format_args!("\"compact\":{before}")),
-        Operation::Term(term) => add(out, format_args!("\"term\":{term}")),
-        Operation::Key(key) => {
+        Operation::Compact(before) => push_fmt(out, format_args!("\"compact\":{before}")),
+        Operation::SetTerm(term) => push_fmt(out, format_args!("\"term\":{term}")),
+        Operation::RotateKey(key) => {
             let json = serde_json::to_vec(key).expect("strings always serialize to JSON");
             out.extend_from_slice(b"\"key\":");
             match keys {
-                Some(keys) => out.extend_from_slice(&keys.seal(&key_of_keys(), json.into())),
+                Some(keys) => out.extend_from_slice(&keys.seal(&key_for_wrapping(), json.into())),
                 None => out.extend_from_slice(&json),
             }
         }
         // In an array, since a note may be null.
-        Operation::Note(data) => add(out, format_args!("\"note\":[{data}]")),
+        Operation::HostEntry(data) => push_fmt(out, format_args!("\"note\":[{data}]")),
     }
     out.push(b'}');
 }
 
 /// Parses the JSON of a command, or returns what is invalid.
 pub(super) fn read(text: &[u8], keys: Option<&KeyRing>) -> Result<Vec<ProposedOperation>, String> {
-    let mut text: Text<'_> = serde_json::from_slice(text).map_err(|error| error.to_string())?;
+    let mut text: CommandText<'_> = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     match text.all.take() {
         Some(all) => all.into_iter().map(|text| read_one(text, keys)).collect(),
-        None => read_one(text, keys).map(|order| vec![order]),
+        None => read_one(text, keys).map(|operation| vec![operation]),
     }
 }
 
-fn read_one(text: Text<'_>, keys: Option<&KeyRing>) -> Result<ProposedOperation, String> {
-    let ticket = text.ticket.map(|[member, start, number, settled]| ProposalId { member, start, number, settled });
-    let what = match text {
-        Text { commit: Some(txns), .. } => {
+fn read_one(text: CommandText<'_>, keys: Option<&KeyRing>) -> Result<ProposedOperation, String> {
+    let id = text.ticket.map(|[member, start_count, number, completed_below]| ProposalId {
+        member,
+        start_count,
+        number,
+        completed_below,
+    });
+    let operation = match text {
+        CommandText { commit: Some(txns), .. } => {
             Operation::Commit(txns.into_iter().map(|txn| txn.read(keys)).collect::<Result<_, _>>()?)
         }
-        Text { compact: Some(before), .. } => Operation::Compact(Revision(before)),
-        Text { term: Some(term), .. } => Operation::Term(term),
-        Text { key: Some(written), .. } => {
+        CommandText { compact: Some(before), .. } => Operation::Compact(Revision(before)),
+        CommandText { term: Some(term), .. } => Operation::SetTerm(term),
+        CommandText { key: Some(written), .. } => {
             let written = written.get().as_bytes();
-            let json = keys.map_or(Ok(Cow::Borrowed(written)), |keys| keys.unseal(&key_of_keys(), written));
+            let json = keys.map_or(Ok(Cow::Borrowed(written)), |keys| keys.unseal(&key_for_wrapping(), written));
             let json = json.map_err(|error| error.to_string())?;
-            Operation::Key(serde_json::from_slice(&json).map_err(|error| error.to_string())?)
+            Operation::RotateKey(serde_json::from_slice(&json).map_err(|error| error.to_string())?)
         }
-        Text { note: Some([data]), .. } => Operation::Note(data),
-        _ => return Err("the command says nothing that this version knows".into()),
+        CommandText { note: Some([data]), .. } => Operation::HostEntry(data),
+        _ => return Err("the command has no operation that this version supports".into()),
     };
-    Ok((ticket, what))
+    Ok((id, operation))
 }
 
 /// Appends formatted text.
-pub(crate) fn add(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
+pub(crate) fn push_fmt(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
     use std::io::Write as _;
     out.write_fmt(text).expect("writing to memory cannot fail");
 }
 
-pub(super) fn list<T>(out: &mut Vec<u8>, items: &[T], one: impl Fn(&mut Vec<u8>, &T)) {
+pub(super) fn write_list<T>(out: &mut Vec<u8>, items: &[T], write_item: impl Fn(&mut Vec<u8>, &T)) {
     out.push(b'[');
     for (number, item) in items.iter().enumerate() {
         if number > 0 {
             out.push(b',');
         }
-        one(out, item);
+        write_item(out, item);
     }
     out.push(b']');
 }
 
-fn txn(out: &mut Vec<u8>, txn: &Txn, keys: Option<&KeyRing>) {
-    add(out, format_args!("{{\"at\":{}", txn.at.micros()));
+fn write_txn(out: &mut Vec<u8>, txn: &Txn, keys: Option<&KeyRing>) {
+    push_fmt(out, format_args!("{{\"at\":{}", txn.at.micros()));
     if !txn.by.is_empty() {
         out.extend_from_slice(b",\"by\":");
-        text(out, &txn.by);
+        write_str(out, &txn.by);
     }
     if !txn.preconditions.is_empty() {
         out.extend_from_slice(b",\"if\":");
-        list(out, &txn.preconditions, |out, precondition| match precondition {
+        write_list(out, &txn.preconditions, |out, precondition| match precondition {
             Precondition::Revision(at, revision) => {
-                add(out, format_args!("{{\"revision\":{revision},"));
-                key(out, at);
+                push_fmt(out, format_args!("{{\"revision\":{revision},"));
+                write_key(out, at);
                 out.push(b'}');
             }
             Precondition::Absent(at) => {
                 out.push(b'{');
-                key(out, at);
+                write_key(out, at);
                 out.push(b'}');
             }
-            Precondition::Term(term) => add(out, format_args!("{{\"term\":{term}}}")),
-            Precondition::Once(request) => add(out, format_args!("{{\"once\":{}}}", request.get())),
+            Precondition::Term(term) => push_fmt(out, format_args!("{{\"term\":{term}}}")),
+            Precondition::Once(request) => push_fmt(out, format_args!("{{\"once\":{}}}", request.get())),
         });
     }
     out.extend_from_slice(b",\"ops\":");
-    list(out, &txn.ops, |out, op| {
+    write_list(out, &txn.ops, |out, op| {
         out.push(b'{');
-        key(out, op.key());
+        write_key(out, op.key());
         if let Op::Put(_, object) = op {
             out.extend_from_slice(b",\"object\":");
             match keys {
@@ -147,23 +152,23 @@ fn txn(out: &mut Vec<u8>, txn: &Txn, keys: Option<&KeyRing>) {
     out.push(b'}');
 }
 
-fn text(out: &mut Vec<u8>, value: &Str) {
+fn write_str(out: &mut Vec<u8>, value: &Str) {
     serde_json::to_writer(out, value).expect("strings always serialize, and writing to memory cannot fail");
 }
 
-fn key(out: &mut Vec<u8>, key: &Key) {
+fn write_key(out: &mut Vec<u8>, key: &Key) {
     out.extend_from_slice(b"\"kind\":\"");
     out.extend_from_slice(key.kind.info().kind.as_bytes());
     out.extend_from_slice(b"\",\"namespace\":");
-    text(out, &key.namespace);
+    write_str(out, &key.namespace);
     out.extend_from_slice(b",\"name\":");
-    text(out, &key.name);
+    write_str(out, &key.name);
 }
 
 #[derive(Deserialize)]
-struct Text<'a> {
+struct CommandText<'a> {
     #[serde(borrow)]
-    all: Option<Vec<Text<'a>>>,
+    all: Option<Vec<CommandText<'a>>>,
     ticket: Option<[u64; 4]>,
     #[serde(borrow)]
     commit: Option<Vec<TxnText<'a>>>,
@@ -207,7 +212,7 @@ struct OpText<'a> {
 }
 
 enum Content<'a> {
-    Open(Object),
+    Plain(Object),
     /// A Secret, which may be encrypted.
     Sealed(&'a RawValue),
 }
@@ -225,19 +230,20 @@ impl<'de: 'a, 'a> Deserialize<'de> for OpText<'a> {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<OpText<'de>, A::Error> {
-                let (mut told, mut namespace, mut name, mut object) = (None, Str::default(), Str::default(), None);
+                let (mut parsed_kind, mut namespace, mut name, mut object) =
+                    (None, Str::default(), Str::default(), None);
                 while let Some(field) = fields.next_key::<&str>()? {
-                    match (field, told) {
-                        ("kind", _) => told = Some(kind(fields.next_value()?).map_err(A::Error::custom)?),
+                    match (field, parsed_kind) {
+                        ("kind", _) => parsed_kind = Some(parse_kind(fields.next_value()?).map_err(A::Error::custom)?),
                         ("namespace", _) => namespace = fields.next_value()?,
                         ("name", _) => name = fields.next_value()?,
                         ("object", Some(Kind::Secret)) => object = Some(Content::Sealed(fields.next_value()?)),
-                        ("object", Some(kind)) => object = Some(Content::Open(fields.next_value_seed(kind)?)),
+                        ("object", Some(kind)) => object = Some(Content::Plain(fields.next_value_seed(kind)?)),
                         ("object", None) => return Err(A::Error::custom("the object comes before its kind")),
                         _ => drop(fields.next_value::<IgnoredAny>()?),
                     }
                 }
-                let kind = told.ok_or_else(|| A::Error::missing_field("kind"))?;
+                let kind = parsed_kind.ok_or_else(|| A::Error::missing_field("kind"))?;
                 Ok(OpText { key: Key { kind, namespace, name }, object })
             }
         }
@@ -246,7 +252,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for OpText<'a> {
     }
 }
 
-fn kind(name: &str) -> Result<Kind, String> {
+fn parse_kind(name: &str) -> Result<Kind, String> {
     let found = Kind::ALL.iter().copied().find(|kind| kind.info().kind == name);
     found.ok_or_else(|| format!("unknown kind {name:?}"))
 }
@@ -271,8 +277,8 @@ impl PreconditionText {
         if let Some(request) = self.once {
             return Ok(Precondition::Once(RequestId::new(request)));
         }
-        let named = self.kind.as_deref().ok_or("a precondition has no object")?;
-        let key = Key { kind: kind(named)?, namespace: self.namespace, name: self.name };
+        let kind_name = self.kind.as_deref().ok_or("a precondition has no object")?;
+        let key = Key { kind: parse_kind(kind_name)?, namespace: self.namespace, name: self.name };
         Ok(match self.revision {
             Some(revision) => Precondition::Revision(key, Revision(revision)),
             None => Precondition::Absent(key),
@@ -284,7 +290,7 @@ impl OpText<'_> {
     fn read(self, keys: Option<&KeyRing>) -> Result<Op, String> {
         Ok(match self.object {
             None => Op::Delete(self.key),
-            Some(Content::Open(object)) => Op::Put(self.key, object),
+            Some(Content::Plain(object)) => Op::Put(self.key, object),
             Some(Content::Sealed(text)) => {
                 let written = text.get().as_bytes();
                 let json = keys.map_or(Ok(Cow::Borrowed(written)), |keys| keys.unseal(&self.key, written));

@@ -3,11 +3,11 @@
 //! the size of the log from an entry on. Frames are as small as a single write, so readers fetch
 //! many at once.
 
-use super::memory::Memory;
+use super::memory::LogCache;
 use super::records::Record;
 use super::segments::name;
 use crate::disk::Disk;
-use crate::frames::{self, Found};
+use crate::frames::{self, FrameRead};
 use crate::types::Entry;
 use std::collections::VecDeque;
 use std::io;
@@ -24,7 +24,7 @@ struct Mark {
     offset: u64,
     length: usize,
     /// Total log bytes before the frame.
-    before: u64,
+    bytes_before: u64,
 }
 
 /// Positions of all frames of a log, oldest first.
@@ -47,7 +47,7 @@ impl FrameIndex {
                     first = first.or(Some(entry.log_id.index));
                     self.next = entry.log_id.index + 1;
                 }
-                Record::Cut(from) => {
+                Record::Truncate(from) => {
                     while self.marks.back().is_some_and(|last| last.first >= *from) {
                         self.marks.pop_back();
                     }
@@ -63,13 +63,13 @@ impl FrameIndex {
             }
         }
         if let Some(first) = first {
-            self.marks.push_back(Mark { first, segment, offset, length, before: self.written });
+            self.marks.push_back(Mark { first, segment, offset, length, bytes_before: self.written });
         }
         self.written += length as u64;
     }
 
     /// Returns the end of the entries on disk: all earlier ones are there unless purged.
-    pub(super) fn next(&self) -> u64 {
+    pub(super) fn next_index(&self) -> u64 {
         self.next
     }
 
@@ -80,30 +80,30 @@ impl FrameIndex {
 
     /// Returns the size of the log from an entry on, rounded to a frame.
     pub(super) fn bytes_from(&self, index: u64) -> u64 {
-        self.find(index).map_or(0, |at| self.written - self.marks[at].before)
+        self.find(index).map_or(0, |at| self.written - self.marks[at].bytes_before)
     }
 
     /// Returns the first index from which the rest of the log has at most `bytes` bytes.
-    pub(super) fn within(&self, bytes: u64) -> u64 {
-        let at = self.marks.partition_point(|mark| self.written - mark.before > bytes);
+    pub(super) fn first_index_within(&self, bytes: u64) -> u64 {
+        let at = self.marks.partition_point(|mark| self.written - mark.bytes_before > bytes);
         self.marks.get(at).map_or(self.next, |mark| mark.first)
     }
 
     /// Returns the position of the first entries of a range: one frame, and those that follow it in
-    /// the same segment, up to `most` bytes.
-    pub(super) fn first_of(&self, range: &Range<u64>, most: u64) -> Option<EntryLocation> {
+    /// the same segment, up to `max` bytes.
+    pub(super) fn locate(&self, range: &Range<u64>, max: u64) -> Option<EntryLocation> {
         let at = self.find(range.start)?;
         let first = self.marks[at];
-        let near = |mark: &&Mark| {
+        let fits = |mark: &&Mark| {
             let end = mark.offset + mark.length as u64;
-            mark.segment == first.segment && mark.first < range.end && end - first.offset <= most
+            mark.segment == first.segment && mark.first < range.end && end - first.offset <= max
         };
-        let more = self.marks.range(at + 1..).take_while(near).count();
+        let more = self.marks.range(at + 1..).take_while(fits).count();
         let last = self.marks[at + more];
         let end = self.marks.get(at + more + 1).map_or(self.next, |next| next.first);
         let bytes = first.offset..last.offset + last.length as u64;
-        let standing = EntryLocation { segment: first.segment, bytes, entries: range.start..end.min(range.end) };
-        Some(standing).filter(|standing| !standing.entries.is_empty())
+        let location = EntryLocation { segment: first.segment, bytes, entries: range.start..end.min(range.end) };
+        Some(location).filter(|location| !location.entries.is_empty())
     }
 }
 
@@ -119,24 +119,24 @@ impl EntryLocation {
     /// Reads the entries.
     pub(super) fn read(&self, disk: &dyn Disk, keys: Option<&KeyRing>) -> io::Result<Vec<Entry>> {
         let name = name(self.segment);
-        let damaged = |place: usize, what: String| {
-            let place = self.bytes.start + place as u64;
-            io::Error::new(io::ErrorKind::InvalidData, format!("the file {name} is damaged at byte {place}: {what}"))
+        let damaged = |offset: usize, reason: String| {
+            let offset = self.bytes.start + offset as u64;
+            io::Error::new(io::ErrorKind::InvalidData, format!("the file {name} is damaged at byte {offset}: {reason}"))
         };
         let length = usize::try_from(self.bytes.end - self.bytes.start).map_err(io::Error::other)?;
         let bytes = disk.read(&name, self.bytes.start, length)?;
-        let (mut memory, mut place) = (Memory::default(), 0);
-        while place < length {
-            let Found::Frame(body) = frames::at(&bytes, place) else {
-                return Err(damaged(place, "checksum mismatch".into()));
+        let (mut memory, mut offset) = (LogCache::default(), 0);
+        while offset < length {
+            let FrameRead::Frame(body) = frames::read_at(&bytes, offset) else {
+                return Err(damaged(offset, "checksum mismatch".into()));
             };
             for line in body.split_inclusive(|byte| *byte == b'\n') {
-                let record = Record::read(line, keys).map_err(|what| damaged(place, what))?;
-                memory.note(record).map_err(|what| damaged(place, what))?;
+                let record = Record::read(line, keys).map_err(|reason| damaged(offset, reason))?;
+                memory.apply(record).map_err(|reason| damaged(offset, reason))?;
             }
-            place += frames::HEAD + body.len();
+            offset += frames::HEADER_LEN + body.len();
         }
-        let found = memory.from(self.entries.start).take_while(|entry| entry.log_id.index < self.entries.end);
+        let found = memory.iter_from(self.entries.start).take_while(|entry| entry.log_id.index < self.entries.end);
         let found: Vec<_> = found.cloned().collect();
         match found.first().map(|first| first.log_id.index) == Some(self.entries.start) {
             true => Ok(found),

@@ -17,8 +17,8 @@ pub(crate) use self::records::{Ballot, MembersText, Record, VoteFloor};
 pub use self::segments::LogError;
 pub(crate) use crate::log::reader::EntryReader;
 
-use self::memory::Memory;
-use self::segments::{Bounds, Segments};
+use self::memory::LogCache;
+use self::segments::{LogLimits, Segments};
 use crate::disk::{Disk, Lane, is_full};
 use crate::log::index::FrameIndex;
 use crate::types::{Entry, LogId, Types, Vote};
@@ -34,24 +34,24 @@ use steersman_store::KeyRing;
 use tokio::sync::oneshot;
 
 /// Maximum segment size: small enough to be read quickly and removed soon.
-const SEGMENT: u64 = 16 << 20;
+const MAX_SEGMENT_BYTES: u64 = 16 << 20;
 
 /// Maximum bytes of entries that wait for disk space.
-const STUFFED: usize = 64 << 20;
+const MAX_BACKLOG_BYTES: usize = 64 << 20;
 
 /// Caller to notify once a write is durable.
 enum Waiter {
-    Nobody,
-    Library(IOFlushed<Types>),
+    Detached,
+    Openraft(IOFlushed<Types>),
     Caller(oneshot::Sender<io::Result<()>>),
 }
 
 impl Waiter {
-    fn tell(self, written: &io::Result<()>) {
+    fn notify(self, written: &io::Result<()>) {
         let written = written.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string()));
         match self {
-            Waiter::Nobody => {}
-            Waiter::Library(flushed) => flushed.io_completed(written),
+            Waiter::Detached => {}
+            Waiter::Openraft(flushed) => flushed.io_completed(written),
             // The caller may have been cancelled.
             Waiter::Caller(caller) => drop(caller.send(written)),
         }
@@ -65,22 +65,22 @@ struct Queue {
     /// The commit index is recorded with the next write, since it does not justify its own.
     committed: Option<LogId>,
     /// Removed entries, to be dropped off the critical path, since there may be many.
-    gone: Vec<VecDeque<Entry>>,
-    /// Whether a task is writing. It checks the queue again before it ends.
+    removed: Vec<VecDeque<Entry>>,
+    /// True if a task is writing. It checks the queue again before it ends.
     writing: bool,
-    /// Whether writes wait for disk space.
+    /// True if writes wait for disk space.
     full: bool,
 }
 
 struct Shared {
     disk: Arc<dyn Disk>,
     keys: Option<KeyRing>,
-    bounds: Bounds,
-    memory: Mutex<Memory>,
+    limits: LogLimits,
+    memory: Mutex<LogCache>,
     /// Locked while `memory` is locked, so that records are queued in the order of the changes.
     queue: Mutex<Queue>,
     segments: Mutex<Segments>,
-    places: Arc<Mutex<FrameIndex>>,
+    frame_index: Arc<Mutex<FrameIndex>>,
 }
 
 /// An open log. Clones share it.
@@ -100,52 +100,52 @@ impl Log {
     /// # Errors
     /// If the log cannot be read or is damaged.
     pub(crate) fn open(disk: Arc<dyn Disk>, keys: Option<KeyRing>, memory: usize) -> Result<Self, LogError> {
-        Self::with(disk, keys, Bounds { segment: SEGMENT, memory })
+        Self::with_limits(disk, keys, LogLimits { segment: MAX_SEGMENT_BYTES, memory })
     }
 
-    fn with(disk: Arc<dyn Disk>, keys: Option<KeyRing>, bounds: Bounds) -> Result<Self, LogError> {
-        let (segments, memory) = Segments::open(disk.clone(), keys.clone(), bounds)?;
-        let (memory, places, segments) = (Mutex::new(memory), segments.places(), Mutex::new(segments));
-        Ok(Log(Arc::new(Shared { disk, keys, bounds, memory, queue: Mutex::default(), segments, places })))
+    fn with_limits(disk: Arc<dyn Disk>, keys: Option<KeyRing>, limits: LogLimits) -> Result<Self, LogError> {
+        let (segments, memory) = Segments::open(disk.clone(), keys.clone(), limits)?;
+        let (memory, frame_index, segments) = (Mutex::new(memory), segments.frame_index(), Mutex::new(segments));
+        Ok(Log(Arc::new(Shared { disk, keys, limits, memory, queue: Mutex::default(), segments, frame_index })))
     }
 
     /// Applies records to the log in memory and queues them for the disk.
-    fn change(&self, records: Vec<Record>, waiter: Waiter) -> io::Result<()> {
-        let begin = {
+    fn submit(&self, records: Vec<Record>, waiter: Waiter) -> io::Result<()> {
+        let needs_writer = {
             let mut memory = self.0.memory.lock();
-            let mut gone = Vec::new();
+            let mut removed = Vec::new();
             for record in &records {
-                let old = memory.note(record.clone()).map_err(io::Error::other)?;
-                gone.extend(Some(old).filter(|old| !old.is_empty()));
+                let old = memory.apply(record.clone()).map_err(io::Error::other)?;
+                removed.extend(Some(old).filter(|old| !old.is_empty()));
             }
             let mut queue = self.0.queue.lock();
-            queue.gone.append(&mut gone);
+            queue.removed.append(&mut removed);
             queue.records.extend(records);
             queue.waiters.push(waiter);
             !queue.full && !std::mem::replace(&mut queue.writing, true)
         };
-        if begin {
-            self.begin();
+        if needs_writer {
+            self.spawn_writer();
         }
         Ok(())
     }
 
-    fn begin(&self) {
+    fn spawn_writer(&self) {
         let log = self.clone();
-        self.0.disk.perform(Lane::Log, Box::new(move || log.write()));
+        self.0.disk.spawn_blocking(Lane::Log, Box::new(move || log.drain_queue()));
     }
 
     /// Writes until the queue is empty or the disk is full.
-    fn write(&self) {
+    fn drain_queue(&self) {
         loop {
-            let (mut records, waiters, committed, gone) = {
+            let (mut records, waiters, committed, removed) = {
                 let mut queue = self.0.queue.lock();
                 if queue.waiters.is_empty() {
                     queue.writing = false;
                     return;
                 }
                 let committed = queue.committed.take();
-                (take(&mut queue.records), take(&mut queue.waiters), committed, take(&mut queue.gone))
+                (take(&mut queue.records), take(&mut queue.waiters), committed, take(&mut queue.removed))
             };
             records.extend(committed.map(Record::Committed));
             let written = self.0.segments.lock().write(&records);
@@ -157,10 +157,10 @@ impl Log {
                 (queue.writing, queue.full) = (false, true);
                 return;
             }
-            waiters.into_iter().for_each(|waiter| waiter.tell(&written));
-            let next = self.0.places.lock().next();
-            let forgotten = self.0.memory.lock().forget(next, self.0.bounds.memory);
-            drop((records, gone, forgotten));
+            waiters.into_iter().for_each(|waiter| waiter.notify(&written));
+            let next = self.0.frame_index.lock().next_index();
+            let evicted = self.0.memory.lock().evict(next, self.0.limits.memory);
+            drop((records, removed, evicted));
         }
     }
 
@@ -171,49 +171,49 @@ impl Log {
 
     /// Returns whether the bytes that wait for disk space exceed the limit. Entries from other
     /// members are then rejected.
-    pub(crate) fn is_stuffed(&self) -> bool {
-        self.is_full() && self.0.memory.lock().bytes() > STUFFED
+    pub(crate) fn is_backlog_full(&self) -> bool {
+        self.is_full() && self.0.memory.lock().bytes() > MAX_BACKLOG_BYTES
     }
 
     /// Retries writes that failed because the disk was full.
     pub(crate) fn retry(&self) {
-        let begin = {
+        let needs_writer = {
             let mut queue = self.0.queue.lock();
             queue.full && {
                 (queue.full, queue.writing) = (false, true);
                 true
             }
         };
-        if begin {
-            self.begin();
+        if needs_writer {
+            self.spawn_writer();
         }
     }
 
     /// Waits until all earlier writes are durable.
     pub(crate) async fn synced(&self) -> io::Result<()> {
-        self.change_durably(Vec::new()).await
+        self.submit_and_sync(Vec::new()).await
     }
 
     /// Applies records and waits until they are durable.
-    pub(crate) async fn change_durably(&self, records: Vec<Record>) -> io::Result<()> {
-        let (caller, told) = oneshot::channel();
-        self.change(records, Waiter::Caller(caller))?;
-        told.await.map_err(|_| io::Error::other("the log is closed"))?
+    pub(crate) async fn submit_and_sync(&self, records: Vec<Record>) -> io::Result<()> {
+        let (caller, receiver) = oneshot::channel();
+        self.submit(records, Waiter::Caller(caller))?;
+        receiver.await.map_err(|_| io::Error::other("the log is closed"))?
     }
 
     /// Increments the start count and returns it.
     ///
     /// # Errors
     /// If the disk cannot be written.
-    pub(crate) async fn start(&self) -> io::Result<u64> {
-        let often = self.0.memory.lock().started + 1;
-        self.change_durably(vec![Record::Started(often)]).await?;
-        Ok(often)
+    pub(crate) async fn record_start(&self) -> io::Result<u64> {
+        let count = self.0.memory.lock().start_count + 1;
+        self.submit_and_sync(vec![Record::Started(count)]).await?;
+        Ok(count)
     }
 
     /// Returns the start count of the member.
-    pub(crate) fn started(&self) -> u64 {
-        self.0.memory.lock().started
+    pub(crate) fn start_count(&self) -> u64 {
+        self.0.memory.lock().start_count
     }
 
     /// Returns the last entry, or the last purged one if the log is empty.
@@ -227,8 +227,8 @@ impl Log {
     }
 
     /// Returns the log ID at an index, or `None` if it is not in memory.
-    pub(crate) fn identity(&self, index: u64) -> Option<LogId> {
-        self.0.memory.lock().identity(index)
+    pub(crate) fn log_id_at(&self, index: u64) -> Option<LogId> {
+        self.0.memory.lock().log_id_at(index)
     }
 
     /// Returns the restrictions on this member's votes.
@@ -237,8 +237,8 @@ impl Log {
     }
 
     /// Records the commit index, unless another write has already included it.
-    pub(crate) fn note_committed(&self) -> io::Result<()> {
-        if self.0.queue.lock().committed.is_none() { Ok(()) } else { self.change(Vec::new(), Waiter::Nobody) }
+    pub(crate) fn flush_committed(&self) -> io::Result<()> {
+        if self.0.queue.lock().committed.is_none() { Ok(()) } else { self.submit(Vec::new(), Waiter::Detached) }
     }
 
     /// Returns the member's current vote, and the candidate that it voted for.
@@ -252,23 +252,23 @@ impl Log {
     }
 
     /// Returns the number of entries that are known to be committed.
-    pub(crate) fn committed(&self) -> u64 {
+    pub(crate) fn committed_count(&self) -> u64 {
         self.0.memory.lock().committed.map_or(0, |committed| committed.index + 1)
     }
 
     /// Returns the index range of the log.
-    pub(crate) fn places(&self) -> Range<u64> {
-        self.0.memory.lock().places()
+    pub(crate) fn index_range(&self) -> Range<u64> {
+        self.0.memory.lock().index_range()
     }
 
     /// Returns the size of the log from an entry on, in bytes.
     pub(crate) fn bytes_from(&self, index: u64) -> u64 {
-        self.0.places.lock().bytes_from(index)
+        self.0.frame_index.lock().bytes_from(index)
     }
 
     /// Returns the first index from which the rest of the log has at most `bytes` bytes.
-    pub(crate) fn within(&self, bytes: u64) -> u64 {
-        self.0.places.lock().within(bytes)
+    pub(crate) fn first_index_within(&self, bytes: u64) -> u64 {
+        self.0.frame_index.lock().first_index_within(bytes)
     }
 }
 
@@ -285,19 +285,19 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let given = match self.ballot().and_then(|before| before.given) {
+        let granted = match self.ballot().and_then(|before| before.granted) {
             // An uncommitted openraft vote is this member's own vote for a candidate. A committed
             // one only acknowledges a leader that others elected.
             _ if !vote.committed => Some((vote.leader_id.term, vote.leader_id.voted_for)),
             before => before,
         };
-        self.change_durably(vec![Record::Vote(Ballot { vote: *vote, given })]).await
+        self.submit_and_sync(vec![Record::Vote(Ballot { vote: *vote, granted })]).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(committed) = committed {
             let mut memory = self.0.memory.lock();
-            memory.note(Record::Committed(committed)).map_err(io::Error::other)?;
+            memory.apply(Record::Committed(committed)).map_err(io::Error::other)?;
             self.0.queue.lock().committed = memory.committed;
         }
         Ok(())
@@ -312,14 +312,14 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        self.change(entries.into_iter().map(Record::Entry).collect(), Waiter::Library(callback))
+        self.submit(entries.into_iter().map(Record::Entry).collect(), Waiter::Openraft(callback))
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        self.change(vec![Record::Cut(last.map_or(0, |last| last.index + 1))], Waiter::Nobody)
+        self.submit(vec![Record::Truncate(last.map_or(0, |last| last.index + 1))], Waiter::Detached)
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        self.change(vec![Record::Purged(upto)], Waiter::Nobody)
+        self.submit(vec![Record::Purged(upto)], Waiter::Detached)
     }
 }

@@ -1,7 +1,7 @@
 //! Reading of log entries: the newest from memory, older ones from disk, in a separate lane.
 
 use super::Log;
-use super::memory::weight;
+use super::memory::entry_size;
 use crate::disk::Lane;
 use crate::log::index::EntryLocation;
 use crate::types::{Entry, Types, Vote};
@@ -13,36 +13,36 @@ use std::ops::RangeBounds;
 use tokio::sync::oneshot;
 
 /// Maximum bytes of entries in one message to another member, so that each is sent quickly.
-const MESSAGE: usize = 1 << 20;
+const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
 /// Location of the first entries of a range.
-enum Found {
-    Here(Vec<Entry>),
+enum Lookup {
+    InMemory(Vec<Entry>),
     OnDisk(EntryLocation),
 }
 
 impl Log {
-    /// Returns the location of the first entries of a range, up to about `most` bytes, or an empty
+    /// Returns the location of the first entries of a range, up to about `max` bytes, or an empty
     /// list if the range has no entries.
-    fn find(&self, range: &impl RangeBounds<u64>, most: usize) -> io::Result<Found> {
+    fn find(&self, range: &impl RangeBounds<u64>, max: usize) -> io::Result<Lookup> {
         let memory = self.0.memory.lock();
-        let (range, mut room) = (memory.clip(range), most);
+        let (range, mut budget) = (memory.clip(range), max);
         let fits = |entry: &&Entry| {
-            let fits = room > 0 && entry.log_id.index < range.end;
-            room = room.saturating_sub(weight(entry));
+            let fits = budget > 0 && entry.log_id.index < range.end;
+            budget = budget.saturating_sub(entry_size(entry));
             fits
         };
-        let count = memory.from(range.start).take_while(fits).count();
-        let here: Vec<_> = memory.from(range.start).take(count).cloned().collect();
-        if range.is_empty() || here.first().is_some_and(|first| first.log_id.index == range.start) {
-            return Ok(Found::Here(here));
+        let count = memory.iter_from(range.start).take_while(fits).count();
+        let cached: Vec<_> = memory.iter_from(range.start).take(count).cloned().collect();
+        if range.is_empty() || cached.first().is_some_and(|first| first.log_id.index == range.start) {
+            return Ok(Lookup::InMemory(cached));
         }
         // Entries that are only on disk are committed and no longer change, so the reader may read
         // ahead.
-        let alone = range.start..memory.here();
-        let standing = self.0.places.lock().first_of(&alone, MESSAGE as u64);
-        standing
-            .map(Found::OnDisk)
+        let on_disk = range.start..memory.first_cached_index();
+        let location = self.0.frame_index.lock().locate(&on_disk, MAX_MESSAGE_BYTES as u64);
+        location
+            .map(Lookup::OnDisk)
             .ok_or_else(|| io::Error::other(format!("entry {} is neither in memory nor on disk", range.start)))
     }
 
@@ -50,16 +50,16 @@ impl Log {
     ///
     /// # Errors
     /// If the disk cannot be read.
-    pub(crate) fn all(&self, range: std::ops::Range<u64>) -> io::Result<Vec<Entry>> {
-        let (mut all, mut left) = (Vec::new(), range);
+    pub(crate) fn read_range(&self, range: std::ops::Range<u64>) -> io::Result<Vec<Entry>> {
+        let (mut all, mut remaining) = (Vec::new(), range);
         loop {
-            let found = match self.find(&left, usize::MAX)? {
-                Found::Here(entries) => entries,
-                Found::OnDisk(standing) => standing.read(&*self.0.disk, self.0.keys.as_ref())?,
+            let found = match self.find(&remaining, usize::MAX)? {
+                Lookup::InMemory(entries) => entries,
+                Lookup::OnDisk(location) => location.read(&*self.0.disk, self.0.keys.as_ref())?,
             };
             let Some(last) = found.last() else { return Ok(all) };
-            left.start = last.log_id.index + 1;
-            all.extend(found.into_iter().filter(|entry| entry.log_id.index < left.end));
+            remaining.start = last.log_id.index + 1;
+            all.extend(found.into_iter().filter(|entry| entry.log_id.index < remaining.end));
         }
     }
 }
@@ -68,58 +68,58 @@ impl Log {
 /// are usually adjacent.
 pub(crate) struct EntryReader {
     log: Log,
-    near: VecDeque<Entry>,
+    buffer: VecDeque<Entry>,
 }
 
 impl EntryReader {
     pub(crate) fn new(log: Log) -> Self {
-        EntryReader { log, near: VecDeque::new() }
+        EntryReader { log, buffer: VecDeque::new() }
     }
 
-    /// Takes buffered entries before an index, up to about `most` bytes.
-    fn take(&mut self, end: u64, most: usize) -> Vec<Entry> {
-        let (mut taken, mut room) = (Vec::new(), most);
-        while room > 0 && self.near.front().is_some_and(|first| first.log_id.index < end) {
-            let Some(first) = self.near.pop_front() else { break };
-            room = room.saturating_sub(weight(&first));
+    /// Takes buffered entries before an index, up to about `max` bytes.
+    fn take(&mut self, end: u64, max: usize) -> Vec<Entry> {
+        let (mut taken, mut budget) = (Vec::new(), max);
+        while budget > 0 && self.buffer.front().is_some_and(|first| first.log_id.index < end) {
+            let Some(first) = self.buffer.pop_front() else { break };
+            budget = budget.saturating_sub(entry_size(&first));
             taken.push(first);
         }
         taken
     }
 
-    /// Returns the first entries of a range, up to about `most` bytes, or none if the range is
+    /// Returns the first entries of a range, up to about `max` bytes, or none if the range is
     /// empty.
     ///
     /// # Errors
     /// If the disk cannot be read.
-    pub(crate) async fn first(&mut self, range: std::ops::Range<u64>, most: usize) -> io::Result<Vec<Entry>> {
+    pub(crate) async fn read_batch(&mut self, range: std::ops::Range<u64>, max: usize) -> io::Result<Vec<Entry>> {
         loop {
-            if self.near.front().is_some_and(|first| first.log_id.index == range.start) {
-                return Ok(self.take(range.end, most));
+            if self.buffer.front().is_some_and(|first| first.log_id.index == range.start) {
+                return Ok(self.take(range.end, max));
             }
-            self.near.clear();
-            let standing = match self.log.find(&range, most)? {
-                Found::Here(entries) => return Ok(entries),
-                Found::OnDisk(standing) => standing,
+            self.buffer.clear();
+            let location = match self.log.find(&range, max)? {
+                Lookup::InMemory(entries) => return Ok(entries),
+                Lookup::OnDisk(location) => location,
             };
-            match self.fetch(standing).await {
+            match self.fetch(location).await {
                 Ok(entries) => {
-                    self.near = entries.into();
-                    return Ok(self.take(range.end, most));
+                    self.buffer = entries.into();
+                    return Ok(self.take(range.end, max));
                 }
                 // Entries that were purged during the read are skipped.
-                Err(_) if self.log.places().start > range.start => {}
+                Err(_) if self.log.index_range().start > range.start => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
     /// Reads entries from disk.
-    async fn fetch(&self, standing: EntryLocation) -> io::Result<Vec<Entry>> {
+    async fn fetch(&self, location: EntryLocation) -> io::Result<Vec<Entry>> {
         let ((sender, receiver), log) = (oneshot::channel(), self.log.clone());
         // The caller may have been cancelled.
-        let work = move || drop(sender.send(standing.read(&*log.0.disk, log.0.keys.as_ref())));
-        self.log.0.disk.perform(Lane::Past, Box::new(work));
+        let work = move || drop(sender.send(location.read(&*log.0.disk, log.0.keys.as_ref())));
+        self.log.0.disk.spawn_blocking(Lane::OldEntries, Box::new(work));
         receiver.await.map_err(|_| io::Error::other("the disk is closed"))?
     }
 }
@@ -129,15 +129,15 @@ impl RaftLogReader<Types> for EntryReader {
         &mut self,
         range: RB,
     ) -> io::Result<Vec<Entry>> {
-        let (mut all, mut left) = (Vec::new(), self.log.0.memory.lock().clip(&range));
-        while !left.is_empty() {
-            let mut found = self.first(left.clone(), usize::MAX).await?;
+        let (mut all, mut remaining) = (Vec::new(), self.log.0.memory.lock().clip(&range));
+        while !remaining.is_empty() {
+            let mut found = self.read_batch(remaining.clone(), usize::MAX).await?;
             let (Some(first), Some(last)) = (found.first(), found.last()) else { break };
-            if first.log_id.index > left.start {
+            if first.log_id.index > remaining.start {
                 // Older entries were purged during the read, and the result must have no gap.
                 all.clear();
             }
-            left.start = last.log_id.index + 1;
+            remaining.start = last.log_id.index + 1;
             if all.is_empty() {
                 all = found;
             } else {
@@ -148,7 +148,7 @@ impl RaftLogReader<Types> for EntryReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.first(start..end, MESSAGE).await
+        self.read_batch(start..end, MAX_MESSAGE_BYTES).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

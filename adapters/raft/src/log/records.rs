@@ -1,6 +1,6 @@
 //! Records of the log, one line of JSON each. This format is independent of openraft's.
 
-use crate::command::{Command, add};
+use crate::command::{Command, push_fmt};
 use crate::types::{Entry, LogId, MemberId, Membership, Peer, Vote, log_id};
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std::LeaderId;
@@ -15,7 +15,7 @@ use steersman_store::KeyRing;
 pub(crate) struct Ballot {
     pub(crate) vote: Vote,
     /// Term and candidate.
-    pub(crate) given: Option<(u64, MemberId)>,
+    pub(crate) granted: Option<(u64, MemberId)>,
 }
 
 /// Minimum requirements on a candidate for this member's vote. A restarted member learns them from
@@ -35,7 +35,7 @@ pub(crate) enum Record {
     Entry(Entry),
     Vote(Ballot),
     /// Truncates the log from this index on.
-    Cut(u64),
+    Truncate(u64),
     /// Purges the log up to this entry.
     Purged(LogId),
     /// Commits the log up to this entry.
@@ -92,42 +92,42 @@ impl Record {
     pub(crate) fn write(&self, out: &mut Vec<u8>, keys: Option<&KeyRing>) {
         match self {
             Record::Entry(Entry { log_id: LogId { leader_id, index }, payload }) => {
-                add(out, format_args!("{{\"term\":{},\"index\":{index}", leader_id.term));
+                push_fmt(out, format_args!("{{\"term\":{},\"index\":{index}", leader_id.term));
                 match payload {
                     EntryPayload::Blank => {}
                     EntryPayload::Normal(command) => {
                         out.extend_from_slice(b",\"command\":");
-                        command.keep(out, keys);
+                        command.write_for_disk(out, keys);
                     }
                     EntryPayload::Membership(members) => {
                         let members = serde_json::to_string(&MembersText::from(members))
                             .expect("records always serialize to JSON");
-                        add(out, format_args!(",\"members\":{members}"));
+                        push_fmt(out, format_args!(",\"members\":{members}"));
                     }
                 }
                 out.push(b'}');
             }
-            Record::Vote(Ballot { vote: Vote { leader_id, committed }, given }) => {
-                add(out, format_args!("{{\"vote\":[{},{},{committed}]", leader_id.term, leader_id.voted_for));
-                if let Some((term, member)) = given {
-                    add(out, format_args!(",\"given\":[{term},{member}]"));
+            Record::Vote(Ballot { vote: Vote { leader_id, committed }, granted }) => {
+                push_fmt(out, format_args!("{{\"vote\":[{},{},{committed}]", leader_id.term, leader_id.voted_for));
+                if let Some((term, member)) = granted {
+                    push_fmt(out, format_args!(",\"given\":[{term},{member}]"));
                 }
                 out.push(b'}');
             }
-            Record::Cut(from) => add(out, format_args!("{{\"cut\":{from}}}")),
+            Record::Truncate(from) => push_fmt(out, format_args!("{{\"cut\":{from}}}")),
             Record::Purged(upto) => {
-                add(out, format_args!("{{\"purged\":[{},{}]}}", upto.leader_id.term, upto.index));
+                push_fmt(out, format_args!("{{\"purged\":[{},{}]}}", upto.leader_id.term, upto.index));
             }
             Record::Committed(upto) => {
-                add(out, format_args!("{{\"committed\":[{},{}]}}", upto.leader_id.term, upto.index));
+                push_fmt(out, format_args!("{{\"committed\":[{},{}]}}", upto.leader_id.term, upto.index));
             }
-            Record::Started(often) => add(out, format_args!("{{\"started\":{often}}}")),
-            Record::Floor(often, VoteFloor { term, entry: None }) => {
-                add(out, format_args!("{{\"started\":{often},\"floor\":[{term},null]}}"));
+            Record::Started(count) => push_fmt(out, format_args!("{{\"started\":{count}}}")),
+            Record::Floor(count, VoteFloor { term, entry: None }) => {
+                push_fmt(out, format_args!("{{\"started\":{count},\"floor\":[{term},null]}}"));
             }
-            Record::Floor(often, VoteFloor { term, entry: Some(LogId { leader_id, index }) }) => {
+            Record::Floor(count, VoteFloor { term, entry: Some(LogId { leader_id, index }) }) => {
                 let entry = format_args!("[{},{index}]", leader_id.term);
-                add(out, format_args!("{{\"started\":{often},\"floor\":[{term},{entry}]}}"));
+                push_fmt(out, format_args!("{{\"started\":{count},\"floor\":[{term},{entry}]}}"));
             }
         }
         out.push(b'\n');
@@ -136,7 +136,7 @@ impl Record {
     /// Parses a line, or returns what is invalid.
     pub(crate) fn read(line: &[u8], keys: Option<&KeyRing>) -> Result<Self, String> {
         let line: Line<'_> = serde_json::from_slice(line).map_err(|error| error.to_string())?;
-        let identity = |(term, index)| log_id(term, index);
+        let to_log_id = |(term, index)| log_id(term, index);
         Ok(match line {
             Line { term: Some(term), index: Some(index), command, members, .. } => {
                 let payload = match (command, members) {
@@ -146,17 +146,17 @@ impl Record {
                 };
                 Record::Entry(Entry { log_id: log_id(term, index), payload })
             }
-            Line { vote: Some((term, voted_for, committed)), given, .. } => {
+            Line { vote: Some((term, voted_for, committed)), given: granted, .. } => {
                 let vote = Vote { leader_id: LeaderId { term, voted_for }, committed };
-                Record::Vote(Ballot { vote, given })
+                Record::Vote(Ballot { vote, granted })
             }
-            Line { cut: Some(from), .. } => Record::Cut(from),
-            Line { purged: Some(upto), .. } => Record::Purged(identity(upto)),
-            Line { committed: Some(upto), .. } => Record::Committed(identity(upto)),
-            Line { started: Some(often), floor: Some((term, entry)), .. } => {
-                Record::Floor(often, VoteFloor { term, entry: entry.map(identity) })
+            Line { cut: Some(from), .. } => Record::Truncate(from),
+            Line { purged: Some(upto), .. } => Record::Purged(to_log_id(upto)),
+            Line { committed: Some(upto), .. } => Record::Committed(to_log_id(upto)),
+            Line { started: Some(count), floor: Some((term, entry)), .. } => {
+                Record::Floor(count, VoteFloor { term, entry: entry.map(to_log_id) })
             }
-            Line { started: Some(often), .. } => Record::Started(often),
+            Line { started: Some(count), .. } => Record::Started(count),
             _ => return Err("unknown record type".into()),
         })
     }
@@ -168,7 +168,7 @@ mod tests {
     use crate::command::Operation;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn records_round_trip() {
         let entry = |payload| Record::Entry(Entry { log_id: log_id(3, 7), payload });
         let peers: BTreeMap<u64, Peer> =
             [(1, Peer { name: "a".into(), address: "x".into() }), (2, Peer::default())].into();
@@ -176,11 +176,11 @@ mod tests {
         let vote = Vote { leader_id: LeaderId { term: 3, voted_for: 2 }, committed: true };
         for record in [
             entry(EntryPayload::Blank),
-            entry(EntryPayload::Normal(Command::new(None, Operation::Term(3)))),
+            entry(EntryPayload::Normal(Command::new(None, Operation::SetTerm(3)))),
             entry(EntryPayload::Membership(members)),
-            Record::Vote(Ballot { vote, given: Some((3, 1)) }),
-            Record::Vote(Ballot { vote, given: None }),
-            Record::Cut(9),
+            Record::Vote(Ballot { vote, granted: Some((3, 1)) }),
+            Record::Vote(Ballot { vote, granted: None }),
+            Record::Truncate(9),
             Record::Purged(log_id(1, 0)),
             Record::Committed(log_id(2, 5)),
             Record::Started(4),

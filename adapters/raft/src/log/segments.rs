@@ -3,10 +3,10 @@
 //! the last frame of the last segment can be torn. An invalid frame before a valid one means
 //! damage.
 
-use super::memory::Memory;
+use super::memory::LogCache;
 use super::records::{Record, VoteFloor};
 use crate::disk::{Disk, is_full};
-use crate::frames::{self, Found};
+use crate::frames::{self, FrameRead};
 use crate::log::index::FrameIndex;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -22,7 +22,7 @@ pub enum LogError {
     Io(#[from] io::Error),
     /// The log is damaged at a position that a torn write cannot explain.
     #[error(
-        "the log is damaged in the file {file} from byte {place} on: {what}; for a single server, restore a copy of \
+        "the log is damaged in the file {file} from byte {offset} on: {reason}; for a single server, restore a copy of \
             its whole data directory, or load a saved state; in a cluster, join this server as a new member, \
             with an empty directory"
     )]
@@ -30,9 +30,9 @@ pub enum LogError {
         /// Name of the file.
         file: String,
         /// Offset in bytes.
-        place: usize,
+        offset: usize,
         /// Description of the damage.
-        what: String,
+        reason: String,
     },
     /// The end of the log is missing although the server was stopped cleanly.
     #[error(
@@ -40,7 +40,7 @@ pub enum LogError {
             its log ends with entry {last}; restore the missing files, or remove the file {file} beside it to \
             continue without the lost entries"
     )]
-    Short {
+    Truncated {
         /// Revision at the clean stop.
         revision: u64,
         /// Last entry at the clean stop.
@@ -83,30 +83,30 @@ pub(super) struct Segments {
     all: VecDeque<Segment>,
     /// Written bytes of the last segment, and its preallocated length.
     length: u64,
-    room: u64,
-    bounds: Bounds,
+    allocated: u64,
+    limits: LogLimits,
     /// Shared with readers.
-    places: Arc<Mutex<FrameIndex>>,
+    frame_index: Arc<Mutex<FrameIndex>>,
     /// State for the start of a new segment. It includes the next index, written as a truncation
     /// that removes nothing.
-    standing: Memory,
+    carried_over: LogCache,
     next: u64,
     /// Entries before this index were in removed segments.
-    owed: Option<u64>,
+    existed_below: Option<u64>,
     buffer: Vec<u8>,
-    /// Whether a partial frame may be at the end.
+    /// True if a partial frame may be at the end.
     torn: bool,
     /// Reason why writing has stopped. After a failed write the content of the disk is unknown,
     /// unless the disk was only full.
-    broken: Option<String>,
+    failure: Option<String>,
 }
 
 /// Preallocation step in bytes: small enough to be written quickly.
-const ROOM: u64 = 1 << 20;
+const PREALLOCATE_BYTES: u64 = 1 << 20;
 
 /// Size limits of a log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct LogLimits {
     /// Segment size in bytes after which a new segment starts.
     pub(crate) segment: u64,
     /// Maximum bytes of entries in memory.
@@ -115,8 +115,12 @@ pub(crate) struct Bounds {
 
 impl Segments {
     /// Reads the log of a disk and prepares it for writing.
-    pub(super) fn open(disk: Arc<dyn Disk>, keys: Option<KeyRing>, bounds: Bounds) -> Result<(Self, Memory), LogError> {
-        let mut numbers: Vec<u64> = disk.names()?.iter().filter_map(|name| Segment::number(name)).collect();
+    pub(super) fn open(
+        disk: Arc<dyn Disk>,
+        keys: Option<KeyRing>,
+        limits: LogLimits,
+    ) -> Result<(Self, LogCache), LogError> {
+        let mut numbers: Vec<u64> = disk.list()?.iter().filter_map(|name| Segment::number(name)).collect();
         numbers.sort_unstable();
         // Old segments are removed oldest first, but a power failure can restore some of them.
         let gap = numbers.windows(2).rposition(|pair| pair[0] + 1 != pair[1]).map_or(0, |at| at + 1);
@@ -126,25 +130,25 @@ impl Segments {
             keys,
             all: VecDeque::new(),
             length: 0,
-            room: 0,
-            bounds,
-            places: Arc::default(),
-            standing: Memory::default(),
+            allocated: 0,
+            limits,
+            frame_index: Arc::default(),
+            carried_over: LogCache::default(),
             next: 0,
-            owed: None,
+            existed_below: None,
             buffer: Vec::new(),
             torn: false,
-            broken: None,
+            failure: None,
         };
-        let mut memory = Memory::default();
+        let mut memory = LogCache::default();
         let newest = numbers.last().copied();
         for number in numbers {
             segments.all.push_back(Segment { number, last: None });
             segments.read(&mut memory, Some(number) == newest)?;
         }
-        if let Some(what) = memory.gap(segments.owed) {
+        if let Some(reason) = memory.find_gap(segments.existed_below) {
             let file = segments.all.front().map(Segment::name).unwrap_or_default();
-            return Err(LogError::Damaged { file, place: 0, what });
+            return Err(LogError::Damaged { file, offset: 0, reason });
         }
         for leftover in leftovers {
             segments.disk.remove(&leftover.name())?;
@@ -153,58 +157,58 @@ impl Segments {
     }
 
     /// Reads the last segment in the list.
-    fn read(&mut self, memory: &mut Memory, newest: bool) -> Result<(), LogError> {
+    fn read(&mut self, memory: &mut LogCache, newest: bool) -> Result<(), LogError> {
         let file = self.all.back().map(Segment::name).unwrap_or_default();
         let bytes = self.disk.read(&file, 0, usize::MAX)?;
-        let damaged = |place, what: String| LogError::Damaged { file: file.clone(), place, what };
-        let (mut place, mut last) = (0, 0);
+        let damaged = |offset, reason: String| LogError::Damaged { file: file.clone(), offset, reason };
+        let (mut offset, mut last) = (0, 0);
         loop {
-            let body = match frames::at(&bytes, place) {
-                Found::End => break,
-                Found::Frame(body) => body,
-                Found::Broken if newest && frames::can_be_torn(&bytes, place) => {
+            let body = match frames::read_at(&bytes, offset) {
+                FrameRead::End => break,
+                FrameRead::Frame(body) => body,
+                FrameRead::Invalid if newest && frames::can_be_torn(&bytes, offset) => {
                     // Torn by a crash before the sync, so it was never acknowledged. The first
                     // write removes it, since a rejected log must keep its files unchanged.
                     self.torn = true;
                     break;
                 }
-                Found::Broken => return Err(damaged(place, "checksum mismatch".into())),
+                FrameRead::Invalid => return Err(damaged(offset, "checksum mismatch".into())),
             };
             let lines = body.split_inclusive(|byte| *byte == b'\n');
             let records = lines.map(|line| Record::read(line, self.keys.as_ref())).collect::<Result<Vec<_>, _>>();
-            let records = records.map_err(|what| damaged(place, what))?;
-            let length = frames::HEAD + body.len();
-            self.noted(&records, place as u64, length);
+            let records = records.map_err(|reason| damaged(offset, reason))?;
+            let length = frames::HEADER_LEN + body.len();
+            self.index_frame(&records, offset as u64, length);
             for record in records {
-                memory.note(record).map_err(|what| damaged(place, what))?;
+                memory.apply(record).map_err(|reason| damaged(offset, reason))?;
             }
-            memory.forget(self.places.lock().next(), self.bounds.memory);
-            last = place;
-            place += length;
+            memory.evict(self.frame_index.lock().next_index(), self.limits.memory);
+            last = offset;
+            offset += length;
         }
-        if newest && last < place {
+        if newest && last < offset {
             // All earlier frames were synced before this one was written. This one may have lost
             // its sync in a crash, so it is written and synced again.
-            self.disk.renew(&file, last as u64, &bytes[last..place])?;
+            self.disk.rewrite(&file, last as u64, &bytes[last..offset])?;
             self.disk.sync(&file)?;
         }
-        if newest && !self.torn && place < bytes.len() {
-            self.disk.cut(&file, place as u64)?;
+        if newest && !self.torn && offset < bytes.len() {
+            self.disk.truncate(&file, offset as u64)?;
         }
-        (self.length, self.room) = (place as u64, 0);
+        (self.length, self.allocated) = (offset as u64, 0);
         Ok(())
     }
 
     /// Returns the index of disk positions.
-    pub(super) fn places(&self) -> Arc<Mutex<FrameIndex>> {
-        self.places.clone()
+    pub(super) fn frame_index(&self) -> Arc<Mutex<FrameIndex>> {
+        self.frame_index.clone()
     }
 
     /// Records a frame that was written.
-    fn noted(&mut self, records: &[Record], offset: u64, length: usize) {
+    fn index_frame(&mut self, records: &[Record], offset: u64, length: usize) {
         records.iter().for_each(|record| self.track(record));
         let segment = self.all.back().map_or(0, |last| last.number);
-        self.places.lock().add(records, segment, offset, length);
+        self.frame_index.lock().add(records, segment, offset, length);
     }
 
     /// Updates the state of the segments for a record.
@@ -216,35 +220,35 @@ impl Segments {
                 }
                 self.next = entry.log_id.index + 1;
             }
-            Record::Cut(from) => {
+            Record::Truncate(from) => {
                 for segment in &mut self.all {
                     segment.last = segment.last.and_then(|last| Some(last.min(from.checked_sub(1)?)));
                 }
                 self.next = self.next.min(*from);
-                self.owed = Some(self.owed.map_or(*from, |owed| owed.min(*from)));
+                self.existed_below = Some(self.existed_below.map_or(*from, |existed_below| existed_below.min(*from)));
             }
             Record::Purged(upto) => {
                 self.next = self.next.max(upto.index + 1);
-                self.standing.purged = self.standing.purged.max(Some(*upto));
+                self.carried_over.purged = self.carried_over.purged.max(Some(*upto));
             }
-            Record::Vote(ballot) => self.standing.ballot = Some(*ballot),
-            Record::Committed(upto) => self.standing.committed = self.standing.committed.max(Some(*upto)),
-            Record::Started(often) => self.standing.started = *often,
-            Record::Floor(often, floor) => (self.standing.started, self.standing.floor) = (*often, *floor),
+            Record::Vote(ballot) => self.carried_over.ballot = Some(*ballot),
+            Record::Committed(upto) => self.carried_over.committed = self.carried_over.committed.max(Some(*upto)),
+            Record::Started(count) => self.carried_over.start_count = *count,
+            Record::Floor(count, floor) => (self.carried_over.start_count, self.carried_over.floor) = (*count, *floor),
         }
     }
 
     /// Writes records atomically and returns once they are durable. If the disk is full, the call
     /// can be retried.
     pub(super) fn write(&mut self, records: &[Record]) -> io::Result<()> {
-        if let Some(why) = &self.broken {
+        if let Some(reason) = &self.failure {
             return Err(io::Error::other(format!(
-                "writing the log failed ({why}): it accepts nothing more until a restart"
+                "writing the log failed ({reason}): it accepts nothing more until a restart"
             )));
         }
         let written = self.try_write(records);
         if let Some(error) = written.as_ref().err().filter(|error| !is_full(error)) {
-            self.broken = Some(error.to_string());
+            self.failure = Some(error.to_string());
         }
         written
     }
@@ -252,41 +256,41 @@ impl Segments {
     fn try_write(&mut self, records: &[Record]) -> io::Result<()> {
         if let Some(last) = self.all.back().filter(|_| self.torn) {
             // A partial frame must not precede the next one.
-            self.disk.cut(&last.name(), self.length)?;
+            self.disk.truncate(&last.name(), self.length)?;
             self.disk.sync(&last.name())?;
-            (self.room, self.torn) = (0, false);
+            (self.allocated, self.torn) = (0, false);
         }
-        if self.all.is_empty() || self.length > self.bounds.segment {
+        if self.all.is_empty() || self.length > self.limits.segment {
             if let Some(last) = self.all.back() {
                 // Remaining preallocated space is harmless: it reads as the end of the file.
-                let _left = self.disk.cut(&last.name(), self.length);
+                let _ignored = self.disk.truncate(&last.name(), self.length);
             }
             let number = self.all.back().map_or(1, |last| last.number + 1);
             self.all.push_back(Segment { number, last: None });
-            (self.length, self.room) = (0, 0);
+            (self.length, self.allocated) = (0, 0);
         }
-        let begins = self.length == 0;
+        let is_new_segment = self.length == 0;
         frames::begin(&mut self.buffer);
-        if begins {
-            let Memory { ballot, purged, committed, started, floor, .. } = &self.standing;
+        if is_new_segment {
+            let LogCache { ballot, purged, committed, start_count: started, floor, .. } = &self.carried_over;
             let started = if *floor == VoteFloor::default() {
                 Record::Started(*started)
             } else {
                 Record::Floor(*started, *floor)
             };
-            [Record::Cut(self.next), started]
+            [Record::Truncate(self.next), started]
                 .iter()
                 .for_each(|record| record.write(&mut self.buffer, self.keys.as_ref()));
-            let standing = [ballot.map(Record::Vote), purged.map(Record::Purged), committed.map(Record::Committed)];
-            standing.iter().flatten().for_each(|record| record.write(&mut self.buffer, self.keys.as_ref()));
+            let carried_over = [ballot.map(Record::Vote), purged.map(Record::Purged), committed.map(Record::Committed)];
+            carried_over.iter().flatten().for_each(|record| record.write(&mut self.buffer, self.keys.as_ref()));
         }
         records.iter().for_each(|record| record.write(&mut self.buffer, self.keys.as_ref()));
         frames::finish(&mut self.buffer);
         let file = self.all.back().map(Segment::name).unwrap_or_default();
         let end = self.length + self.buffer.len() as u64;
-        if end > self.room {
-            self.room = end.next_multiple_of(ROOM);
-            self.disk.make_room(&file, self.room);
+        if end > self.allocated {
+            self.allocated = end.next_multiple_of(PREALLOCATE_BYTES);
+            self.disk.preallocate(&file, self.allocated);
         }
         self.torn = true;
         self.disk.append(&file, &self.buffer)?;
@@ -294,19 +298,19 @@ impl Segments {
         // Not reported as a full disk, whatever the reason: after a failed sync the data may be
         // lost.
         self.disk.sync(&file).map_err(io::Error::other)?;
-        if begins {
-            self.disk.sync_names().map_err(io::Error::other)?;
+        if is_new_segment {
+            self.disk.sync_dir().map_err(io::Error::other)?;
         }
-        self.noted(records, self.length, self.buffer.len());
+        self.index_frame(records, self.length, self.buffer.len());
         self.length += self.buffer.len() as u64;
-        self.sweep();
+        self.remove_purged();
         Ok(())
     }
 
     /// Removes fully purged segments, oldest first, since a later one may contain the truncation of
     /// an earlier one.
-    fn sweep(&mut self) {
-        let Some(purged) = self.standing.purged else { return };
+    fn remove_purged(&mut self) {
+        let Some(purged) = self.carried_over.purged else { return };
         while self.all.len() > 1 && self.all[0].last.is_none_or(|last| last <= purged.index) {
             // A failed removal is retried with the next write.
             if self.disk.remove(&self.all[0].name()).is_err() {

@@ -12,67 +12,67 @@ use tokio::sync::{Semaphore, oneshot};
 /// Maximum size of a batch in bytes.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 
-struct Waiting<Q, A> {
-    question: Q,
+struct QueuedRequest<Q, A> {
+    request: Q,
     bytes: usize,
-    asker: oneshot::Sender<A>,
+    reply: oneshot::Sender<A>,
 }
 
 /// Queue of pending requests with a limit on batches in flight.
 pub(crate) struct Batcher<Q, A> {
-    waiting: Mutex<VecDeque<Waiting<Q, A>>>,
-    ways: Semaphore,
+    queue: Mutex<VecDeque<QueuedRequest<Q, A>>>,
+    permits: Semaphore,
 }
 
 impl<Q, A: Clone> Batcher<Q, A> {
     /// Creates a batcher with this many concurrent batches.
-    pub(crate) fn new(ways: usize) -> Self {
-        Batcher { waiting: Mutex::default(), ways: Semaphore::new(ways) }
+    pub(crate) fn new(permits: usize) -> Self {
+        Batcher { queue: Mutex::default(), permits: Semaphore::new(permits) }
     }
 
-    /// Sends a request of `bytes` bytes through `ask`, batched with others. All requests of a batch
+    /// Sends a request of `bytes` bytes through `send`, batched with others. All requests of a batch
     /// get the same response. Returns `None` if the caller that sent the batch was cancelled.
-    pub(crate) async fn ask<F>(&self, question: Q, bytes: usize, ask: impl Fn(Vec<Q>) -> F) -> Option<A>
+    pub(crate) async fn submit<F>(&self, request: Q, bytes: usize, send: impl Fn(Vec<Q>) -> F) -> Option<A>
     where
         F: Future<Output = A>,
     {
-        let (asker, mut answer) = oneshot::channel();
-        self.waiting.lock().push_back(Waiting { question, bytes, asker });
+        let (reply, mut response) = oneshot::channel();
+        self.queue.lock().push_back(QueuedRequest { request, bytes, reply });
         loop {
-            let mut free = pin!(self.ways.acquire());
-            let way = poll_fn(|context| {
-                if let Poll::Ready(answer) = Pin::new(&mut answer).poll(context) {
-                    return Poll::Ready(Err(answer.ok()));
+            let mut acquire = pin!(self.permits.acquire());
+            let permit = poll_fn(|context| {
+                if let Poll::Ready(response) = Pin::new(&mut response).poll(context) {
+                    return Poll::Ready(Err(response.ok()));
                 }
-                free.as_mut().poll(context).map(|way| way.map_err(|_| None))
+                acquire.as_mut().poll(context).map(|permit| permit.map_err(|_| None))
             });
-            let _way = match way.await {
-                Ok(way) => way,
-                Err(answer) => return answer,
+            let _permit = match permit.await {
+                Ok(permit) => permit,
+                Err(response) => return response,
             };
-            let (questions, askers) = self.next();
-            if questions.is_empty() {
+            let (requests, replies) = self.next_batch();
+            if requests.is_empty() {
                 // Another caller has already taken this request into its batch.
                 break;
             }
-            let answered = ask(questions).await;
+            let result = send(requests).await;
             // A caller may have been cancelled.
-            askers.into_iter().for_each(|asker| drop(asker.send(answered.clone())));
+            replies.into_iter().for_each(|reply| drop(reply.send(result.clone())));
         }
-        answer.await.ok()
+        response.await.ok()
     }
 
     /// Returns the next batch, which has at least one request unless the queue is empty.
-    fn next(&self) -> (Vec<Q>, Vec<oneshot::Sender<A>>) {
-        let (mut waiting, mut bytes) = (self.waiting.lock(), 0);
-        let (mut questions, mut askers) = (Vec::new(), Vec::new());
-        while waiting.front().is_some_and(|next| questions.is_empty() || bytes + next.bytes <= MAX_BATCH_BYTES) {
-            let Some(Waiting { question, bytes: own, asker }) = waiting.pop_front() else { break };
-            bytes += own;
-            questions.push(question);
-            askers.push(asker);
+    fn next_batch(&self) -> (Vec<Q>, Vec<oneshot::Sender<A>>) {
+        let (mut queue, mut bytes) = (self.queue.lock(), 0);
+        let (mut requests, mut replies) = (Vec::new(), Vec::new());
+        while queue.front().is_some_and(|next| requests.is_empty() || bytes + next.bytes <= MAX_BATCH_BYTES) {
+            let Some(QueuedRequest { request, bytes: size, reply }) = queue.pop_front() else { break };
+            bytes += size;
+            requests.push(request);
+            replies.push(reply);
         }
-        (questions, askers)
+        (requests, replies)
     }
 }
 
@@ -82,10 +82,10 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn those_who_wait_go_together_and_nobody_is_forgotten() {
-        let (together, sent) = (Arc::new(Batcher::<usize, usize>::new(2)), Arc::new(Mutex::new(Vec::new())));
-        let asked = (0..50).map(|number| {
-            let (together, sent) = (together.clone(), sent.clone());
+    async fn queued_requests_are_batched_and_all_complete() {
+        let (batcher, sent) = (Arc::new(Batcher::<usize, usize>::new(2)), Arc::new(Mutex::new(Vec::new())));
+        let task = (0..50).map(|number| {
+            let (batcher, sent) = (batcher.clone(), sent.clone());
             // The last requests are so large that each is sent alone.
             let bytes = if number < 40 { 1 } else { MAX_BATCH_BYTES };
             tokio::spawn(async move {
@@ -98,11 +98,11 @@ mod tests {
                         count
                     }
                 };
-                together.ask(number, bytes, ask).await
+                batcher.submit(number, bytes, ask).await
             })
         });
-        for asked in asked.collect::<Vec<_>>() {
-            assert!(asked.await.expect("it does not panic").is_some());
+        for task in task.collect::<Vec<_>>() {
+            assert!(task.await.expect("it does not panic").is_some());
         }
         let sent = sent.lock();
         let mut all: Vec<_> = sent.iter().flatten().copied().collect();
@@ -112,18 +112,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_gives_up_takes_nobody_along() {
-        let together = Arc::new(Batcher::<(), ()>::new(1));
+    async fn cancelled_caller_does_not_block_others() {
+        let batcher = Arc::new(Batcher::<(), ()>::new(1));
         let first = tokio::spawn({
-            let together = together.clone();
-            async move { together.ask((), 1, |_| std::future::pending()).await }
+            let batcher = batcher.clone();
+            async move { batcher.submit((), 1, |_| std::future::pending()).await }
         });
-        while together.ways.available_permits() > 0 {
+        while batcher.permits.available_permits() > 0 {
             tokio::task::yield_now().await;
         }
         let second = tokio::spawn({
-            let together = together.clone();
-            async move { together.ask((), 1, |_| async {}).await }
+            let batcher = batcher.clone();
+            async move { batcher.submit((), 1, |_| async {}).await }
         });
         first.abort();
         assert_eq!(second.await.expect("it does not panic"), Some(()));

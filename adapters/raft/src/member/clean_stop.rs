@@ -11,7 +11,7 @@ use std::io;
 /// Name of the marker file. Removing it accepts the log as it is.
 pub(crate) const FILE: &str = "stopped";
 /// Temporary name while the file is written.
-const PART: &str = "stopping";
+const TEMP_FILE: &str = "stopping";
 
 /// End of the log at a clean stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,12 +29,12 @@ impl CleanStop {
     /// empty.
     pub(crate) fn new(log: &Log, revision: u64) -> Option<Self> {
         let last = log.last()?;
-        Some(CleanStop { started: log.started(), last: (last.leader_id.term, last.index), revision })
+        Some(CleanStop { started: log.start_count(), last: (last.leader_id.term, last.index), revision })
     }
 
     /// Reads the marker from a disk. An invalid one is ignored.
     pub(crate) fn read(disk: &dyn Disk) -> io::Result<Option<Self>> {
-        if !disk.names()?.iter().any(|name| name == FILE) {
+        if !disk.list()?.iter().any(|name| name == FILE) {
             return Ok(None);
         }
         Ok(serde_json::from_slice(&disk.read(FILE, 0, usize::MAX)?).ok())
@@ -42,18 +42,18 @@ impl CleanStop {
 
     /// Atomically replaces the marker.
     pub(crate) fn write(&self, disk: &dyn Disk) -> io::Result<()> {
-        if disk.names()?.iter().any(|name| name == PART) {
-            disk.remove(PART)?;
+        if disk.list()?.iter().any(|name| name == TEMP_FILE) {
+            disk.remove(TEMP_FILE)?;
         }
-        disk.append(PART, &serde_json::to_vec(self)?)?;
-        disk.sync(PART)?;
-        disk.rename(PART, FILE)?;
-        disk.sync_names()
+        disk.append(TEMP_FILE, &serde_json::to_vec(self)?)?;
+        disk.sync(TEMP_FILE)?;
+        disk.rename(TEMP_FILE, FILE)?;
+        disk.sync_dir()
     }
 
     /// Returns the last entry at the clean stop if the log has lost it since.
-    pub(crate) fn missing(&self, log: &Log) -> Option<LogId> {
-        let (started, last) = (log.started(), log_id(self.last.0, self.last.1));
+    pub(crate) fn lost_entry(&self, log: &Log) -> Option<LogId> {
+        let (started, last) = (log.start_count(), log_id(self.last.0, self.last.1));
         (started < self.started || started == self.started && log.last() < Some(last)).then_some(last)
     }
 }
@@ -62,36 +62,36 @@ impl CleanStop {
 mod tests {
     use super::*;
     use crate::log::Record;
-    use crate::testing::ForgetfulDisk;
+    use crate::testing::SimulatedDisk;
     use crate::types::Entry;
     use openraft::EntryPayload;
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn a_log_that_has_lost_its_end_is_known_by_the_mark() {
-        let disk = Arc::new(ForgetfulDisk::new());
+    async fn marker_reveals_a_truncated_log() {
+        let disk = Arc::new(SimulatedDisk::new());
         let open = || Log::open(disk.clone(), None, 0).expect("whole");
         let log = open();
         assert_eq!((CleanStop::new(&log, 0), CleanStop::read(&*disk).expect("readable")), (None, None));
-        log.start().await.expect("written");
+        log.record_start().await.expect("written");
         for index in 0..3 {
             let entry = Entry { log_id: log_id(1, index), payload: EntryPayload::Blank };
-            log.change_durably(vec![Record::Entry(entry)]).await.expect("written");
+            log.submit_and_sync(vec![Record::Entry(entry)]).await.expect("written");
         }
         for revision in [6, 7] {
             CleanStop::new(&log, revision).expect("it has entries").write(&*disk).expect("written");
         }
         let mark = CleanStop::read(&*disk).expect("readable").expect("there");
-        assert_eq!((mark.revision, mark.missing(&open())), (7, None));
+        assert_eq!((mark.revision, mark.lost_entry(&open())), (7, None));
         let whole = disk.read("log-0000000000000001", 0, usize::MAX).expect("there");
         let end = frames_end(&whole);
         for cut in [end - 1, end / 2, 0] {
-            disk.cut("log-0000000000000001", cut).expect("there");
-            assert_eq!(mark.missing(&open()), Some(log_id(1, 2)), "{cut} of {end} bytes are left");
+            disk.truncate("log-0000000000000001", cut).expect("there");
+            assert_eq!(mark.lost_entry(&open()), Some(log_id(1, 2)), "{cut} of {end} bytes are left");
         }
         disk.append("log-0000000000000001", &whole).expect("there");
-        open().start().await.expect("written");
-        assert_eq!(mark.missing(&open()), None, "it counts until the next start");
+        open().record_start().await.expect("written");
+        assert_eq!(mark.lost_entry(&open()), None, "it counts until the next start");
     }
 
     /// Returns the offset at which preallocated space begins.

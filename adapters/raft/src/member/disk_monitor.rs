@@ -20,23 +20,23 @@ const MIN_FREE_BYTES: u64 = 32 << 20;
 
 impl Member {
     /// Starts the disk monitoring task, which ends with the member.
-    pub(crate) fn keep_up(&self) {
+    pub(crate) fn spawn_disk_monitor(&self) {
         let weak = Arc::downgrade(&self.0);
-        let looks = async move {
+        let monitor = async move {
             loop {
                 Runtime::sleep(CHECK_INTERVAL).await;
                 let Some(member) = weak.upgrade().map(Member).filter(|member| member.stop_reason().is_none()) else {
                     return;
                 };
-                member.look_after_disk().await;
+                member.check_disk().await;
             }
         };
-        drop(Runtime::spawn(looks));
+        drop(Runtime::spawn(monitor));
     }
 
-    async fn look_after_disk(&self) {
+    async fn check_disk(&self) {
         let (log, timing, raft) = (&self.0.log, &self.0.settings.timing, &self.0.raft);
-        let full = log.is_full() || self.0.settings.disk.space().is_ok_and(|left| left < MIN_FREE_BYTES);
+        let full = log.is_full() || self.0.settings.disk.free_space().is_ok_and(|left| left < MIN_FREE_BYTES);
         let server = &self.0.settings.peer.name;
         match (self.0.disk_full.swap(full, Ordering::Relaxed), full) {
             (false, true) => {
@@ -47,28 +47,29 @@ impl Member {
             (false, false) | (true, true) => {}
         }
         log.retry();
-        if !self.is_alone() {
+        if !self.is_only_voter() {
             // Restarted members query the commit index, even after a restart of this member. Errors
             // of the log are reported elsewhere.
-            let _ended = log.note_committed();
+            let _ignored = log.flush_committed();
         }
-        let imaged = self.0.images.current().and_then(|(meta, _)| meta.last_log_id).map_or(0, |last| last.index + 1);
+        let snapshot_end =
+            self.0.snapshots.current().and_then(|(meta, _)| meta.last_log_id).map_or(0, |last| last.index + 1);
         // Triggers fail only while the member shuts down.
-        if log.bytes_from(imaged) > timing.snapshot_after_bytes {
-            let _ended = raft.trigger().snapshot().await;
+        if log.bytes_from(snapshot_end) > timing.snapshot_after_bytes {
+            let _ignored = raft.trigger().snapshot().await;
         }
-        let (first, left) = (log.within(timing.log_bytes_to_keep).min(imaged), log.places());
+        let (first, left) = (log.first_index_within(timing.log_bytes_to_keep).min(snapshot_end), log.index_range());
         if first > left.start && !left.is_empty() {
-            let _ended = raft.trigger().purge_log(first - 1).await;
+            let _ignored = raft.trigger().purge_log(first - 1).await;
         }
-        if full && self.look(|metrics| metrics.state == ServerState::Leader) {
-            self.leave_to_others().await;
+        if full && self.with_metrics(|metrics| metrics.state == ServerState::Leader) {
+            self.step_down().await;
         }
     }
 
     /// Transfers the leadership to a member with enough disk space, if there is one.
-    async fn leave_to_others(&self) {
-        let voters: Vec<_> = self.look(|metrics| metrics.membership_config.voter_ids().collect());
+    async fn step_down(&self) {
+        let voters: Vec<_> = self.with_metrics(|metrics| metrics.membership_config.voter_ids().collect());
         for other in voters.into_iter().filter(|voter| *voter != self.0.settings.id) {
             if matches!(self.apply_change(Change::TransferLeader(other)).await, RaftResponse::Done) {
                 return;

@@ -18,19 +18,19 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Delay before a rejected change is retried, since another one may be in progress.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-type Refusal = RaftError<Types, ClientWriteError<Types>>;
+type WriteError = RaftError<Types, ClientWriteError<Types>>;
 
-fn refused(error: &Refusal) -> RaftResponse {
-    let why = error.to_string();
+fn error_response(error: &WriteError) -> RaftResponse {
+    let reason = error.to_string();
     match error {
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::EmptyMembership(_) | ChangeMembershipError::LearnerNotFound(_),
-        )) => RaftResponse::Impossible(why),
-        RaftError::APIError(_) | RaftError::Fatal(_) => RaftResponse::Refused(why),
+        )) => RaftResponse::Impossible(reason),
+        RaftError::APIError(_) | RaftError::Fatal(_) => RaftResponse::Refused(reason),
     }
 }
 
-fn unknown(id: MemberId) -> RaftResponse {
+fn unknown_member(id: MemberId) -> RaftResponse {
     RaftResponse::Impossible(format!("the cluster has no member {id}"))
 }
 
@@ -47,7 +47,7 @@ impl Member {
     /// # Errors
     /// If the change is not committed within the timeout. A retry continues where it stopped.
     pub async fn add_voter(&self, id: MemberId, peer: Peer) -> Result<(), MemberError> {
-        self.change(Change::AddVoter(id, peer)).await
+        self.request_change(Change::AddVoter(id, peer)).await
     }
 
     /// Adds a member as [`Member::add_voter`] does, but as a learner: it replicates everything and
@@ -57,7 +57,7 @@ impl Member {
     /// # Errors
     /// As [`Member::add_voter`].
     pub async fn add_learner(&self, id: MemberId, peer: Peer) -> Result<(), MemberError> {
-        self.change(Change::AddLearner(id, peer)).await
+        self.request_change(Change::AddLearner(id, peer)).await
     }
 
     /// Joins a cluster: this new member asks the given members to add it as a learner.
@@ -65,8 +65,8 @@ impl Member {
     /// # Errors
     /// If none of them can do so within the timeout.
     pub async fn join(&self, known: BTreeMap<MemberId, Peer>) -> Result<(), MemberError> {
-        let own = (self.0.settings.id, self.0.settings.peer.clone());
-        self.ask_any(&known, Change::AddLearner(own.0, own.1)).await
+        let local = (self.0.settings.id, self.0.settings.peer.clone());
+        self.send_to_any(&known, Change::AddLearner(local.0, local.1)).await
     }
 
     /// Updates the address and the name of this member in the cluster.
@@ -77,24 +77,24 @@ impl Member {
     pub async fn update_address(&self) -> Result<(), MemberError> {
         let change = Change::UpdatePeer(self.0.settings.id, self.0.settings.peer.clone());
         if self.leader().is_ok() {
-            return self.change(change).await;
+            return self.request_change(change).await;
         }
         // The leader cannot reach this member at its old address, so this member does not know the
         // leader.
-        self.ask_any(&self.peers(), change).await
+        self.send_to_any(&self.peers(), change).await
     }
 
     /// Resolves once this member has been removed from the cluster, and never before. A removed
     /// member gets no notification, so without a leader it asks the other members.
     pub async fn removed(&self) {
         let (host, limit) = (&self.0.settings.host, self.0.settings.timing.election * 4);
-        let own = Change::UpdatePeer(self.0.settings.id, self.0.settings.peer.clone());
+        let probe = Change::UpdatePeer(self.0.settings.id, self.0.settings.peer.clone());
         loop {
             host.clock().sleep(limit).await;
             let silent = host.clock().now().since(*self.0.last_heartbeat.lock()) > limit;
             if silent
-                && !self.look(|metrics| metrics.state == ServerState::Leader)
-                && let Err(MemberError::Impossible(_)) = self.ask_any(&self.peers(), own.clone()).await
+                && !self.with_metrics(|metrics| metrics.state == ServerState::Leader)
+                && let Err(MemberError::Impossible(_)) = self.send_to_any(&self.peers(), probe.clone()).await
             {
                 return;
             }
@@ -102,24 +102,26 @@ impl Member {
     }
 
     /// Sends a change to the members in turn until one succeeds.
-    async fn ask_any(&self, known: &BTreeMap<MemberId, Peer>, change: Change) -> Result<(), MemberError> {
-        let (host, patience) = (&self.0.settings.host, self.0.settings.timing.request_timeout);
+    async fn send_to_any(&self, known: &BTreeMap<MemberId, Peer>, change: Change) -> Result<(), MemberError> {
+        let (host, timeout) = (&self.0.settings.host, self.0.settings.timing.request_timeout);
         let others: Vec<_> = known.iter().filter(|(id, _)| **id != self.0.settings.id).collect();
         let work = async {
-            let (begun, mut last) = (host.clock().monotonic(), "there are no other members".to_owned());
-            while host.clock().monotonic().saturating_sub(begun) < CHANGE_TIMEOUT && !others.is_empty() {
+            let (started, mut last_error) = (host.clock().monotonic(), "there are no other members".to_owned());
+            while host.clock().monotonic().saturating_sub(started) < CHANGE_TIMEOUT && !others.is_empty() {
                 for (id, peer) in &others {
-                    let way = self.0.ways.to(**id, peer);
-                    last = match way.ask(&RaftRequest::Change(change.clone()), patience).await {
+                    let connection = self.0.network.connect(**id, peer);
+                    last_error = match connection.call(&RaftRequest::Change(change.clone()), timeout).await {
                         Ok(RaftResponse::Done) => return Ok(()),
-                        Ok(RaftResponse::Impossible(why)) => return Err(MemberError::Impossible(why)),
-                        Ok(RaftResponse::Refused(why) | RaftResponse::OutcomeUnknown(why)) | Err(why) => why,
+                        Ok(RaftResponse::Impossible(reason)) => return Err(MemberError::Impossible(reason)),
+                        Ok(RaftResponse::Refused(reason) | RaftResponse::OutcomeUnknown(reason)) | Err(reason) => {
+                            reason
+                        }
                         Ok(_) => "unexpected response".into(),
                     };
                 }
                 Runtime::sleep(RETRY_INTERVAL).await;
             }
-            Err(MemberError::Group(last))
+            Err(MemberError::Raft(last_error))
         };
         Box::pin(host.run(work)).await
     }
@@ -129,7 +131,7 @@ impl Member {
     /// # Errors
     /// If the cluster does not have the member, or the change is not committed within the timeout.
     pub async fn promote(&self, id: MemberId) -> Result<(), MemberError> {
-        self.change(Change::Promote(id)).await
+        self.request_change(Change::Promote(id)).await
     }
 
     /// Removes a member, which may already be removed. Its ID must not be reused.
@@ -137,7 +139,7 @@ impl Member {
     /// # Errors
     /// If it is the last voter, or the change is not committed within the timeout.
     pub async fn remove_member(&self, id: MemberId) -> Result<(), MemberError> {
-        self.change(Change::RemoveMember(id)).await
+        self.request_change(Change::RemoveMember(id)).await
     }
 
     /// Transfers the leadership to a member. Writes are delayed during the transfer, and none is
@@ -147,36 +149,38 @@ impl Member {
     /// If the member is not a voter, is unreachable, or does not become leader within the timeout.
     /// An election then decides.
     pub async fn transfer_leader(&self, to: MemberId) -> Result<(), MemberError> {
-        self.change(Change::TransferLeader(to)).await
+        self.request_change(Change::TransferLeader(to)).await
     }
 
-    async fn change(&self, change: Change) -> Result<(), MemberError> {
-        let (host, patience) = (&self.0.settings.host, self.0.settings.timing.request_timeout);
+    async fn request_change(&self, change: Change) -> Result<(), MemberError> {
+        let (host, timeout) = (&self.0.settings.host, self.0.settings.timing.request_timeout);
         let work = async {
-            let begun = host.clock().monotonic();
+            let started = host.clock().monotonic();
             loop {
                 // The old leader may have failed. A retry continues the change that it had begun.
                 let reply = match self.leader() {
-                    Err(why) => Err(why),
+                    Err(reason) => Err(reason),
                     Ok(None) => {
-                        let led = Runtime::timeout(patience, self.apply_change(change.clone())).await;
-                        led.map_err(|_| "no quorum, or the new member is still far behind".into())
+                        let applied = Runtime::timeout(timeout, self.apply_change(change.clone())).await;
+                        applied.map_err(|_| "no quorum, or the new member is still far behind".into())
                     }
-                    Ok(Some(way)) => way.ask(&RaftRequest::Change(change.clone()), patience).await,
+                    Ok(Some(connection)) => connection.call(&RaftRequest::Change(change.clone()), timeout).await,
                 };
-                let (why, longest) = match reply {
+                let (reason, max_wait) = match reply {
                     Ok(RaftResponse::Done) => return Ok(()),
-                    Ok(RaftResponse::Impossible(why)) => return Err(MemberError::Impossible(why)),
+                    Ok(RaftResponse::Impossible(reason)) => return Err(MemberError::Impossible(reason)),
                     // Another change may be in progress, which takes little time.
-                    Ok(RaftResponse::Full(why) | RaftResponse::Refused(why) | RaftResponse::OutcomeUnknown(why)) => {
-                        (why, patience)
-                    }
-                    Ok(_) => ("unexpected response from the leader".into(), patience),
-                    Err(why) if matches!(change, Change::TransferLeader(_)) => (why, patience),
-                    Err(why) => (why, CHANGE_TIMEOUT),
+                    Ok(
+                        RaftResponse::DiskFull(reason)
+                        | RaftResponse::Refused(reason)
+                        | RaftResponse::OutcomeUnknown(reason),
+                    ) => (reason, timeout),
+                    Ok(_) => ("unexpected response from the leader".into(), timeout),
+                    Err(reason) if matches!(change, Change::TransferLeader(_)) => (reason, timeout),
+                    Err(reason) => (reason, CHANGE_TIMEOUT),
                 };
-                if host.clock().monotonic().saturating_sub(begun) >= longest {
-                    return Err(MemberError::Group(why));
+                if host.clock().monotonic().saturating_sub(started) >= max_wait {
+                    return Err(MemberError::Raft(reason));
                 }
                 Runtime::sleep(RETRY_INTERVAL).await;
             }
@@ -188,55 +192,55 @@ impl Member {
     pub(crate) async fn apply_change(&self, change: Change) -> RaftResponse {
         self.0.raft.runtime_config().tick(true);
         let metrics = self.metrics();
-        if !self.surely_leads(&metrics) {
+        if !self.has_leader_lease(&metrics) {
             // Its view of the cluster may be outdated.
             return RaftResponse::Refused(
                 "this member is not the leader, or has not confirmed its leadership yet".into(),
             );
         }
         let members = metrics.membership_config;
-        let votes = |id| members.voter_ids().any(|voter| voter == id);
-        let known = |id: &MemberId| members.membership().get_node(id).cloned();
-        let done = match change {
+        let is_voter = |id| members.voter_ids().any(|voter| voter == id);
+        let peer_of = |id: &MemberId| members.membership().get_node(id).cloned();
+        let result = match change {
             // The request was sent before the removal and arrived late.
-            Change::AddVoter(id, _) | Change::AddLearner(id, _) if self.0.answers.is_dismissed(id) => {
-                let why = "was removed, and its ID cannot be reused: join as a new member";
-                return RaftResponse::Impossible(format!("member {id} {why}"));
+            Change::AddVoter(id, _) | Change::AddLearner(id, _) if self.0.results.is_removed(id) => {
+                let reason = "was removed, and its ID cannot be reused: join as a new member";
+                return RaftResponse::Impossible(format!("member {id} {reason}"));
             }
-            Change::AddVoter(id, _) | Change::Promote(id) if votes(id) => Ok(()),
-            Change::AddVoter(id, peer) => self.let_vote(id, peer).await,
-            Change::Promote(id) => match known(&id) {
-                Some(peer) => self.let_vote(id, peer).await,
-                None => return unknown(id),
+            Change::AddVoter(id, _) | Change::Promote(id) if is_voter(id) => Ok(()),
+            Change::AddVoter(id, peer) => self.make_voter(id, peer).await,
+            Change::Promote(id) => match peer_of(&id) {
+                Some(peer) => self.make_voter(id, peer).await,
+                None => return unknown_member(id),
             },
-            Change::AddLearner(id, _) if votes(id) => Ok(()),
+            Change::AddLearner(id, _) if is_voter(id) => Ok(()),
             Change::AddLearner(id, peer) => self.0.raft.add_learner(id, peer, true).await.map(drop),
-            Change::UpdatePeer(id, peer) => match known(&id) {
+            Change::UpdatePeer(id, peer) => match peer_of(&id) {
                 Some(before) if before == peer => Ok(()),
                 Some(_) => {
                     let change = ChangeMembers::SetNodes([(id, peer.clone())].into());
                     let changed = self.0.raft.change_membership(change, true).await;
-                    changed.map(|_| self.0.ways.update_peer(id, peer))
+                    changed.map(|_| self.0.network.update_peer(id, peer))
                 }
-                None => return unknown(id),
+                None => return unknown_member(id),
             },
-            Change::RemoveMember(id) if known(&id).is_none() => Ok(()),
+            Change::RemoveMember(id) if peer_of(&id).is_none() => Ok(()),
             Change::RemoveMember(id) => {
-                let gone = [id].into();
+                let ids = [id].into();
                 let change =
-                    if votes(id) { ChangeMembers::RemoveVoters(gone) } else { ChangeMembers::RemoveNodes(gone) };
+                    if is_voter(id) { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
                 self.0.raft.change_membership(change, false).await.map(drop)
             }
-            Change::TransferLeader(id) if known(&id).is_none() => return unknown(id),
-            Change::TransferLeader(id) if !votes(id) => {
+            Change::TransferLeader(id) if peer_of(&id).is_none() => return unknown_member(id),
+            Change::TransferLeader(id) if !is_voter(id) => {
                 return RaftResponse::Impossible(format!("member {id} has no vote and cannot become leader"));
             }
             Change::TransferLeader(id) => return self.transfer_leadership(id).await,
         };
-        done.map_or_else(|error| refused(&error), |()| RaftResponse::Done)
+        result.map_or_else(|error| error_response(&error), |()| RaftResponse::Done)
     }
 
-    async fn let_vote(&self, id: MemberId, peer: Peer) -> Result<(), Refusal> {
+    async fn make_voter(&self, id: MemberId, peer: Peer) -> Result<(), WriteError> {
         self.0.raft.add_learner(id, peer, true).await?;
         self.0.raft.change_membership(ChangeMembers::AddVoterIds([id].into()), false).await.map(drop)
     }
@@ -250,12 +254,12 @@ impl Member {
         }
         // Openraft stops accepting writes when the transfer starts, even if the target is down. So
         // the target is checked first.
-        match self.connection(to).ask(&RaftRequest::CheckCanLead, election).await {
+        match self.connection(to).call(&RaftRequest::CheckCanLead, election).await {
             Ok(RaftResponse::Done) => {}
-            Ok(RaftResponse::Refused(why)) | Err(why) => {
+            Ok(RaftResponse::Refused(reason)) | Err(reason) => {
                 return RaftResponse::Refused(format!(
                     "member {to} cannot become leader \
-                now: {why}"
+                now: {reason}"
                 ));
             }
             Ok(_) => return RaftResponse::Refused(format!("unexpected response from member {to}")),
@@ -263,9 +267,9 @@ impl Member {
         if let Err(error) = self.0.raft.trigger().transfer_leader(to).await {
             return RaftResponse::OutcomeUnknown(error.to_string());
         }
-        let led =
+        let has_new_leader =
             |now: &openraft::RaftMetrics<Types>| now.current_leader.is_some_and(|leader| leader != self.0.settings.id);
-        match self.0.raft.wait(Some(election * 4)).metrics(led, "another member is the leader").await {
+        match self.0.raft.wait(Some(election * 4)).metrics(has_new_leader, "another member is the leader").await {
             Ok(now) if now.current_leader == Some(to) => RaftResponse::Done,
             Ok(_) => RaftResponse::Refused("another member was elected instead".into()),
             Err(error) => RaftResponse::OutcomeUnknown(error.to_string()),

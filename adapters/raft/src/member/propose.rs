@@ -54,8 +54,8 @@ enum ProposalOutcome {
 }
 
 /// Returns the response of a member. A failed RPC has an unknown outcome.
-fn heard(answer: Result<RaftResponse, String>) -> RaftResponse {
-    answer.unwrap_or_else(RaftResponse::OutcomeUnknown)
+fn response_or_unknown(result: Result<RaftResponse, String>) -> RaftResponse {
+    result.unwrap_or_else(RaftResponse::OutcomeUnknown)
 }
 
 impl Member {
@@ -64,32 +64,32 @@ impl Member {
     ///
     /// # Errors
     /// The reason why it was not applied, or [`StoreError::Late`] if the outcome is unknown.
-    pub(crate) async fn propose(&self, what: Operation) -> Result<ApplyResult, StoreError> {
-        let patience = self.0.settings.timing.request_timeout;
+    pub(crate) async fn propose(&self, operation: Operation) -> Result<ApplyResult, StoreError> {
+        let timeout = self.0.settings.timing.request_timeout;
         let work = async {
             // Before that, a proposal could reuse the ID of one from an earlier start.
-            let over = Runtime::timeout(patience, self.0.recovery.over()).await;
-            if over.is_err() {
-                let why = "this server has restarted and could not learn from the others what is committed: nothing \
+            let recovered = Runtime::timeout(timeout, self.0.recovery.wait_complete()).await;
+            if recovered.is_err() {
+                let reason = "this server has restarted and could not learn from the others what is committed: nothing \
                     was written";
-                return Err(StoreError::Unavailable(self.stop_reason().unwrap_or_else(|| why.into())));
+                return Err(StoreError::Unavailable(self.stop_reason().unwrap_or_else(|| reason.into())));
             }
-            let mut awaited = self.0.answers.wait();
-            let command = Command::new(Some(awaited.ticket), what);
+            let mut pending = self.0.results.register();
+            let command = Command::new(Some(pending.id), operation);
             let applied = async {
                 // This member may apply the command before the leader's response arrives.
-                let answer = match Runtime::select2(&mut awaited.answer, self.send_to_leader(&command)).await {
-                    Select2::First(answer) => answer,
-                    Select2::Second(ProposalOutcome::Accepted) => (&mut awaited.answer).await,
+                let result = match Runtime::select2(&mut pending.receiver, self.send_to_leader(&command)).await {
+                    Select2::First(result) => result,
+                    Select2::Second(ProposalOutcome::Accepted) => (&mut pending.receiver).await,
                     Select2::Second(ProposalOutcome::Failed(error)) => return Err(error),
                 };
-                answer.map_err(|_| {
+                result.map_err(|_| {
                     StoreError::Late(
                         "the write succeeded, but this server was too far behind to know its result".into(),
                     )
                 })
             };
-            Runtime::timeout(patience, applied)
+            Runtime::timeout(timeout, applied)
                 .await
                 .unwrap_or_else(|_| Err(StoreError::Late("no quorum: the outcome of this write is unknown".into())))
         };
@@ -100,46 +100,48 @@ impl Member {
     /// pointless.
     async fn send_to_leader(&self, command: &Command) -> ProposalOutcome {
         let (clock, election) = (self.0.settings.host.clock(), self.0.settings.timing.election);
-        let (mut full_since, mut is_unclear, bytes) = (None, false, command.text().len());
-        let given_up = |why: String, is_unclear| {
-            ProposalOutcome::Failed(match is_unclear {
-                true => StoreError::Late(format!("{why}; the outcome of this write is unknown")),
-                false => StoreError::Unavailable(why),
+        let (mut full_since, mut maybe_applied, bytes) = (None, false, command.text().len());
+        let fail = |reason: String, maybe_applied| {
+            ProposalOutcome::Failed(match maybe_applied {
+                true => StoreError::Late(format!("{reason}; the outcome of this write is unknown")),
+                false => StoreError::Unavailable(reason),
             })
         };
-        let PendingProposals { commands, large, .. } = &self.0.asking;
-        let together = if bytes < MIN_UNBATCHED_BYTES { commands } else { large };
+        let PendingProposals { commands, large, .. } = &self.0.proposals;
+        let batcher = if bytes < MIN_UNBATCHED_BYTES { commands } else { large };
         loop {
             let reply = match self.leader() {
-                Err(why) => RaftResponse::Refused(why),
+                Err(reason) => RaftResponse::Refused(reason),
                 Ok(_) => {
-                    let sent = together.ask(command.clone(), bytes, |commands| async {
+                    let sent = batcher.submit(command.clone(), bytes, |commands| async {
                         match self.leader() {
-                            Ok(Some(way)) => heard(way.ask(&RaftRequest::Propose(commands), election * 4).await),
+                            Ok(Some(leader)) => {
+                                response_or_unknown(leader.call(&RaftRequest::Propose(commands), election * 4).await)
+                            }
                             Ok(None) => {
                                 // A partitioned leader does not know yet that it has lost its
                                 // quorum.
-                                let taken = Runtime::timeout(election * 4, self.propose_as_leader(commands)).await;
-                                taken.unwrap_or_else(|_| RaftResponse::OutcomeUnknown("no quorum".into()))
+                                let proposed = Runtime::timeout(election * 4, self.propose_as_leader(commands)).await;
+                                proposed.unwrap_or_else(|_| RaftResponse::OutcomeUnknown("no quorum".into()))
                             }
-                            Err(why) => RaftResponse::Refused(why),
+                            Err(reason) => RaftResponse::Refused(reason),
                         }
                     });
                     sent.await.unwrap_or_else(|| RaftResponse::OutcomeUnknown("the batch was cancelled".into()))
                 }
             };
-            is_unclear |= matches!(reply, RaftResponse::Done | RaftResponse::OutcomeUnknown(_));
-            if let Some(why) = self.stop_reason() {
-                return given_up(why, is_unclear);
+            maybe_applied |= matches!(reply, RaftResponse::Done | RaftResponse::OutcomeUnknown(_));
+            if let Some(reason) = self.stop_reason() {
+                return fail(reason, maybe_applied);
             }
             match reply {
                 RaftResponse::Done => return ProposalOutcome::Accepted,
-                RaftResponse::Impossible(why) => return given_up(why, is_unclear),
-                RaftResponse::Full(why) => {
+                RaftResponse::Impossible(reason) => return fail(reason, maybe_applied),
+                RaftResponse::DiskFull(reason) => {
                     // A member with more disk space may take over the leadership.
                     let since = *full_since.get_or_insert_with(|| clock.monotonic());
-                    if self.is_alone() || clock.monotonic().saturating_sub(since) > election * 4 {
-                        return given_up(why, is_unclear);
+                    if self.is_only_voter() || clock.monotonic().saturating_sub(since) > election * 4 {
+                        return fail(reason, maybe_applied);
                     }
                 }
                 _ => full_since = None,
@@ -152,21 +154,21 @@ impl Member {
     pub(crate) async fn propose_as_leader(&self, commands: Vec<Command>) -> RaftResponse {
         if self.0.disk_full.load(Ordering::Relaxed) {
             let name = &self.0.settings.peer.name;
-            return RaftResponse::Full(format!(
+            return RaftResponse::DiskFull(format!(
                 "the disk of {name} has no space left: writes are rejected until some is freed"
             ));
         }
         // Every member must be able to decode the log. An unknown command in it would stop them
         // all.
-        let understood = commands.iter().try_for_each(Command::understand);
-        let commands = match understood.and_then(|()| Command::join(commands)) {
+        let decoded = commands.iter().try_for_each(Command::ensure_decoded);
+        let commands = match decoded.and_then(|()| Command::join(commands)) {
             Ok(commands) => commands,
-            Err(why) => return RaftResponse::Refused(why),
+            Err(reason) => return RaftResponse::Refused(reason),
         };
         let work = async {
-            let mut answers = self.0.raft.client_write_many(commands).await?;
-            while let Some(answer) = answers.try_next().await? {
-                match answer {
+            let mut results = self.0.raft.client_write_many(commands).await?;
+            while let Some(result) = results.try_next().await? {
+                match result {
                     Ok(_) => {}
                     Err(ClientWriteError::LogEntryDiscarded(leader)) => {
                         return Ok(RaftResponse::OutcomeUnknown(leader.to_string()));
@@ -181,10 +183,10 @@ impl Member {
 
     /// Returns, as the leader, the read index: the number of entries that a linearizable read must
     /// wait for.
-    pub(crate) async fn read(&self) -> RaftResponse {
+    pub(crate) async fn read_index(&self) -> RaftResponse {
         let lease = self.0.settings.timing.lease();
         match self.0.raft.get_read_linearizer(LinearizerOption::new(Some(lease), true)).await {
-            Ok(linearizer) => RaftResponse::Read(linearizer.read_log_id().index() + 1),
+            Ok(linearizer) => RaftResponse::ReadIndex(linearizer.read_log_id().index() + 1),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
                 RaftResponse::Refused("the leader has lost its quorum".into())
             }
@@ -197,32 +199,34 @@ impl Member {
     pub(crate) async fn catch_up(&self) -> Result<(), StoreError> {
         let host = &self.0.settings.host;
         let work = async {
-            let end = host.clock().monotonic() + self.0.settings.timing.request_timeout;
-            let left = || end.saturating_sub(host.clock().monotonic());
+            let deadline = host.clock().monotonic() + self.0.settings.timing.request_timeout;
+            let remaining = || deadline.saturating_sub(host.clock().monotonic());
             loop {
-                let asked = self.0.asking.reads.ask((), 0, |_| async {
+                let response = self.0.proposals.reads.submit((), 0, |_| async {
                     match self.leader() {
-                        Ok(None) => self.read().await,
-                        Ok(Some(way)) => heard(way.ask(&RaftRequest::ReadIndex, left()).await),
-                        Err(why) => RaftResponse::Refused(why),
+                        Ok(None) => self.read_index().await,
+                        Ok(Some(leader)) => {
+                            response_or_unknown(leader.call(&RaftRequest::ReadIndex, remaining()).await)
+                        }
+                        Err(reason) => RaftResponse::Refused(reason),
                     }
                 });
-                let why = match asked.await {
-                    Some(RaftResponse::Read(count)) if self.0.answers.count() >= count => return Ok(()),
-                    Some(RaftResponse::Read(count)) => {
-                        let reached = Runtime::timeout(left(), self.0.answers.reached(count)).await;
+                let reason = match response.await {
+                    Some(RaftResponse::ReadIndex(count)) if self.0.results.applied_count() >= count => return Ok(()),
+                    Some(RaftResponse::ReadIndex(count)) => {
+                        let reached = Runtime::timeout(remaining(), self.0.results.wait_applied(count)).await;
                         return reached
                             .map_err(|_| StoreError::Late("this server is too far behind the others".into()));
                     }
-                    Some(RaftResponse::Refused(why) | RaftResponse::OutcomeUnknown(why)) => why,
+                    Some(RaftResponse::Refused(reason) | RaftResponse::OutcomeUnknown(reason)) => reason,
                     Some(_) => "unexpected response from the leader".into(),
                     None => "the batch was cancelled".into(),
                 };
-                if let Some(why) = self.stop_reason() {
-                    return Err(StoreError::Unavailable(why));
+                if let Some(reason) = self.stop_reason() {
+                    return Err(StoreError::Unavailable(reason));
                 }
-                if left().is_zero() {
-                    return Err(StoreError::Late(format!("no quorum ({why})")));
+                if remaining().is_zero() {
+                    return Err(StoreError::Late(format!("no quorum ({reason})")));
                 }
                 Runtime::sleep(RETRY_INTERVAL).await;
             }

@@ -15,7 +15,7 @@
 use crate::log::{Record, VoteFloor};
 use crate::member::Member;
 use crate::rpc::messages::{RaftRequest, RaftResponse};
-use crate::rpc::payloads::{Knowledge, Restart};
+use crate::rpc::payloads::{RecoveryInfo, Restart};
 use crate::runtime::Runtime;
 use crate::types::{LogId, MemberId, Types, Vote, log_id};
 use futures_util::StreamExt as _;
@@ -36,45 +36,45 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 struct Findings {
     floor: VoteFloor,
     /// Member that reported the highest term.
-    newest: MemberId,
+    term_source: MemberId,
     /// An entry that this member had acknowledged and has lost.
     lost: Option<LogId>,
     /// Highest start count that others know.
     started: u64,
 }
 
-fn identity((term, index): (u64, u64)) -> LogId {
+fn to_log_id((term, index): (u64, u64)) -> LogId {
     log_id(term, index)
 }
 
 impl Findings {
-    fn hear(&mut self, own: &Restart, from: MemberId, known: &Knowledge) {
-        let last = own.last.map(identity);
+    fn merge(&mut self, restart: &Restart, from: MemberId, info: &RecoveryInfo) {
+        let last = restart.last.map(to_log_id);
         // On a healthy disk, terms only increase, and so do entries within a term.
-        let lost = known.acknowledged.filter(|(term, entry)| (own.term, last) < (*term, Some(identity(*entry))));
-        self.lost = self.lost.max(lost.map(|(_, entry)| identity(entry)));
-        self.floor.entry = self.floor.entry.max(self.lost).max(known.committed.map(identity));
-        if known.term > self.floor.term {
-            (self.floor.term, self.newest) = (known.term, from);
+        let lost = info.acknowledged.filter(|(term, entry)| (restart.term, last) < (*term, Some(to_log_id(*entry))));
+        self.lost = self.lost.max(lost.map(|(_, entry)| to_log_id(entry)));
+        self.floor.entry = self.floor.entry.max(self.lost).max(info.committed.map(to_log_id));
+        if info.term > self.floor.term {
+            (self.floor.term, self.term_source) = (info.term, from);
         }
-        self.started = self.started.max(known.started);
+        self.started = self.started.max(info.started);
     }
 
     /// Returns the start count to use. Commands are deduplicated by start count, so one that was
     /// already used must not be reused.
-    fn starts(&self, own: &Restart) -> u64 {
-        let is_used = self.started >= own.started || self.lost.is_some();
-        if is_used { self.started.max(own.started) + 1 } else { own.started }
+    fn start_count(&self, restart: &Restart) -> u64 {
+        let is_used = self.started >= restart.started || self.lost.is_some();
+        if is_used { self.started.max(restart.started) + 1 } else { restart.started }
     }
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// Members that have responded.
-    answered: BTreeSet<MemberId>,
+    responded: BTreeSet<MemberId>,
     floor: VoteFloor,
-    /// Whether recovery is complete.
-    over: bool,
+    /// True if recovery is complete.
+    complete: bool,
 }
 
 /// Progress of the recovery.
@@ -82,25 +82,25 @@ struct State {
 pub(crate) struct Recovery(watch::Sender<State>);
 
 impl Recovery {
-    async fn reach(&self, is_so: impl FnMut(&State) -> bool) {
+    async fn wait_for(&self, condition: impl FnMut(&State) -> bool) {
         let mut states = self.0.subscribe();
         // The sender lives as long as `self`.
-        drop(states.wait_for(is_so).await);
+        drop(states.wait_for(condition).await);
     }
 
     /// Waits until recovery is complete.
-    pub(crate) async fn over(&self) {
-        self.reach(|state| state.over).await;
+    pub(crate) async fn wait_complete(&self) {
+        self.wait_for(|state| state.complete).await;
     }
 
     /// Waits until entries from a leader can be acknowledged. Before that, the leader must report
     /// what this member had acknowledged before the restart.
-    pub(crate) async fn can_follow(&self, leader: MemberId) {
-        self.reach(|state| state.over || state.answered.contains(&leader)).await;
+    pub(crate) async fn wait_can_follow(&self, leader: MemberId) {
+        self.wait_for(|state| state.complete || state.responded.contains(&leader)).await;
     }
 
     /// Returns the entry that a log needs for an election, if it lacks it.
-    fn missing(&self, log: Option<LogId>) -> Option<LogId> {
+    fn missing_entry(&self, log: Option<LogId>) -> Option<LogId> {
         self.0.borrow().floor.entry.filter(|entry| log < Some(*entry))
     }
 }
@@ -108,74 +108,74 @@ impl Recovery {
 impl Member {
     /// Starts the recovery. It ends immediately for a single voter and for a member without a
     /// cluster, since there are no others to query.
-    pub(crate) fn recover(&self, own: Restart, lost: Option<LogId>, voters: Vec<MemberId>) {
-        let others: Vec<_> = voters.into_iter().filter(|id| *id != own.member).collect();
+    pub(crate) fn recover(&self, restart: Restart, lost: Option<LogId>, voters: Vec<MemberId>) {
+        let others: Vec<_> = voters.into_iter().filter(|id| *id != restart.member).collect();
         if others.is_empty() {
-            self.0.recovery.0.send_modify(|state| state.over = true);
+            self.0.recovery.0.send_modify(|state| state.complete = true);
             self.0.raft.runtime_config().elect(true);
             return;
         }
         let member = self.clone();
         drop(Runtime::spawn(async move {
             let floor = VoteFloor { entry: member.0.log.floor().entry.max(lost), ..VoteFloor::default() };
-            let findings = member.ask_others(own, others, Findings { floor, lost, ..Findings::default() }).await;
+            let findings = member.query_peers(restart, others, Findings { floor, lost, ..Findings::default() }).await;
             // If this fails, the member never votes again.
-            if let Ok(()) = member.take_in(own, findings).await {
-                member.0.recovery.0.send_modify(|state| state.over = true);
-                member.stand_when_complete().await;
+            if let Ok(()) = member.apply_findings(restart, findings).await {
+                member.0.recovery.0.send_modify(|state| state.complete = true);
+                member.enable_elections_at_floor().await;
             }
         }));
     }
 
     /// Queries all other members. After the first response, the others have a limited time. A
     /// leader that knows all committed entries is sufficient.
-    async fn ask_others(&self, own: Restart, others: Vec<MemberId>, mut findings: Findings) -> Findings {
+    async fn query_peers(&self, restart: Restart, others: Vec<MemberId>, mut findings: Findings) -> Findings {
         let clock = self.0.settings.host.clock();
-        let mut answers = others.into_iter().map(|id| self.ask_one(own, id)).collect::<FuturesUnordered<_>>();
-        let (mut next, mut end) = (answers.next().await, None);
-        while let Some((from, known)) = next {
-            findings.hear(&own, from, &known);
+        let mut responses = others.into_iter().map(|id| self.query_peer(restart, id)).collect::<FuturesUnordered<_>>();
+        let (mut next, mut deadline) = (responses.next().await, None);
+        while let Some((from, info)) = next {
+            findings.merge(&restart, from, &info);
             // Persisted immediately: the member that knew this may be down at the next restart.
-            if self.write_down(&own, &findings).await.is_err() {
+            if self.persist_findings(&restart, &findings).await.is_err() {
                 break;
             }
-            self.0.recovery.0.send_modify(|state| state.answered.extend([from]));
-            if known.leads || self.stop_reason().is_some() {
+            self.0.recovery.0.send_modify(|state| state.responded.extend([from]));
+            if info.is_leader || self.stop_reason().is_some() {
                 break;
             }
-            let end = *end.get_or_insert_with(|| clock.monotonic() + self.0.settings.timing.election * 4);
-            let left = end.saturating_sub(clock.monotonic());
-            next = Runtime::timeout(left, answers.next()).await.ok().flatten();
+            let deadline = *deadline.get_or_insert_with(|| clock.monotonic() + self.0.settings.timing.election * 4);
+            let remaining = deadline.saturating_sub(clock.monotonic());
+            next = Runtime::timeout(remaining, responses.next()).await.ok().flatten();
         }
         findings
     }
 
     /// Queries another member until it responds or this one stops. Members of earlier versions
     /// respond that they do not know the request.
-    async fn ask_one(&self, own: Restart, id: MemberId) -> (MemberId, Knowledge) {
+    async fn query_peer(&self, restart: Restart, id: MemberId) -> (MemberId, RecoveryInfo) {
         while self.stop_reason().is_none() {
-            match self.connection(id).ask(&RaftRequest::Recover(own), self.0.settings.timing.election).await {
-                Ok(RaftResponse::Recovered(known)) => return (id, known),
+            match self.connection(id).call(&RaftRequest::Recover(restart), self.0.settings.timing.election).await {
+                Ok(RaftResponse::Recovered(info)) => return (id, info),
                 Ok(_) => break,
                 Err(_) => Runtime::sleep(RETRY_INTERVAL).await,
             }
         }
-        (id, Knowledge::default())
+        (id, RecoveryInfo::default())
     }
 
     /// Persists the findings that must survive another restart, and returns the start count.
-    async fn write_down(&self, own: &Restart, findings: &Findings) -> io::Result<u64> {
-        let (log, started) = (&self.0.log, findings.starts(own));
-        let says_more = findings.floor.entry > log.last() || started != own.started;
-        if says_more && (log.started(), log.floor()) != (started, findings.floor) {
-            log.change_durably(vec![Record::Floor(started, findings.floor)]).await?;
+    async fn persist_findings(&self, restart: &Restart, findings: &Findings) -> io::Result<u64> {
+        let (log, started) = (&self.0.log, findings.start_count(restart));
+        let must_persist = findings.floor.entry > log.last() || started != restart.started;
+        if must_persist && (log.start_count(), log.floor()) != (started, findings.floor) {
+            log.submit_and_sync(vec![Record::Floor(started, findings.floor)]).await?;
         }
         Ok(started)
     }
 
     /// Applies the findings to this member and persists them.
-    async fn take_in(&self, own: Restart, findings: Findings) -> Result<(), String> {
-        let Findings { floor, newest, lost, .. } = findings;
+    async fn apply_findings(&self, restart: Restart, findings: Findings) -> Result<(), String> {
+        let Findings { floor, term_source, lost, .. } = findings;
         let (log, name) = (&self.0.log, &self.0.settings.peer.name);
         if lost.is_some() {
             tracing::error!(
@@ -184,15 +184,15 @@ impl Member {
                     nor serves until it has caught up"
             );
         }
-        let started = self.write_down(&own, &findings).await.map_err(|error| error.to_string())?;
-        if started != own.started {
-            self.0.answers.begin(started);
+        let started = self.persist_findings(&restart, &findings).await.map_err(|error| error.to_string())?;
+        if started != restart.started {
+            self.0.results.set_start_count(started);
         }
         self.0.recovery.0.send_modify(|state| state.floor = floor);
         if self.metrics().current_term < floor.term {
             // The member may have voted in this term and lost the record. Voting for a term without
-            // telling the candidate keeps it from voting twice in it.
-            let vote = Vote { leader_id: LeaderId { term: floor.term, voted_for: newest }, committed: false };
+            // notifying the candidate keeps it from voting twice in it.
+            let vote = Vote { leader_id: LeaderId { term: floor.term, voted_for: term_source }, committed: false };
             let mut request = VoteRequest::new(vote, log.last());
             request.leadership_transfer = true;
             self.0.raft.vote(request).await.map_err(|error| error.to_string())?;
@@ -201,43 +201,44 @@ impl Member {
     }
 
     /// Makes this member eligible for elections once its log reaches the vote floor.
-    async fn stand_when_complete(&self) {
-        while self.0.recovery.missing(self.0.log.last()).is_some() {
+    async fn enable_elections_at_floor(&self) {
+        while self.0.recovery.missing_entry(self.0.log.last()).is_some() {
             if self.stop_reason().is_some() {
                 return;
             }
             Runtime::sleep(RETRY_INTERVAL).await;
         }
         if self.0.log.floor() != VoteFloor::default() {
-            let cleared = Record::Floor(self.0.log.started(), VoteFloor::default());
+            let cleared = Record::Floor(self.0.log.start_count(), VoteFloor::default());
             // If this write fails, the next start reads the old floor, which the log already
             // satisfies.
-            let _kept = self.0.log.change_durably(vec![cleared]).await;
+            let _ignored = self.0.log.submit_and_sync(vec![cleared]).await;
         }
         self.0.recovery.0.send_modify(|state| state.floor.entry = None);
         self.0.raft.runtime_config().elect(true);
     }
 
     /// Returns the reason why this member cannot lead yet, if there is one.
-    pub(crate) fn unfit(&self) -> Option<String> {
-        let incomplete = !self.0.recovery.0.borrow().over || self.0.recovery.missing(self.0.log.last()).is_some();
+    pub(crate) fn recovery_blocker(&self) -> Option<String> {
+        let incomplete =
+            !self.0.recovery.0.borrow().complete || self.0.recovery.missing_entry(self.0.log.last()).is_some();
         incomplete.then(|| "the member has restarted and does not have all committed entries yet".into())
     }
 
     /// Rejects a candidate that must not get this member's vote, regardless of openraft's decision.
     pub(crate) fn refuse_vote(&self, request: &VoteRequest<Types>) -> Option<RaftResponse> {
-        let (floor, over) = {
+        let (floor, complete) = {
             let state = self.0.recovery.0.borrow();
-            (state.floor, state.over)
+            (state.floor, state.complete)
         };
-        if !over {
+        if !complete {
             return Some(RaftResponse::Refused(
                 "the member has just restarted and is still querying the others for committed \
                 entries"
                     .into(),
             ));
         }
-        let missing = self.0.recovery.missing(self.0.log.last().max(request.last_log_id));
+        let missing = self.0.recovery.missing_entry(self.0.log.last().max(request.last_log_id));
         if missing.is_none() && request.vote.leader_id.term > floor.term {
             return None;
         }
@@ -250,26 +251,26 @@ impl Member {
     }
 
     /// Returns what this member knows for the recovery of a restarted one.
-    pub(crate) fn known_of(&self, restart: &Restart) -> Knowledge {
+    pub(crate) fn recovery_info(&self, restart: &Restart) -> RecoveryInfo {
         let pair = |entry: LogId| (entry.leader_id.term, entry.index);
         let metrics = self.metrics();
         let committed = self.0.log.last_committed().max(metrics.cluster_committed);
         let term = metrics.current_term;
-        let knowledge = Knowledge {
+        let info = RecoveryInfo {
             term,
             committed: committed.map(pair),
-            acknowledged: self.0.ways.acknowledged(restart.member).map(|(term, entry)| (term, pair(entry))),
-            started: self.0.answers.last_start(restart.member),
-            leads: self.surely_leads(&metrics) && committed.is_some_and(|entry| entry.leader_id.term == term),
+            acknowledged: self.0.network.acknowledged(restart.member).map(|(term, entry)| (term, pair(entry))),
+            started: self.0.results.last_start_count(restart.member),
+            is_leader: self.has_leader_lease(&metrics) && committed.is_some_and(|entry| entry.leader_id.term == term),
         };
         let mut findings = Findings::default();
-        findings.hear(restart, self.0.settings.id, &knowledge);
+        findings.merge(restart, self.0.settings.id, &info);
         if findings.lost.is_some() {
             let peer = self.peers().remove(&restart.member).unwrap_or_default();
             tracing::warn!(server = %peer.name, "a server has restarted with older data than it had acknowledged: \
                 sending it the missing entries");
         }
-        knowledge
+        info
     }
 }
 

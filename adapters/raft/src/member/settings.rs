@@ -29,7 +29,7 @@ pub struct Timing {
     /// Maximum size of these kept entries, in bytes.
     pub log_bytes_to_keep: u64,
     /// Maximum size of entries in memory, in bytes. Older ones are read from disk.
-    pub in_memory: usize,
+    pub log_cache_bytes: usize,
 }
 
 impl Default for Timing {
@@ -42,7 +42,7 @@ impl Default for Timing {
             snapshot_after_bytes: 64 << 20,
             log_entries_to_keep: 20_000,
             log_bytes_to_keep: 32 << 20,
-            in_memory: 16 << 20,
+            log_cache_bytes: 16 << 20,
         }
     }
 }
@@ -122,7 +122,7 @@ pub enum MemberError {
         "the snapshot of the state is unusable: {0}; for a single server, restore a copy of its whole data directory, \
             or load a saved state; in a cluster, join this server as a new member, with an empty directory"
     )]
-    Image(io::Error),
+    Snapshot(io::Error),
     /// The encryption keys are unusable.
     #[error(transparent)]
     Keys(#[from] KeyError),
@@ -132,7 +132,7 @@ pub enum MemberError {
     /// Openraft failed to start, the cluster is already initialized, or a change was not committed
     /// within the timeout.
     #[error("Raft: {0}")]
-    Group(String),
+    Raft(String),
     /// The request can never succeed.
     #[error("{0}")]
     Impossible(String),

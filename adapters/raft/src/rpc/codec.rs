@@ -24,8 +24,8 @@ pub(crate) struct Writer(Vec<u8>);
 
 impl Writer {
     /// Creates a message of a type with this capacity in bytes.
-    pub(crate) fn new(kind: u8, room: usize) -> Self {
-        let mut bytes = Vec::with_capacity(room + 128);
+    pub(crate) fn new(kind: u8, capacity: usize) -> Self {
+        let mut bytes = Vec::with_capacity(capacity + 128);
         bytes.extend_from_slice(&[FORMAT, kind]);
         Writer(bytes)
     }
@@ -52,7 +52,7 @@ impl Writer {
         self.bytes(&serde_json::to_vec(value).expect("messages always serialize to JSON"));
     }
 
-    pub(crate) fn place(&mut self, id: Option<LogId>) {
+    pub(crate) fn log_id(&mut self, id: Option<LogId>) {
         self.flag(id.is_some());
         if let Some(LogId { leader_id, index }) = id {
             self.number(leader_id.term);
@@ -66,9 +66,9 @@ impl Writer {
         self.flag(vote.committed);
     }
 
-    pub(crate) fn list<T>(&mut self, items: &[T], one: impl Fn(&mut Self, &T)) {
+    pub(crate) fn list<T>(&mut self, items: &[T], each: impl Fn(&mut Self, &T)) {
         self.number(items.len() as u64);
-        items.iter().for_each(|item| one(self, item));
+        items.iter().for_each(|item| each(self, item));
     }
 
     pub(crate) fn command(&mut self, command: &Command) {
@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
         serde_json::from_slice(self.bytes()?).map_err(|error| error.to_string())
     }
 
-    pub(crate) fn place(&mut self) -> Result<Option<LogId>, String> {
+    pub(crate) fn log_id(&mut self) -> Result<Option<LogId>, String> {
         Ok(if self.flag()? { Some(log_id(self.number()?, self.number()?)) } else { None })
     }
 
@@ -144,13 +144,13 @@ impl<'a> Reader<'a> {
         Ok(Vote { leader_id, committed: self.flag()? })
     }
 
-    pub(crate) fn list<T>(&mut self, one: impl Fn(&mut Self) -> Result<T, String>) -> Result<Vec<T>, String> {
+    pub(crate) fn list<T>(&mut self, each: impl Fn(&mut Self) -> Result<T, String>) -> Result<Vec<T>, String> {
         let count = self.number()?;
         // Capacity is limited by the message's size, so that a peer cannot allocate memory by
         // announcing a count.
         let mut list = Vec::with_capacity(usize::try_from(count).unwrap_or(usize::MAX).min(self.0.len() / 8));
         for _ in 0..count {
-            list.push(one(self)?);
+            list.push(each(self)?);
         }
         Ok(list)
     }
@@ -161,7 +161,7 @@ impl<'a> Reader<'a> {
             SECRET => {
                 // It is encoded separately for the disk.
                 let command = Command::from_peer(self.bytes()?, true);
-                command.understand().map(|()| command)
+                command.ensure_decoded().map(|()| command)
             }
             kind => Err(format!("unknown entry type {kind}")),
         }

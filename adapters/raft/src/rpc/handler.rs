@@ -15,7 +15,7 @@ use tokio::sync::watch;
 pub(crate) struct SnapshotReceiver {
     meta: SnapshotMeta,
     /// Number of bytes received.
-    place: u64,
+    offset: u64,
     file: SnapshotFile,
     /// Result of the installation, once all frames have arrived and the snapshot is being read.
     installed: Option<watch::Receiver<Option<RaftResponse>>>,
@@ -23,72 +23,72 @@ pub(crate) struct SnapshotReceiver {
 
 impl Member {
     /// Handles an RPC from another member and returns the encoded response.
-    pub async fn answer(&self, question: &[u8]) -> Vec<u8> {
-        let reply = match RaftRequest::read(question) {
-            Ok(question) => Box::pin(self.0.settings.host.run(self.reply(question))).await,
+    pub async fn handle_rpc(&self, request: &[u8]) -> Vec<u8> {
+        let reply = match RaftRequest::decode(request) {
+            Ok(request) => Box::pin(self.0.settings.host.run(self.dispatch(request))).await,
             Err(error) => {
                 RaftResponse::Refused(format!("member {} cannot decode the request: {error}", self.0.settings.id))
             }
         };
-        reply.write()
+        reply.encode()
     }
 
-    async fn reply(&self, question: RaftRequest) -> RaftResponse {
+    async fn dispatch(&self, request: RaftRequest) -> RaftResponse {
         let raft = &self.0.raft;
-        let unclear = |error: &dyn std::fmt::Display| RaftResponse::OutcomeUnknown(error.to_string());
-        match question {
+        let unknown = |error: &dyn std::fmt::Display| RaftResponse::OutcomeUnknown(error.to_string());
+        match request {
             RaftRequest::Append(request) => self.append(request).await,
             RaftRequest::Vote(request) => match self.refuse_vote(&request) {
                 Some(refusal) => refusal,
-                None => raft.vote(request).await.map_or_else(|error| unclear(&error), RaftResponse::Vote),
+                None => raft.vote(request).await.map_or_else(|error| unknown(&error), RaftResponse::Vote),
             },
             RaftRequest::PreVote(request) => match self.refuse_vote(&request) {
                 Some(refusal) => refusal,
-                None => raft.pre_vote(request).await.map_or_else(|error| unclear(&error), RaftResponse::Vote),
+                None => raft.pre_vote(request).await.map_or_else(|error| unknown(&error), RaftResponse::Vote),
             },
-            RaftRequest::TransferLeader(_) if self.unfit().is_some() => {
-                RaftResponse::Refused(self.unfit().unwrap_or_default())
+            RaftRequest::TransferLeader(_) if self.recovery_blocker().is_some() => {
+                RaftResponse::Refused(self.recovery_blocker().unwrap_or_default())
             }
             RaftRequest::TransferLeader(request) => match raft.handle_transfer_leader(request).await {
                 Ok(Ok(())) => RaftResponse::Done,
                 Ok(Err(error)) => RaftResponse::Refused(error.to_string()),
-                Err(error) => unclear(&error),
+                Err(error) => unknown(&error),
             },
-            RaftRequest::CheckCanLead => self.trouble().map_or(RaftResponse::Done, RaftResponse::Refused),
-            RaftRequest::InstallSnapshot { vote, meta, place, frame } => {
-                match self.receive(vote, meta, place, frame).await {
+            RaftRequest::CheckCanLead => self.leadership_blocker().map_or(RaftResponse::Done, RaftResponse::Refused),
+            RaftRequest::InstallSnapshot { vote, meta, offset, frame } => {
+                match self.receive_snapshot(vote, meta, offset, frame).await {
                     Ok(reply) => reply,
-                    Err(error) => unclear(&error),
+                    Err(error) => unknown(&error),
                 }
             }
             RaftRequest::Change(change) => self.apply_change(change).await,
-            RaftRequest::Status => RaftResponse::Status(self.status_here()),
+            RaftRequest::Status => RaftResponse::Status(self.local_status()),
             RaftRequest::CreateSnapshot => {
                 self.create_snapshot().await.map_or_else(RaftResponse::Refused, |()| RaftResponse::Done)
             }
             RaftRequest::Propose(commands) => self.propose_as_leader(commands).await,
-            RaftRequest::ReadIndex => self.read().await,
-            RaftRequest::Recover(restart) => RaftResponse::Recovered(self.known_of(&restart)),
+            RaftRequest::ReadIndex => self.read_index().await,
+            RaftRequest::Recover(restart) => RaftResponse::Recovered(self.recovery_info(&restart)),
         }
     }
 
     async fn append(&self, request: AppendEntriesRequest<Types>) -> RaftResponse {
-        if !request.entries.is_empty() && self.0.log.is_stuffed() {
-            return RaftResponse::Full(format!("the disk of member {} is full", self.0.settings.id));
+        if !request.entries.is_empty() && self.0.log.is_backlog_full() {
+            return RaftResponse::DiskFull(format!("the disk of member {} is full", self.0.settings.id));
         }
         let (leader, term) = (request.vote.leader_id.voted_for, request.vote.leader_id.term);
-        if let Err(refusal) = self.follow(leader).await {
+        if let Err(refusal) = self.wait_to_follow(leader).await {
             return refusal;
         }
         if let Some(lost) = self.conflicting_entry(term, request.prev_log_id, &request.entries) {
             return RaftResponse::Refused(self.halt(lost));
         }
         match self.0.raft.append_entries(request).await {
-            Ok(answer) => {
-                if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            Ok(response) => {
+                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                     *self.0.last_heartbeat.lock() = self.0.settings.host.clock().now();
                 }
-                RaftResponse::Append(answer)
+                RaftResponse::Append(response)
             }
             Err(error) => RaftResponse::OutcomeUnknown(error.to_string()),
         }
@@ -96,9 +96,9 @@ impl Member {
 
     /// Waits up to one heartbeat interval until this member, if it has just restarted, can
     /// acknowledge entries of a leader.
-    async fn follow(&self, leader: MemberId) -> Result<(), RaftResponse> {
-        let followed = Runtime::timeout(self.0.settings.timing.heartbeat, self.0.recovery.can_follow(leader)).await;
-        followed.map_err(|_| {
+    async fn wait_to_follow(&self, leader: MemberId) -> Result<(), RaftResponse> {
+        let ready = Runtime::timeout(self.0.settings.timing.heartbeat, self.0.recovery.wait_can_follow(leader)).await;
+        ready.map_err(|_| {
             RaftResponse::Refused(
                 "the member has just restarted and is still recovering what it had \
             acknowledged"
@@ -109,55 +109,55 @@ impl Member {
 
     /// Returns an applied entry that conflicts with the log of the newest leader. Openraft does not
     /// check applied entries.
-    fn conflicting_entry(&self, term: u64, before: Option<LogId>, entries: &[Entry]) -> Option<LogId> {
-        let applied = self.0.answers.count();
-        let both = entries.partition_point(|entry| entry.log_id.index < applied);
+    fn conflicting_entry(&self, term: u64, prev: Option<LogId>, entries: &[Entry]) -> Option<LogId> {
+        let applied = self.0.results.applied_count();
+        let overlap = entries.partition_point(|entry| entry.log_id.index < applied);
         // Log matching: logs that share an entry are identical up to it.
-        let last = both.checked_sub(1).map(|last| entries[last].log_id);
-        let last = last.or(before.filter(|before| before.index < applied))?;
+        let last = overlap.checked_sub(1).map(|last| entries[last].log_id);
+        let last = last.or(prev.filter(|prev| prev.index < applied))?;
         // A purged entry is older than the last committed one. After a snapshot from another
         // member, the snapshot is the first to contain it.
         let committed = || {
-            let image = self.0.images.current().and_then(|(meta, _)| meta.last_log_id);
-            image.max(self.0.log.last_committed()).filter(|own| last > *own)
+            let snapshot = self.0.snapshots.current().and_then(|(meta, _)| meta.last_log_id);
+            snapshot.max(self.0.log.last_committed()).filter(|local| last > *local)
         };
-        let own = self.0.log.identity(last.index).or_else(committed)?;
+        let local = self.0.log.log_id_at(last.index).or_else(committed)?;
         let is_newest = self.0.log.ballot().is_none_or(|ballot| ballot.vote.leader_id.term <= term);
-        (own != last && is_newest).then_some(own)
+        (local != last && is_newest).then_some(local)
     }
 
     /// Stores a frame of a snapshot. After the last frame the snapshot is installed.
-    async fn receive(
+    async fn receive_snapshot(
         &self,
         vote: Vote,
         meta: SnapshotMeta,
-        place: u64,
+        offset: u64,
         frame: Option<Vec<u8>>,
     ) -> Result<RaftResponse, String> {
         const RESEND_ERROR: &str = "the snapshot must be sent from its beginning";
-        if let Err(refusal) = self.follow(vote.leader_id.voted_for).await {
+        if let Err(refusal) = self.wait_to_follow(vote.leader_id.voted_for).await {
             return Ok(refusal);
         }
         if let Some(lost) = self.conflicting_entry(vote.leader_id.term, meta.last_log_id, &[]) {
             return Err(self.halt(lost));
         }
-        let mut receiving = self.0.receiving.lock().await;
-        if place == 0 && frame.is_some() {
-            let file = self.0.images.part();
-            *receiving = Some(SnapshotReceiver { meta: meta.clone(), place: 0, file, installed: None });
+        let mut incoming = self.0.incoming_snapshot.lock().await;
+        if offset == 0 && frame.is_some() {
+            let file = self.0.snapshots.temp_file();
+            *incoming = Some(SnapshotReceiver { meta: meta.clone(), offset: 0, file, installed: None });
         }
         let current =
-            receiving.as_mut().filter(|current| current.meta == meta && current.place >= place).ok_or(RESEND_ERROR)?;
+            incoming.as_mut().filter(|current| current.meta == meta && current.offset >= offset).ok_or(RESEND_ERROR)?;
         if let Some(frame) = frame {
             // A retransmitted frame is already stored.
-            if current.place == place {
+            if current.offset == offset {
                 let length = frame.len() as u64;
-                self.0.images.receive(&current.file, frame).await.map_err(|error| error.to_string())?;
-                current.place += length;
+                self.0.snapshots.receive(&current.file, frame).await.map_err(|error| error.to_string())?;
+                current.offset += length;
             }
             return Ok(RaftResponse::Done);
         }
-        if current.place != place {
+        if current.offset != offset {
             return Err(RESEND_ERROR.into());
         }
         let installed = current.installed.get_or_insert_with(|| {
@@ -165,7 +165,7 @@ impl Member {
             self.install(vote, snapshot)
         });
         let mut installed = installed.clone();
-        drop(receiving);
+        drop(incoming);
         // Reading a snapshot can exceed the RPC timeout. The sender then polls again.
         let done = installed.wait_for(Option::is_some);
         match Runtime::timeout(self.0.settings.timing.election, done).await {
@@ -180,7 +180,7 @@ impl Member {
         let ((sender, receiver), raft) = (watch::channel(None), self.0.raft.clone());
         let install = async move {
             let reply = match raft.install_full_snapshot(vote, snapshot).await {
-                Ok(answer) => RaftResponse::Image(answer.vote),
+                Ok(response) => RaftResponse::SnapshotInstalled(response.vote),
                 Err(error) => RaftResponse::OutcomeUnknown(error.to_string()),
             };
             sender.send_replace(Some(reply));

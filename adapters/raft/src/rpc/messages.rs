@@ -3,7 +3,7 @@
 use crate::command::Command;
 use crate::log::MembersText;
 use crate::rpc::codec::{Reader, Writer};
-use crate::rpc::payloads::{Change, GroupStatus, Knowledge, Restart};
+use crate::rpc::payloads::{Change, GroupStatus, RecoveryInfo, Restart};
 use crate::types::{Entry, MemberId, SnapshotMeta, StoredMembership, Types, Vote};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
 
@@ -17,7 +17,7 @@ pub(crate) enum RaftRequest {
     InstallSnapshot {
         vote: Vote,
         meta: SnapshotMeta,
-        place: u64,
+        offset: u64,
         frame: Option<Vec<u8>>,
     },
     TransferLeader(TransferLeaderRequest<Types>),
@@ -44,18 +44,18 @@ pub(crate) enum RaftResponse {
     Append(AppendEntriesResponse<Types>),
     Vote(VoteResponse<Types>),
     /// A snapshot was installed. Contains the member's current vote.
-    Image(Vote),
+    SnapshotInstalled(Vote),
     /// Success without a result.
     Done,
     /// Still in progress: poll again.
     Busy,
-    Read(u64),
+    ReadIndex(u64),
     Status(GroupStatus),
-    Recovered(Knowledge),
+    Recovered(RecoveryInfo),
     /// The request can never succeed.
     Impossible(String),
     /// Nothing was done: the leader's disk is full.
-    Full(String),
+    DiskFull(String),
     /// Nothing was done. Another member or a later retry may succeed.
     Refused(String),
     /// The outcome is unknown.
@@ -65,45 +65,45 @@ pub(crate) enum RaftResponse {
 fn vote_request(kind: u8, request: &VoteRequest<Types>) -> Writer {
     let mut out = Writer::new(kind, 0);
     out.vote(&request.vote);
-    out.place(request.last_log_id);
+    out.log_id(request.last_log_id);
     out.flag(request.leadership_transfer);
     out
 }
 
 fn read_vote_request(message: &mut Reader<'_>) -> Result<VoteRequest<Types>, String> {
-    let mut request = VoteRequest::new(message.vote()?, message.place()?);
+    let mut request = VoteRequest::new(message.vote()?, message.log_id()?);
     request.leadership_transfer = message.flag()?;
     Ok(request)
 }
 
-fn weight(entries: &[Entry]) -> usize {
-    let weight = |entry: &Entry| match &entry.payload {
+fn size_hint(entries: &[Entry]) -> usize {
+    let size_hint = |entry: &Entry| match &entry.payload {
         openraft::EntryPayload::Normal(command) => command.text().len() + 32,
         _ => 32,
     };
-    entries.iter().map(weight).sum()
+    entries.iter().map(size_hint).sum()
 }
 
 impl RaftRequest {
-    pub(crate) fn write(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let out = match self {
             RaftRequest::Append(AppendEntriesRequest { vote, prev_log_id, leader_commit, entries }) => {
-                let mut out = Writer::new(0, weight(entries));
+                let mut out = Writer::new(0, size_hint(entries));
                 out.vote(vote);
-                out.place(*prev_log_id);
-                out.place(*leader_commit);
+                out.log_id(*prev_log_id);
+                out.log_id(*leader_commit);
                 out.list(entries, Writer::entry);
                 out
             }
             RaftRequest::Vote(request) => vote_request(1, request),
             RaftRequest::PreVote(request) => vote_request(2, request),
-            RaftRequest::InstallSnapshot { vote, meta, place, frame } => {
+            RaftRequest::InstallSnapshot { vote, meta, offset, frame } => {
                 let mut out = Writer::new(3, frame.as_ref().map_or(0, Vec::len));
                 out.vote(vote);
-                out.place(meta.last_log_id);
-                out.place(*meta.last_membership.log_id());
+                out.log_id(meta.last_log_id);
+                out.log_id(*meta.last_membership.log_id());
                 out.json(&MembersText::from(meta.last_membership.membership()));
-                out.number(*place);
+                out.number(*offset);
                 out.bytes(frame.as_deref().unwrap_or_default());
                 out
             }
@@ -111,7 +111,7 @@ impl RaftRequest {
                 let mut out = Writer::new(4, 0);
                 out.vote(request.from_leader());
                 out.number(*request.to_node_id());
-                out.place(request.last_log_id().copied());
+                out.log_id(request.last_log_id().copied());
                 out
             }
             RaftRequest::CheckCanLead => Writer::new(5, 0),
@@ -138,28 +138,33 @@ impl RaftRequest {
     }
 
     /// Decodes a request, or returns what is invalid.
-    pub(crate) fn read(message: &[u8]) -> Result<Self, String> {
+    pub(crate) fn decode(message: &[u8]) -> Result<Self, String> {
         let (kind, mut message) = Reader::new(message)?;
         let message = &mut message;
         Ok(match kind {
             0 => RaftRequest::Append(AppendEntriesRequest {
                 vote: message.vote()?,
-                prev_log_id: message.place()?,
-                leader_commit: message.place()?,
+                prev_log_id: message.log_id()?,
+                leader_commit: message.log_id()?,
                 entries: message.list(Reader::entry)?,
             }),
             1 => RaftRequest::Vote(read_vote_request(message)?),
             2 => RaftRequest::PreVote(read_vote_request(message)?),
             3 => {
-                let (vote, last_log_id, at) = (message.vote()?, message.place()?, message.place()?);
+                let (vote, last_log_id, at) = (message.vote()?, message.log_id()?, message.log_id()?);
                 let last_membership = StoredMembership::new(at, message.json::<MembersText>()?.read()?);
-                let (place, frame) = (message.number()?, message.bytes()?);
+                let (offset, frame) = (message.number()?, message.bytes()?);
                 let frame = Some(frame.to_vec()).filter(|frame| !frame.is_empty());
-                RaftRequest::InstallSnapshot { vote, meta: SnapshotMeta { last_log_id, last_membership }, place, frame }
+                RaftRequest::InstallSnapshot {
+                    vote,
+                    meta: SnapshotMeta { last_log_id, last_membership },
+                    offset,
+                    frame,
+                }
             }
             4 => {
                 let (vote, to): (Vote, MemberId) = (message.vote()?, message.number()?);
-                RaftRequest::TransferLeader(TransferLeaderRequest::new(vote, to, message.place()?))
+                RaftRequest::TransferLeader(TransferLeaderRequest::new(vote, to, message.log_id()?))
             }
             5 => RaftRequest::CheckCanLead,
             6 => RaftRequest::Change(message.json()?),
@@ -173,22 +178,22 @@ impl RaftRequest {
     }
 }
 
-fn said(kind: u8, why: &str) -> Writer {
-    let mut out = Writer::new(kind, why.len());
-    out.bytes(why.as_bytes());
+fn error_response(kind: u8, reason: &str) -> Writer {
+    let mut out = Writer::new(kind, reason.len());
+    out.bytes(reason.as_bytes());
     out
 }
 
 impl RaftResponse {
-    pub(crate) fn write(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let out = match self {
-            RaftResponse::Append(answer) => {
+            RaftResponse::Append(response) => {
                 let mut out = Writer::new(0, 0);
-                match answer {
+                match response {
                     AppendEntriesResponse::Success => out.number(0),
                     AppendEntriesResponse::PartialSuccess(upto) => {
                         out.number(1);
-                        out.place(*upto);
+                        out.log_id(*upto);
                     }
                     AppendEntriesResponse::Conflict => out.number(2),
                     AppendEntriesResponse::HigherVote(vote) => {
@@ -202,17 +207,17 @@ impl RaftResponse {
                 let mut out = Writer::new(1, 0);
                 out.vote(vote);
                 out.flag(*vote_granted);
-                out.place(*last_log_id);
+                out.log_id(*last_log_id);
                 out
             }
-            RaftResponse::Image(vote) => {
+            RaftResponse::SnapshotInstalled(vote) => {
                 let mut out = Writer::new(2, 0);
                 out.vote(vote);
                 out
             }
             RaftResponse::Done => Writer::new(3, 0),
             RaftResponse::Busy => Writer::new(4, 0),
-            RaftResponse::Read(count) => {
+            RaftResponse::ReadIndex(count) => {
                 let mut out = Writer::new(5, 0);
                 out.number(*count);
                 out
@@ -222,13 +227,13 @@ impl RaftResponse {
                 out.json(status);
                 out
             }
-            RaftResponse::Impossible(why) => said(7, why),
-            RaftResponse::Full(why) => said(8, why),
-            RaftResponse::Refused(why) => said(9, why),
-            RaftResponse::OutcomeUnknown(why) => said(10, why),
-            RaftResponse::Recovered(knowledge) => {
+            RaftResponse::Impossible(reason) => error_response(7, reason),
+            RaftResponse::DiskFull(reason) => error_response(8, reason),
+            RaftResponse::Refused(reason) => error_response(9, reason),
+            RaftResponse::OutcomeUnknown(reason) => error_response(10, reason),
+            RaftResponse::Recovered(info) => {
                 let mut out = Writer::new(11, 0);
-                out.json(knowledge);
+                out.json(info);
                 out
             }
         };
@@ -236,29 +241,29 @@ impl RaftResponse {
     }
 
     /// Decodes a response, or returns what is invalid.
-    pub(crate) fn read(message: &[u8]) -> Result<Self, String> {
+    pub(crate) fn decode(message: &[u8]) -> Result<Self, String> {
         let (kind, mut message) = Reader::new(message)?;
         let message = &mut message;
         Ok(match kind {
             0 => RaftResponse::Append(match message.number()? {
                 0 => AppendEntriesResponse::Success,
-                1 => AppendEntriesResponse::PartialSuccess(message.place()?),
+                1 => AppendEntriesResponse::PartialSuccess(message.log_id()?),
                 2 => AppendEntriesResponse::Conflict,
                 3 => AppendEntriesResponse::HigherVote(message.vote()?),
-                other => return Err(format!("{other} is not a result for entries")),
+                other => return Err(format!("{other} is not an AppendEntries result")),
             }),
             1 => RaftResponse::Vote(VoteResponse {
                 vote: message.vote()?,
                 vote_granted: message.flag()?,
-                last_log_id: message.place()?,
+                last_log_id: message.log_id()?,
             }),
-            2 => RaftResponse::Image(message.vote()?),
+            2 => RaftResponse::SnapshotInstalled(message.vote()?),
             3 => RaftResponse::Done,
             4 => RaftResponse::Busy,
-            5 => RaftResponse::Read(message.number()?),
+            5 => RaftResponse::ReadIndex(message.number()?),
             6 => RaftResponse::Status(message.json()?),
             7 => RaftResponse::Impossible(message.text()?),
-            8 => RaftResponse::Full(message.text()?),
+            8 => RaftResponse::DiskFull(message.text()?),
             9 => RaftResponse::Refused(message.text()?),
             10 => RaftResponse::OutcomeUnknown(message.text()?),
             11 => RaftResponse::Recovered(message.json()?),
@@ -282,9 +287,9 @@ mod tests {
     }
 
     #[test]
-    fn questions_are_read_as_they_were_written() {
+    fn requests_round_trip() {
         let vote = Vote { leader_id: LeaderId { term: 3, voted_for: 2 }, committed: true };
-        let note = || Command::new(None, Operation::Note("it".into()));
+        let note = || Command::new(None, Operation::HostEntry("it".into()));
         let payloads = [EntryPayload::Blank, EntryPayload::Normal(note()), EntryPayload::Membership(members())];
         let entries = payloads.into_iter().zip(7..).map(|(payload, at)| Entry { log_id: log_id(3, at), payload });
         let (prev_log_id, leader_commit) = (Some(log_id(2, 6)), None);
@@ -294,12 +299,12 @@ mod tests {
         let last_membership = StoredMembership::new(Some(log_id(1, 4)), members());
         let meta = SnapshotMeta { last_log_id: Some(log_id(2, 9)), last_membership };
         let frame = Some(b"frame".to_vec());
-        for question in [
+        for request in [
             RaftRequest::Append(append),
             RaftRequest::Vote(elect.clone()),
             RaftRequest::PreVote(elect),
-            RaftRequest::InstallSnapshot { vote, meta: meta.clone(), place: 5, frame },
-            RaftRequest::InstallSnapshot { vote, meta, place: 10, frame: None },
+            RaftRequest::InstallSnapshot { vote, meta: meta.clone(), offset: 5, frame },
+            RaftRequest::InstallSnapshot { vote, meta, offset: 10, frame: None },
             RaftRequest::TransferLeader(TransferLeaderRequest::new(vote, 2, None)),
             RaftRequest::CheckCanLead,
             RaftRequest::Change(Change::Promote(4)),
@@ -309,38 +314,42 @@ mod tests {
             RaftRequest::CreateSnapshot,
             RaftRequest::Recover(Restart { member: 2, started: 3, term: 4, last: Some((3, 9)) }),
         ] {
-            let message = question.write();
-            assert_eq!(RaftRequest::read(&message).map(|read| read.write()), Ok(message.clone()));
+            let message = request.encode();
+            assert_eq!(RaftRequest::decode(&message).map(|read| read.encode()), Ok(message.clone()));
             for end in 0..message.len() {
-                assert!(RaftRequest::read(&message[..end]).is_err(), "{end} bytes of {message:?}");
+                assert!(RaftRequest::decode(&message[..end]).is_err(), "{end} bytes of {message:?}");
             }
         }
     }
 
     #[test]
-    fn answers_are_read_as_they_were_written() {
+    fn responses_round_trip() {
         let vote = Vote { leader_id: LeaderId { term: 3, voted_for: 2 }, committed: false };
-        let status = GroupStatus { told_by: 1, term: 2, leader: Some(1), members: Vec::new() };
+        let status = GroupStatus { reported_by: 1, term: 2, leader: Some(1), members: Vec::new() };
         for reply in [
             RaftResponse::Append(AppendEntriesResponse::Success),
             RaftResponse::Append(AppendEntriesResponse::PartialSuccess(Some(log_id(1, 2)))),
             RaftResponse::Append(AppendEntriesResponse::Conflict),
             RaftResponse::Append(AppendEntriesResponse::HigherVote(vote)),
             RaftResponse::Vote(VoteResponse { vote, vote_granted: true, last_log_id: None }),
-            RaftResponse::Image(vote),
+            RaftResponse::SnapshotInstalled(vote),
             RaftResponse::Done,
             RaftResponse::Busy,
-            RaftResponse::Read(7),
+            RaftResponse::ReadIndex(7),
             RaftResponse::Status(status),
             RaftResponse::Impossible("no".into()),
-            RaftResponse::Full("no".into()),
+            RaftResponse::DiskFull("no".into()),
             RaftResponse::Refused("no".into()),
             RaftResponse::OutcomeUnknown("no".into()),
-            RaftResponse::Recovered(Knowledge { term: 3, acknowledged: Some((2, (1, 9))), ..Knowledge::default() }),
+            RaftResponse::Recovered(RecoveryInfo {
+                term: 3,
+                acknowledged: Some((2, (1, 9))),
+                ..RecoveryInfo::default()
+            }),
         ] {
-            let message = reply.write();
-            assert_eq!(RaftResponse::read(&message).map(|read| read.write()), Ok(message));
+            let message = reply.encode();
+            assert_eq!(RaftResponse::decode(&message).map(|read| read.encode()), Ok(message));
         }
-        assert!(RaftResponse::read(&[9, 3]).is_err_and(|why| why.contains("format 9")));
+        assert!(RaftResponse::decode(&[9, 3]).is_err_and(|reason| reason.contains("format 9")));
     }
 }

@@ -33,9 +33,9 @@ pub struct Unreachable(pub String);
 /// it. Only members of the cluster may send requests, and only the addressed member may respond.
 #[async_trait::async_trait]
 pub trait Peers: Send + Sync + 'static {
-    /// Sends a request to a member and returns the result of its [`crate::Member::answer`].
+    /// Sends a request to a member and returns the result of its [`crate::Member::handle_rpc`].
     /// Dropping the future cancels the call.
-    async fn ask(&self, to: MemberId, peer: &Peer, question: Vec<u8>) -> Result<Vec<u8>, Unreachable>;
+    async fn call(&self, to: MemberId, peer: &Peer, request: Vec<u8>) -> Result<Vec<u8>, Unreachable>;
 }
 
 /// Transport of a cluster without other members.
@@ -44,7 +44,7 @@ pub struct NoPeers;
 
 #[async_trait::async_trait]
 impl Peers for NoPeers {
-    async fn ask(&self, to: MemberId, _: &Peer, _: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
+    async fn call(&self, to: MemberId, _: &Peer, _: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
         Err(Unreachable(format!("no connection to member {to}")))
     }
 }
@@ -54,7 +54,7 @@ impl Peers for NoPeers {
 pub(crate) struct Votes(Mutex<(u64, BTreeSet<MemberId>)>);
 
 impl Votes {
-    fn note(&self, term: u64, from: MemberId) {
+    fn record(&self, term: u64, from: MemberId) {
         let mut votes = self.0.lock();
         if votes.0 < term {
             *votes = (term, BTreeSet::new());
@@ -65,7 +65,7 @@ impl Votes {
     }
 
     /// Returns the votes of a term.
-    pub(crate) fn of(&self, term: u64) -> BTreeSet<MemberId> {
+    pub(crate) fn in_term(&self, term: u64) -> BTreeSet<MemberId> {
         let votes = self.0.lock();
         if votes.0 == term { votes.1.clone() } else { BTreeSet::new() }
     }
@@ -82,22 +82,29 @@ pub(crate) struct NetworkFactory {
     pub(crate) votes: Arc<Votes>,
     acknowledged: Arc<Mutex<Acknowledged>>,
     /// Time allowed for a member to write entries, in addition to network time.
-    pub(crate) slowest: Duration,
+    pub(crate) append_timeout: Duration,
     /// Last term in which this member transferred its leadership. The target may be elected
     /// immediately, despite the leader lease.
-    yielded: Arc<AtomicU64>,
+    transferred_term: Arc<AtomicU64>,
     /// Current addresses of the members that openraft has connections to, since openraft keeps a
     /// connection when a member moves.
-    places: Arc<Mutex<BTreeMap<MemberId, Place>>>,
+    addresses: Arc<Mutex<BTreeMap<MemberId, SharedPeer>>>,
 }
 
 /// Current address of a member.
-type Place = Arc<Mutex<Peer>>;
+type SharedPeer = Arc<Mutex<Peer>>;
 
 impl NetworkFactory {
-    pub(crate) fn new(peers: Arc<dyn Peers>, slowest: Duration) -> Self {
+    pub(crate) fn new(peers: Arc<dyn Peers>, append_timeout: Duration) -> Self {
         let (votes, acknowledged) = (Arc::default(), Arc::default());
-        NetworkFactory { peers, votes, acknowledged, slowest, yielded: Arc::default(), places: Arc::default() }
+        NetworkFactory {
+            peers,
+            votes,
+            acknowledged,
+            append_timeout,
+            transferred_term: Arc::default(),
+            addresses: Arc::default(),
+        }
     }
 
     /// Records an entry that a member has on disk, before openraft counts the acknowledgement.
@@ -113,20 +120,20 @@ impl NetworkFactory {
         self.acknowledged.lock().get(&from).copied()
     }
 
-    pub(crate) fn to(&self, to: MemberId, peer: &Peer) -> PeerConnection {
-        PeerConnection { ways: self.clone(), to, place: Arc::new(Mutex::new(peer.clone())) }
+    pub(crate) fn connect(&self, to: MemberId, peer: &Peer) -> PeerConnection {
+        PeerConnection { network: self.clone(), to, address: Arc::new(Mutex::new(peer.clone())) }
     }
 
     /// Updates a member's address for openraft's connections.
     pub(crate) fn update_peer(&self, id: MemberId, peer: Peer) {
-        if let Some(place) = self.places.lock().get(&id) {
-            *place.lock() = peer;
+        if let Some(address) = self.addresses.lock().get(&id) {
+            *address.lock() = peer;
         }
     }
 
     /// Returns whether this member has transferred its leadership in this term.
     pub(crate) fn has_transferred_leadership(&self, term: u64) -> bool {
-        self.yielded.load(Ordering::Relaxed) >= term
+        self.transferred_term.load(Ordering::Relaxed) >= term
     }
 }
 
@@ -134,48 +141,48 @@ impl RaftNetworkFactory<Types> for NetworkFactory {
     type Network = PeerConnection;
 
     async fn new_client(&mut self, to: MemberId, peer: &Peer) -> PeerConnection {
-        let place = self.places.lock().entry(to).or_default().clone();
-        *place.lock() = peer.clone();
-        PeerConnection { place, ..self.to(to, peer) }
+        let address = self.addresses.lock().entry(to).or_default().clone();
+        *address.lock() = peer.clone();
+        PeerConnection { address, ..self.connect(to, peer) }
     }
 }
 
 /// Connection to another member. Implements openraft's `RaftNetwork`.
 pub(crate) struct PeerConnection {
-    ways: NetworkFactory,
+    network: NetworkFactory,
     to: MemberId,
-    place: Place,
+    address: SharedPeer,
 }
 
 impl PeerConnection {
     /// Sends an RPC with a timeout.
-    pub(crate) async fn ask(&self, question: &RaftRequest, limit: Duration) -> Result<RaftResponse, String> {
-        self.send(question.write(), limit).await
+    pub(crate) async fn call(&self, request: &RaftRequest, timeout: Duration) -> Result<RaftResponse, String> {
+        self.send(request.encode(), timeout).await
     }
 
-    async fn send(&self, question: Vec<u8>, limit: Duration) -> Result<RaftResponse, String> {
-        let peer = self.place.lock().clone();
-        let asked = self.ways.peers.ask(self.to, &peer, question);
-        let answer = Runtime::timeout(limit, asked).await;
-        let answer = answer.map_err(|_| format!("member {} did not respond within {limit:?}", self.to))?;
-        let answer = answer.map_err(|error| error.to_string())?;
-        RaftResponse::read(&answer).map_err(|error| format!("member {} answers: {error}", self.to))
+    async fn send(&self, request: Vec<u8>, timeout: Duration) -> Result<RaftResponse, String> {
+        let peer = self.address.lock().clone();
+        let call = self.network.peers.call(self.to, &peer, request);
+        let response = Runtime::timeout(timeout, call).await;
+        let response = response.map_err(|_| format!("member {} did not respond within {timeout:?}", self.to))?;
+        let response = response.map_err(|error| error.to_string())?;
+        RaftResponse::decode(&response).map_err(|error| format!("invalid response from member {}: {error}", self.to))
     }
 
-    async fn rpc(&self, question: Vec<u8>, limit: Duration) -> Result<RaftResponse, CannotReach<Types>> {
-        match self.send(question, limit).await {
+    async fn rpc(&self, request: Vec<u8>, timeout: Duration) -> Result<RaftResponse, CannotReach<Types>> {
+        match self.send(request, timeout).await {
             Ok(
-                RaftResponse::Impossible(why)
-                | RaftResponse::Full(why)
-                | RaftResponse::Refused(why)
-                | RaftResponse::OutcomeUnknown(why),
+                RaftResponse::Impossible(reason)
+                | RaftResponse::DiskFull(reason)
+                | RaftResponse::Refused(reason)
+                | RaftResponse::OutcomeUnknown(reason),
             )
-            | Err(why) => Err(CannotReach::from_string(why)),
+            | Err(reason) => Err(CannotReach::from_string(reason)),
             Ok(reply) => Ok(reply),
         }
     }
 
-    fn other(&self) -> CannotReach<Types> {
+    fn unexpected_response(&self) -> CannotReach<Types> {
         CannotReach::from_string(format!("unexpected response from member {}", self.to))
     }
 }
@@ -190,20 +197,20 @@ impl RaftNetworkV2<Types> for PeerConnection {
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         // A late heartbeat is worthless. Entries are still useful, and get time for their size at
         // 10 MB a second or more.
-        let (alive, term) = (request.entries.is_empty(), request.vote.leader_id.term);
+        let (is_heartbeat, term) = (request.entries.is_empty(), request.vote.leader_id.term);
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        let question = RaftRequest::Append(request).write();
-        let limit = self.ways.slowest + Duration::from_micros(question.len() as u64 / 10);
-        match self.rpc(question, if alive { option.soft_ttl() } else { limit }).await? {
-            RaftResponse::Append(answer) => {
-                match &answer {
-                    AppendEntriesResponse::Success => self.ways.acknowledge(self.to, term, last),
-                    AppendEntriesResponse::PartialSuccess(upto) => self.ways.acknowledge(self.to, term, *upto),
+        let message = RaftRequest::Append(request).encode();
+        let timeout = self.network.append_timeout + Duration::from_micros(message.len() as u64 / 10);
+        match self.rpc(message, if is_heartbeat { option.soft_ttl() } else { timeout }).await? {
+            RaftResponse::Append(response) => {
+                match &response {
+                    AppendEntriesResponse::Success => self.network.acknowledge(self.to, term, last),
+                    AppendEntriesResponse::PartialSuccess(upto) => self.network.acknowledge(self.to, term, *upto),
                     AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => {}
                 }
-                Ok(answer)
+                Ok(response)
             }
-            _ => Err(self.other().into()),
+            _ => Err(self.unexpected_response().into()),
         }
     }
 
@@ -213,14 +220,14 @@ impl RaftNetworkV2<Types> for PeerConnection {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let term = request.vote.leader_id.term;
-        match self.rpc(RaftRequest::Vote(request).write(), option.soft_ttl()).await? {
-            RaftResponse::Vote(answer) => {
-                if answer.vote_granted {
-                    self.ways.votes.note(term, self.to);
+        match self.rpc(RaftRequest::Vote(request).encode(), option.soft_ttl()).await? {
+            RaftResponse::Vote(response) => {
+                if response.vote_granted {
+                    self.network.votes.record(term, self.to);
                 }
-                Ok(answer)
+                Ok(response)
             }
-            _ => Err(self.other().into()),
+            _ => Err(self.unexpected_response().into()),
         }
     }
 
@@ -229,9 +236,9 @@ impl RaftNetworkV2<Types> for PeerConnection {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        match self.rpc(RaftRequest::PreVote(request).write(), option.soft_ttl()).await? {
-            RaftResponse::Vote(answer) => Ok(answer),
-            _ => Err(self.other().into()),
+        match self.rpc(RaftRequest::PreVote(request).encode(), option.soft_ttl()).await? {
+            RaftResponse::Vote(response) => Ok(response),
+            _ => Err(self.unexpected_response().into()),
         }
     }
 
@@ -243,7 +250,7 @@ impl RaftNetworkV2<Types> for PeerConnection {
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let mut cancel = pin!(cancel);
-        let mut place = 0;
+        let mut offset = 0;
         loop {
             let closed = poll_fn(|context| match cancel.as_mut().poll(context) {
                 Poll::Ready(closed) => Poll::Ready(Some(closed)),
@@ -252,21 +259,21 @@ impl RaftNetworkV2<Types> for PeerConnection {
             if let Some(closed) = closed.await {
                 return Err(closed.into());
             }
-            let frame = snapshot.snapshot.frame(place).map_err(CannotReach::from_string)?;
+            let frame = snapshot.snapshot.frame(offset).map_err(CannotReach::from_string)?;
             let length = frame.len() as u64;
             let frame = Some(frame).filter(|frame| !frame.is_empty());
-            let question = RaftRequest::InstallSnapshot { vote, meta: snapshot.meta.clone(), place, frame };
-            match self.rpc(question.write(), option.soft_ttl()).await? {
-                RaftResponse::Image(now) => {
-                    if now == vote {
-                        self.ways.acknowledge(self.to, vote.leader_id.term, snapshot.meta.last_log_id);
+            let request = RaftRequest::InstallSnapshot { vote, meta: snapshot.meta.clone(), offset, frame };
+            match self.rpc(request.encode(), option.soft_ttl()).await? {
+                RaftResponse::SnapshotInstalled(peer_vote) => {
+                    if peer_vote == vote {
+                        self.network.acknowledge(self.to, vote.leader_id.term, snapshot.meta.last_log_id);
                     }
-                    return Ok(SnapshotResponse::new(now));
+                    return Ok(SnapshotResponse::new(peer_vote));
                 }
-                RaftResponse::Done => place += length,
+                RaftResponse::Done => offset += length,
                 // The member has all frames and is installing the snapshot.
                 RaftResponse::Busy => {}
-                _ => return Err(self.other().into()),
+                _ => return Err(self.unexpected_response().into()),
             }
         }
     }
@@ -277,10 +284,10 @@ impl RaftNetworkV2<Types> for PeerConnection {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         // Recorded before the request is sent.
-        self.ways.yielded.fetch_max(request.from_leader().leader_id.term, Ordering::Relaxed);
-        match self.rpc(RaftRequest::TransferLeader(request).write(), option.soft_ttl()).await? {
+        self.network.transferred_term.fetch_max(request.from_leader().leader_id.term, Ordering::Relaxed);
+        match self.rpc(RaftRequest::TransferLeader(request).encode(), option.soft_ttl()).await? {
             RaftResponse::Done => Ok(Ok(())),
-            _ => Err(self.other().into()),
+            _ => Err(self.unexpected_response().into()),
         }
     }
 }

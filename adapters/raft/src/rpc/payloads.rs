@@ -48,16 +48,19 @@ pub struct MemberStatus {
     /// Role in the cluster.
     pub role: GroupRole,
     /// Number of log entries that the member lacks, if known.
-    pub behind: Option<u64>,
+    #[serde(rename = "behind")]
+    pub lag: Option<u64>,
     /// Time since the last response to this leader, if there was one.
-    pub heard: Option<Duration>,
+    #[serde(rename = "heard")]
+    pub last_contact: Option<Duration>,
 }
 
 /// Status of a cluster at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
     /// Member that reported this status: the leader, unless it did not respond.
-    pub told_by: MemberId,
+    #[serde(rename = "told_by")]
+    pub reported_by: MemberId,
     /// Current term.
     pub term: u64,
     /// The leader, if it has a quorum.
@@ -77,11 +80,11 @@ pub(crate) struct Restart {
     pub(crate) last: Option<(u64, u64)>,
 }
 
-/// What another member knows about the cluster and about a restarted member. All fields are
+/// Another member's view of the cluster and of a restarted member. All fields are
 /// optional, since versions can add some.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Knowledge {
+pub(crate) struct RecoveryInfo {
     pub(crate) term: u64,
     /// Last entry that is known to be committed.
     pub(crate) committed: Option<(u64, u64)>,
@@ -89,7 +92,8 @@ pub(crate) struct Knowledge {
     pub(crate) acknowledged: Option<(u64, (u64, u64))>,
     /// Latest start count of the restarted member with an applied command.
     pub(crate) started: u64,
-    /// Whether this member is the leader and has committed an entry in its term. It then knows all
+    /// True if this member is the leader and has committed an entry in its term. It then knows all
     /// committed entries.
-    pub(crate) leads: bool,
+    #[serde(rename = "leads")]
+    pub(crate) is_leader: bool,
 }

@@ -26,7 +26,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 /// fits in memory.
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 /// Maximum idle connections to keep per member: more than the usual number of concurrent requests.
-const IDLE: usize = 16;
+const MAX_IDLE_CONNECTIONS: usize = 16;
 /// Maximum incoming connections: more than a cluster of any size needs.
 const MAX_CONNECTIONS: usize = 256;
 /// Timeout for a TLS handshake.
@@ -162,42 +162,42 @@ impl TlsPeers {
         connector.connect(name, stream).await
     }
 
-    async fn exchange(&self, to: MemberId, address: &str, question: &[u8]) -> io::Result<Vec<u8>> {
-        let place = (to, address.to_owned());
-        let kept = self.idle.lock().get_mut(&place).and_then(Vec::pop);
-        let mut answered = None;
-        if let Some(mut stream) = kept {
+    async fn exchange(&self, to: MemberId, address: &str, request: &[u8]) -> io::Result<Vec<u8>> {
+        let pool_key = (to, address.to_owned());
+        let pooled = self.idle.lock().get_mut(&pool_key).and_then(Vec::pop);
+        let mut reused = None;
+        if let Some(mut stream) = pooled {
             // An idle connection may have been closed, so the request is retried on a new one.
             // Members tolerate duplicates.
-            let asked = async {
-                send(&mut stream, question).await?;
+            let round_trip = async {
+                send(&mut stream, request).await?;
                 receive(&mut stream).await
             };
-            answered = asked.await.ok().map(|answer| (stream, answer));
+            reused = round_trip.await.ok().map(|response| (stream, response));
         }
-        let (stream, answer) = match answered {
-            Some(answered) => answered,
+        let (stream, response) = match reused {
+            Some(reused) => reused,
             None => {
                 let mut stream = self.connect(to, address).await?;
-                send(&mut stream, question).await?;
-                let answer = receive(&mut stream).await?;
-                (stream, answer)
+                send(&mut stream, request).await?;
+                let response = receive(&mut stream).await?;
+                (stream, response)
             }
         };
         let mut idle = self.idle.lock();
-        let idle = idle.entry(place).or_default();
-        if idle.len() < IDLE {
+        let idle = idle.entry(pool_key).or_default();
+        if idle.len() < MAX_IDLE_CONNECTIONS {
             idle.push(stream);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
 #[async_trait::async_trait]
 impl Peers for TlsPeers {
-    async fn ask(&self, to: MemberId, peer: &Peer, question: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
-        let answer = self.exchange(to, &peer.address, &question).await;
-        answer.map_err(|error| Unreachable(format!("member {to} ({}) at {}: {error}", peer.name, peer.address)))
+    async fn call(&self, to: MemberId, peer: &Peer, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
+        let response = self.exchange(to, &peer.address, &request).await;
+        response.map_err(|error| Unreachable(format!("member {to} ({}) at {}: {error}", peer.name, peer.address)))
     }
 }
 
@@ -209,37 +209,37 @@ impl Peers for TlsPeers {
 pub async fn serve(listener: TcpListener, member: Member, keys: &PeerKeys) -> io::Result<()> {
     let (server, _) = keys.configs()?;
     let acceptor = TlsAcceptor::from(Arc::new(server));
-    let room = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
-        let place = room.clone().acquire_owned().await.map_err(io::Error::other)?;
+        let permit = permits.clone().acquire_owned().await.map_err(io::Error::other)?;
         let (stream, _) = listener.accept().await?;
         // Removes finished connections.
         while connections.try_join_next().is_some() {}
         let (acceptor, member) = (acceptor.clone(), member.clone());
         connections.spawn(async move {
-            let _place = place;
+            let _permit = permit;
             // An error closes the connection, and the client handles it.
-            let _ended = answer(acceptor, stream, member).await;
+            let _ignored = accept_connection(acceptor, stream, member).await;
         });
     }
 }
 
-async fn answer(acceptor: TlsAcceptor, stream: TcpStream, member: Member) -> io::Result<()> {
+async fn accept_connection(acceptor: TlsAcceptor, stream: TcpStream, member: Member) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
-    converse(stream, &member).await
+    serve_connection(stream, &member).await
 }
 
 /// Serves the requests of an authenticated member until it closes the connection.
 ///
 /// # Errors
 /// The error that ended the connection.
-pub async fn converse(mut stream: impl AsyncRead + AsyncWrite + Unpin, member: &Member) -> io::Result<()> {
+pub async fn serve_connection(mut stream: impl AsyncRead + AsyncWrite + Unpin, member: &Member) -> io::Result<()> {
     loop {
-        let question = receive(&mut stream).await?;
-        let answer = member.answer(&question).await;
-        send(&mut stream, &answer).await?;
+        let request = receive(&mut stream).await?;
+        let response = member.handle_rpc(&request).await;
+        send(&mut stream, &response).await?;
     }
 }
 

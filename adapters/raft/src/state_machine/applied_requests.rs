@@ -8,62 +8,67 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Applied commands from one start of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Origin {
+struct Session {
     start: u64,
-    settled: u64,
-    /// Applied numbers from `settled` on.
+    #[serde(rename = "settled")]
+    completed_below: u64,
+    /// Applied numbers from `completed_below` on.
     numbers: BTreeSet<u64>,
 }
 
 /// Start count of a removed member: higher than any other.
-const GONE: u64 = u64::MAX;
+const REMOVED: u64 = u64::MAX;
 
 /// Applied commands of every member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct AppliedRequests(BTreeMap<MemberId, Origin>);
+pub(crate) struct AppliedRequests(BTreeMap<MemberId, Session>);
 
 impl AppliedRequests {
     /// Marks a member as removed: its remaining proposals are not applied, and its ID is not
     /// reused.
-    pub(super) fn dismiss(&mut self, member: MemberId) {
-        self.0.insert(member, Origin { start: GONE, ..Origin::default() });
+    pub(super) fn mark_removed(&mut self, member: MemberId) {
+        self.0.insert(member, Session { start: REMOVED, ..Session::default() });
     }
 
     /// Returns the removed members.
-    pub(super) fn dismissed(&self) -> BTreeSet<MemberId> {
-        self.0.iter().filter(|(_, origin)| origin.start == GONE).map(|(id, _)| *id).collect()
+    pub(super) fn removed(&self) -> BTreeSet<MemberId> {
+        self.0.iter().filter(|(_, session)| session.start == REMOVED).map(|(id, _)| *id).collect()
     }
 
     /// Returns the latest start count of each current member.
-    pub(super) fn starts(&self) -> BTreeMap<MemberId, u64> {
-        self.0.iter().filter(|(_, origin)| origin.start != GONE).map(|(id, origin)| (*id, origin.start)).collect()
+    pub(super) fn start_counts(&self) -> BTreeMap<MemberId, u64> {
+        self.0
+            .iter()
+            .filter(|(_, session)| session.start != REMOVED)
+            .map(|(id, session)| (*id, session.start))
+            .collect()
     }
 
     /// Returns whether a proposal is the first one from its member's current start.
-    pub(super) fn is_new(&self, ticket: ProposalId) -> bool {
-        self.0.get(&ticket.member).is_none_or(|origin| origin.start < ticket.start)
+    pub(super) fn starts_session(&self, id: ProposalId) -> bool {
+        self.0.get(&id.member).is_none_or(|session| session.start < id.start_count)
     }
 
     /// Returns whether a command was applied, as far as a caller can still wait for it.
-    pub(super) fn has(&self, ticket: ProposalId) -> bool {
-        let origin = self.0.get(&ticket.member).filter(|origin| origin.start == ticket.start);
-        origin.is_some_and(|origin| ticket.number < origin.settled || origin.numbers.contains(&ticket.number))
+    pub(super) fn contains(&self, id: ProposalId) -> bool {
+        let session = self.0.get(&id.member).filter(|session| session.start == id.start_count);
+        session.is_some_and(|session| id.number < session.completed_below || session.numbers.contains(&id.number))
     }
 
     /// Records a command as applied, and returns whether it must be applied. Duplicates are
     /// rejected, and so are commands from an earlier start, which have no waiting caller.
-    pub(super) fn record(&mut self, ticket: ProposalId) -> bool {
-        let origin = self.0.entry(ticket.member).or_default();
-        if origin.start < ticket.start {
-            *origin = Origin { start: ticket.start, ..Origin::default() };
+    pub(super) fn record(&mut self, id: ProposalId) -> bool {
+        let session = self.0.entry(id.member).or_default();
+        if session.start < id.start_count {
+            *session = Session { start: id.start_count, ..Session::default() };
         }
-        if origin.start > ticket.start || ticket.number < origin.settled || !origin.numbers.insert(ticket.number) {
+        if session.start > id.start_count || id.number < session.completed_below || !session.numbers.insert(id.number) {
             return false;
         }
-        if ticket.settled > origin.settled {
-            origin.settled = ticket.settled;
-            origin.numbers = origin.numbers.split_off(&origin.settled);
+        if id.completed_below > session.completed_below {
+            session.completed_below = id.completed_below;
+            session.numbers = session.numbers.split_off(&session.completed_below);
         }
         true
     }
@@ -74,21 +79,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_is_done_once_and_little_is_remembered() {
+    fn commands_apply_once_with_bounded_memory() {
         let mut done = AppliedRequests::default();
-        let mut first_time =
-            |member, start, number, settled| done.record(ProposalId { member, start, number, settled });
-        assert!(first_time(1, 1, 2, 1), "they come in any order");
-        assert!(first_time(1, 1, 1, 1));
-        assert!(!first_time(1, 1, 2, 1) && !first_time(1, 1, 1, 1));
-        assert!(first_time(2, 1, 1, 1), "another member counts for itself");
-        assert!(first_time(1, 1, 9, 8));
-        assert!(!first_time(1, 1, 7, 7), "nobody waits for it any more");
-        assert!(first_time(1, 2, 1, 1), "it started again");
-        assert!(!first_time(1, 1, 10, 8), "and what it asked for before is forgotten");
-        assert_eq!(done.0[&1], Origin { start: 2, settled: 1, numbers: [1].into() });
-        done.dismiss(1);
-        assert!(!done.record(ProposalId { member: 1, start: 2, number: 2, settled: 1 }), "it is gone");
-        assert_eq!(done.dismissed(), [1].into());
+        let mut record = |member, start, number, completed_below| {
+            done.record(ProposalId { member, start_count: start, number, completed_below })
+        };
+        assert!(record(1, 1, 2, 1), "they come in any order");
+        assert!(record(1, 1, 1, 1));
+        assert!(!record(1, 1, 2, 1) && !record(1, 1, 1, 1));
+        assert!(record(2, 1, 1, 1), "another member counts for itself");
+        assert!(record(1, 1, 9, 8));
+        assert!(!record(1, 1, 7, 7), "no caller waits for it");
+        assert!(record(1, 2, 1, 1), "it started again");
+        assert!(!record(1, 1, 10, 8), "proposals of earlier starts are rejected");
+        assert_eq!(done.0[&1], Session { start: 2, completed_below: 1, numbers: [1].into() });
+        done.mark_removed(1);
+        assert!(!done.record(ProposalId { member: 1, start_count: 2, number: 2, completed_below: 1 }), "it is gone");
+        assert_eq!(done.removed(), [1].into());
     }
 }

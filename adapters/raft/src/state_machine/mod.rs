@@ -1,12 +1,12 @@
 //! Raft state machine: the store's state, identical on all members. Each member returns the results
 //! of its own proposals from its own state. Clients of a follower therefore read their own writes.
 
-mod answers;
 mod applied_requests;
+mod pending_results;
 mod snapshots;
 
-pub(crate) use self::answers::{ApplyResult, PendingResults};
 pub(crate) use self::applied_requests::AppliedRequests;
+pub(crate) use self::pending_results::{ApplyResult, PendingResults};
 pub(crate) use self::snapshots::SnapshotFile;
 pub(crate) use self::snapshots::SnapshotStore;
 
@@ -29,95 +29,96 @@ use steersman_store::{Replica, ReplicaSnapshot};
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Smaller snapshots, in bytes, are created whenever they are due.
-const SMALL: u64 = 1 << 20;
+const SMALL_SNAPSHOT_BYTES: u64 = 1 << 20;
 
 /// Larger snapshots are created once the log has this many times their size. This halves the bytes
 /// written for snapshots compared with the log. A start reads at most three times the size of a
 /// snapshot.
-const GROWN: u64 = 2;
+const LOG_TO_SNAPSHOT_RATIO: u64 = 2;
 
 /// State machine of a member.
-pub(crate) struct Machine {
+pub(crate) struct StateMachine {
     replica: Replica,
     applied: Option<LogId>,
     members: StoredMembership,
-    done: AppliedRequests,
+    requests: AppliedRequests,
     log: Log,
-    images: Arc<SnapshotStore>,
-    answers: Arc<PendingResults>,
+    snapshots: Arc<SnapshotStore>,
+    results: Arc<PendingResults>,
 }
 
-impl std::fmt::Debug for Machine {
+impl std::fmt::Debug for StateMachine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Machine").field("applied", &self.applied).finish_non_exhaustive()
+        f.debug_struct("StateMachine").field("applied", &self.applied).finish_non_exhaustive()
     }
 }
 
-impl Machine {
+impl StateMachine {
     /// Creates a state machine without applied entries.
-    pub(crate) fn new(replica: Replica, log: Log, images: Arc<SnapshotStore>, answers: Arc<PendingResults>) -> Self {
-        let (applied, members, done) = (None, StoredMembership::default(), AppliedRequests::default());
-        Machine { replica, applied, members, done, log, images, answers }
+    pub(crate) fn new(replica: Replica, log: Log, snapshots: Arc<SnapshotStore>, results: Arc<PendingResults>) -> Self {
+        let (applied, members, requests) = (None, StoredMembership::default(), AppliedRequests::default());
+        StateMachine { replica, applied, members, requests, log, snapshots, results }
     }
 
     /// Applies an entry and returns the results with their proposal IDs. Fails if this version
     /// cannot decode the entry, or if a key cannot be stored.
     pub(crate) fn apply_one(&mut self, entry: Entry) -> io::Result<Vec<(ProposalId, ApplyResult)>> {
-        let place = entry.log_id;
-        let unknown =
-            |what: String| io::Error::other(format!("entry {place} of the log is unknown to this version: {what}"));
-        let orders = match entry.payload {
+        let log_id = entry.log_id;
+        let unknown = |reason: String| {
+            io::Error::other(format!("entry {log_id} of the log is unknown to this version: {reason}"))
+        };
+        let operations = match entry.payload {
             EntryPayload::Blank => Vec::new(),
             EntryPayload::Membership(members) => {
-                let gone = self.members.nodes().map(|(id, _)| *id).filter(|id| members.get_node(id).is_none());
-                gone.for_each(|id| self.done.dismiss(id));
-                self.answers.note_dismissed(&self.done);
+                let removed = self.members.nodes().map(|(id, _)| *id).filter(|id| members.get_node(id).is_none());
+                removed.for_each(|id| self.requests.mark_removed(id));
+                self.results.update_removed(&self.requests);
                 self.members = StoredMembership::new(Some(entry.log_id), members);
                 Vec::new()
             }
             EntryPayload::Normal(command) => command.operations().map_err(unknown)?,
         };
         self.applied = Some(entry.log_id);
-        let (mut answers, mut shares, mut txns) = (Vec::with_capacity(orders.len()), Vec::new(), Vec::new());
-        for (ticket, what) in orders {
+        let (mut results, mut txn_counts, mut txns) = (Vec::with_capacity(operations.len()), Vec::new(), Vec::new());
+        for (id, operation) in operations {
             // A command that was retried after a lost response is already applied.
-            let is_new = ticket.is_some_and(|ticket| self.done.is_new(ticket));
-            if ticket.is_some_and(|ticket| !self.done.record(ticket)) {
+            let is_new = id.is_some_and(|id| self.requests.starts_session(id));
+            if id.is_some_and(|id| !self.requests.record(id)) {
                 continue;
             }
             if is_new {
-                self.answers.note_starts(self.done.starts());
+                self.results.set_start_counts(self.requests.start_counts());
             }
-            let answer = match what {
+            let result = match operation {
                 // Only transactions are combined in one entry. They are applied together.
-                Operation::Commit(own) => {
-                    shares.push((ticket, own.len()));
-                    txns.extend(own);
+                Operation::Commit(batch) => {
+                    txn_counts.push((id, batch.len()));
+                    txns.extend(batch);
                     continue;
                 }
                 Operation::Compact(before) => ApplyResult::Compact(self.replica.compact(before)),
-                Operation::Term(term) => {
+                Operation::SetTerm(term) => {
                     self.replica.set_term(term);
                     ApplyResult::Done
                 }
-                Operation::Key(key) => {
-                    self.images.take_key(&key)?;
+                Operation::RotateKey(key) => {
+                    self.snapshots.activate_key(&key)?;
                     ApplyResult::Done
                 }
-                Operation::Note(_) => ApplyResult::Noted(entry.log_id.index),
+                Operation::HostEntry(_) => ApplyResult::Appended(entry.log_id.index),
             };
-            answers.push((ticket, answer));
+            results.push((id, result));
         }
-        if !shares.is_empty() {
+        if !txn_counts.is_empty() {
             let mut committed = self.replica.commit(txns).into_iter();
-            let own = shares.into_iter().map(|(ticket, count)| (ticket, committed.by_ref().take(count).collect()));
-            answers.extend(own.map(|(ticket, committed)| (ticket, ApplyResult::Commit(committed))));
+            let batch = txn_counts.into_iter().map(|(id, count)| (id, committed.by_ref().take(count).collect()));
+            results.extend(batch.map(|(id, committed)| (id, ApplyResult::Commit(committed))));
         }
-        Ok(answers.into_iter().filter_map(|(ticket, answer)| Some((ticket?, answer))).collect())
+        Ok(results.into_iter().filter_map(|(id, result)| Some((id?, result))).collect())
     }
 }
 
-impl RaftStateMachine<Types> for Machine {
+impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = SnapshotFile;
     type SnapshotBuilder = Builder;
 
@@ -130,11 +131,11 @@ impl RaftStateMachine<Types> for Machine {
         Strm: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let answers = self.apply_one(entry)?;
+            let results = self.apply_one(entry)?;
             // Updated before results are delivered, so that callers then see the entry as applied.
-            self.answers.applied(self.applied);
-            for (ticket, answer) in answers {
-                self.answers.give(ticket, answer);
+            self.results.set_applied(self.applied);
+            for (id, result) in results {
+                self.results.complete(id, result);
             }
             if let Some(responder) = responder {
                 responder.send(());
@@ -145,10 +146,10 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         // Otherwise a write-heavy cluster with a large state would create snapshots all the time.
-        let (meta, last) = self.images.current().unzip();
+        let (meta, last) = self.snapshots.current().unzip();
         let (index, length) = (meta.and_then(|meta| meta.last_log_id), last.map_or(0, |last| last.length()));
-        let grown = || self.log.bytes_from(index.map_or(0, |last| last.index + 1)) > GROWN * length;
-        if force || length < SMALL || self.images.take_wanted() || grown() {
+        let grown = || self.log.bytes_from(index.map_or(0, |last| last.index + 1)) > LOG_TO_SNAPSHOT_RATIO * length;
+        if force || length < SMALL_SNAPSHOT_BYTES || self.snapshots.take_requested() || grown() {
             Some(self.get_snapshot_builder().await)
         } else {
             None
@@ -157,31 +158,36 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.members.clone() };
-        Builder { meta, done: self.done.clone(), image: self.replica.snapshot(), images: self.images.clone() }
+        Builder {
+            meta,
+            requests: self.requests.clone(),
+            state: self.replica.snapshot(),
+            snapshots: self.snapshots.clone(),
+        }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: SnapshotFile) -> io::Result<()> {
-        let (done, restored) = self.images.install(meta.clone(), file).await?;
+        let (requests, restored) = self.snapshots.install(meta.clone(), file).await?;
         self.replica.replace(restored);
-        (self.applied, self.members, self.done) = (meta.last_log_id, meta.last_membership.clone(), done);
-        self.answers.skipped(&self.done);
-        self.answers.note_dismissed(&self.done);
-        self.answers.note_starts(self.done.starts());
-        self.answers.applied(self.applied);
+        (self.applied, self.members, self.requests) = (meta.last_log_id, meta.last_membership.clone(), requests);
+        self.results.drop_skipped(&self.requests);
+        self.results.update_removed(&self.requests);
+        self.results.set_start_counts(self.requests.start_counts());
+        self.results.set_applied(self.applied);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types, SnapshotFile>>> {
-        Ok(self.images.current().map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+        Ok(self.snapshots.current().map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 
 /// Writes a snapshot of one moment while the log continues.
 pub(crate) struct Builder {
     meta: SnapshotMeta,
-    done: AppliedRequests,
-    image: ReplicaSnapshot,
-    images: Arc<SnapshotStore>,
+    requests: AppliedRequests,
+    state: ReplicaSnapshot,
+    snapshots: Arc<SnapshotStore>,
 }
 
 impl std::fmt::Debug for Builder {
@@ -195,7 +201,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, SnapshotFile>> {
         loop {
-            let written = self.images.write(self.meta.clone(), self.done.clone(), self.image.clone()).await;
+            let written = self.snapshots.write(self.meta.clone(), self.requests.clone(), self.state.clone()).await;
             match written {
                 // An error here would stop openraft. The log can continue without a snapshot.
                 Err(error) if is_full(&error) => Runtime::sleep(RETRY_INTERVAL).await,

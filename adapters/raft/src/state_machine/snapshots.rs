@@ -3,7 +3,7 @@
 //! Readers of an older one can finish.
 
 use crate::disk::{Disk, Lane};
-use crate::frames::{self, Found};
+use crate::frames::{self, FrameRead};
 use crate::log::MembersText;
 use crate::state_machine::AppliedRequests;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, log_id};
@@ -16,11 +16,11 @@ use steersman_store::{KeyRing, ReplicaSnapshot, SnapshotReader};
 use tokio::sync::oneshot;
 
 /// Approximate frame size: one message on the network.
-const FRAME: usize = 256 << 10;
+const FRAME_BYTES: usize = 256 << 10;
 
 /// Bytes between syncs. Frequent small syncs keep the log's own sync from waiting for large amounts
 /// of unwritten data.
-const SYNCED: u64 = 512 << 10;
+const SYNC_INTERVAL_BYTES: u64 = 512 << 10;
 
 /// A file that is removed after its last reader, if another has replaced it.
 struct StoredFile {
@@ -35,7 +35,7 @@ impl Drop for StoredFile {
     fn drop(&mut self) {
         if self.superseded.load(Ordering::Relaxed) {
             // A file that cannot be removed now is removed at the next start.
-            let _left = self.disk.remove(&self.name.lock());
+            let _ignored = self.disk.remove(&self.name.lock());
         }
     }
 }
@@ -46,7 +46,7 @@ pub(crate) struct SnapshotFile(Arc<StoredFile>);
 
 impl std::fmt::Debug for SnapshotFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("ImageFile").field(&self.name()).finish()
+        f.debug_tuple("SnapshotFile").field(&self.name()).finish()
     }
 }
 
@@ -59,11 +59,12 @@ struct SnapshotHeader {
     /// Term and index of the membership entry.
     members_at: Option<(u64, u64)>,
     /// Applied commands, for deduplication.
-    done: AppliedRequests,
+    #[serde(rename = "done")]
+    requests: AppliedRequests,
 }
 
-fn damaged(name: &str, place: u64, what: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the snapshot {name} is damaged at byte {place}: {what}"))
+fn damaged(name: &str, offset: u64, reason: impl std::fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("the snapshot {name} is damaged at byte {offset}: {reason}"))
 }
 
 impl SnapshotFile {
@@ -76,7 +77,7 @@ impl SnapshotFile {
         }))
     }
 
-    fn supersede(&self, superseded: bool) {
+    fn set_superseded(&self, superseded: bool) {
         self.0.superseded.store(superseded, Ordering::Relaxed);
     }
 
@@ -95,80 +96,81 @@ impl SnapshotFile {
         self.0.disk.append(&name, frame)?;
         let before = self.0.length.fetch_add(frame.len() as u64, Ordering::Relaxed);
         let after = before + frame.len() as u64;
-        if before / SYNCED == after / SYNCED { Ok(()) } else { self.0.disk.sync(&name) }
+        if before / SYNC_INTERVAL_BYTES == after / SYNC_INTERVAL_BYTES { Ok(()) } else { self.0.disk.sync(&name) }
     }
 
     /// Returns the frame at an offset with its header, or an empty one at the end.
-    pub(crate) fn frame(&self, place: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn frame(&self, offset: u64) -> io::Result<Vec<u8>> {
         let name = self.name();
-        let head = self.0.disk.read(&name, place, frames::HEAD)?;
+        let head = self.0.disk.read(&name, offset, frames::HEADER_LEN)?;
         if head.is_empty() {
             return Ok(head);
         }
-        let length = frames::length(&head).ok_or_else(|| damaged(&name, place, "no frame starts at this position"))?;
-        self.0.disk.read(&name, place, frames::HEAD + length)
+        let length =
+            frames::body_len(&head).ok_or_else(|| damaged(&name, offset, "no frame starts at this position"))?;
+        self.0.disk.read(&name, offset, frames::HEADER_LEN + length)
     }
 
     /// Calls `line` for every line in order. The header is a separate frame.
     fn lines(&self, mut line: impl FnMut(&[u8]) -> Result<(), String>) -> io::Result<()> {
-        let mut place = 0;
+        let mut offset = 0;
         loop {
-            let frame = self.frame(place)?;
-            let body = match frames::at(&frame, 0) {
-                Found::End => {
-                    self.0.length.store(place, Ordering::Relaxed);
+            let frame = self.frame(offset)?;
+            let body = match frames::read_at(&frame, 0) {
+                FrameRead::End => {
+                    self.0.length.store(offset, Ordering::Relaxed);
                     return Ok(());
                 }
-                Found::Frame(body) => body,
-                Found::Broken => return Err(damaged(&self.name(), place, "checksum mismatch")),
+                FrameRead::Frame(body) => body,
+                FrameRead::Invalid => return Err(damaged(&self.name(), offset, "checksum mismatch")),
             };
             for text in body.split_inclusive(|byte| *byte == b'\n') {
-                line(text).map_err(|what| damaged(&self.name(), place, what))?;
+                line(text).map_err(|reason| damaged(&self.name(), offset, reason))?;
             }
-            place += frame.len() as u64;
+            offset += frame.len() as u64;
         }
     }
 
     /// Parses the header.
-    fn first(&self) -> io::Result<(SnapshotMeta, AppliedRequests)> {
+    fn read_header(&self) -> io::Result<(SnapshotMeta, AppliedRequests)> {
         let frame = self.frame(0)?;
-        let Found::Frame(body) = frames::at(&frame, 0) else {
+        let FrameRead::Frame(body) = frames::read_at(&frame, 0) else {
             return Err(damaged(&self.name(), 0, "the header is missing"));
         };
         let line = body.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        read_first(line).map_err(|what| damaged(&self.name(), 0, what))
+        parse_header(line).map_err(|reason| damaged(&self.name(), 0, reason))
     }
 
     /// Restores the state.
-    fn state(&self, keys: Option<KeyRing>) -> io::Result<SnapshotReader> {
+    fn read_state(&self, keys: Option<KeyRing>) -> io::Result<SnapshotReader> {
         let (mut first, mut restored) = (true, SnapshotReader::new(keys));
         self.lines(|line| if std::mem::take(&mut first) { Ok(()) } else { restored.read_line(line) })?;
-        restored.finished().map_err(|what| damaged(&self.name(), 0, what))
+        restored.finished().map_err(|reason| damaged(&self.name(), 0, reason))
     }
 }
 
-fn read_first(line: &[u8]) -> Result<(SnapshotMeta, AppliedRequests), String> {
-    let first: SnapshotHeader = serde_json::from_slice(line).map_err(|error| error.to_string())?;
-    let identity = |(term, index)| log_id(term, index);
-    let members = StoredMembership::new(first.members_at.map(identity), first.members.read()?);
-    Ok((SnapshotMeta { last_log_id: first.last.map(identity), last_membership: members }, first.done))
+fn parse_header(line: &[u8]) -> Result<(SnapshotMeta, AppliedRequests), String> {
+    let header: SnapshotHeader = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+    let to_log_id = |(term, index)| log_id(term, index);
+    let members = StoredMembership::new(header.members_at.map(to_log_id), header.members.read()?);
+    Ok((SnapshotMeta { last_log_id: header.last.map(to_log_id), last_membership: members }, header.requests))
 }
 
 /// Frame writer for a snapshot file.
-struct Writing {
+struct FrameWriter {
     file: SnapshotFile,
     buffer: Vec<u8>,
 }
 
-impl Writing {
+impl FrameWriter {
     fn line(&mut self, line: &[u8]) -> io::Result<()> {
         self.buffer.extend_from_slice(line);
         self.buffer.push(b'\n');
-        if self.buffer.len() >= FRAME { self.flush() } else { Ok(()) }
+        if self.buffer.len() >= FRAME_BYTES { self.flush() } else { Ok(()) }
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.buffer.len() > frames::HEAD {
+        if self.buffer.len() > frames::HEADER_LEN {
             frames::finish(&mut self.buffer);
             self.file.append(&self.buffer)?;
             frames::begin(&mut self.buffer);
@@ -183,45 +185,45 @@ pub(crate) struct SnapshotStore {
     keys: Option<KeyRing>,
     current: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
     /// Counter for temporary file names.
-    made: AtomicU64,
-    /// Whether a snapshot is requested although none is due.
-    wanted: AtomicBool,
+    temp_counter: AtomicU64,
+    /// True if a snapshot is requested although none is due.
+    requested: AtomicBool,
 }
 
 /// Name prefix of complete snapshots, and of temporary files.
-const WHOLE: &str = "image-";
-const PART: &str = "part-";
+const SNAPSHOT_PREFIX: &str = "image-";
+const TEMP_PREFIX: &str = "part-";
 
 impl SnapshotStore {
     /// Opens the snapshots on a disk. Incomplete files are removed.
     pub(crate) fn open(disk: Arc<dyn Disk>, keys: Option<KeyRing>) -> io::Result<Arc<Self>> {
-        let mut names = disk.names()?;
+        let mut names = disk.list()?;
         names.sort_unstable();
-        let newest = names.iter().rfind(|name| name.starts_with(WHOLE)).cloned();
-        let others = names.iter().filter(|name| name.starts_with(WHOLE) || name.starts_with(PART));
+        let newest = names.iter().rfind(|name| name.starts_with(SNAPSHOT_PREFIX)).cloned();
+        let others = names.iter().filter(|name| name.starts_with(SNAPSHOT_PREFIX) || name.starts_with(TEMP_PREFIX));
         for name in others.filter(|name| Some(*name) != newest.as_ref()) {
             disk.remove(name)?;
         }
         let current = newest.map(|name| {
             let file = SnapshotFile::new(disk.clone(), name);
-            file.first().map(|(meta, _)| (meta, file))
+            file.read_header().map(|(meta, _)| (meta, file))
         });
         let current = Mutex::new(current.transpose()?);
-        let (made, wanted) = (AtomicU64::new(0), AtomicBool::new(false));
-        Ok(Arc::new(SnapshotStore { disk, keys, current, made, wanted }))
+        let (temp_counter, requested) = (AtomicU64::new(0), AtomicBool::new(false));
+        Ok(Arc::new(SnapshotStore { disk, keys, current, temp_counter, requested }))
     }
 
     /// Requests a snapshot even if the log is short.
-    pub(crate) fn want(&self) {
-        self.wanted.store(true, Ordering::Relaxed);
+    pub(crate) fn request(&self) {
+        self.requested.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn take_wanted(&self) -> bool {
-        self.wanted.swap(false, Ordering::Relaxed)
+    pub(super) fn take_requested(&self) -> bool {
+        self.requested.swap(false, Ordering::Relaxed)
     }
 
     /// Encrypts new snapshots with this key, if encryption is enabled.
-    pub(crate) fn take_key(&self, key: &str) -> io::Result<()> {
+    pub(crate) fn activate_key(&self, key: &str) -> io::Result<()> {
         self.keys.as_ref().map_or(Ok(()), |keys| keys.put_first(key).map_err(io::Error::other))
     }
 
@@ -231,50 +233,54 @@ impl SnapshotStore {
     }
 
     /// Runs work in the snapshot lane and waits for it.
-    async fn perform<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    async fn run_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let (sender, receiver) = oneshot::channel();
         // The caller may have been cancelled.
-        self.disk.perform(Lane::Images, Box::new(move || drop(sender.send(work()))));
+        self.disk.spawn_blocking(Lane::Snapshots, Box::new(move || drop(sender.send(work()))));
         receiver.await.map_err(|_| io::Error::other("the disk is closed"))
     }
 
     /// Creates a temporary file for a snapshot.
-    pub(crate) fn part(&self) -> SnapshotFile {
-        let file = SnapshotFile::new(self.disk.clone(), format!("{PART}{}", self.made.fetch_add(1, Ordering::Relaxed)));
+    pub(crate) fn temp_file(&self) -> SnapshotFile {
+        let file = SnapshotFile::new(
+            self.disk.clone(),
+            format!("{TEMP_PREFIX}{}", self.temp_counter.fetch_add(1, Ordering::Relaxed)),
+        );
         // Until it is complete, the file is removed on drop.
-        file.supersede(true);
+        file.set_superseded(true);
         file
     }
 
     /// Appends a received frame.
-    pub(crate) async fn receive(&self, part: &SnapshotFile, frame: Vec<u8>) -> io::Result<()> {
-        if !matches!(frames::at(&frame, 0), Found::Frame(_)) {
+    pub(crate) async fn receive(&self, temp: &SnapshotFile, frame: Vec<u8>) -> io::Result<()> {
+        if !matches!(frames::read_at(&frame, 0), FrameRead::Frame(_)) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a snapshot frame was damaged in transit"));
         }
-        let part = part.clone();
-        self.perform(move || part.append(&frame)).await?
+        let temp = temp.clone();
+        self.run_blocking(move || temp.append(&frame)).await?
     }
 
     /// Writes and stores a snapshot of a state.
     pub(crate) async fn write(
         self: &Arc<Self>,
         meta: SnapshotMeta,
-        done: AppliedRequests,
-        image: ReplicaSnapshot,
+        requests: AppliedRequests,
+        state: ReplicaSnapshot,
     ) -> io::Result<(SnapshotMeta, SnapshotFile)> {
-        let (images, part) = (self.clone(), self.part());
+        let (store, temp) = (self.clone(), self.temp_file());
         let work = move || {
-            let mut writing = Writing { file: part.clone(), buffer: Vec::new() };
-            frames::begin(&mut writing.buffer);
+            let mut writer = FrameWriter { file: temp.clone(), buffer: Vec::new() };
+            frames::begin(&mut writer.buffer);
             let pair = |id: LogId| (id.leader_id.term, id.index);
             let (members, at) = (meta.last_membership.membership().into(), *meta.last_membership.log_id());
-            let first = SnapshotHeader { last: meta.last_log_id.map(pair), members, members_at: at.map(pair), done };
-            writing.line(&serde_json::to_vec(&first)?)?;
-            image.write(images.keys.as_ref(), |line| writing.line(line))?;
-            writing.flush()?;
-            images.keep(meta, part)
+            let header =
+                SnapshotHeader { last: meta.last_log_id.map(pair), members, members_at: at.map(pair), requests };
+            writer.line(&serde_json::to_vec(&header)?)?;
+            state.write(store.keys.as_ref(), |line| writer.line(line))?;
+            writer.flush()?;
+            store.publish(meta, temp)
         };
-        self.perform(work).await?
+        self.run_blocking(work).await?
     }
 
     /// Reads a received snapshot and stores it as the latest one.
@@ -283,52 +289,52 @@ impl SnapshotStore {
         meta: SnapshotMeta,
         file: SnapshotFile,
     ) -> io::Result<(AppliedRequests, SnapshotReader)> {
-        let images = self.clone();
+        let store = self.clone();
         let work = move || {
-            let (told, done) = file.first()?;
-            if told != meta {
+            let (file_meta, requests) = file.read_header()?;
+            if file_meta != meta {
                 return Err(damaged(&file.name(), 0, "the snapshot does not match its announced metadata"));
             }
-            let file = images.own(file)?;
-            let restored = file.state(images.keys.clone())?;
-            images.keep(meta, file)?;
-            Ok((done, restored))
+            let file = store.ensure_local(file)?;
+            let restored = file.read_state(store.keys.clone())?;
+            store.publish(meta, file)?;
+            Ok((requests, restored))
         };
-        self.perform(work).await?
+        self.run_blocking(work).await?
     }
 
     /// Returns the snapshot on this member's own disk, and copies it if needed.
-    fn own(&self, file: SnapshotFile) -> io::Result<SnapshotFile> {
+    fn ensure_local(&self, file: SnapshotFile) -> io::Result<SnapshotFile> {
         if std::ptr::addr_eq(Arc::as_ptr(&file.0.disk), Arc::as_ptr(&self.disk)) {
             return Ok(file);
         }
-        let (part, mut place) = (self.part(), 0);
+        let (temp, mut offset) = (self.temp_file(), 0);
         loop {
-            let frame = file.frame(place)?;
+            let frame = file.frame(offset)?;
             if frame.is_empty() {
-                return Ok(part);
+                return Ok(temp);
             }
-            part.append(&frame)?;
-            place += frame.len() as u64;
+            temp.append(&frame)?;
+            offset += frame.len() as u64;
         }
     }
 
     /// Makes a complete file the latest snapshot unless there is a newer one, and returns the
     /// latest. Calls run one at a time, without blocking readers of the latest snapshot.
-    fn keep(&self, meta: SnapshotMeta, file: SnapshotFile) -> io::Result<(SnapshotMeta, SnapshotFile)> {
-        if let Some(kept) = self.current().filter(|(kept, _)| kept.last_log_id >= meta.last_log_id) {
-            return Ok(kept);
+    fn publish(&self, meta: SnapshotMeta, file: SnapshotFile) -> io::Result<(SnapshotMeta, SnapshotFile)> {
+        if let Some(current) = self.current().filter(|(current, _)| current.last_log_id >= meta.last_log_id) {
+            return Ok(current);
         }
         let (index, term) = meta.last_log_id.map_or((0, 0), |last| (last.index, last.leader_id.term));
-        let (from, to) = (file.name(), format!("{WHOLE}{index:016x}-{term:016x}"));
+        let (from, to) = (file.name(), format!("{SNAPSHOT_PREFIX}{index:016x}-{term:016x}"));
         self.disk.sync(&from)?;
         self.disk.rename(&from, &to)?;
-        self.disk.sync_names()?;
+        self.disk.sync_dir()?;
         *file.0.name.lock() = to;
-        file.supersede(false);
+        file.set_superseded(false);
         let before = self.current.lock().replace((meta.clone(), file.clone()));
         if let Some((_, before)) = before {
-            before.supersede(true);
+            before.set_superseded(true);
         }
         Ok((meta, file))
     }

@@ -24,11 +24,11 @@ use std::time::Duration;
 
 /// State machine that only counts entries.
 #[derive(Debug, Default)]
-struct Nothing(Option<LogId>, StoredMembership);
+struct NoopStateMachine(Option<LogId>, StoredMembership);
 
-impl RaftStateMachine<Types> for Nothing {
+impl RaftStateMachine<Types> for NoopStateMachine {
     type SnapshotData = ();
-    type SnapshotBuilder = Never;
+    type SnapshotBuilder = NoSnapshots;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.0, self.1.clone()))
@@ -50,8 +50,8 @@ impl RaftStateMachine<Types> for Nothing {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Never {
-        Never
+    async fn get_snapshot_builder(&mut self) -> NoSnapshots {
+        NoSnapshots
     }
 
     async fn install_snapshot(&mut self, _: &SnapshotMeta, (): ()) -> io::Result<()> {
@@ -65,9 +65,9 @@ impl RaftStateMachine<Types> for Nothing {
 
 /// Snapshots are never created.
 #[derive(Debug)]
-struct Never;
+struct NoSnapshots;
 
-impl RaftSnapshotBuilder<Types> for Never {
+impl RaftSnapshotBuilder<Types> for NoSnapshots {
     type SnapshotData = ();
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, ()>> {
@@ -75,28 +75,28 @@ impl RaftSnapshotBuilder<Types> for Never {
     }
 }
 
-type Library = Raft<Types, Nothing>;
+type BareRaft = Raft<Types, NoopStateMachine>;
 
 #[derive(Clone, Default)]
-struct Calls(Arc<Mutex<BTreeMap<MemberId, (Host, Library)>>>);
+struct DirectNetwork(Arc<Mutex<BTreeMap<MemberId, (Host, BareRaft)>>>);
 
-struct Call(Calls, MemberId);
+struct DirectConnection(DirectNetwork, MemberId);
 
-impl RaftNetworkFactory<Types> for Calls {
-    type Network = Call;
+impl RaftNetworkFactory<Types> for DirectNetwork {
+    type Network = DirectConnection;
 
-    async fn new_client(&mut self, to: MemberId, _: &Peer) -> Call {
-        Call(self.clone(), to)
+    async fn new_client(&mut self, to: MemberId, _: &Peer) -> DirectConnection {
+        DirectConnection(self.clone(), to)
     }
 }
 
-impl Call {
-    fn other(&self) -> Result<(Host, Library), Unreachable<Types>> {
-        self.0.0.lock().get(&self.1).cloned().ok_or_else(|| Unreachable::from_string("it has not begun"))
+impl DirectConnection {
+    fn target(&self) -> Result<(Host, BareRaft), Unreachable<Types>> {
+        self.0.0.lock().get(&self.1).cloned().ok_or_else(|| Unreachable::from_string("the member has not started"))
     }
 }
 
-impl RaftNetworkV2<Types> for Call {
+impl RaftNetworkV2<Types> for DirectConnection {
     type SnapshotData = ();
 
     async fn append_entries(
@@ -104,9 +104,9 @@ impl RaftNetworkV2<Types> for Call {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let (host, raft) = self.other()?;
-        let answer = host.run(raft.append_entries(request)).await;
-        answer.map_err(|error| Unreachable::from_string(error).into())
+        let (host, raft) = self.target()?;
+        let response = host.run(raft.append_entries(request)).await;
+        response.map_err(|error| Unreachable::from_string(error).into())
     }
 
     async fn vote(
@@ -114,9 +114,9 @@ impl RaftNetworkV2<Types> for Call {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let (host, raft) = self.other()?;
-        let answer = host.run(raft.vote(request)).await;
-        answer.map_err(|error| Unreachable::from_string(error).into())
+        let (host, raft) = self.target()?;
+        let response = host.run(raft.vote(request)).await;
+        response.map_err(|error| Unreachable::from_string(error).into())
     }
 
     async fn full_snapshot(
@@ -126,15 +126,15 @@ impl RaftNetworkV2<Types> for Call {
         _: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        Err(Unreachable::from_string("there are no images").into())
+        Err(Unreachable::from_string("snapshots are not supported").into())
     }
 }
 
 /// A member that consists only of openraft and a log.
 pub struct Bare {
-    all: Calls,
+    network: DirectNetwork,
     host: Host,
-    raft: Library,
+    raft: BareRaft,
 }
 
 impl std::fmt::Debug for Bare {
@@ -148,28 +148,28 @@ impl Bare {
     ///
     /// # Panics
     /// If it cannot start.
-    pub async fn lead(members: Vec<(Host, Arc<dyn Disk>)>) -> Bare {
-        let (calls, mut peers) = (Calls::default(), BTreeMap::new());
-        let config = Config { snapshot_policy: SnapshotPolicy::Never, ..Timing::default().config().expect("it fits") };
+    pub async fn bootstrap(members: Vec<(Host, Arc<dyn Disk>)>) -> Bare {
+        let (network, mut peers) = (DirectNetwork::default(), BTreeMap::new());
+        let config = Config { snapshot_policy: SnapshotPolicy::Never, ..Timing::default().config().expect("valid") };
         let config = Arc::new(config);
         for ((host, disk), id) in members.into_iter().zip(1..) {
-            let log = Log::open(disk, None, Timing::default().in_memory).expect("new");
-            let begun = host.run(Raft::new(id, config.clone(), calls.clone(), log, Nothing::default()));
-            let raft = Box::pin(begun).await.expect("new");
+            let log = Log::open(disk, None, Timing::default().log_cache_bytes).expect("new");
+            let starting = host.run(Raft::new(id, config.clone(), network.clone(), log, NoopStateMachine::default()));
+            let raft = Box::pin(starting).await.expect("new");
             peers.insert(id, Peer::default());
-            calls.0.lock().insert(id, (host, raft));
+            network.0.lock().insert(id, (host, raft));
         }
-        let (host, raft) = calls.0.lock()[&1].clone();
+        let (host, raft) = network.0.lock()[&1].clone();
         host.run(raft.initialize(peers)).await.expect("new");
         let mut metrics = raft.metrics();
         loop {
             let leader = metrics.borrow_watched().current_leader;
-            if let Some((host, raft)) = leader.and_then(|leader| calls.0.lock().get(&leader).cloned()) {
+            if let Some((host, raft)) = leader.and_then(|leader| network.0.lock().get(&leader).cloned()) {
                 // A new leader rejects writes until a quorum has acknowledged it.
                 while host.run(raft.client_write(Command::from_peer(b"{}", false))).await.is_err() {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
-                return Bare { all: calls, host, raft };
+                return Bare { network, host, raft };
             }
             metrics.changed().await.expect("it runs");
         }
@@ -186,9 +186,9 @@ impl Bare {
 
     /// Stops the cluster.
     pub async fn close(self) {
-        let all = std::mem::take(&mut *self.all.0.lock());
-        for (host, raft) in all.into_values() {
-            let _ended = host.run(raft.shutdown()).await;
+        let network = std::mem::take(&mut *self.network.0.lock());
+        for (host, raft) in network.into_values() {
+            let _ignored = host.run(raft.shutdown()).await;
         }
     }
 }

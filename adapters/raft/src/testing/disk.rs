@@ -2,7 +2,7 @@
 //! file names as well as bytes. A seeded random generator decides.
 
 use crate::disk::{Disk, Lane, Work};
-use crate::frames::{self, Found};
+use crate::frames::{self, FrameRead};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -40,7 +40,7 @@ struct File {
     /// Content that survives a power failure.
     durable: Vec<u8>,
     /// Length before the last write.
-    before: usize,
+    previous_len: usize,
     /// Ranges that are readable but lost, since their sync has failed.
     lost: Vec<Range<usize>>,
 }
@@ -53,27 +53,27 @@ struct State {
     /// Names that survive a power failure.
     durable: Files,
     operations: u64,
-    power: Option<u64>,
-    room: Option<usize>,
-    failing: bool,
+    ops_until_power_loss: Option<u64>,
+    free: Option<usize>,
+    failing_sync: bool,
     failing_write: bool,
-    lying: bool,
-    early: bool,
+    lying_sync: bool,
+    early_sync: bool,
 }
 
 /// Runs disk work.
-type Performer = Box<dyn Fn(Lane, Work) + Send + Sync>;
+type Executor = Box<dyn Fn(Lane, Work) + Send + Sync>;
 
 /// Simulated disk in memory.
-pub struct ForgetfulDisk {
+pub struct SimulatedDisk {
     state: Mutex<State>,
-    perform: Performer,
+    executor: Executor,
 }
 
-impl std::fmt::Debug for ForgetfulDisk {
+impl std::fmt::Debug for SimulatedDisk {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let state = self.state.lock();
-        f.debug_struct("ForgetfulDisk")
+        f.debug_struct("SimulatedDisk")
             .field("files", &state.files.keys())
             .field("operations", &state.operations)
             .finish()
@@ -82,11 +82,11 @@ impl std::fmt::Debug for ForgetfulDisk {
 
 impl State {
     /// Counts a modifying operation, or fails after a power failure.
-    fn change(&mut self) -> io::Result<()> {
-        if self.power.is_some_and(|left| left == 0) {
-            return Err(io::Error::other("the power is gone"));
+    fn count_operation(&mut self) -> io::Result<()> {
+        if self.ops_until_power_loss.is_some_and(|left| left == 0) {
+            return Err(io::Error::other("simulated power failure"));
         }
-        self.power = self.power.map(|left| left - 1);
+        self.ops_until_power_loss = self.ops_until_power_loss.map(|left| left - 1);
         self.operations += 1;
         Ok(())
     }
@@ -96,28 +96,28 @@ impl State {
     }
 }
 
-impl ForgetfulDisk {
+impl SimulatedDisk {
     /// Creates an empty disk that runs its work immediately.
     pub fn new() -> Self {
-        Self::with(|_, work| work())
+        Self::with_executor(|_, work| work())
     }
 
-    /// Creates an empty disk whose work is run by `perform`, immediately or later, in order within
+    /// Creates an empty disk whose work is run by `executor`, immediately or later, in order within
     /// each lane.
-    pub fn with(perform: impl Fn(Lane, Work) + Send + Sync + 'static) -> Self {
-        ForgetfulDisk { state: Mutex::default(), perform: Box::new(perform) }
+    pub fn with_executor(executor: impl Fn(Lane, Work) + Send + Sync + 'static) -> Self {
+        SimulatedDisk { state: Mutex::default(), executor: Box::new(executor) }
     }
 
     /// Injects a fault.
-    pub fn fail(&self, fault: Fault) {
+    pub fn inject(&self, fault: Fault) {
         let mut state = self.state.lock();
         match fault {
-            Fault::PowerLoss(after) => state.power = Some(after),
-            Fault::Full(room) => state.room = Some(room),
-            Fault::FailingSync => state.failing = true,
+            Fault::PowerLoss(after) => state.ops_until_power_loss = Some(after),
+            Fault::Full(free) => state.free = Some(free),
+            Fault::FailingSync => state.failing_sync = true,
             Fault::FailingWrite => state.failing_write = true,
-            Fault::LyingSync => state.lying = true,
-            Fault::EarlySync => state.early = true,
+            Fault::LyingSync => state.lying_sync = true,
+            Fault::EarlySync => state.early_sync = true,
         }
     }
 
@@ -130,8 +130,8 @@ impl ForgetfulDisk {
     pub fn after_crash(
         &self,
         entropy: &dyn Entropy,
-        perform: impl Fn(Lane, Work) + Send + Sync + 'static,
-    ) -> ForgetfulDisk {
+        executor: impl Fn(Lane, Work) + Send + Sync + 'static,
+    ) -> SimulatedDisk {
         let state = self.state.lock();
         let one_in = |count: u64| entropy.random().is_multiple_of(count);
         let mut names = state.durable.clone();
@@ -144,27 +144,40 @@ impl ForgetfulDisk {
             }
         }
         let files = names.into_iter().map(|(name, file)| {
-            let bytes = left_of(&file.lock(), entropy);
-            (name, Arc::new(Mutex::new(File { durable: bytes.clone(), before: bytes.len(), bytes, lost: Vec::new() })))
+            let bytes = content_after_crash(&file.lock(), entropy);
+            (
+                name,
+                Arc::new(Mutex::new(File {
+                    durable: bytes.clone(),
+                    previous_len: bytes.len(),
+                    bytes,
+                    lost: Vec::new(),
+                })),
+            )
         });
         let files: Files = files.collect();
         let state = State { durable: files.clone(), files, ..State::default() };
-        ForgetfulDisk { state: Mutex::new(state), perform: Box::new(perform) }
+        SimulatedDisk { state: Mutex::new(state), executor: Box::new(executor) }
     }
 
     /// Returns a copy of the durable content, like a backup that is restored later.
-    pub fn copy(&self, perform: impl Fn(Lane, Work) + Send + Sync + 'static) -> ForgetfulDisk {
+    pub fn copy(&self, executor: impl Fn(Lane, Work) + Send + Sync + 'static) -> SimulatedDisk {
         let state = self.state.lock();
         let files = state.durable.iter().map(|(name, file)| {
             let bytes = file.lock().durable.clone();
             (
                 name.clone(),
-                Arc::new(Mutex::new(File { durable: bytes.clone(), before: bytes.len(), bytes, lost: Vec::new() })),
+                Arc::new(Mutex::new(File {
+                    durable: bytes.clone(),
+                    previous_len: bytes.len(),
+                    bytes,
+                    lost: Vec::new(),
+                })),
             )
         });
         let files: Files = files.collect();
         let state = State { durable: files.clone(), files, ..State::default() };
-        ForgetfulDisk { state: Mutex::new(state), perform: Box::new(perform) }
+        SimulatedDisk { state: Mutex::new(state), executor: Box::new(executor) }
     }
 
     /// Removes all votes and any torn frame from the log, as if they had never been written.
@@ -172,14 +185,14 @@ impl ForgetfulDisk {
         let state = self.state.lock();
         for file in state.files.iter().filter(|(name, _)| name.starts_with("log-")).map(|(_, file)| file) {
             let mut file = file.lock();
-            let (mut place, mut left, mut frame) = (0, Vec::new(), Vec::new());
-            while let Found::Frame(body) = frames::at(&file.bytes, place) {
+            let (mut offset, mut left, mut frame) = (0, Vec::new(), Vec::new());
+            while let FrameRead::Frame(body) = frames::read_at(&file.bytes, offset) {
                 frames::begin(&mut frame);
                 let lines = body.split_inclusive(|byte| *byte == b'\n');
                 lines.filter(|line| !line.starts_with(b"{\"vote\"")).for_each(|line| frame.extend_from_slice(line));
                 frames::finish(&mut frame);
                 left.extend_from_slice(&frame);
-                place += frames::HEAD + body.len();
+                offset += frames::HEADER_LEN + body.len();
             }
             file.durable = left.clone();
             file.bytes = left;
@@ -190,15 +203,15 @@ impl ForgetfulDisk {
     ///
     /// # Panics
     /// If the offset is beyond the end of the file.
-    pub fn flip(&self, name: &str, place: usize) {
+    pub fn flip_bit(&self, name: &str, offset: usize) {
         let state = self.state.lock();
         let mut file = state.files[name].lock();
-        file.bytes[place] ^= 1;
+        file.bytes[offset] ^= 1;
         file.durable = file.bytes.clone();
     }
 }
 
-impl Default for ForgetfulDisk {
+impl Default for SimulatedDisk {
     fn default() -> Self {
         Self::new()
     }
@@ -206,7 +219,7 @@ impl Default for ForgetfulDisk {
 
 /// Returns the content of a file after a crash. Each sector that changed since the last sync has
 /// its old or new content, and the length is between both.
-fn left_of(file: &File, entropy: &dyn Entropy) -> Vec<u8> {
+fn content_after_crash(file: &File, entropy: &dyn Entropy) -> Vec<u8> {
     let (old, new) = (&file.durable, &file.bytes);
     if old == new {
         return old.clone();
@@ -225,33 +238,33 @@ fn left_of(file: &File, entropy: &dyn Entropy) -> Vec<u8> {
         let known = source.get(from..source.len().min(from + sector.len())).unwrap_or_default();
         sector[..known.len()].copy_from_slice(known);
         // Synced bytes survive, even if their sector was rewritten.
-        let kept = old.get(from..old.len().min(from + sector.len())).unwrap_or_default();
+        let synced = old.get(from..old.len().min(from + sector.len())).unwrap_or_default();
         if new.starts_with(old) {
-            sector[..kept.len()].copy_from_slice(kept);
+            sector[..synced.len()].copy_from_slice(synced);
         }
     }
     left
 }
 
-impl Disk for ForgetfulDisk {
-    fn names(&self) -> io::Result<Vec<String>> {
+impl Disk for SimulatedDisk {
+    fn list(&self) -> io::Result<Vec<String>> {
         Ok(self.state.lock().files.keys().cloned().collect())
     }
 
-    fn read(&self, name: &str, from: u64, most: usize) -> io::Result<Vec<u8>> {
+    fn read(&self, name: &str, from: u64, max: usize) -> io::Result<Vec<u8>> {
         let state = self.state.lock();
         let file = state.file(name)?.lock();
         let from = usize::try_from(from).unwrap_or(usize::MAX).min(file.bytes.len());
-        Ok(file.bytes[from..from.saturating_add(most).min(file.bytes.len())].to_vec())
+        Ok(file.bytes[from..from.saturating_add(max).min(file.bytes.len())].to_vec())
     }
 
     fn append(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.change()?;
-        if let Some(room) = &mut state.room {
+        state.count_operation()?;
+        if let Some(free) = &mut state.free {
             // A partial write fills the free space.
-            let (fits, full) = (bytes.len().min(*room), bytes.len() > *room);
-            *room -= fits;
+            let (fits, full) = (bytes.len().min(*free), bytes.len() > *free);
+            *free -= fits;
             if full {
                 state.files.entry(name.into()).or_default().lock().bytes.extend_from_slice(&bytes[..fits]);
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "there is no space left on the disk"));
@@ -259,14 +272,14 @@ impl Disk for ForgetfulDisk {
         }
         let failing = std::mem::take(&mut state.failing_write);
         let mut file = state.files.entry(name.into()).or_default().lock();
-        file.before = file.bytes.len();
+        file.previous_len = file.bytes.len();
         file.bytes.extend_from_slice(if failing { &bytes[..bytes.len() / 2] } else { bytes });
         if failing { Err(io::Error::other("the disk could not write")) } else { Ok(()) }
     }
 
-    fn cut(&self, name: &str, length: u64) -> io::Result<()> {
+    fn truncate(&self, name: &str, length: u64) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.change()?;
+        state.count_operation()?;
         let (mut file, length) = (state.file(name)?.lock(), usize::try_from(length).unwrap_or(usize::MAX));
         file.bytes.truncate(length);
         file.lost.retain(|lost| lost.start < length);
@@ -276,16 +289,16 @@ impl Disk for ForgetfulDisk {
 
     fn sync(&self, name: &str) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.change()?;
-        if std::mem::take(&mut state.failing) {
+        state.count_operation()?;
+        if std::mem::take(&mut state.failing_sync) {
             let mut file = state.file(name)?.lock();
             let lost = file.durable.len()..file.bytes.len();
             file.lost.push(lost);
             return Err(io::Error::other("the disk could not write"));
         }
-        if !state.lying {
+        if !state.lying_sync {
             let mut file = state.file(name)?.lock();
-            let length = if state.early { file.before.min(file.bytes.len()) } else { file.bytes.len() };
+            let length = if state.early_sync { file.previous_len.min(file.bytes.len()) } else { file.bytes.len() };
             let mut synced = file.bytes[..length].to_vec();
             for lost in &file.lost {
                 let end = lost.end.min(length);
@@ -296,18 +309,18 @@ impl Disk for ForgetfulDisk {
         Ok(())
     }
 
-    fn renew(&self, name: &str, from: u64, bytes: &[u8]) -> io::Result<()> {
+    fn rewrite(&self, name: &str, from: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.change()?;
+        state.count_operation()?;
         let from = usize::try_from(from).unwrap_or(usize::MAX);
-        let renewed = from..from + bytes.len();
-        state.file(name)?.lock().lost.retain(|lost| lost.start < renewed.start || renewed.end < lost.end);
+        let rewritten = from..from + bytes.len();
+        state.file(name)?.lock().lost.retain(|lost| lost.start < rewritten.start || rewritten.end < lost.end);
         Ok(())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.change()?;
+        state.count_operation()?;
         let file = state.file(from)?.clone();
         state.files.remove(from);
         state.files.insert(to.into(), file);
@@ -316,30 +329,30 @@ impl Disk for ForgetfulDisk {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.change()?;
+        state.count_operation()?;
         state.file(name)?;
         state.files.remove(name);
         Ok(())
     }
 
-    fn sync_names(&self) -> io::Result<()> {
+    fn sync_dir(&self) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.change()?;
-        if !state.lying {
+        state.count_operation()?;
+        if !state.lying_sync {
             state.durable = state.files.clone();
         }
         Ok(())
     }
 
-    fn space(&self) -> io::Result<u64> {
-        Ok(self.state.lock().room.map_or(u64::MAX, |room| room as u64))
+    fn free_space(&self) -> io::Result<u64> {
+        Ok(self.state.lock().free.map_or(u64::MAX, |free| free as u64))
     }
 
-    fn perform(&self, lane: Lane, work: Work) {
-        (self.perform)(lane, work);
+    fn spawn_blocking(&self, lane: Lane, work: Work) {
+        (self.executor)(lane, work);
     }
 
     fn close(&self) {
-        self.state.lock().power = Some(0);
+        self.state.lock().ops_until_power_loss = Some(0);
     }
 }

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use steersman_domain::Time;
 use steersman_domain::ports::{Clock, Entropy, SpawnHandle, Spawner, Task};
 
-struct Machine(Instant);
+struct SystemClock(Instant);
 
 #[async_trait::async_trait]
-impl Clock for Machine {
+impl Clock for SystemClock {
     fn now(&self) -> Time {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is later");
-        Time::from_micros(i64::try_from(since.as_micros()).expect("it is soon"))
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is after the epoch");
+        Time::from_micros(i64::try_from(since.as_micros()).expect("the time fits in 64 bits"))
     }
 
     fn monotonic(&self) -> Duration {
@@ -25,9 +25,9 @@ impl Clock for Machine {
     }
 }
 
-struct Tokio(tokio::runtime::Handle);
+struct TokioSpawner(tokio::runtime::Handle);
 
-impl Spawner for Tokio {
+impl Spawner for TokioSpawner {
     fn spawn(&self, _: &'static str, task: Task) -> SpawnHandle {
         let task = self.0.spawn(task);
         SpawnHandle::new(move || task.abort())
@@ -35,9 +35,9 @@ impl Spawner for Tokio {
 }
 
 /// Pseudorandom numbers (SplitMix64). Those of the domain crate would bring mocks of every port.
-struct Sequence(AtomicU64);
+struct SplitMix64(AtomicU64);
 
-impl Entropy for Sequence {
+impl Entropy for SplitMix64 {
     fn random(&self) -> u64 {
         let step = 0x9e37_79b9_7f4a_7c15_u64;
         let state = self.0.fetch_add(step, Ordering::Relaxed).wrapping_add(step);
@@ -52,7 +52,7 @@ impl Entropy for Sequence {
 /// # Panics
 /// Outside a tokio runtime.
 pub fn host(seed: u64) -> Host {
-    let spawner = Arc::new(Tokio(tokio::runtime::Handle::current()));
-    let entropy = Arc::new(Sequence(AtomicU64::new(seed)));
-    Host::new(Arc::new(Machine(Instant::now())), spawner, entropy)
+    let spawner = Arc::new(TokioSpawner(tokio::runtime::Handle::current()));
+    let entropy = Arc::new(SplitMix64(AtomicU64::new(seed)));
+    Host::new(Arc::new(SystemClock(Instant::now())), spawner, entropy)
 }

@@ -15,8 +15,8 @@ use steersman_store::Replica;
 pub struct Inspection {
     /// Current term.
     pub term: u64,
-    /// Whether the member regards itself as the leader.
-    pub leads: bool,
+    /// True if the member regards itself as the leader.
+    pub is_leader: bool,
     /// Number of applied entries.
     pub applied: u64,
     /// The applied state. It stays live and follows the member.
@@ -25,7 +25,7 @@ pub struct Inspection {
 
 /// A log entry of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Logged {
+pub struct EntryDigest {
     /// Log index, from 0.
     pub index: u64,
     /// Term of the entry.
@@ -38,29 +38,29 @@ impl Member {
     /// Returns the current state.
     pub fn inspect(&self) -> Inspection {
         let metrics = self.metrics();
-        let (applied, replica) = (self.0.answers.count(), self.0.replica.clone());
-        Inspection { term: metrics.current_term, leads: metrics.state == ServerState::Leader, applied, replica }
+        let (applied, replica) = (self.0.results.applied_count(), self.0.replica.clone());
+        Inspection { term: metrics.current_term, is_leader: metrics.state == ServerState::Leader, applied, replica }
     }
 
     /// Waits until another member has reported what this one had acknowledged before its restart.
-    pub async fn has_asked(&self, other: MemberId) {
-        self.0.recovery.can_follow(other).await;
+    pub async fn wait_recovered_from(&self, other: MemberId) {
+        self.0.recovery.wait_can_follow(other).await;
     }
 
     /// Creates a snapshot of the applied state, unless there is one, and waits for it.
-    pub async fn draw(&self) {
-        let applied = self.0.answers.count();
-        let drawn = || {
-            let last = self.0.images.current().and_then(|(meta, _)| meta.last_log_id);
+    pub async fn snapshot_now(&self) {
+        let applied = self.0.results.applied_count();
+        let snapshot_end = || {
+            let last = self.0.snapshots.current().and_then(|(meta, _)| meta.last_log_id);
             last.map_or(0, |last| last.index + 1)
         };
-        if drawn() >= applied {
+        if snapshot_end() >= applied {
             return;
         }
-        self.0.images.want();
+        self.0.snapshots.request();
         let work = async {
-            while drawn() < applied && self.stop_reason().is_none() {
-                let _ended = self.0.raft.trigger().snapshot().await;
+            while snapshot_end() < applied && self.stop_reason().is_none() {
+                let _ignored = self.0.raft.trigger().snapshot().await;
                 Runtime::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -68,24 +68,24 @@ impl Member {
     }
 
     /// Returns the applied entries from an index on that are still in the log.
-    pub fn applied(&self, from: u64) -> Vec<Logged> {
-        self.logged(from..self.0.answers.count().max(from))
+    pub fn applied(&self, from: u64) -> Vec<EntryDigest> {
+        self.digests(from..self.0.results.applied_count().max(from))
     }
 
     /// Returns the last applied entry, if it is still in the log, and the entries after it, which
     /// may never be committed.
-    pub fn pending(&self) -> Vec<Logged> {
-        self.logged(self.0.answers.count().saturating_sub(1).max(self.0.log.places().start)..u64::MAX)
+    pub fn pending(&self) -> Vec<EntryDigest> {
+        self.digests(self.0.results.applied_count().saturating_sub(1).max(self.0.log.index_range().start)..u64::MAX)
     }
 
-    fn logged(&self, range: Range<u64>) -> Vec<Logged> {
+    fn digests(&self, range: Range<u64>) -> Vec<EntryDigest> {
         // A disk that cannot be read has no entries.
-        let entries = self.0.log.all(range).unwrap_or_default();
-        let logged = entries.iter().map(|entry| {
+        let entries = self.0.log.read_range(range).unwrap_or_default();
+        let digests = entries.iter().map(|entry| {
             let mut hasher = DefaultHasher::new();
             hasher.write(format!("{:?}", entry.payload).as_bytes());
-            Logged { index: entry.log_id.index, term: entry.log_id.leader_id.term, hash: hasher.finish() }
+            EntryDigest { index: entry.log_id.index, term: entry.log_id.leader_id.term, hash: hasher.finish() }
         });
-        logged.collect()
+        digests.collect()
     }
 }

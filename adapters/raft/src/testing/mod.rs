@@ -4,10 +4,10 @@ mod bare;
 mod disk;
 mod host;
 mod inspection;
-mod neighbours;
+mod local_network;
 
 pub use bare::Bare;
-pub use disk::{Fault, ForgetfulDisk};
+pub use disk::{Fault, SimulatedDisk};
 pub use host::host;
-pub use inspection::{Inspection, Logged};
-pub use neighbours::Neighbours;
+pub use inspection::{EntryDigest, Inspection};
+pub use local_network::LocalNetwork;

@@ -47,7 +47,7 @@ async fn conforms() {
 }
 
 #[tokio::test]
-async fn renewals_take_no_revision_and_no_line_of_the_journal() {
+async fn renewals_create_no_revision_or_journal_line() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("journal");
     let store = Heartbeats::new(Arc::new(MemoryStore::open(&path).expect("a new journal")));
@@ -68,7 +68,7 @@ async fn renewals_take_no_revision_and_no_line_of_the_journal() {
 }
 
 #[tokio::test]
-async fn whatever_is_no_renewal_is_written() {
+async fn other_lease_updates_are_written() {
     let store = Heartbeats::new(Arc::new(MemoryStore::new()));
     let first = new_lease(&store, "n1").await;
     commit(&store, put(lease("n1", 5), Some(first))).await.expect("renewed");
@@ -87,7 +87,7 @@ async fn whatever_is_no_renewal_is_written() {
 }
 
 #[tokio::test]
-async fn a_group_keeps_its_order() {
+async fn a_batch_keeps_its_order() {
     let store = Heartbeats::new(Arc::new(MemoryStore::new()));
     let revision = new_lease(&store, "n1").await;
     let metadata = ObjectMeta { name: "m".into(), namespace: "ns".into(), ..ObjectMeta::default() };
@@ -102,12 +102,12 @@ async fn a_group_keeps_its_order() {
         put(lease("n1", 3), Some(revision)),
     ];
     let answers = store.commit(group).await.expect("the store answers");
-    let told: Vec<_> =
+    let results: Vec<_> =
         answers.iter().map(|a| a.as_ref().map(|c| c.revision().0).map_err(ToString::to_string)).collect();
-    assert_eq!(told[..2], [Ok(revision.0 + 1), Ok(revision.0)]);
-    assert!(told[2].as_ref().is_err_and(|e| e.contains("exists already")), "{told:?}");
-    assert_eq!(told[3], Ok(revision.0 + 2));
-    assert!(told[4].as_ref().is_err_and(|e| e.contains("does not exist")), "{told:?}");
+    assert_eq!(results[..2], [Ok(revision.0 + 1), Ok(revision.0)]);
+    assert!(results[2].as_ref().is_err_and(|e| e.contains("exists already")), "{results:?}");
+    assert_eq!(results[3], Ok(revision.0 + 2));
+    assert!(results[4].as_ref().is_err_and(|e| e.contains("does not exist")), "{results:?}");
     assert!(store.get(&key, None).await.expect("readable").is_none());
 }
 
@@ -119,23 +119,23 @@ async fn watchers_see_renewals_after_the_lease_and_never_after_its_end() {
     let revision = new_lease(&store, "n1").await;
     commit(&store, put(lease("n1", 2), Some(revision))).await.expect("renewed");
     commit(&store, put(lease("n1", 3), Some(revision))).await.expect("renewed");
-    let told = |changes: &[Change]| -> Vec<(bool, i64, u64)> {
-        let tell = |change: &Change| match change {
+    let summarize = |changes: &[Change]| -> Vec<(bool, i64, u64)> {
+        let summary = |change: &Change| match change {
             Change::Put { before, after } => (before.is_none(), read(after).0, read(after).1),
             Change::Delete { last, .. } => (false, -1, last.revision.0),
         };
-        changes.iter().map(tell).collect()
+        changes.iter().map(summary).collect()
     };
-    assert_eq!(told(&all.next().await.expect("a change")), [(true, 1, revision.0)]);
-    assert_eq!(told(&all.next().await.expect("a change")), [(false, 3, revision.0)], "the newest renewal alone");
+    assert_eq!(summarize(&all.next().await.expect("a change")), [(true, 1, revision.0)]);
+    assert_eq!(summarize(&all.next().await.expect("a change")), [(false, 3, revision.0)], "the newest renewal alone");
     commit(&store, put(lease("n1", 4), Some(revision))).await.expect("renewed");
     commit(&store, Txn::remove(lease("n1", 0).key(), revision, NOW)).await.expect("removed");
-    assert_eq!(told(&all.next().await.expect("a change")), [(false, -1, revision.0 + 1)]);
+    assert_eq!(summarize(&all.next().await.expect("a change")), [(false, -1, revision.0 + 1)]);
     assert_eq!(all.progress().0, revision.0 + 1);
     for watch in [&mut all, &mut maps] {
         let more = tokio::time::timeout(std::time::Duration::ZERO, watch.next()).await;
         assert!(more.is_err(), "{more:?}");
     }
     let mut late = store.watch(Scope::namespaced(Kind::Lease, NAMESPACE), revision).await.expect("a watch");
-    assert_eq!(told(&late.next().await.expect("a change")), [(false, -1, revision.0 + 1)], "resumed");
+    assert_eq!(summarize(&late.next().await.expect("a change")), [(false, -1, revision.0 + 1)], "resumed");
 }

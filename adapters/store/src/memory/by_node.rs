@@ -14,7 +14,7 @@ struct NodeChanges {
     /// Revisions in the log, oldest first.
     revisions: VecDeque<Revision>,
     /// Last compacted revision.
-    lost: Revision,
+    compacted: Revision,
 }
 
 /// Changes of all nodes.
@@ -22,7 +22,7 @@ struct NodeChanges {
 pub(super) struct NodeIndex {
     nodes: BTreeMap<Str, NodeChanges>,
     /// For nodes that are not in the index, changes up to this revision are unknown.
-    forgotten: Revision,
+    unknown_up_to: Revision,
 }
 
 /// Returns the nodes that a change affects: the old and the new node of the pod.
@@ -40,19 +40,19 @@ pub(super) fn affected_nodes(change: &Change) -> impl Iterator<Item = &Str> {
 
 impl NodeIndex {
     /// Creates the index for a log that starts after a revision.
-    pub(super) fn since(forgotten: Revision) -> Self {
-        NodeIndex { forgotten, ..NodeIndex::default() }
+    pub(super) fn since(unknown_up_to: Revision) -> Self {
+        NodeIndex { unknown_up_to, ..NodeIndex::default() }
     }
 
     /// Adds a change.
-    pub(super) fn note(&mut self, change: &Change) {
+    pub(super) fn record(&mut self, change: &Change) {
         for node in affected_nodes(change) {
             if !self.nodes.contains_key(node) {
-                let lost = self.forgotten;
-                self.nodes.insert(node.clone(), NodeChanges { lost, ..NodeChanges::default() });
+                let compacted = self.unknown_up_to;
+                self.nodes.insert(node.clone(), NodeChanges { compacted, ..NodeChanges::default() });
             }
-            if let Some(of_node) = self.nodes.get_mut(node) {
-                of_node.revisions.push_back(change.revision());
+            if let Some(changes) = self.nodes.get_mut(node) {
+                changes.revisions.push_back(change.revision());
             }
         }
     }
@@ -60,37 +60,37 @@ impl NodeIndex {
     /// Returns the changes of a node after a revision, oldest first, or `None` if some are
     /// compacted.
     pub(super) fn after(&self, node: &str, after: Revision) -> Option<impl Iterator<Item = Revision> + '_> {
-        let of_node = self.nodes.get(node);
-        if after < of_node.map_or(self.forgotten, |of_node| of_node.lost) {
+        let changes = self.nodes.get(node);
+        if after < changes.map_or(self.unknown_up_to, |changes| changes.compacted) {
             return None;
         }
-        let revisions = of_node.into_iter().flat_map(move |of_node| {
-            let from = of_node.revisions.partition_point(|revision| *revision <= after);
-            of_node.revisions.range(from..).copied()
+        let revisions = changes.into_iter().flat_map(move |changes| {
+            let from = changes.revisions.partition_point(|revision| *revision <= after);
+            changes.revisions.range(from..).copied()
         });
         Some(revisions)
     }
 
     /// Drops the changes up to and including `oldest`.
     pub(super) fn compact(&mut self, oldest: Revision) {
-        for of_node in self.nodes.values_mut() {
-            let gone = of_node.revisions.partition_point(|revision| *revision <= oldest);
-            if let Some(lost) = of_node.revisions.drain(..gone).next_back() {
-                of_node.lost = lost;
+        for changes in self.nodes.values_mut() {
+            let count = changes.revisions.partition_point(|revision| *revision <= oldest);
+            if let Some(compacted) = changes.revisions.drain(..count).next_back() {
+                changes.compacted = compacted;
             }
-            of_node.revisions.shrink_to(of_node.revisions.len().next_power_of_two() * 2);
+            changes.revisions.shrink_to(changes.revisions.len().next_power_of_two() * 2);
         }
         if self.nodes.len() > MAX_NODES {
-            self.nodes.retain(|_, of_node| !of_node.revisions.is_empty());
-            self.forgotten = oldest;
+            self.nodes.retain(|_, changes| !changes.revisions.is_empty());
+            self.unknown_up_to = oldest;
         }
     }
 
     /// Drops everything after a revision.
     pub(super) fn revert(&mut self, to: Revision) {
-        for of_node in self.nodes.values_mut() {
-            while of_node.revisions.back().is_some_and(|revision| *revision > to) {
-                of_node.revisions.pop_back();
+        for changes in self.nodes.values_mut() {
+            while changes.revisions.back().is_some_and(|revision| *revision > to) {
+                changes.revisions.pop_back();
             }
         }
     }

@@ -26,13 +26,13 @@ pub(crate) struct CurrentState {
 /// Two states are equal if all readers see the same.
 impl PartialEq for CurrentState {
     fn eq(&self, other: &Self) -> bool {
-        fn told(stored: &Stored) -> (&Key, Revision, &Object, &Str) {
+        fn visible_fields(stored: &Stored) -> (&Key, Revision, &Object, &Str) {
             (&stored.key, stored.revision, &stored.object, &stored.by)
         }
         (self.revision, self.term, self.time, &self.requests)
             == (other.revision, other.term, other.time, &other.requests)
             && self.objects().count() == other.objects().count()
-            && self.objects().zip(other.objects()).all(|(a, b)| told(a) == told(b))
+            && self.objects().zip(other.objects()).all(|(a, b)| visible_fields(a) == visible_fields(b))
     }
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct TimedChange {
     pub(crate) request: Option<RequestId>,
 }
 
-pub(super) fn slot(key: &Key) -> (Str, Str) {
+pub(super) fn table_key(key: &Key) -> (Str, Str) {
     (key.namespace.clone(), key.name.clone())
 }
 
@@ -53,17 +53,17 @@ pub(super) fn slot(key: &Key) -> (Str, Str) {
 pub(super) fn undo(table: &mut Table, change: Change) {
     match change {
         Change::Put { before: None, after } => {
-            table.remove(&slot(&after.key));
+            table.remove(&table_key(&after.key));
         }
         Change::Put { before: Some(before), .. } | Change::Delete { before, .. } => {
-            table.insert(slot(&before.key), before);
+            table.insert(table_key(&before.key), before);
         }
     }
 }
 
 impl CurrentState {
     pub(crate) fn current(&self, key: &Key) -> Option<&Arc<Stored>> {
-        self.tables.get(&key.kind)?.get(&slot(key))
+        self.tables.get(&key.kind)?.get(&table_key(key))
     }
 
     /// Returns all objects, ordered by key.
@@ -82,13 +82,13 @@ impl CurrentState {
 
     /// Inserts an object with its stored metadata and returns the previous one.
     pub(crate) fn insert(&mut self, stored: Stored) -> Option<Arc<Stored>> {
-        self.tables.entry(stored.key.kind).or_default().insert(slot(&stored.key), Arc::new(stored))
+        self.tables.entry(stored.key.kind).or_default().insert(table_key(&stored.key), Arc::new(stored))
     }
 
     /// Removes an object without a trace and returns it.
     #[cfg(feature = "sql")]
     pub(crate) fn remove(&mut self, key: &Key) -> Option<Arc<Stored>> {
-        self.tables.get_mut(&key.kind)?.remove(&slot(key))
+        self.tables.get_mut(&key.kind)?.remove(&table_key(key))
     }
 
     /// Applies a transaction atomically and appends its changes.
@@ -100,17 +100,17 @@ impl CurrentState {
         // Checked first: if the request has already been applied, it has invalidated the other
         // preconditions.
         if let Some(request) = request
-            && let Some(revision) = self.requests.done(request)
+            && let Some(revision) = self.requests.revision_of(request)
         {
             return Err(Rejected::Done { request, revision });
         }
         // Fast path for the common transaction that updates one object at an expected revision: the
         // old version is found when it is replaced, without an earlier lookup.
-        let only = match &txn.ops[..] {
+        let single_put = match &txn.ops[..] {
             [Op::Put(key, _)] => Some(key),
             _ => None,
         };
-        for precondition in txn.preconditions.iter().filter(|one| only.is_none_or(|key| one.key() != Some(key))) {
+        for precondition in txn.preconditions.iter().filter(|one| single_put.is_none_or(|key| one.key() != Some(key))) {
             self.check(precondition, precondition.key().and_then(|key| self.current(key)))?;
         }
         for op in &txn.ops {
@@ -120,27 +120,27 @@ impl CurrentState {
                 return Err(Rejected::NotFound(key.clone()));
             }
         }
-        let (is_only, revision, time) = (only.is_some(), self.revision, self.time);
+        let (is_single_put, revision, time) = (single_put.is_some(), self.revision, self.time);
         let mut results = Vec::with_capacity(txn.ops.len());
         let mut removed = Vec::with_capacity(txn.ops.len());
         for op in txn.ops {
             let removes = matches!(op, Op::Delete(_));
-            if let Some((stored, change)) = self.perform(op, txn.at, &txn.by) {
+            if let Some((stored, change)) = self.apply_op(op, txn.at, &txn.by) {
                 changes.push(change);
                 results.push(stored);
                 removed.push(removes);
             }
         }
-        if is_only && let Some(TimedChange { change: Change::Put { before, after }, .. }) = changes.last() {
-            let mut own = txn.preconditions.iter().filter(|one| one.key() == Some(&after.key));
-            if let Err(rejected) = own.try_for_each(|one| self.check(one, before.as_ref())) {
-                changes.pop().into_iter().for_each(|dated| self.undo(dated.change));
+        if is_single_put && let Some(TimedChange { change: Change::Put { before, after }, .. }) = changes.last() {
+            let mut deferred = txn.preconditions.iter().filter(|one| one.key() == Some(&after.key));
+            if let Err(rejected) = deferred.try_for_each(|one| self.check(one, before.as_ref())) {
+                changes.pop().into_iter().for_each(|timed| self.undo(timed.change));
                 (self.revision, self.time) = (revision, time);
                 return Err(rejected);
             }
         }
         if let (Some(request), Some(last), true) = (request, changes.last_mut(), self.revision > revision) {
-            self.requests.note(request, self.revision);
+            self.requests.record(request, self.revision);
             last.request = Some(request);
         }
         Ok(Committed { results, removed })
@@ -162,12 +162,12 @@ impl CurrentState {
     }
 
     /// Performs an operation at the next revision. Returns `None` if it deletes a missing object.
-    fn perform(&mut self, op: Op, time: Time, by: &Str) -> Option<(Arc<Stored>, TimedChange)> {
+    fn apply_op(&mut self, op: Op, time: Time, by: &Str) -> Option<(Arc<Stored>, TimedChange)> {
         let revision = Revision(self.revision.0 + 1);
         let table = self.tables.entry(op.key().kind).or_default();
         let (result, change) = match op {
             Op::Put(key, object) => {
-                let at = slot(&key);
+                let at = table_key(&key);
                 let after = Arc::new(Stored::new(key, revision, object).written_by(by));
                 let before = table.insert(at, after.clone());
                 (after.clone(), Change::Put { before, after })
@@ -175,7 +175,7 @@ impl CurrentState {
             Op::Delete(key) => {
                 // The transaction has already checked that the object exists. Only a second
                 // deletion of the same key can fail here.
-                let before = table.remove(&slot(&key))?;
+                let before = table.remove(&table_key(&key))?;
                 let last = Arc::new(Stored::new(key, revision, before.object.clone()).written_by(by));
                 (last.clone(), Change::Delete { before, last })
             }

@@ -20,7 +20,7 @@ pub(crate) struct Compaction {
 impl MemoryStore {
     /// Creates a store with the state of a database.
     pub(crate) fn with_state(state: State) -> Self {
-        Self::with(state, None)
+        Self::from_parts(state, None)
     }
 
     /// Shares equal parts between new objects and stored ones, to save memory.
@@ -29,30 +29,30 @@ impl MemoryStore {
     }
 
     /// Returns the current state, as the base for the next one.
-    pub(crate) fn present(&self) -> CurrentState {
-        self.shared.state.read().now.clone()
+    pub(crate) fn current_state(&self) -> CurrentState {
+        self.shared.state.read().current.clone()
     }
 
     /// Publishes the next state with the changes that led to it.
     pub(crate) fn publish(&self, next: CurrentState, changes: Vec<TimedChange>) {
-        let (after, concerned) = {
+        let (after, topics) = {
             let mut state = self.shared.state.write();
-            let before = state.now.revision;
-            state.follow(next, changes);
-            (state.now.revision, state.topics_since(before))
+            let before = state.current.revision;
+            state.advance(next, changes);
+            (state.current.revision, state.topics_since(before))
         };
-        self.shared.newest.ring(after.0, &concerned);
+        self.shared.newest.notify(after.0, &topics);
     }
 
     /// Returns the newest published revision.
     pub(crate) fn revision(&self) -> Revision {
-        self.shared.state.read().now.revision
+        self.shared.state.read().current.revision
     }
 
     /// Replaces the whole state. Watches that need compacted changes get an error.
     #[cfg(feature = "postgres")]
     pub(crate) fn replace_state(&self, state: State) {
-        let newest = state.now.revision;
+        let newest = state.current.revision;
         *self.shared.state.write() = state;
         self.shared.newest.notify_all(newest.0);
     }
@@ -60,7 +60,7 @@ impl MemoryStore {
     /// Returns the effect of a compaction, or `None` if there is none.
     pub(crate) fn compaction(&self, before: Revision) -> Option<Compaction> {
         let state = self.shared.state.read();
-        let oldest = before.min(state.now.revision);
+        let oldest = before.min(state.current.revision);
         if oldest <= state.oldest {
             return None;
         }
@@ -69,7 +69,7 @@ impl MemoryStore {
     }
 
     /// Records the metrics of a batch.
-    pub(crate) fn count(&self, answers: &[Result<Committed, Rejected>], took: Duration) {
-        self.shared.figures.commit(answers, took);
+    pub(crate) fn record_commit(&self, results: &[Result<Committed, Rejected>], elapsed: Duration) {
+        self.shared.metrics.record_commit(results, elapsed);
     }
 }

@@ -7,7 +7,7 @@ use super::InitialState;
 use super::current_state::CurrentState;
 use super::state::State;
 use crate::keys::{KeyError, KeyRing};
-use crate::lines::{JournalError, Lines, Reader};
+use crate::lines::{JournalError, LineFile, Reader};
 use crate::migration_backup::save_before_migration;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -64,11 +64,11 @@ struct Line {
 /// An open journal.
 #[derive(Debug)]
 pub(super) struct Journal {
-    lines: Lines,
+    lines: LineFile,
     /// Lines of the current batch.
     buffer: Vec<u8>,
     /// Length of the last snapshot in bytes.
-    snapshot: u64,
+    snapshot_bytes: u64,
     keys: KeyRing,
 }
 
@@ -76,34 +76,34 @@ impl Journal {
     /// Opens or creates the file and returns the state that it contains.
     pub(super) fn open(path: &Path, keys: KeyRing) -> Result<(Self, State), JournalError> {
         // Format 1, with Secrets in plain text.
-        let is_former = is_plain(path);
-        let (lines, state) = Lines::open(path, |lines| state(lines, &keys))?;
-        if is_former {
+        let is_old_format = is_plain(path);
+        let (lines, state) = LineFile::open(path, |lines| read_state(lines, &keys))?;
+        if is_old_format {
             save_before_migration(&InitialState(state.clone()), &keys, (path, FORMAT - 1))?;
         }
         Ok((Self::rewritten(lines, keys, &state)?, state))
     }
 
     /// Creates the file with an initial state.
-    pub(super) fn begin(path: &Path, keys: KeyRing, state: &State) -> Result<Self, JournalError> {
-        let (lines, ()) = Lines::open(path, |_| Ok(()))?;
+    pub(super) fn create(path: &Path, keys: KeyRing, state: &State) -> Result<Self, JournalError> {
+        let (lines, ()) = LineFile::open(path, |_| Ok(()))?;
         Self::rewritten(lines, keys, state)
     }
 
-    fn rewritten(lines: Lines, keys: KeyRing, state: &State) -> Result<Self, JournalError> {
+    fn rewritten(lines: LineFile, keys: KeyRing, state: &State) -> Result<Self, JournalError> {
         keys.ready()?;
-        let mut journal = Journal { lines, buffer: Vec::new(), snapshot: 0, keys };
+        let mut journal = Journal { lines, buffer: Vec::new(), snapshot_bytes: 0, keys };
         journal.rewrite(state)?;
         Ok(journal)
     }
 
     /// Returns an error if the journal accepts no writes.
-    pub(super) fn usable(&self) -> Result<(), StoreError> {
-        self.lines.usable().map_err(StoreError::Unavailable)
+    pub(super) fn check_writable(&self) -> Result<(), StoreError> {
+        self.lines.check_writable().map_err(StoreError::Unavailable)
     }
 
     /// Adds a transaction to the current batch.
-    pub(super) fn note(&mut self, committed: &Committed, time: Time, request: Option<RequestId>) {
+    pub(super) fn push(&mut self, committed: &Committed, time: Time, request: Option<RequestId>) {
         let Some(first) = committed.results.first() else { return };
         let head = format!("{{\"revision\":{},\"time\":{}", first.revision, time.micros());
         self.buffer.extend_from_slice(head.as_bytes());
@@ -115,7 +115,7 @@ impl Journal {
             if n > 0 {
                 self.buffer.push(b',');
             }
-            entry(&mut self.buffer, Some(&self.keys), stored, committed.removed.get(n).copied().unwrap_or(false));
+            write_entry(&mut self.buffer, Some(&self.keys), stored, committed.removed.get(n).copied().unwrap_or(false));
         }
         self.buffer.extend_from_slice(b"]}\n");
     }
@@ -131,16 +131,16 @@ impl Journal {
     }
 
     /// Writes a new term.
-    pub(super) fn note_term(&mut self, term: u64) -> Result<(), StoreError> {
-        self.usable()?;
+    pub(super) fn write_term(&mut self, term: u64) -> Result<(), StoreError> {
+        self.check_writable()?;
         self.buffer.extend_from_slice(format!("{{\"term\":{term}}}\n").as_bytes());
         self.write()
     }
 
     /// Rewrites the journal if it has grown long.
     pub(super) fn compact(&mut self, state: &State) -> Result<(), StoreError> {
-        self.usable()?;
-        if self.lines.length() < MIN_REWRITE_BYTES.max(self.snapshot * 4) {
+        self.check_writable()?;
+        if self.lines.length() < MIN_REWRITE_BYTES.max(self.snapshot_bytes * 4) {
             return Ok(());
         }
         self.rewrite(state).map_err(|error| StoreError::Unavailable(format!("{error}: the journal was not compacted")))
@@ -148,33 +148,33 @@ impl Journal {
 
     /// Rewrites the journal with Secrets encrypted by a new key.
     pub(super) fn rotate_keys(&mut self, state: &State) -> Result<(), StoreError> {
-        self.usable()?;
+        self.check_writable()?;
         self.keys.rotate().map_err(|error| StoreError::Unavailable(error.to_string()))?;
         self.rewrite(state).map_err(|error| StoreError::Unavailable(error.to_string()))
     }
 
     fn rewrite(&mut self, state: &State) -> Result<(), JournalError> {
-        let objects = state.now.objects().count();
+        let objects = state.current.objects().count();
         let mut text = format!(
             "{{\"format\":{FORMAT},\"revision\":{},\"term\":{},\"time\":{},\"objects\":{objects}}}\n",
-            state.now.revision,
-            state.now.term,
-            state.now.time.micros()
+            state.current.revision,
+            state.current.term,
+            state.current.time.micros()
         )
         .into_bytes();
-        for stored in state.now.objects() {
-            entry(&mut text, Some(&self.keys), stored, false);
+        for stored in state.current.objects() {
+            write_entry(&mut text, Some(&self.keys), stored, false);
             text.push(b'\n');
         }
         self.lines.replace(&text)?;
-        self.snapshot = self.lines.length();
+        self.snapshot_bytes = self.lines.length();
         Ok(())
     }
 }
 
 /// Writes an object or its deletion as an [`Entry`]. Secrets are in plain text only if there are no
 /// keys.
-pub(super) fn entry(buffer: &mut Vec<u8>, keys: Option<&KeyRing>, stored: &Stored, removed: bool) {
+pub(super) fn write_entry(buffer: &mut Vec<u8>, keys: Option<&KeyRing>, stored: &Stored, removed: bool) {
     let text = |buffer: &mut Vec<u8>, name: &str, value: &str| {
         buffer.extend_from_slice(name.as_bytes());
         serde_json::to_writer(buffer, value).expect("strings always serialize to JSON");
@@ -197,11 +197,11 @@ pub(super) fn entry(buffer: &mut Vec<u8>, keys: Option<&KeyRing>, stored: &Store
 }
 
 /// Restores the state from a journal.
-fn state(lines: &mut Reader<'_>, keys: &KeyRing) -> Result<State, JournalError> {
+fn read_state(lines: &mut Reader<'_>, keys: &KeyRing) -> Result<State, JournalError> {
     let Some(first) = lines.line()? else { return Ok(State::default()) };
     let header: Header = serde_json::from_str(&first).map_err(|e| lines.damaged(e))?;
-    lines.format(header.format, FORMAT)?;
-    let mut now = CurrentState::default();
+    lines.check_format(header.format, FORMAT)?;
+    let mut current = CurrentState::default();
     for _ in 0..header.objects {
         let line = lines.line()?.ok_or_else(|| lines.damaged("truncated snapshot"))?;
         let entry: Entry = serde_json::from_str(&line).map_err(|e| lines.damaged(e))?;
@@ -209,10 +209,11 @@ fn state(lines: &mut Reader<'_>, keys: &KeyRing) -> Result<State, JournalError> 
         let (key, object) = decode(lines, keys, entry)?;
         let object = object.ok_or_else(|| lines.damaged("a snapshot cannot contain deletions"))?;
         let revision = object.meta().resource_version;
-        now.insert(Stored::new(key, revision, object).written_by(&by));
+        current.insert(Stored::new(key, revision, object).written_by(&by));
     }
-    (now.revision, now.term, now.time) = (Revision(header.revision), header.term, Time::from_micros(header.time));
-    let mut state = State::restored(now);
+    (current.revision, current.term, current.time) =
+        (Revision(header.revision), header.term, Time::from_micros(header.time));
+    let mut state = State::restored(current);
     while let Some(line) = lines.line()? {
         let line: Line = serde_json::from_str(&line).map_err(|e| lines.damaged(e))?;
         replay(lines, keys, &mut state, line)?;
@@ -222,11 +223,11 @@ fn state(lines: &mut Reader<'_>, keys: &KeyRing) -> Result<State, JournalError> 
 
 fn replay(lines: &Reader<'_>, keys: &KeyRing, state: &mut State, line: Line) -> Result<(), JournalError> {
     if let Some(term) = line.term {
-        state.now.term = term;
+        state.current.term = term;
         return Ok(());
     }
-    if line.revision != state.now.revision.0 + 1 {
-        let expected = state.now.revision.0 + 1;
+    if line.revision != state.current.revision.0 + 1 {
+        let expected = state.current.revision.0 + 1;
         return Err(lines.damaged(format!("revision {} instead of {expected}", line.revision)));
     }
     let mut ops = Vec::with_capacity(line.ops.len());
@@ -245,7 +246,7 @@ fn replay(lines: &Reader<'_>, keys: &KeyRing, state: &mut State, line: Line) -> 
 
 fn decode(lines: &Reader<'_>, keys: &KeyRing, entry: Entry) -> Result<(Key, Option<Object>), JournalError> {
     entry.read(Some(keys)).map_err(|unreadable| match unreadable {
-        DecodeError::Wrong(what) => lines.damaged(what),
+        DecodeError::Invalid(reason) => lines.damaged(reason),
         DecodeError::Sealed(error) => error.into(),
     })
 }
@@ -254,7 +255,7 @@ fn decode(lines: &Reader<'_>, keys: &KeyRing, entry: Entry) -> Result<(Key, Opti
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DecodeError {
     #[error("{0}")]
-    Wrong(String),
+    Invalid(String),
     #[error(transparent)]
     Sealed(#[from] KeyError),
 }
@@ -263,12 +264,12 @@ impl Entry {
     /// Returns the key and the object, or `None` for a deletion.
     pub(super) fn read(self, keys: Option<&KeyRing>) -> Result<(Key, Option<Object>), DecodeError> {
         let kind = Kind::ALL.iter().copied().find(|k| k.info().kind == self.kind);
-        let kind = kind.ok_or_else(|| DecodeError::Wrong(format!("unknown kind {:?}", self.kind)))?;
+        let kind = kind.ok_or_else(|| DecodeError::Invalid(format!("unknown kind {:?}", self.kind)))?;
         let key = Key::new(kind, &self.namespace, &self.name);
         let Some(written) = self.object else { return Ok((key, None)) };
         let written = written.get().as_bytes();
         let json = keys.map_or(Ok(Cow::Borrowed(written)), |keys| keys.unseal(&key, written))?;
-        let object = Object::decode(kind, &json).map_err(|error| DecodeError::Wrong(error.to_string()))?;
+        let object = Object::decode(kind, &json).map_err(|error| DecodeError::Invalid(error.to_string()))?;
         Ok((key, Some(object)))
     }
 }
@@ -308,7 +309,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_answered_is_there_again() {
+    async fn acknowledged_writes_survive_reopening() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("journal");
         let store = MemoryStore::open(&path).expect("a new journal");
@@ -328,14 +329,14 @@ mod tests {
             let again = MemoryStore::open(&path).expect("a whole journal");
             assert_eq!(names(&again).await, ["b@2 by me"]);
             assert_eq!(again.head().await.expect("head").revision, Revision(3));
-            assert_eq!(again.shared.state.read().now.term, 4);
+            assert_eq!(again.shared.state.read().current.term, 4);
         }
         let again = MemoryStore::open(&path).expect("a whole journal");
         assert_eq!(put(&again, "c").await, Revision(4));
     }
 
     #[tokio::test]
-    async fn what_could_not_be_written_has_not_happened() {
+    async fn failed_write_is_rolled_back() {
         let dir = tempfile::tempdir().expect("a directory");
         let store = MemoryStore::open(&dir.path().join("journal")).expect("a new journal");
         put(&store, "a").await;
@@ -351,11 +352,11 @@ mod tests {
             by: Str::default(),
         };
         assert!(matches!(store.commit(vec![gone()]).await, Err(StoreError::Unavailable(_))));
-        assert_eq!(names(&store).await, ["a@1 by me"], "readers see what was before");
+        assert_eq!(names(&store).await, ["a@1 by me"], "readers see the previous state");
         assert_eq!(store.head().await.expect("head").revision, Revision(1));
         {
             let mut held = journal.lock();
-            (held.lines.file, held.lines.broken) = (writable, None);
+            (held.lines.file, held.lines.failure) = (writable, None);
         }
         assert_eq!(put(&store, "b").await, Revision(2), "and it goes on where it was");
     }

@@ -19,7 +19,7 @@ const WATCHERS: Family<'_> = Family::gauge("steersman_store_watchers", "Number o
 
 /// Counters of a store.
 #[derive(Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct StoreMetrics {
     pub(super) commits: Histogram,
     pub(super) applied: Counter,
     pub(super) rejected: Counter,
@@ -27,13 +27,13 @@ pub(crate) struct Figures {
     pub(super) watchers: Gauge,
 }
 
-impl Figures {
+impl StoreMetrics {
     /// Records a committed batch of transactions.
-    pub(crate) fn commit(&self, answers: &[Result<Committed, Rejected>], took: Duration) {
-        let applied = answers.iter().filter(|answer| answer.is_ok()).count();
+    pub(crate) fn record_commit(&self, results: &[Result<Committed, Rejected>], elapsed: Duration) {
+        let applied = results.iter().filter(|result| result.is_ok()).count();
         self.applied.add(applied as u64);
-        self.rejected.add((answers.len() - applied) as u64);
-        self.commits.took(took);
+        self.rejected.add((results.len() - applied) as u64);
+        self.commits.took(elapsed);
     }
 }
 
@@ -41,24 +41,24 @@ impl Meter for MemoryStore {
     fn read(&self, page: &mut dyn Page) {
         let (objects, revision, oldest) = {
             let state = self.shared.state.read();
-            (state.now.sizes(), state.now.revision, state.oldest)
+            (state.current.sizes(), state.current.revision, state.oldest)
         };
-        let figures = &self.shared.figures;
+        let metrics = &self.shared.metrics;
         page.family(&OBJECTS, &mut |series| {
             for (kind, count) in &objects {
                 series.put(&[("resource", &kind.qualified_plural())], Value::Count(*count as u64));
             }
         });
-        page.family(&COMMITS, &mut |series| series.put(&[], Value::Spread(&figures.commits.spread())));
+        page.family(&COMMITS, &mut |series| series.put(&[], Value::Spread(&metrics.commits.spread())));
         page.family(&TRANSACTIONS, &mut |series| {
-            series.put(&[("result", "applied")], Value::Count(figures.applied.get()));
-            series.put(&[("result", "rejected")], Value::Count(figures.rejected.get()));
+            series.put(&[("result", "applied")], Value::Count(metrics.applied.get()));
+            series.put(&[("result", "rejected")], Value::Count(metrics.rejected.get()));
         });
         for (family, count) in [
             (&REVISION, revision.0),
             (&OLDEST, oldest.0),
-            (&COMPACTIONS, figures.compactions.get()),
-            (&WATCHERS, figures.watchers.get()),
+            (&COMPACTIONS, metrics.compactions.get()),
+            (&WATCHERS, metrics.watchers.get()),
         ] {
             page.family(family, &mut |series| series.put(&[], Value::Count(count)));
         }

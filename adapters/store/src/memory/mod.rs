@@ -48,7 +48,7 @@ pub struct InitialState(pub(crate) State);
 impl InitialState {
     /// Returns the term of the last leader that wrote to the source.
     pub fn term(&self) -> u64 {
-        self.0.now.term
+        self.0.current.term
     }
 }
 
@@ -66,11 +66,11 @@ struct Shared {
     /// revisions.
     journal: Option<Mutex<Journal>>,
     newest: Signal,
-    /// Whether this copy no longer receives changes, although the data may change elsewhere.
+    /// True if this copy no longer receives changes, although the data may change elsewhere.
     closed: AtomicBool,
     /// Deduplication of equal parts of objects.
     sharing: Mutex<Sharing>,
-    figures: meter::Figures,
+    metrics: meter::StoreMetrics,
 }
 
 impl Default for MemoryStore {
@@ -82,7 +82,7 @@ impl Default for MemoryStore {
 impl MemoryStore {
     /// Creates an empty store at revision 0.
     pub fn new() -> Self {
-        Self::with(State::default(), None)
+        Self::from_parts(State::default(), None)
     }
 
     /// Opens the store in a journal file, and creates the file if it does not exist. All
@@ -103,19 +103,19 @@ impl MemoryStore {
     /// As [`MemoryStore::open`].
     pub fn open_with(path: &Path, keys: KeyRing) -> Result<Self, JournalError> {
         let (journal, state) = Journal::open(path, keys)?;
-        Ok(Self::with(state, Some(journal)))
+        Ok(Self::from_parts(state, Some(journal)))
     }
 
     /// Creates a store with a new journal and this initial content.
     ///
     /// # Errors
     /// As [`MemoryStore::open`], and if the journal already exists.
-    pub fn open_from(path: &Path, keys: KeyRing, beginning: InitialState) -> Result<Self, JournalError> {
+    pub fn open_from(path: &Path, keys: KeyRing, initial: InitialState) -> Result<Self, JournalError> {
         if path.exists() {
             return Err(JournalError::Occupied { path: path.to_owned() });
         }
-        let journal = Journal::begin(path, keys, &beginning.0)?;
-        Ok(Self::with(beginning.0, Some(journal)))
+        let journal = Journal::create(path, keys, &initial.0)?;
+        Ok(Self::from_parts(initial.0, Some(journal)))
     }
 
     /// Returns the content of this store, including its history, as the initial content of another
@@ -137,14 +137,14 @@ impl MemoryStore {
     /// Ends all watches, since this copy receives no more changes. Reads still work.
     pub fn close(&self) {
         self.shared.closed.store(true, Ordering::Release);
-        self.shared.newest.notify_all(self.shared.state.read().now.revision.0);
+        self.shared.newest.notify_all(self.shared.state.read().current.revision.0);
     }
 
-    fn with(state: State, journal: Option<Journal>) -> Self {
-        let newest = Signal::new(state.now.revision.0);
+    fn from_parts(state: State, journal: Option<Journal>) -> Self {
+        let newest = Signal::new(state.current.revision.0);
         let (state, journal) = (RwLock::new(state), journal.map(Mutex::new));
-        let (closed, sharing, figures) = (AtomicBool::new(false), Mutex::default(), meter::Figures::default());
-        let shared = Shared { state, journal, newest, closed, sharing, figures };
+        let (closed, sharing, metrics) = (AtomicBool::new(false), Mutex::default(), meter::StoreMetrics::default());
+        let shared = Shared { state, journal, newest, closed, sharing, metrics };
         MemoryStore { shared: Arc::new(shared) }
     }
 
@@ -160,61 +160,61 @@ impl MemoryStore {
 
     /// Never waits. The port is asynchronous only for other stores.
     fn commit_now(&self, mut txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
-        let (began, figures) = (Instant::now(), &self.shared.figures);
+        let (started, metrics) = (Instant::now(), &self.shared.metrics);
         self.share(&mut txns);
-        let (answers, concerned, after) = {
+        let (results, topics, after) = {
             let mut state = self.shared.state.write();
             let mut journal = self.shared.journal.as_ref().map(|j| j.lock());
             if let Some(journal) = &journal {
-                journal.usable()?;
+                journal.check_writable()?;
             }
-            let before = state.now.revision;
-            let mut answers = Vec::with_capacity(txns.len());
+            let before = state.current.revision;
+            let mut results = Vec::with_capacity(txns.len());
             for txn in txns {
-                let answer = state.apply(txn);
-                if let (Ok(committed), Some(journal)) = (&answer, &mut journal) {
-                    journal.note(committed, state.now.time, state.now.requests.at(committed.revision()));
+                let result = state.apply(txn);
+                if let (Ok(committed), Some(journal)) = (&result, &mut journal) {
+                    journal.push(committed, state.current.time, state.current.requests.at(committed.revision()));
                 }
-                answers.push(answer);
+                results.push(result);
             }
             if let Some(Err(error)) = journal.as_mut().map(|journal| journal.write()) {
                 // No reader has seen the change, since the lock is still held.
                 state.revert(before);
                 return Err(error);
             }
-            let after = state.now.revision;
-            (answers, state.topics_since(before), (after > before).then_some(after))
+            let after = state.current.revision;
+            (results, state.topics_since(before), (after > before).then_some(after))
         };
         if let Some(after) = after {
             // Called after the lock is released. Watchers read under the lock, so they never see a
             // partial transaction.
-            self.shared.newest.ring(after.0, &concerned);
+            self.shared.newest.notify(after.0, &topics);
         }
-        figures.commit(&answers, began.elapsed());
-        Ok(answers)
+        metrics.record_commit(&results, started.elapsed());
+        Ok(results)
     }
 
     fn compact_now(&self, before: Revision) -> Result<Revision, StoreError> {
         let mut state = self.shared.state.write();
         state.compact(before);
-        let (oldest, newest) = (state.oldest, state.now.revision);
+        let (oldest, newest) = (state.oldest, state.current.revision);
         if let Some(journal) = &self.shared.journal {
             journal.lock().compact(&state)?;
         }
         drop(state);
-        self.shared.figures.compactions.inc();
+        self.shared.metrics.compactions.inc();
         // Watchers of everything that have fallen behind get the error now, not at the next change.
         // Watchers of one kind or node have missed only changes for which they were already
         // notified.
-        self.shared.newest.ring(newest.0, &BTreeSet::new());
+        self.shared.newest.notify(newest.0, &BTreeSet::new());
         Ok(oldest)
     }
 
     fn set_term_now(&self, term: u64) -> Result<(), StoreError> {
         let mut state = self.shared.state.write();
-        state.now.term = state.now.term.max(term);
+        state.current.term = state.current.term.max(term);
         match &self.shared.journal {
-            Some(journal) => journal.lock().note_term(state.now.term),
+            Some(journal) => journal.lock().write_term(state.current.term),
             None => Ok(()),
         }
     }
@@ -231,8 +231,8 @@ impl Store for MemoryStore {
         match at {
             None => Ok(state.current(key).cloned()),
             Some(at) => {
-                state.readable(at)?;
-                Ok(state.past(key, at))
+                state.check_readable(at)?;
+                Ok(state.get_at(key, at))
             }
         }
     }
@@ -241,7 +241,7 @@ impl Store for MemoryStore {
         let snapshot = {
             let state = self.shared.state.read();
             if let Some(at) = query.at {
-                state.readable(at)?;
+                state.check_readable(at)?;
             }
             state.snapshot(&query)
         };
@@ -249,13 +249,13 @@ impl Store for MemoryStore {
     }
 
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {
-        self.shared.state.read().readable(after)?;
+        self.shared.state.read().check_readable(after)?;
         Ok(Box::new(watch::Watcher::new(self.shared.clone(), scope, after)))
     }
 
     async fn head(&self) -> Result<Head, StoreError> {
         let state = self.shared.state.read();
-        Ok(Head { revision: state.now.revision, oldest: state.oldest })
+        Ok(Head { revision: state.current.revision, oldest: state.oldest })
     }
 
     async fn compact(&self, before: Revision) -> Result<Revision, StoreError> {
@@ -296,7 +296,7 @@ mod tests {
     /// A watch is not woken for changes outside its scope, and a compaction while it sleeps loses
     /// nothing.
     #[tokio::test]
-    async fn watches_sleep_while_nothing_happens_to_what_they_watch() {
+    async fn watches_are_not_woken_by_changes_out_of_scope() {
         use steersman_domain::ports::Change;
         use steersman_domain::{ConfigMap, Kind, Object, Pod, Resource as _, Str};
         let store = MemoryStore::new();
@@ -310,7 +310,7 @@ mod tests {
             (pod.metadata.name, pod.spec.node_name) = (name.into(), node.into());
             put(Pod::into_object(pod.clone().into()), pod.key()).await
         };
-        let woken = Arc::new(Woken(AtomicU32::new(0)));
+        let woken = Arc::new(WakeCounter(AtomicU32::new(0)));
         let waker = Waker::from(woken.clone());
         let poll = |watch: &mut Box<dyn WatchStream>| match std::pin::pin!(watch.next())
             .poll(&mut Context::from_waker(&waker))
@@ -343,9 +343,9 @@ mod tests {
         assert!(matches!(of_node.next().await, Err(StoreError::Compacted { .. })));
     }
 
-    struct Woken(AtomicU32);
+    struct WakeCounter(AtomicU32);
 
-    impl Wake for Woken {
+    impl Wake for WakeCounter {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }

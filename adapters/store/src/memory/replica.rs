@@ -4,7 +4,7 @@
 //! replaces the whole state at once. The order of transactions is decided elsewhere.
 
 use super::current_state::CurrentState;
-use super::journal::{Entry, entry};
+use super::journal::{Entry, write_entry};
 use super::state::State;
 use super::{InitialState, MemoryStore};
 use crate::keys::KeyRing;
@@ -18,7 +18,7 @@ use steersman_domain::{Revision, Stored, Time};
 const FORMAT: u32 = 1;
 
 /// Number of past changes to copy per lock: commits wait for less than a millisecond.
-const STEP: usize = 1024;
+const CHANGES_PER_LOCK: usize = 1024;
 
 /// A state that only a log changes. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -49,19 +49,19 @@ impl Replica {
 
     /// Returns the newest revision.
     pub fn revision(&self) -> Revision {
-        self.view.shared.state.read().now.revision
+        self.view.shared.state.read().current.revision
     }
 
     /// Returns a snapshot of the current state. Later transactions do not change it.
     pub fn snapshot(&self) -> ReplicaSnapshot {
         let state = self.view.shared.state.read();
-        ReplicaSnapshot { now: state.now.clone(), oldest: state.oldest, view: self.view.clone() }
+        ReplicaSnapshot { current: state.current.clone(), oldest: state.oldest, view: self.view.clone() }
     }
 
     /// Replaces the whole state with a restored snapshot. Watches continue if the snapshot's
     /// history contains all changes that they have not seen. Otherwise they get a compaction error.
     pub fn replace(&self, restored: SnapshotReader) {
-        let newest = restored.state.now.revision;
+        let newest = restored.state.current.revision;
         *self.view.shared.state.write() = restored.state;
         self.view.shared.newest.notify_all(newest.0);
     }
@@ -69,23 +69,23 @@ impl Replica {
 
 impl From<InitialState> for Replica {
     /// Creates a state with the content of another store.
-    fn from(beginning: InitialState) -> Self {
-        Replica { view: MemoryStore::with(beginning.0, None) }
+    fn from(initial: InitialState) -> Self {
+        Replica { view: MemoryStore::from_parts(initial.0, None) }
     }
 }
 
 /// Two replicas are equal if all readers of the current state see the same.
 impl PartialEq for Replica {
     fn eq(&self, other: &Self) -> bool {
-        let (own, others) = (self.snapshot(), other.snapshot());
-        own.now == others.now
+        let (ours, theirs) = (self.snapshot(), other.snapshot());
+        ours.current == theirs.current
     }
 }
 
 /// Snapshot of a state.
 #[derive(Clone, Debug)]
 pub struct ReplicaSnapshot {
-    now: CurrentState,
+    current: CurrentState,
     oldest: Revision,
     view: MemoryStore,
 }
@@ -107,7 +107,7 @@ struct Header {
 
 /// A change in the history.
 #[derive(Deserialize)]
-struct Past {
+struct HistoryLine {
     time: i64,
     /// ID of the request, if this is its last change.
     request: Option<u64>,
@@ -117,7 +117,7 @@ struct Past {
 impl ReplicaSnapshot {
     /// Returns the newest revision in the snapshot.
     pub fn revision(&self) -> Revision {
-        self.now.revision
+        self.current.revision
     }
 
     /// Writes the snapshot as lines of JSON, without line breaks. The first line contains the
@@ -126,41 +126,41 @@ impl ReplicaSnapshot {
     /// # Errors
     /// Errors of `line`.
     pub fn write(&self, keys: Option<&KeyRing>, mut line: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-        let (oldest, past) = self.past();
+        let (oldest, history) = self.history();
         // An object at the oldest revision still exists, or was replaced later.
-        let replaced = past.iter().filter_map(|(_, change)| match change {
+        let replaced = history.iter().filter_map(|(_, change)| match change {
             Change::Put { before, .. } => before.as_ref(),
             Change::Delete { before, .. } => Some(before),
         });
-        let first = self.now.objects().chain(replaced).filter(|stored| stored.revision <= oldest);
+        let first = self.current.objects().chain(replaced).filter(|stored| stored.revision <= oldest);
         let time = self.view.shared.state.read().time_of(oldest);
         // After a concurrent compaction the time of the oldest revision is unknown. The time of the
         // newest one is not earlier.
-        let time = time.unwrap_or(self.now.time).min(self.now.time);
+        let time = time.unwrap_or(self.current.time).min(self.current.time);
         let header = format!(
             "{{\"format\":{FORMAT},\"oldest\":{oldest},\"time\":{},\"term\":{},\"newest\":{},\"objects\":{}}}",
             time.micros(),
-            self.now.term,
-            self.now.revision,
+            self.current.term,
+            self.current.revision,
             first.clone().count()
         );
         line(header.as_bytes())?;
         let mut text = Vec::new();
         for stored in first {
             text.clear();
-            entry(&mut text, keys, stored, false);
+            write_entry(&mut text, keys, stored, false);
             line(&text)?;
         }
-        for (time, change) in &past {
+        for (time, change) in &history {
             text.clear();
             text.extend_from_slice(format!("{{\"time\":{},", time.micros()).as_bytes());
-            if let Some(request) = self.now.requests.at(change.revision()) {
+            if let Some(request) = self.current.requests.at(change.revision()) {
                 text.extend_from_slice(format!("\"request\":{},", request.get()).as_bytes());
             }
             text.extend_from_slice(b"\"change\":");
             match change {
-                Change::Put { after, .. } => entry(&mut text, keys, after, false),
-                Change::Delete { last, .. } => entry(&mut text, keys, last, true),
+                Change::Put { after, .. } => write_entry(&mut text, keys, after, false),
+                Change::Delete { last, .. } => write_entry(&mut text, keys, last, true),
             }
             text.push(b'}');
             line(&text)?;
@@ -169,24 +169,24 @@ impl ReplicaSnapshot {
     }
 
     /// Returns the oldest readable revision, and the changes from it to this snapshot.
-    fn past(&self) -> (Revision, Vec<(Time, Change)>) {
-        let (mut oldest, mut past) = (self.oldest, Vec::new());
+    fn history(&self) -> (Revision, Vec<(Time, Change)>) {
+        let (mut oldest, mut history) = (self.oldest, Vec::new());
         let mut cursor = oldest;
-        while cursor < self.now.revision {
+        while cursor < self.current.revision {
             let state = self.view.shared.state.read();
             if cursor < state.oldest {
                 // A compaction has run in the meantime, so the remaining history starts later.
-                past.clear();
-                oldest = state.oldest.min(self.now.revision);
+                history.clear();
+                oldest = state.oldest.min(self.current.revision);
                 cursor = oldest;
                 continue;
             }
-            let (changes, complete) = state.changes(&Scope::default(), cursor, STEP);
-            let own = changes.into_iter().take_while(|change| change.revision() <= self.now.revision);
-            past.extend(own.map(|change| (state.time_of(change.revision()).unwrap_or_default(), change)));
+            let (changes, complete) = state.changes(&Scope::default(), cursor, CHANGES_PER_LOCK);
+            let included = changes.into_iter().take_while(|change| change.revision() <= self.current.revision);
+            history.extend(included.map(|change| (state.time_of(change.revision()).unwrap_or_default(), change)));
             cursor = complete;
         }
-        (oldest, past)
+        (oldest, history)
     }
 }
 
@@ -197,7 +197,7 @@ pub struct SnapshotReader {
     state: State,
     sharing: Sharing,
     /// Number of missing objects of the oldest revision; `None` before the first line.
-    due: Option<usize>,
+    objects_left: Option<usize>,
     newest: Revision,
 }
 
@@ -210,41 +210,42 @@ impl SnapshotReader {
     /// Reads the next line.
     ///
     /// # Errors
-    /// Why the line is invalid.
+    /// If the line is invalid.
     pub fn read_line(&mut self, line: &[u8]) -> Result<(), String> {
-        match self.due {
-            None => self.begin(line),
-            Some(0) => self.follow(line),
-            Some(due) => {
-                self.due = Some(due - 1);
+        match self.objects_left {
+            None => self.read_header(line),
+            Some(0) => self.read_change(line),
+            Some(objects_left) => {
+                self.objects_left = Some(objects_left - 1);
                 let entry: Entry = read(line)?;
                 let by = entry.by.clone();
                 let (key, object) = entry.read(self.keys.as_ref()).map_err(|error| error.to_string())?;
                 let mut object = object.ok_or("a snapshot starts with objects, not with deletions")?;
                 self.sharing.share(&mut object);
                 let revision = object.meta().resource_version;
-                self.state.now.insert(Stored::new(key, revision, object).written_by(&by));
+                self.state.current.insert(Stored::new(key, revision, object).written_by(&by));
                 Ok(())
             }
         }
     }
 
-    fn begin(&mut self, line: &[u8]) -> Result<(), String> {
+    fn read_header(&mut self, line: &[u8]) -> Result<(), String> {
         let header: Header = read(line)?;
         if header.format != FORMAT {
             return Err(format!("the snapshot has format {}, but this version reads {FORMAT}", header.format));
         }
-        let mut now = CurrentState::default();
-        (now.revision, now.term, now.time) = (Revision(header.oldest), header.term, Time::from_micros(header.time));
-        self.state = State::restored(now);
-        (self.due, self.newest) = (Some(header.objects), Revision(header.newest));
+        let mut current = CurrentState::default();
+        (current.revision, current.term, current.time) =
+            (Revision(header.oldest), header.term, Time::from_micros(header.time));
+        self.state = State::restored(current);
+        (self.objects_left, self.newest) = (Some(header.objects), Revision(header.newest));
         Ok(())
     }
 
-    fn follow(&mut self, line: &[u8]) -> Result<(), String> {
-        let past: Past = read(line)?;
-        let by = past.change.by.clone();
-        let (key, object) = past.change.read(self.keys.as_ref()).map_err(|error| error.to_string())?;
+    fn read_change(&mut self, line: &[u8]) -> Result<(), String> {
+        let record: HistoryLine = read(line)?;
+        let by = record.change.by.clone();
+        let (key, object) = record.change.read(self.keys.as_ref()).map_err(|error| error.to_string())?;
         let op = match object {
             Some(mut object) => {
                 self.sharing.share(&mut object);
@@ -252,20 +253,22 @@ impl SnapshotReader {
             }
             None => Op::Delete(key),
         };
-        let preconditions = past.request.map(|request| Precondition::Once(RequestId::new(request)));
+        let preconditions = record.request.map(|request| Precondition::Once(RequestId::new(request)));
         let preconditions = preconditions.into_iter().collect();
-        let txn = Txn { preconditions, ops: vec![op], at: Time::from_micros(past.time), by };
+        let txn = Txn { preconditions, ops: vec![op], at: Time::from_micros(record.time), by };
         self.state.apply(txn).map(drop).map_err(|rejected| rejected.to_string())
     }
 
     /// Returns the restored state if it is complete.
     ///
     /// # Errors
-    /// What is missing.
+    /// If the snapshot is incomplete.
     pub fn finished(self) -> Result<Self, String> {
-        match self.due {
-            Some(0) if self.state.now.revision == self.newest => Ok(self),
-            _ => Err(format!("the snapshot ends at revision {} instead of {}", self.state.now.revision, self.newest)),
+        match self.objects_left {
+            Some(0) if self.state.current.revision == self.newest => Ok(self),
+            _ => {
+                Err(format!("the snapshot ends at revision {} instead of {}", self.state.current.revision, self.newest))
+            }
         }
     }
 }
@@ -307,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_image_loses_nothing_that_can_be_read() {
+    async fn snapshot_preserves_all_readable_state() {
         for seed in 0..5 {
             // Each opening restores the snapshot of the previous one.
             let last = std::cell::RefCell::new(Replica::default());
@@ -323,7 +326,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_image_is_of_its_moment_and_of_what_is_retained() {
+    async fn snapshot_is_point_in_time_with_retained_history() {
         let replica = Replica::default();
         for number in 0..3000 {
             put(&replica, &format!("{}", number % 10));
@@ -340,7 +343,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn watchers_go_on_or_learn_what_they_have_missed() {
+    async fn watches_continue_or_report_compaction_after_restore() {
         let (ahead, behind) = (Replica::default(), Replica::default());
         let first = put(&behind, "a");
         put(&ahead, "a");
@@ -356,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_image_is_refused() {
+    fn invalid_snapshot_is_rejected() {
         let replica = Replica::default();
         put(&replica, "a");
         let mut lines = lines(&replica);

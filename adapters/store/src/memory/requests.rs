@@ -14,7 +14,7 @@ pub(crate) struct Requests {
 
 impl Requests {
     /// Returns the revision of a completed request.
-    pub(crate) fn done(&self, request: RequestId) -> Option<Revision> {
+    pub(crate) fn revision_of(&self, request: RequestId) -> Option<Revision> {
         self.by_id.get(&request).copied()
     }
 
@@ -23,7 +23,7 @@ impl Requests {
         self.by_revision.get(&revision).copied()
     }
 
-    pub(crate) fn note(&mut self, request: RequestId, revision: Revision) {
+    pub(crate) fn record(&mut self, request: RequestId, revision: Revision) {
         self.by_id.insert(request, revision);
         self.by_revision.insert(revision, request);
     }
@@ -33,7 +33,7 @@ impl Requests {
         while let Some((revision, _)) = self.by_revision.get_min().copied()
             && revision <= oldest
         {
-            self.forget(revision);
+            self.remove(revision);
         }
     }
 
@@ -42,11 +42,11 @@ impl Requests {
         while let Some((revision, _)) = self.by_revision.get_max().copied()
             && revision > to
         {
-            self.forget(revision);
+            self.remove(revision);
         }
     }
 
-    fn forget(&mut self, revision: Revision) {
+    fn remove(&mut self, revision: Revision) {
         if let Some(request) = self.by_revision.remove(&revision) {
             self.by_id.remove(&request);
         }

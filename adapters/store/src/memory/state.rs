@@ -1,7 +1,7 @@
 //! Current state with the log of changes that led to it, and reads of both.
 
 use super::by_node::{NodeIndex, affected_nodes};
-use super::current_state::{CurrentState, Table, TimedChange, slot, undo};
+use super::current_state::{CurrentState, Table, TimedChange, table_key, undo};
 use crate::signal::Topic;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -16,14 +16,14 @@ const MAX_CACHED_VERSIONS: usize = 8192;
 /// Everything that the lock protects.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
-    pub(crate) now: CurrentState,
+    pub(crate) current: CurrentState,
     /// Oldest revision for reads and watches.
     pub(crate) oldest: Revision,
     logs: BTreeMap<Kind, VecDeque<Change>>,
     /// Last compacted change of each kind.
-    lost: BTreeMap<Kind, Revision>,
+    compacted: BTreeMap<Kind, Revision>,
     /// For kinds that are not in `lost`, changes up to this revision are unknown.
-    forgotten: Revision,
+    unknown_up_to: Revision,
     /// Pod changes by node.
     by_node: NodeIndex,
     /// Times of revisions: (first revision, time), with one entry per change of time, oldest first.
@@ -34,22 +34,22 @@ pub(crate) struct State {
 
 impl State {
     /// Creates a state without history.
-    pub(crate) fn restored(now: CurrentState) -> Self {
-        let (oldest, times) = (now.revision, VecDeque::from([(now.revision, now.time)]));
-        State { oldest, forgotten: oldest, by_node: NodeIndex::since(oldest), times, now, ..State::default() }
+    pub(crate) fn restored(current: CurrentState) -> Self {
+        let (oldest, times) = (current.revision, VecDeque::from([(current.revision, current.time)]));
+        State { oldest, unknown_up_to: oldest, by_node: NodeIndex::since(oldest), times, current, ..State::default() }
     }
 
     pub(crate) fn current(&self, key: &Key) -> Option<&Arc<Stored>> {
-        self.now.current(key)
+        self.current.current(key)
     }
 
     /// Returns an error if a revision is compacted or in the future.
-    pub(crate) fn readable(&self, at: Revision) -> Result<(), StoreError> {
+    pub(crate) fn check_readable(&self, at: Revision) -> Result<(), StoreError> {
         if at < self.oldest {
             return Err(StoreError::Compacted { wanted: at, oldest: self.oldest });
         }
-        if at > self.now.revision {
-            return Err(StoreError::Future { wanted: at, newest: self.now.revision });
+        if at > self.current.revision {
+            return Err(StoreError::Future { wanted: at, newest: self.current.revision });
         }
         Ok(())
     }
@@ -57,21 +57,21 @@ impl State {
     /// Applies a transaction atomically.
     pub(crate) fn apply(&mut self, txn: Txn) -> Result<Committed, Rejected> {
         let mut changes = Vec::with_capacity(txn.ops.len());
-        let committed = self.now.apply(txn, &mut changes)?;
-        changes.into_iter().for_each(|dated| self.note(dated));
+        let committed = self.current.apply(txn, &mut changes)?;
+        changes.into_iter().for_each(|timed| self.record(timed));
         Ok(committed)
     }
 
     /// Advances to a state that was prepared separately with these changes.
     #[cfg(feature = "sql")]
-    pub(crate) fn follow(&mut self, next: CurrentState, changes: Vec<TimedChange>) {
-        self.now = next;
-        changes.into_iter().for_each(|dated| self.note(dated));
+    pub(crate) fn advance(&mut self, next: CurrentState, changes: Vec<TimedChange>) {
+        self.current = next;
+        changes.into_iter().for_each(|timed| self.record(timed));
     }
 
     /// Adds a change to the history.
-    fn note(&mut self, TimedChange { time, change, .. }: TimedChange) {
-        self.by_node.note(&change);
+    fn record(&mut self, TimedChange { time, change, .. }: TimedChange) {
+        self.by_node.record(&change);
         if self.times.back().is_none_or(|(_, last)| *last < time) {
             self.times.push_back((change.revision(), time));
         }
@@ -100,11 +100,11 @@ impl State {
 
     /// Returns an error if changes of a kind after a revision are compacted. Without a kind, checks
     /// all.
-    pub(crate) fn known_since(&self, kind: Option<Kind>, after: Revision) -> Result<(), StoreError> {
-        let lost = kind.map(|kind| self.lost.get(&kind).copied().unwrap_or(self.forgotten));
-        match lost {
-            Some(lost) if lost <= after && after < self.oldest => Ok(()),
-            _ => self.readable(after),
+    pub(crate) fn check_retained(&self, kind: Option<Kind>, after: Revision) -> Result<(), StoreError> {
+        let compacted = kind.map(|kind| self.compacted.get(&kind).copied().unwrap_or(self.unknown_up_to));
+        match compacted {
+            Some(compacted) if compacted <= after && after < self.oldest => Ok(()),
+            _ => self.check_readable(after),
         }
     }
 
@@ -112,16 +112,16 @@ impl State {
     pub(crate) fn revert(&mut self, to: Revision) {
         for log in self.logs.values_mut() {
             while log.back().is_some_and(|change| change.revision() > to) {
-                log.pop_back().into_iter().for_each(|change| self.now.undo(change));
+                log.pop_back().into_iter().for_each(|change| self.current.undo(change));
             }
         }
         while self.times.back().is_some_and(|(first, _)| *first > to) {
             self.times.pop_back();
         }
         self.by_node.revert(to);
-        self.now.requests.revert(to);
-        self.now.revision = to;
-        self.now.time = self.times.back().map_or(Time::default(), |(_, time)| *time);
+        self.current.requests.revert(to);
+        self.current.revision = to;
+        self.current.time = self.times.back().map_or(Time::default(), |(_, time)| *time);
     }
 
     /// Returns about `limit` changes in scope after a revision, in order, and the revision up to
@@ -129,7 +129,7 @@ impl State {
     pub(crate) fn changes(&self, scope: &Scope, after: Revision, limit: usize) -> (Vec<Change>, Revision) {
         let (mut found, complete) = match scope.kind {
             Some(kind) => match self.logs.get(&kind) {
-                None => (Vec::new(), self.now.revision),
+                None => (Vec::new(), self.current.revision),
                 Some(log) => self.tail(log, after, limit),
             },
             None => self.merged(after, limit),
@@ -150,7 +150,7 @@ impl State {
     ) -> Result<(Vec<Change>, Revision), StoreError> {
         let revisions = self.by_node.after(node, after);
         let mut revisions = revisions.ok_or(StoreError::Compacted { wanted: after, oldest: self.oldest })?;
-        let Some(log) = self.logs.get(&Kind::Pod) else { return Ok((Vec::new(), self.now.revision)) };
+        let Some(log) = self.logs.get(&Kind::Pod) else { return Ok((Vec::new(), self.current.revision)) };
         let found: Vec<Change> = revisions
             .by_ref()
             .take(limit)
@@ -158,7 +158,7 @@ impl State {
             .collect();
         let complete = match found.last() {
             Some(last) if revisions.next().is_some() => last.revision(),
-            _ => self.now.revision,
+            _ => self.current.revision,
         };
         Ok((found.into_iter().filter(|c| scope.contains(c.key())).collect(), complete))
     }
@@ -168,7 +168,7 @@ impl State {
         let found: Vec<Change> = log.range(from..).take(limit).cloned().collect();
         let complete = match found.last() {
             Some(last) if from + found.len() < log.len() => last.revision(),
-            _ => self.now.revision,
+            _ => self.current.revision,
         };
         (found, complete)
     }
@@ -176,7 +176,7 @@ impl State {
     /// Returns the merged logs of all kinds. Revisions have no gaps, so the end of the range is
     /// known in advance.
     fn merged(&self, after: Revision, limit: usize) -> (Vec<Change>, Revision) {
-        let complete = Revision(self.now.revision.0.min(after.0.saturating_add(limit as u64)));
+        let complete = Revision(self.current.revision.0.min(after.0.saturating_add(limit as u64)));
         let mut found: Vec<Change> = Vec::new();
         for log in self.logs.values() {
             let from = log.partition_point(|c| c.revision() <= after);
@@ -192,16 +192,16 @@ impl State {
     pub(crate) fn rows(&self) -> Vec<TimedChange> {
         // The time of objects before the oldest revision is not readable.
         let time = |change: &Change| self.time_of(change.revision().max(self.oldest)).unwrap_or_default();
-        let dated = |change: Change| TimedChange {
+        let timed = |change: Change| TimedChange {
             time: time(&change),
-            request: self.now.requests.at(change.revision()),
+            request: self.current.requests.at(change.revision()),
             change,
         };
         let oldest = ListQuery { at: Some(self.oldest), ..ListQuery::default() };
         let objects = self.snapshot(&oldest).page(&oldest).items.into_iter();
-        let mut rows: Vec<TimedChange> = objects.map(|after| dated(Change::Put { before: None, after })).collect();
+        let mut rows: Vec<TimedChange> = objects.map(|after| timed(Change::Put { before: None, after })).collect();
         rows.sort_by_key(|row| row.change.revision());
-        rows.extend(self.merged(self.oldest, usize::MAX).0.into_iter().map(dated));
+        rows.extend(self.merged(self.oldest, usize::MAX).0.into_iter().map(timed));
         rows
     }
 
@@ -209,11 +209,11 @@ impl State {
     /// has less precise times than the objects in memory.
     #[cfg(feature = "sql")]
     pub(crate) fn has_same_content(&self, other: &State) -> bool {
-        let head = |state: &State| (state.now.revision, state.now.term, state.now.time, state.oldest);
+        let head = |state: &State| (state.current.revision, state.current.term, state.current.time, state.oldest);
         let same = |(a, b): (&TimedChange, &TimedChange)| {
             let (Change::Put { after: new, .. } | Change::Delete { last: new, .. }) = &a.change;
             let (Change::Put { after: old, .. } | Change::Delete { last: old, .. }) = &b.change;
-            let removed = [a, b].map(|dated| matches!(dated.change, Change::Delete { .. }));
+            let removed = [a, b].map(|timed| matches!(timed.change, Change::Delete { .. }));
             (a.time, a.request, &new.key, new.revision) == (b.time, b.request, &old.key, old.revision)
                 && removed[0] == removed[1]
                 && new.object.encode() == old.object.encode()
@@ -223,7 +223,7 @@ impl State {
     }
 
     /// Returns an object at a readable revision.
-    pub(crate) fn past(&self, key: &Key, at: Revision) -> Option<Arc<Stored>> {
+    pub(crate) fn get_at(&self, key: &Key, at: Revision) -> Option<Arc<Stored>> {
         let later = self.logs.get(&key.kind).into_iter().flat_map(|log| {
             let from = log.partition_point(|c| c.revision() <= at);
             log.range(from..)
@@ -239,53 +239,54 @@ impl State {
     /// Returns the data for a list: in constant time for the current state. For a past revision it
     /// includes the later changes, which are undone without the lock.
     pub(crate) fn snapshot(&self, query: &ListQuery) -> Snapshot {
-        let at = query.at.filter(|at| *at < self.now.revision);
+        let at = query.at.filter(|at| *at < self.current.revision);
         let kinds = query.scope.kind.map_or_else(|| Kind::ALL.to_vec(), |kind| vec![kind]);
         let tables = kinds.into_iter().filter_map(|kind| {
             let since = at.map_or_else(Vec::new, |at| self.since(kind, at, query));
-            Some(Past { kind, table: self.now.table(kind)?.clone(), since })
+            Some(TableAtRevision { kind, table: self.current.table(kind)?.clone(), since })
         });
-        Snapshot { tables: tables.collect(), revision: at.unwrap_or(self.now.revision) }
+        Snapshot { tables: tables.collect(), revision: at.unwrap_or(self.current.revision) }
     }
 
     /// Returns the changes after a revision that affect a list.
     fn since(&self, kind: Kind, at: Revision, query: &ListQuery) -> Vec<Change> {
         let Some(log) = self.logs.get(&kind) else { return Vec::new() };
         let from = log.partition_point(|c| c.revision() <= at);
-        let behind = |key: &Key| query.after.as_ref().is_none_or(|after| key > after);
-        log.range(from..).filter(|c| query.scope.contains(c.key()) && behind(c.key())).cloned().collect()
+        let after_cursor = |key: &Key| query.after.as_ref().is_none_or(|after| key > after);
+        log.range(from..).filter(|c| query.scope.contains(c.key()) && after_cursor(c.key())).cloned().collect()
     }
 
     /// Returns the revisions whose content is no longer readable after a compaction up to `oldest`:
     /// replaced and deleted versions, and the deletions.
     #[cfg(feature = "sql")]
     pub(super) fn superseded(&self, oldest: Revision) -> Vec<Revision> {
-        let gone = self.logs.values().flat_map(|log| log.iter().take_while(|change| change.revision() <= oldest));
-        gone.flat_map(|change| match change {
-            Change::Put { before, .. } => [before.as_ref().map(|before| before.revision), None],
-            Change::Delete { before, last } => [Some(before.revision), Some(last.revision)],
-        })
-        .flatten()
-        .collect()
+        let expired = self.logs.values().flat_map(|log| log.iter().take_while(|change| change.revision() <= oldest));
+        expired
+            .flat_map(|change| match change {
+                Change::Put { before, .. } => [before.as_ref().map(|before| before.revision), None],
+                Change::Delete { before, last } => [Some(before.revision), Some(last.revision)],
+            })
+            .flatten()
+            .collect()
     }
 
     /// Drops changes up to and including `before`, or up to the newest revision.
     pub(crate) fn compact(&mut self, before: Revision) {
-        self.oldest = self.oldest.max(before.min(self.now.revision));
+        self.oldest = self.oldest.max(before.min(self.current.revision));
         let oldest = self.oldest;
         for (kind, log) in &mut self.logs {
-            let gone = log.partition_point(|c| c.revision() <= oldest);
-            if let Some(last) = log.drain(..gone).next_back() {
-                self.lost.insert(*kind, last.revision());
+            let expired = log.partition_point(|c| c.revision() <= oldest);
+            if let Some(last) = log.drain(..expired).next_back() {
+                self.compacted.insert(*kind, last.revision());
             }
             log.shrink_to(log.len().next_power_of_two() * 2);
         }
         // Otherwise a few large objects would stay in memory until thousands of others were
         // replaced.
-        let gone = self.replaced.partition_point(|(replaced, _)| *replaced <= oldest);
-        self.replaced.drain(..gone);
+        let expired = self.replaced.partition_point(|(replaced, _)| *replaced <= oldest);
+        self.replaced.drain(..expired);
         self.by_node.compact(oldest);
-        self.now.requests.compact(oldest);
+        self.current.requests.compact(oldest);
         // One entry at or before the oldest revision is kept, since it has the time of that
         // revision.
         while self.times.get(1).is_some_and(|(revision, _)| *revision <= oldest) {
@@ -299,14 +300,14 @@ impl State {
     pub(crate) fn revision_at(&self, time: Time) -> Result<Revision, StoreError> {
         let later = self.times.partition_point(|(_, at)| *at <= time);
         let found = match self.times.get(later) {
-            None => self.now.revision,
+            None => self.current.revision,
             Some((first_later, _)) => Revision(first_later.0 - 1),
         };
-        self.readable(found).map(|()| found)
+        self.check_readable(found).map(|()| found)
     }
 
     pub(crate) fn time_of(&self, revision: Revision) -> Result<Time, StoreError> {
-        self.readable(revision)?;
+        self.check_readable(revision)?;
         let later = self.times.partition_point(|(first, _)| *first <= revision);
         Ok(later.checked_sub(1).and_then(|at| self.times.get(at)).map_or(Time::default(), |(_, time)| *time))
     }
@@ -314,18 +315,18 @@ impl State {
 
 /// Immutable tables for a list.
 pub(crate) struct Snapshot {
-    tables: Vec<Past>,
+    tables: Vec<TableAtRevision>,
     revision: Revision,
 }
 
 /// A current table, and the changes to undo for a past revision.
-struct Past {
+struct TableAtRevision {
     kind: Kind,
     table: Table,
     since: Vec<Change>,
 }
 
-impl Past {
+impl TableAtRevision {
     fn restored(self) -> (Kind, Table) {
         let mut table = self.table;
         for change in self.since.into_iter().rev() {
@@ -340,10 +341,10 @@ impl Snapshot {
     pub(crate) fn page(self, query: &ListQuery) -> ListPage {
         let limit = if query.limit == 0 { usize::MAX } else { query.limit };
         let (mut items, mut remaining) = (Vec::new(), 0);
-        for (kind, table) in self.tables.into_iter().map(Past::restored) {
+        for (kind, table) in self.tables.into_iter().map(TableAtRevision::restored) {
             let start = match &query.after {
                 Some(after) if after.kind > kind => continue,
-                Some(after) if after.kind == kind => Bound::Excluded(slot(after)),
+                Some(after) if after.kind == kind => Bound::Excluded(table_key(after)),
                 _ => match &query.scope.namespace {
                     Some(namespace) => Bound::Included((namespace.clone(), Str::default())),
                     None => Bound::Unbounded,

@@ -16,7 +16,7 @@ pub(super) struct Watcher {
     scope: Scope,
     cursor: Revision,
     newest: Subscriber,
-    over: Option<StoreError>,
+    failure: Option<StoreError>,
 }
 
 /// Returns the node if the scope is the pods of a single node.
@@ -28,8 +28,8 @@ impl Watcher {
     pub(super) fn new(shared: Arc<Shared>, scope: Scope, after: Revision) -> Self {
         let topic = node_of(&scope).map(|node| Topic::Node(node.into())).or(scope.kind.map(Topic::Kind));
         let newest = shared.newest.subscribe(topic);
-        shared.figures.watchers.inc();
-        Watcher { shared, scope, cursor: after, newest, over: None }
+        shared.metrics.watchers.inc();
+        Watcher { shared, scope, cursor: after, newest, failure: None }
     }
 
     /// Returns about `limit` changes that the watcher has not seen yet, and the revision up to
@@ -38,9 +38,9 @@ impl Watcher {
         // A compaction matters only if it removed changes in this watcher's scope.
         match node_of(&self.scope) {
             Some(node) => state.changes_of_node((&self.scope, node), self.cursor, limit),
-            None => {
-                state.known_since(self.scope.kind, self.cursor).map(|()| state.changes(&self.scope, self.cursor, limit))
-            }
+            None => state
+                .check_retained(self.scope.kind, self.cursor)
+                .map(|()| state.changes(&self.scope, self.cursor, limit)),
         }
     }
 
@@ -53,7 +53,7 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.shared.figures.watchers.dec();
+        self.shared.metrics.watchers.dec();
     }
 }
 
@@ -61,16 +61,16 @@ impl Drop for Watcher {
 impl WatchStream for Watcher {
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
         loop {
-            if let Some(error) = &self.over {
+            if let Some(error) = &self.failure {
                 return Err(error.clone());
             }
             // Read before the log, so that a concurrent change ends the wait below.
             let newest = self.newest.mark_seen();
             match self.step() {
-                Err(error) => self.over = Some(error),
+                Err(error) => self.failure = Some(error),
                 Ok(changes) if !changes.is_empty() => return Ok(changes),
                 Ok(_) if self.shared.closed.load(Ordering::Acquire) => {
-                    self.over = Some(StoreError::Unavailable("this server no longer receives changes".into()));
+                    self.failure = Some(StoreError::Unavailable("this server no longer receives changes".into()));
                 }
                 Ok(_) if self.cursor.0 < newest => {}
                 Ok(_) => self.newest.notified().await,
@@ -79,7 +79,7 @@ impl WatchStream for Watcher {
     }
 
     fn progress(&self) -> Revision {
-        if self.scope.kind.is_none() || self.over.is_some() {
+        if self.scope.kind.is_none() || self.failure.is_some() {
             return self.cursor;
         }
         // Changes outside its scope do not wake the watcher, so its cursor can be advanced.

@@ -12,29 +12,29 @@ use steersman_domain::Revision;
 #[async_trait]
 pub(super) trait ImportLog: Log {
     /// Writes a state to an empty log, and returns the content that the log then has.
-    async fn take_over(&mut self, state: &State) -> Result<LoadedState, SqlError>;
+    async fn import(&mut self, state: &State) -> Result<LoadedState, SqlError>;
 
     /// Empties the log, as far as possible.
     async fn clear(&mut self);
 
     /// Returns the location for messages.
-    fn place(&self) -> String;
+    fn location(&self) -> String;
 }
 
 /// Writes a state to an empty log and verifies the result.
 pub(super) async fn import_state(
     log: &mut impl ImportLog,
-    told: &LoadedState,
+    loaded: &LoadedState,
     state: &State,
 ) -> Result<LoadedState, SqlError> {
-    if told.revision() != Revision(0) {
-        return Err(SqlError::Occupied { place: log.place() });
+    if loaded.revision() != Revision(0) {
+        return Err(SqlError::Occupied { place: log.location() });
     }
-    let told = log.take_over(state).await?;
-    if !told.state.has_same_content(state) {
+    let loaded = log.import(state).await?;
+    if !loaded.state.has_same_content(state) {
         log.clear().await;
-        let what = "verification failed: the written data differ from their source".into();
-        return Err(SqlError::Damaged { place: log.place(), what });
+        let reason = "verification failed: the written data differ from their source".into();
+        return Err(SqlError::Damaged { place: log.location(), what: reason });
     }
-    Ok(told)
+    Ok(loaded)
 }

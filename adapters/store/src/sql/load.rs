@@ -14,7 +14,7 @@ pub(super) struct Reader {
     kinds: BTreeMap<&'static str, Kind>,
     sharing: Sharing,
     keys: KeyRing,
-    /// Whether a Secret was in plain text, or encrypted with an older key.
+    /// True if a Secret was in plain text, or encrypted with an older key.
     stale: bool,
 }
 
@@ -40,14 +40,14 @@ impl Reader {
 
     /// Decodes a row, or returns what is invalid.
     pub(super) fn read(&mut self, row: &Row<'_>) -> Result<Entry, String> {
-        let wrong = |what: String| format!("revision {}: {what}", row.revision);
-        let kind = self.kinds.get(row.kind).ok_or_else(|| wrong(format!("unknown kind {:?}", row.kind)))?;
+        let invalid = |reason: String| format!("revision {}: {reason}", row.revision);
+        let kind = self.kinds.get(row.kind).ok_or_else(|| invalid(format!("unknown kind {:?}", row.kind)))?;
         let key = Key::new(*kind, row.namespace, row.name);
         let mut object = None;
         if let Some(written) = row.object.map(str::as_bytes) {
             self.stale |= !self.keys.is_current(*kind, written);
-            let json = self.keys.unseal(&key, written).map_err(|error| wrong(error.to_string()))?;
-            let decoded = Object::decode(*kind, &json).map_err(|error| wrong(error.to_string()))?;
+            let json = self.keys.unseal(&key, written).map_err(|error| invalid(error.to_string()))?;
+            let decoded = Object::decode(*kind, &json).map_err(|error| invalid(error.to_string()))?;
             self.sharing.share(object.insert(decoded));
         }
         Ok(Entry {
@@ -63,7 +63,7 @@ impl Reader {
 
 impl Entry {
     /// Returns a transaction that repeats the change.
-    pub(super) fn txn(self) -> Txn {
+    pub(super) fn into_txn(self) -> Txn {
         let op = match self.object {
             Some(object) => Op::Put(self.key, object),
             None => Op::Delete(self.key),
@@ -85,9 +85,9 @@ pub(super) struct LoadedState {
 impl LoadedState {
     /// Creates the state for a log with this oldest revision and its time.
     pub(super) fn since(oldest: Revision, time: Time, term: u64, keys: KeyRing) -> Self {
-        let mut now = CurrentState::default();
-        (now.revision, now.term, now.time) = (oldest, term, time);
-        LoadedState { state: State::restored(now), superseded: Vec::new(), reader: Reader::new(keys) }
+        let mut current = CurrentState::default();
+        (current.revision, current.term, current.time) = (oldest, term, time);
+        LoadedState { state: State::restored(current), superseded: Vec::new(), reader: Reader::new(keys) }
     }
 
     /// Returns the keys of its Secrets.
@@ -102,30 +102,30 @@ impl LoadedState {
 
     /// Returns the revision up to which the state is complete.
     pub(super) fn revision(&self) -> Revision {
-        self.state.now.revision
+        self.state.current.revision
     }
 
     /// Applies the next row. Rows are ordered by revision. Returns what is invalid otherwise.
     pub(super) fn apply_row(&mut self, row: &Row<'_>) -> Result<(), String> {
         let entry = self.reader.read(row)?;
         if entry.revision <= self.state.oldest {
-            self.place(entry);
+            self.insert_base(entry);
             return Ok(());
         }
-        let (revision, due) = (entry.revision, self.revision().0 + 1);
-        if revision.0 != due {
-            return Err(format!("revision {revision} instead of {due}"));
+        let (revision, expected) = (entry.revision, self.revision().0 + 1);
+        if revision.0 != expected {
+            return Err(format!("revision {revision} instead of {expected}"));
         }
-        self.state.apply(entry.txn()).map(drop).map_err(|error| format!("revision {revision}: {error}"))
+        self.state.apply(entry.into_txn()).map(drop).map_err(|error| format!("revision {revision}: {error}"))
     }
 
     /// Inserts an object at the oldest revision. Later rows can change it.
-    fn place(&mut self, Entry { revision, key, object, by, .. }: Entry) {
+    fn insert_base(&mut self, Entry { revision, key, object, by, .. }: Entry) {
         let before = match object {
-            Some(object) => self.state.now.insert(Stored::new(key, revision, object).written_by(&by)),
+            Some(object) => self.state.current.insert(Stored::new(key, revision, object).written_by(&by)),
             None => {
                 self.superseded.push(revision);
-                self.state.now.remove(&key)
+                self.state.current.remove(&key)
             }
         };
         self.superseded.extend(before.map(|before| before.revision));

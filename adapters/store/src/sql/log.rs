@@ -21,19 +21,19 @@ pub(super) enum LogError {
     #[cfg(feature = "postgres")]
     OutcomeUnknown(String),
     /// The outcome and its durability are unknown until a restart.
-    Broken(String),
+    Fatal(String),
 }
 
 impl LogError {
     /// Returns whether the change may have been made.
-    pub(super) fn is_unclear(&self) -> bool {
+    pub(super) fn is_outcome_unknown(&self) -> bool {
         match self {
             LogError::Refused(_) => false,
             #[cfg(feature = "postgres")]
             LogError::Outdated => false,
             #[cfg(feature = "postgres")]
             LogError::OutcomeUnknown(_) => true,
-            LogError::Broken(_) => true,
+            LogError::Fatal(_) => true,
         }
     }
 }
@@ -56,15 +56,15 @@ pub(super) enum LogUpdate {
 /// Log of a store in a database. All methods return only after their changes are durable.
 #[async_trait]
 pub(super) trait Log: Send + 'static {
-    /// Whether other servers also write to it.
+    /// True if other servers also write to it.
     const SHARED: bool = false;
 
     /// Appends changes atomically. They must directly follow the existing ones.
     async fn append(&mut self, changes: &[TimedChange]) -> Result<(), LogError>;
 
-    /// Returns the changes that other servers made after a revision. With `alone`, other servers
+    /// Returns the changes that other servers made after a revision. With `exclusive`, others
     /// cannot write until the next [`Log::append`] or [`Log::release`].
-    async fn updates(&mut self, after: Revision, _alone: bool) -> Result<LogUpdate, LogError> {
+    async fn updates(&mut self, after: Revision, _exclusive: bool) -> Result<LogUpdate, LogError> {
         Ok(LogUpdate::Since { txns: Vec::new(), term: 0, oldest: after })
     }
 
@@ -78,7 +78,7 @@ pub(super) trait Log: Send + 'static {
     async fn set_oldest(&mut self, oldest: Revision, time: Time) -> Result<(), LogError>;
 
     /// Removes rows that are no longer readable.
-    async fn sweep(&mut self, revisions: &[Revision]) -> Result<(), LogError>;
+    async fn delete_rows(&mut self, revisions: &[Revision]) -> Result<(), LogError>;
 
     /// Activates the next key of the key ring and re-encrypts all Secrets.
     async fn rotate_key(&mut self) -> Result<(), LogError>;
@@ -132,15 +132,15 @@ pub(super) fn signed(number: u64) -> i64 {
 pub(super) const REENCRYPT_BATCH: i64 = 64;
 
 /// Encoded objects, which rows borrow.
-pub(super) struct Texts(Vec<Option<bytes::Bytes>>);
+pub(super) struct EncodedObjects(Vec<Option<bytes::Bytes>>);
 
-impl Texts {
-    pub(super) fn of(changes: &[TimedChange], keys: &KeyRing) -> Self {
-        let texts = changes.iter().map(|dated| match &dated.change {
+impl EncodedObjects {
+    pub(super) fn new(changes: &[TimedChange], keys: &KeyRing) -> Self {
+        let texts = changes.iter().map(|timed| match &timed.change {
             Change::Put { after, .. } => Some(keys.seal(&after.key, after.json())),
             Change::Delete { .. } => None,
         });
-        Texts(texts.collect())
+        EncodedObjects(texts.collect())
     }
 
     /// Returns the rows of the same changes.

@@ -5,7 +5,7 @@
 use super::SqlError;
 use super::import::{ImportLog, import_state};
 use super::log::Log;
-use super::writer::{LogWriter, Writer};
+use super::writer::{Writer, WriterState};
 use crate::keys::KeyRing;
 use crate::memory::{MemoryStore, State};
 use async_trait::async_trait;
@@ -22,16 +22,16 @@ pub(super) enum Target {
 
 /// Writes a note beside the old database with the new location. It is written before the first
 /// write to the new database, so that no later start uses the old data.
-pub(super) type Note = Box<dyn FnOnce() -> io::Result<()> + Send>;
+pub(super) type WriteNote = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
 /// Writer for the new database.
 #[async_trait]
 pub(super) trait MigratedWriter: Send {
     /// Runs the writer until all senders are dropped.
-    async fn write(self: Box<Self>, pen: LogWriter);
+    async fn run(self: Box<Self>, state: WriterState);
 
     /// Empties the database again and releases it.
-    async fn withdraw(self: Box<Self>);
+    async fn abort(self: Box<Self>);
 }
 
 /// A log that has all data.
@@ -47,28 +47,28 @@ impl Target {
         self,
         keys: KeyRing,
         view: &MemoryStore,
-        note: Note,
+        note: WriteNote,
     ) -> Result<Box<dyn MigratedWriter>, SqlError> {
-        let successor = self.take_over(keys, &view.initial_state().0).await?;
+        let writer = self.import(keys, &view.initial_state().0).await?;
         if let Err(error) = note() {
-            successor.withdraw().await;
+            writer.abort().await;
             return Err(SqlError::Note(error));
         }
-        Ok(successor)
+        Ok(writer)
     }
 
-    async fn take_over(self, keys: KeyRing, state: &State) -> Result<Box<dyn MigratedWriter>, SqlError> {
+    async fn import(self, keys: KeyRing, state: &State) -> Result<Box<dyn MigratedWriter>, SqlError> {
         match self {
             #[cfg(feature = "sqlite")]
             Target::Sqlite(path) => {
-                let (mut log, told) = super::sqlite::open(&path, keys).await?;
-                let superseded = import_state(&mut log, &told, state).await?.superseded;
+                let (mut log, loaded) = super::sqlite::open(&path, keys).await?;
+                let superseded = import_state(&mut log, &loaded, state).await?.superseded;
                 Ok(Box::new(MigratedLog { log, superseded }))
             }
             #[cfg(feature = "postgres")]
             Target::Postgres(url) => {
-                let (mut log, told, _) = super::postgres::open(&url, keys, true).await?;
-                let superseded = import_state(&mut log, &told, state).await?.superseded;
+                let (mut log, loaded, _) = super::postgres::open(&url, keys, true).await?;
+                let superseded = import_state(&mut log, &loaded, state).await?.superseded;
                 Ok(Box::new(MigratedLog { log, superseded }))
             }
         }
@@ -77,11 +77,11 @@ impl Target {
 
 #[async_trait]
 impl<L: Log + ImportLog> MigratedWriter for MigratedLog<L> {
-    async fn write(self: Box<Self>, pen: LogWriter) {
-        Writer::new(self.log, pen).sweeping(self.superseded).run().await;
+    async fn run(self: Box<Self>, state: WriterState) {
+        Writer::new(self.log, state).with_superseded(self.superseded).run().await;
     }
 
-    async fn withdraw(mut self: Box<Self>) {
+    async fn abort(mut self: Box<Self>) {
         self.log.clear().await;
         self.log.close().await;
     }

@@ -16,10 +16,10 @@ mod sqlite;
 mod writer;
 
 use self::log::Log;
-use self::migration::{Note, Target};
+use self::migration::{Target, WriteNote};
 #[cfg(feature = "postgres")]
 pub use self::postgres::DatabaseGroup;
-use self::writer::{LogWriter, Writer, WriterMetrics, WriterRequest};
+use self::writer::{Writer, WriterMetrics, WriterRequest, WriterState};
 use crate::keys::{KeyError, KeyRing};
 use crate::lines::JournalError;
 use crate::memory::{InitialState, MemoryStore, State};
@@ -112,10 +112,10 @@ pub enum SqlError {
 pub struct SqlStore {
     /// In-memory copy of the durable state.
     view: MemoryStore,
-    orders: mpsc::Sender<WriterRequest>,
-    figures: Arc<WriterMetrics>,
+    requests: mpsc::Sender<WriterRequest>,
+    metrics: Arc<WriterMetrics>,
     keys: KeyRing,
-    /// Whether other servers also write to the database.
+    /// True if other servers also write to the database.
     shared: bool,
 }
 
@@ -146,8 +146,8 @@ impl SqlStore {
     /// As [`SqlStore::sqlite`].
     #[cfg(feature = "sqlite")]
     pub async fn sqlite_with(path: &Path, keys: KeyRing) -> Result<Self, SqlError> {
-        let (log, told) = sqlite::open(path, keys).await?;
-        Ok(Self::begin(log, told))
+        let (log, loaded) = sqlite::open(path, keys).await?;
+        Ok(Self::start(log, loaded))
     }
 
     /// Like [`SqlStore::sqlite_with`], but imports a journal into an empty file, if the journal
@@ -159,21 +159,21 @@ impl SqlStore {
     /// then stay unchanged.
     #[cfg(feature = "sqlite")]
     pub async fn sqlite_after(path: &Path, journal: &Path, keys: KeyRing) -> Result<Self, SqlError> {
-        let kept = journal.with_extension("before-sqlite");
-        if crate::memory::is_plain(&kept) {
+        let backup = journal.with_extension("before-sqlite");
+        if crate::memory::is_plain(&backup) {
             // Opening the journal rewrites it with encrypted Secrets.
-            MemoryStore::open_with(&kept, keys.clone())?;
+            MemoryStore::open_with(&backup, keys.clone())?;
         }
-        let (mut log, mut told) = sqlite::open(path, keys.clone()).await?;
-        if journal.exists() && told.revision() == Revision(0) {
-            let before = State::restored(MemoryStore::open_with(journal, keys)?.present());
-            told = import::import_state(&mut log, &told, &before).await?;
-            std::fs::rename(journal, &kept).map_err(|error| SqlError::Unavailable {
-                place: kept.display().to_string(),
+        let (mut log, mut loaded) = sqlite::open(path, keys.clone()).await?;
+        if journal.exists() && loaded.revision() == Revision(0) {
+            let before = State::restored(MemoryStore::open_with(journal, keys)?.current_state());
+            loaded = import::import_state(&mut log, &loaded, &before).await?;
+            std::fs::rename(journal, &backup).map_err(|error| SqlError::Unavailable {
+                place: backup.display().to_string(),
                 what: error.to_string(),
             })?;
         }
-        Ok(Self::begin(log, told))
+        Ok(Self::start(log, loaded))
     }
 
     /// Like [`SqlStore::sqlite_with`], but creates the store with this initial content and verifies
@@ -182,10 +182,10 @@ impl SqlStore {
     /// # Errors
     /// As [`SqlStore::sqlite_with`], and if the file already contains objects.
     #[cfg(feature = "sqlite")]
-    pub async fn sqlite_from(path: &Path, keys: KeyRing, beginning: &InitialState) -> Result<Self, SqlError> {
-        let (mut log, told) = sqlite::open(path, keys).await?;
-        let told = import::import_state(&mut log, &told, &beginning.0).await?;
-        Ok(Self::begin(log, told))
+    pub async fn sqlite_from(path: &Path, keys: KeyRing, initial: &InitialState) -> Result<Self, SqlError> {
+        let (mut log, loaded) = sqlite::open(path, keys).await?;
+        let loaded = import::import_state(&mut log, &loaded, &initial.0).await?;
+        Ok(Self::start(log, loaded))
     }
 
     /// Like [`SqlStore::postgres`], but creates the store with this initial content and verifies
@@ -194,16 +194,16 @@ impl SqlStore {
     /// # Errors
     /// As [`SqlStore::postgres`], and if the schema already contains objects.
     #[cfg(feature = "postgres")]
-    pub async fn postgres_from(url: &str, keys: KeyRing, beginning: &InitialState) -> Result<Self, SqlError> {
-        let (mut log, told, ear) = postgres::open(url, keys, false).await?;
-        let told = import::import_state(&mut log, &told, &beginning.0).await?;
-        let store = Self::begin(log, told);
-        tokio::spawn(ear.listen(store.view.clone(), store.orders.downgrade()));
+    pub async fn postgres_from(url: &str, keys: KeyRing, initial: &InitialState) -> Result<Self, SqlError> {
+        let (mut log, loaded, notifications) = postgres::open(url, keys, false).await?;
+        let loaded = import::import_state(&mut log, &loaded, &initial.0).await?;
+        let store = Self::start(log, loaded);
+        tokio::spawn(notifications.listen(store.view.clone(), store.requests.downgrade()));
         Ok(store)
     }
 
-    /// Replaces the content of a PostgreSQL database and moves its old tables to the schema `aside`.
-    /// Returns whether there were any. Both happen in one transaction. `aside` must be a plain
+    /// Replaces the content of a PostgreSQL database and moves its old tables to `backup_schema`.
+    /// Returns whether there were any. Both happen in one transaction. The name must be a plain
     /// identifier without an existing schema.
     ///
     /// # Errors
@@ -212,10 +212,10 @@ impl SqlStore {
     #[cfg(feature = "postgres")]
     pub async fn replace_postgres(
         url: &str,
-        (keys, beginning): (KeyRing, &InitialState),
-        aside: &str,
+        (keys, initial): (KeyRing, &InitialState),
+        backup_schema: &str,
     ) -> Result<bool, SqlError> {
-        postgres::replace(url, (keys, beginning), aside).await
+        postgres::replace(url, (keys, initial), backup_schema).await
     }
 
     /// Checks that no process uses a SQLite file, whatever its content.
@@ -247,25 +247,25 @@ impl SqlStore {
     /// written by a newer version, or need other keys.
     #[cfg(feature = "postgres")]
     pub async fn postgres(url: &str, keys: KeyRing) -> Result<Self, SqlError> {
-        let (log, told, ear) = postgres::open(url, keys, false).await?;
-        let store = Self::begin(log, told);
-        tokio::spawn(ear.listen(store.view.clone(), store.orders.downgrade()));
+        let (log, loaded, notifications) = postgres::open(url, keys, false).await?;
+        let store = Self::start(log, loaded);
+        tokio::spawn(notifications.listen(store.view.clone(), store.requests.downgrade()));
         Ok(store)
     }
 
-    fn begin<L: Log>(log: L, told: load::LoadedState) -> Self {
-        let (orders, waiting) = mpsc::channel(MAX_QUEUED);
-        let keys = told.keys().clone();
-        let (view, figures) = (MemoryStore::with_state(told.state), Arc::<WriterMetrics>::default());
-        let pen = LogWriter::new(view.clone(), waiting, figures.clone());
-        tokio::spawn(Writer::new(log, pen).sweeping(told.superseded).run());
-        SqlStore { view, orders, figures, keys, shared: L::SHARED }
+    fn start<L: Log>(log: L, loaded: load::LoadedState) -> Self {
+        let (requests, receiver) = mpsc::channel(MAX_QUEUED);
+        let keys = loaded.keys().clone();
+        let (view, metrics) = (MemoryStore::with_state(loaded.state), Arc::<WriterMetrics>::default());
+        let state = WriterState::new(view.clone(), receiver, metrics.clone());
+        tokio::spawn(Writer::new(log, state).with_superseded(loaded.superseded).run());
+        SqlStore { view, requests, metrics, keys, shared: L::SHARED }
     }
 
     /// Closes the database after all pending requests. Later writes are rejected, but reads still
     /// work.
     pub async fn close(&self) {
-        let _closed_before = self.order(WriterRequest::End).await;
+        let _ignored = self.call(WriterRequest::Close).await;
     }
 
     /// Rotates the key that encrypts Secrets, and re-encrypts existing ones, including past
@@ -277,7 +277,7 @@ impl SqlStore {
     /// If the keys or the database cannot be written. A retry or the next start completes the
     /// rotation.
     pub async fn rotate_keys(&self) -> Result<(), StoreError> {
-        self.order(|answer| WriterRequest::Reseal { answer }).await?
+        self.call(|reply| WriterRequest::RotateKey { reply }).await?
     }
 
     /// Migrates the store to an empty SQLite file while it is in use. Writes wait until the file
@@ -310,28 +310,28 @@ impl SqlStore {
         self.move_to(Target::Postgres(url.to_owned()), Box::new(note)).await
     }
 
-    async fn move_to(&self, to: Target, note: Note) -> Result<(), SqlError> {
+    async fn move_to(&self, to: Target, note: WriteNote) -> Result<(), SqlError> {
         let keys = self.keys.clone();
-        let moved = self.order(|answer| WriterRequest::Move { to, keys, note, answer }).await;
-        moved.map_err(|error| SqlError::Unavailable { place: "that is left".into(), what: error.to_string() })?
+        let moved = self.call(|reply| WriterRequest::Migrate { to, keys, note, reply }).await;
+        moved.map_err(|error| SqlError::Unavailable { place: "to migrate from".into(), what: error.to_string() })?
     }
 
     /// Sends a request to the writer and waits for its response.
-    async fn order<T>(&self, order: impl FnOnce(oneshot::Sender<T>) -> WriterRequest) -> Result<T, StoreError> {
-        let (answer, answered) = oneshot::channel();
-        self.orders.send(order(answer)).await.map_err(closed)?;
-        answered.await.map_err(closed)
+    async fn call<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> WriterRequest) -> Result<T, StoreError> {
+        let (reply, response) = oneshot::channel();
+        self.requests.send(request(reply)).await.map_err(closed)?;
+        response.await.map_err(closed)
     }
 }
 
 #[async_trait]
 impl Store for SqlStore {
     async fn commit(&self, mut txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
-        let began = Instant::now();
+        let started = Instant::now();
         self.view.prepare(&mut txns);
-        let answers = self.order(|answer| WriterRequest::Commit { txns, answer }).await??;
-        self.view.count(&answers, began.elapsed());
-        Ok(answers)
+        let results = self.call(|reply| WriterRequest::Commit { txns, reply }).await??;
+        self.view.record_commit(&results, started.elapsed());
+        Ok(results)
     }
 
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError> {
@@ -348,7 +348,7 @@ impl Store for SqlStore {
 
     async fn fresh(&self) -> Result<bool, StoreError> {
         if self.shared {
-            self.order(WriterRequest::Fresh).await??;
+            self.call(WriterRequest::CatchUp).await??;
         }
         Ok(self.shared)
     }
@@ -358,7 +358,7 @@ impl Store for SqlStore {
     }
 
     async fn compact(&self, before: Revision) -> Result<Revision, StoreError> {
-        self.order(|answer| WriterRequest::Compact { before, answer }).await?
+        self.call(|reply| WriterRequest::Compact { before, reply }).await?
     }
 
     async fn revision_at(&self, time: Time) -> Result<Revision, StoreError> {
@@ -370,7 +370,7 @@ impl Store for SqlStore {
     }
 
     async fn set_term(&self, term: u64) -> Result<(), StoreError> {
-        self.order(|answer| WriterRequest::Term { term, answer }).await?
+        self.call(|reply| WriterRequest::SetTerm { term, reply }).await?
     }
 }
 
@@ -379,11 +379,11 @@ impl Meter for SqlStore {
         const GROUPS: Family<'_> =
             Family::counter("steersman_store_groups", "Number of commit batches that the database made durable.");
         self.view.read(page);
-        page.family(&GROUPS, &mut |series| series.put(&[], Value::Count(self.figures.groups.get())));
+        page.family(&GROUPS, &mut |series| series.put(&[], Value::Count(self.metrics.batches.get())));
     }
 }
 
 #[cfg(all(test, feature = "sqlite"))]
-mod sealed;
+mod encryption_tests;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;

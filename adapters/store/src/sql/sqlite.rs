@@ -5,7 +5,7 @@
 use super::SqlError;
 use super::import::ImportLog;
 use super::load::LoadedState;
-use super::log::{COLUMNS, Log, LogError, REENCRYPT_BATCH, Row, Texts, reencrypted, signed};
+use super::log::{COLUMNS, EncodedObjects, Log, LogError, REENCRYPT_BATCH, Row, reencrypted, signed};
 use crate::keys::KeyRing;
 use crate::memory::{InitialState, State, TimedChange};
 use crate::migration_backup::save_before_migration;
@@ -20,10 +20,10 @@ use std::time::Duration;
 use steersman_domain::{Revision, Time};
 
 /// SQLite `application_id` of a Steersman store: `Ster`.
-const APPLICATION: i64 = 0x5374_6572;
+const APPLICATION_ID: i64 = 0x5374_6572;
 
 /// Schema migrations. The file's `user_version` is the number of applied ones.
-const STEPS: &[&str] = &[
+const MIGRATIONS: &[&str] = &[
     include_str!("sqlite/1.sql"),
     include_str!("sqlite/2.sql"),
     include_str!("sqlite/3.sql"),
@@ -37,7 +37,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_INSERT_ROWS: usize = 256;
 
 /// Number of rows to read at once at the start.
-const PAGE: i64 = 4096;
+const PAGE_ROWS: i64 = 4096;
 
 /// Size of the write-ahead log, in bytes, that triggers a checkpoint. A larger one slows down the
 /// start after a crash. A smaller one writes the same pages more often.
@@ -49,14 +49,14 @@ const PAGE_SIZE: usize = 4096;
 /// An open file.
 pub(super) struct Sqlite {
     connection: SqliteConnection,
-    place: String,
+    location: String,
     /// Statements that insert 1, 2, 4, … rows.
     inserts: Vec<Arc<str>>,
     /// Approximate size of the write-ahead log in bytes.
-    wal: usize,
+    wal_bytes: usize,
     keys: KeyRing,
-    /// Whether everything that existed at the start is checkpointed.
-    settled: bool,
+    /// True if everything that existed at the start is checkpointed.
+    checkpointed: bool,
 }
 
 /// Meaning of an SQLite result code, from the lowest byte of an extended one.
@@ -88,42 +88,42 @@ fn database_message(error: &sqlx::Error) -> String {
 }
 
 /// Location of the file for error messages.
-struct Place(String);
+struct Location(String);
 
-impl Place {
-    fn explain(&self, error: &sqlx::Error) -> SqlError {
-        let (place, what) = (self.0.clone(), database_message(error));
+impl Location {
+    fn map_error(&self, error: &sqlx::Error) -> SqlError {
+        let (location, reason) = (self.0.clone(), database_message(error));
         match code(error) {
-            Code::Busy => SqlError::InUse { place },
-            Code::Corrupt => SqlError::Damaged { place, what },
-            Code::NotADatabase => SqlError::Foreign { place, what },
-            Code::Full | Code::Other => SqlError::Unavailable { place, what },
+            Code::Busy => SqlError::InUse { place: location },
+            Code::Corrupt => SqlError::Damaged { place: location, what: reason },
+            Code::NotADatabase => SqlError::Foreign { place: location, what: reason },
+            Code::Full | Code::Other => SqlError::Unavailable { place: location, what: reason },
         }
     }
 
-    fn damaged(&self, what: impl std::fmt::Display) -> SqlError {
-        SqlError::Damaged { place: self.0.clone(), what: what.to_string() }
+    fn damaged(&self, reason: impl std::fmt::Display) -> SqlError {
+        SqlError::Damaged { place: self.0.clone(), what: reason.to_string() }
     }
 }
 
 /// Opens or creates the file and reads its state.
 pub(super) async fn open(path: &Path, keys: KeyRing) -> Result<(Sqlite, LoadedState), SqlError> {
-    let place = Place(path.display().to_string());
+    let location = Location(path.display().to_string());
     // SQLite would create a world-readable file, but it contains Secrets.
-    let made = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path);
-    made.map_err(|error| SqlError::Unavailable { place: place.0.clone(), what: error.to_string() })?;
-    let mut connection = options(path).connect().await.map_err(|error| place.explain(&error))?;
-    let format = recognise(&mut connection, &place).await?;
-    prepare(&mut connection, (&place, path, format), &keys).await?;
-    let sealed_by = sealed_by(&mut connection, &place, &keys).await?;
-    let told = read(&mut connection, &place, &keys).await?;
+    let created = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path);
+    created.map_err(|error| SqlError::Unavailable { place: location.0.clone(), what: error.to_string() })?;
+    let mut connection = options(path).connect().await.map_err(|error| location.map_error(&error))?;
+    let format = detect_format(&mut connection, &location).await?;
+    migrate_schema(&mut connection, (&location, path, format), &keys).await?;
+    let sealed_by = sealed_by(&mut connection, &location, &keys).await?;
+    let loaded = read(&mut connection, &location, &keys).await?;
     let first = keys.ready()?;
-    let settled = checkpoint(&mut connection).await.map_err(|error| place.explain(&error))?;
-    let mut log = Sqlite { connection, place: place.0, inserts: inserts(), wal: 0, keys, settled };
-    if told.is_stale() || sealed_by != first {
-        log.seal_all().await?;
+    let checkpointed = checkpoint(&mut connection).await.map_err(|error| location.map_error(&error))?;
+    let mut log = Sqlite { connection, location: location.0, inserts: inserts(), wal_bytes: 0, keys, checkpointed };
+    if loaded.is_stale() || sealed_by != first {
+        log.reencrypt_all().await?;
     }
-    Ok((log, told))
+    Ok((log, loaded))
 }
 
 /// Returns the connection options of the store.
@@ -142,11 +142,11 @@ pub(super) async fn is_free(path: &Path) -> Result<(), SqlError> {
     if !path.exists() {
         return Ok(());
     }
-    let place = Place(path.display().to_string());
+    let location = Location(path.display().to_string());
     let probe = async {
-        let mut connection = options(path).connect().await.map_err(|error| place.explain(&error))?;
-        let known = recognise(&mut connection, &place).await.map(drop);
-        connection.close().await.map_err(|error| place.explain(&error))?;
+        let mut connection = options(path).connect().await.map_err(|error| location.map_error(&error))?;
+        let known = detect_format(&mut connection, &location).await.map(drop);
+        connection.close().await.map_err(|error| location.map_error(&error))?;
         known
     };
     match probe.await {
@@ -170,25 +170,25 @@ async fn checkpoint(connection: &mut SqliteConnection) -> Result<bool, sqlx::Err
 }
 
 /// Returns the format of the file, 0 for an empty one. Nothing is written before that.
-async fn recognise(connection: &mut SqliteConnection, place: &Place) -> Result<i64, SqlError> {
-    let ask = "SELECT (SELECT count(*) FROM sqlite_schema), application_id, user_version \
+async fn detect_format(connection: &mut SqliteConnection, location: &Location) -> Result<i64, SqlError> {
+    let sql = "SELECT (SELECT count(*) FROM sqlite_schema), application_id, user_version \
                FROM pragma_application_id, pragma_user_version";
-    let marks = sqlx::query_as(ask).fetch_one(connection).await;
-    let (tables, application, format): (i64, i64, i64) = marks.map_err(|error| place.explain(&error))?;
-    let (place, known) = (place.0.clone(), STEPS.len() as i64);
+    let row = sqlx::query_as(sql).fetch_one(connection).await;
+    let (tables, application, format): (i64, i64, i64) = row.map_err(|error| location.map_error(&error))?;
+    let (location, known) = (location.0.clone(), MIGRATIONS.len() as i64);
     match application {
-        APPLICATION if format > known => Err(SqlError::Newer { place, found: format, known }),
-        APPLICATION => Ok(format),
+        APPLICATION_ID if format > known => Err(SqlError::Newer { place: location, found: format, known }),
+        APPLICATION_ID => Ok(format),
         0 if tables == 0 && format == 0 => Ok(0),
-        _ => Err(SqlError::Foreign { place, what: "it is a database of another program".into() }),
+        _ => Err(SqlError::Foreign { place: location, what: "it is a database of another program".into() }),
     }
 }
 
 /// Returns the ID of the key that encrypts Secrets, which must be in the ring. Empty if some may be
 /// in plain text.
-async fn sealed_by(connection: &mut SqliteConnection, place: &Place, keys: &KeyRing) -> Result<String, SqlError> {
+async fn sealed_by(connection: &mut SqliteConnection, location: &Location, keys: &KeyRing) -> Result<String, SqlError> {
     let sealed_by = sqlx::query_scalar("SELECT key FROM head").fetch_optional(connection).await;
-    let sealed_by: String = sealed_by.map_err(|error| place.explain(&error))?.unwrap_or_default();
+    let sealed_by: String = sealed_by.map_err(|error| location.map_error(&error))?.unwrap_or_default();
     if !sealed_by.is_empty() {
         keys.check_key(&sealed_by)?;
     }
@@ -197,55 +197,56 @@ async fn sealed_by(connection: &mut SqliteConnection, place: &Place, keys: &KeyR
 
 /// Applies the missing schema migrations in one transaction. Before it commits, the content of an
 /// older format is saved beside the file.
-async fn prepare(
+async fn migrate_schema(
     connection: &mut SqliteConnection,
-    (place, path, format): (&Place, &Path, i64),
+    (location, path, format): (&Location, &Path, i64),
     keys: &KeyRing,
 ) -> Result<(), SqlError> {
-    let explain = |error: sqlx::Error| place.explain(&error);
+    let map_error = |error: sqlx::Error| location.map_error(&error);
     // The store runs checkpoints itself, so that it gets their errors.
     let settings = "PRAGMA journal_mode = wal; PRAGMA synchronous = full; PRAGMA wal_autocheckpoint = 0; \
                     PRAGMA journal_size_limit = 67108864;";
-    connection.execute(sqlx::raw_sql(settings)).await.map_err(explain)?;
-    if format == STEPS.len() as i64 {
+    connection.execute(sqlx::raw_sql(settings)).await.map_err(map_error)?;
+    if format == MIGRATIONS.len() as i64 {
         return Ok(());
     }
-    let mut transaction = connection.begin().await.map_err(explain)?;
-    for (step, number) in STEPS.iter().zip(1..).skip(usize::try_from(format).unwrap_or_default()) {
-        let marked = format!("{step}; PRAGMA application_id = {APPLICATION}; PRAGMA user_version = {number};");
-        transaction.execute(sqlx::raw_sql(AssertSqlSafe(marked))).await.map_err(explain)?;
+    let mut transaction = connection.begin().await.map_err(map_error)?;
+    for (step, number) in MIGRATIONS.iter().zip(1..).skip(usize::try_from(format).unwrap_or_default()) {
+        let sql = format!("{step}; PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {number};");
+        transaction.execute(sqlx::raw_sql(AssertSqlSafe(sql))).await.map_err(map_error)?;
     }
     if let Some(former) = u32::try_from(format).ok().filter(|former| *former > 0) {
-        sealed_by(&mut transaction, place, keys).await?;
-        let had = read(&mut transaction, place, keys).await?;
-        save_before_migration(&InitialState(had.state), keys, (path, former))?;
+        sealed_by(&mut transaction, location, keys).await?;
+        let loaded = read(&mut transaction, location, keys).await?;
+        save_before_migration(&InitialState(loaded.state), keys, (path, former))?;
     }
-    transaction.commit().await.map_err(explain)
+    transaction.commit().await.map_err(map_error)
 }
 
 /// Reads the whole log.
-async fn read(connection: &mut SqliteConnection, place: &Place, keys: &KeyRing) -> Result<LoadedState, SqlError> {
-    let explain = |error: sqlx::Error| place.explain(&error);
-    let unsigned = |number: i64| u64::try_from(number).map_err(|_| place.damaged(format!("{number} is below 0")));
+async fn read(connection: &mut SqliteConnection, location: &Location, keys: &KeyRing) -> Result<LoadedState, SqlError> {
+    let map_error = |error: sqlx::Error| location.map_error(&error);
+    let unsigned = |number: i64| u64::try_from(number).map_err(|_| location.damaged(format!("{number} is below 0")));
     let head = sqlx::query_as("SELECT oldest, time, term FROM head").fetch_optional(&mut *connection).await;
-    let head: Option<(i64, i64, i64)> = head.map_err(explain)?;
-    let (oldest, time, term) = head.ok_or_else(|| place.damaged("the head is missing"))?;
-    let mut told =
+    let head: Option<(i64, i64, i64)> = head.map_err(map_error)?;
+    let (oldest, time, term) = head.ok_or_else(|| location.damaged("the head is missing"))?;
+    let mut loaded =
         LoadedState::since(Revision(unsigned(oldest)?), Time::from_micros(time), unsigned(term)?, keys.clone());
-    let page = format!("SELECT {COLUMNS} FROM log WHERE revision > ? ORDER BY revision LIMIT {PAGE}");
+    let page = format!("SELECT {COLUMNS} FROM log WHERE revision > ? ORDER BY revision LIMIT {PAGE_ROWS}");
     let mut after = 0;
     loop {
-        let rows = sqlx::query(AssertSqlSafe(&*page)).bind(after).fetch_all(&mut *connection).await.map_err(explain)?;
-        let Some(last) = rows.last() else { return Ok(told) };
+        let rows =
+            sqlx::query(AssertSqlSafe(&*page)).bind(after).fetch_all(&mut *connection).await.map_err(map_error)?;
+        let Some(last) = rows.last() else { return Ok(loaded) };
         for row in &rows {
-            let row = borrowed(row).map_err(|error| place.damaged(error))?;
-            told.apply_row(&row).map_err(|what| place.damaged(what))?;
+            let row = decode_row(row).map_err(|error| location.damaged(error))?;
+            loaded.apply_row(&row).map_err(|reason| location.damaged(reason))?;
         }
-        after = last.try_get(0).map_err(explain)?;
+        after = last.try_get(0).map_err(map_error)?;
     }
 }
 
-fn borrowed(row: &SqliteRow) -> Result<Row<'_>, sqlx::Error> {
+fn decode_row(row: &SqliteRow) -> Result<Row<'_>, sqlx::Error> {
     Ok(Row {
         revision: row.try_get(0)?,
         time: row.try_get(1)?,
@@ -276,7 +277,7 @@ impl Sqlite {
 
     /// Converts the file to the format without authors and requests.
     #[cfg(test)]
-    pub(super) async fn age(&mut self) {
+    pub(super) async fn downgrade_schema(&mut self) {
         let back = "ALTER TABLE log DROP COLUMN request; ALTER TABLE log DROP COLUMN actor; PRAGMA user_version = 2;";
         self.connection.execute(sqlx::raw_sql(back)).await.expect("writable");
     }
@@ -284,32 +285,32 @@ impl Sqlite {
     /// Limits the file to a number of pages, to simulate a full disk, and returns the previous
     /// limit.
     #[cfg(test)]
-    pub(super) async fn most_pages(&mut self, pages: i64) -> i64 {
+    pub(super) async fn set_max_pages(&mut self, pages: i64) -> i64 {
         let before = sqlx::query_scalar("PRAGMA max_page_count").fetch_one(&mut self.connection).await;
         let pragma = format!("PRAGMA max_page_count = {pages}");
         self.connection.execute(sqlx::raw_sql(AssertSqlSafe(pragma))).await.expect("the limit is accepted");
         before.expect("the limit is returned")
     }
 
-    async fn begin_with(&mut self, state: &State) -> Result<(), sqlx::Error> {
+    async fn write_state(&mut self, state: &State) -> Result<(), sqlx::Error> {
         self.connection.execute(sqlx::raw_sql("BEGIN")).await?;
-        for some in state.rows().chunks(MAX_INSERT_ROWS) {
-            self.insert(some).await?;
+        for chunk in state.rows().chunks(MAX_INSERT_ROWS) {
+            self.insert(chunk).await?;
         }
         let head = sqlx::query("UPDATE head SET oldest = ?, time = ?, term = ?").bind(signed(state.oldest.0));
         let time = state.time_of(state.oldest).unwrap_or_default();
-        self.connection.execute(head.bind(time.micros()).bind(signed(state.now.term))).await?;
+        self.connection.execute(head.bind(time.micros()).bind(signed(state.current.term))).await?;
         self.connection.execute(sqlx::raw_sql("COMMIT")).await.map(drop)
     }
 
-    fn trouble(&self, error: &sqlx::Error) -> LogError {
-        let (place, said) = (&self.place, database_message(error));
+    fn write_error(&self, error: &sqlx::Error) -> LogError {
+        let (location, message) = (&self.location, database_message(error));
         match code(error) {
             Code::Full | Code::Busy => LogError::Refused(format!(
-                "writing the store {place} failed ({said}): nothing was changed; free disk space and retry"
+                "writing the store {location} failed ({message}): nothing was changed; free disk space and retry"
             )),
-            Code::Corrupt | Code::NotADatabase | Code::Other => LogError::Broken(format!(
-                "writing the store {place} failed ({said}): no more changes until a restart, which recovers all \
+            Code::Corrupt | Code::NotADatabase | Code::Other => LogError::Fatal(format!(
+                "writing the store {location} failed ({message}): no more changes until a restart, which recovers all \
                     acknowledged data"
             )),
         }
@@ -317,11 +318,11 @@ impl Sqlite {
 
     /// Inserts as many rows as one statement can. Outside a transaction the statement is its own.
     async fn insert(&mut self, changes: &[TimedChange]) -> Result<(), sqlx::Error> {
-        let texts = Texts::of(changes, &self.keys);
+        let texts = EncodedObjects::new(changes, &self.keys);
         let statement = &self.inserts[changes.len().next_power_of_two().ilog2() as usize];
         let mut query = sqlx::query(AssertSqlSafe(statement.clone()));
         for row in texts.rows(changes) {
-            self.wal += row.object.map_or(0, str::len);
+            self.wal_bytes += row.object.map_or(0, str::len);
             query = query.bind(row.revision).bind(row.time).bind(row.kind).bind(row.namespace);
             query = query.bind(row.name).bind(row.object).bind(row.actor).bind(row.request);
         }
@@ -333,79 +334,79 @@ impl Sqlite {
             return self.insert(changes).await;
         }
         self.connection.execute(sqlx::raw_sql("BEGIN")).await?;
-        for some in changes.chunks(MAX_INSERT_ROWS) {
-            self.insert(some).await?;
+        for chunk in changes.chunks(MAX_INSERT_ROWS) {
+            self.insert(chunk).await?;
         }
         self.connection.execute(sqlx::raw_sql("COMMIT")).await.map(drop)
     }
 
     /// Re-encrypts the next Secrets after a revision and returns the last revision that was
     /// checked.
-    async fn seal_some(&mut self, after: i64) -> Result<Option<i64>, SqlError> {
-        let explain = |error: sqlx::Error| Place(self.place.clone()).explain(&error);
+    async fn reencrypt_batch(&mut self, after: i64) -> Result<Option<i64>, SqlError> {
+        let map_error = |error: sqlx::Error| Location(self.location.clone()).map_error(&error);
         let page = format!(
             "SELECT revision, namespace, name, object FROM log \
              WHERE revision > ? AND kind = 'Secret' AND object IS NOT NULL ORDER BY revision LIMIT {REENCRYPT_BATCH}"
         );
         let rows: Vec<(i64, String, String, String)> =
-            sqlx::query_as(AssertSqlSafe(page)).bind(after).fetch_all(&mut self.connection).await.map_err(explain)?;
-        let mut transaction = self.connection.begin().await.map_err(explain)?;
+            sqlx::query_as(AssertSqlSafe(page)).bind(after).fetch_all(&mut self.connection).await.map_err(map_error)?;
+        let mut transaction = self.connection.begin().await.map_err(map_error)?;
         for (revision, namespace, name, written) in &rows {
             if let Some(sealed) = reencrypted(&self.keys, namespace, name, written)? {
                 let update = sqlx::query("UPDATE log SET object = ? WHERE revision = ?").bind(sealed).bind(revision);
-                transaction.execute(update).await.map_err(explain)?;
+                transaction.execute(update).await.map_err(map_error)?;
             }
         }
-        transaction.commit().await.map_err(explain)?;
+        transaction.commit().await.map_err(map_error)?;
         Ok(rows.last().map(|row| row.0))
     }
 
     /// Re-encrypts all Secrets with the first key and stores its ID.
-    async fn seal_all(&mut self) -> Result<(), SqlError> {
+    async fn reencrypt_all(&mut self) -> Result<(), SqlError> {
         let mut after = Some(0);
         while let Some(revision) = after {
-            after = self.seal_some(revision).await?;
+            after = self.reencrypt_batch(revision).await?;
         }
-        let place = Place(self.place.clone());
-        let explain = |error: sqlx::Error| place.explain(&error);
+        let location = Location(self.location.clone());
+        let map_error = |error: sqlx::Error| location.map_error(&error);
         let plain: bool = sqlx::query_scalar("SELECT key = '' AND EXISTS (SELECT 1 FROM log) FROM head")
             .fetch_one(&mut self.connection)
             .await
-            .map_err(explain)?;
+            .map_err(map_error)?;
         if plain {
             // Unused pages and the write-ahead log still contain the old text.
             let wipe = "VACUUM; PRAGMA wal_checkpoint(TRUNCATE);";
-            self.connection.execute(sqlx::raw_sql(wipe)).await.map_err(explain)?;
+            self.connection.execute(sqlx::raw_sql(wipe)).await.map_err(map_error)?;
         }
-        let note = sqlx::query("UPDATE head SET key = ?").bind(self.keys.ready()?);
-        self.connection.execute(note).await.map(drop).map_err(explain)
+        let update = sqlx::query("UPDATE head SET key = ?").bind(self.keys.ready()?);
+        self.connection.execute(update).await.map(drop).map_err(map_error)
     }
 
     /// Rolls back a transaction that a failed statement left open.
     async fn roll_back(&mut self) {
         // Fails if SQLite has already rolled back.
-        let _none = self.connection.execute(sqlx::raw_sql("ROLLBACK")).await;
+        let _ignored = self.connection.execute(sqlx::raw_sql("ROLLBACK")).await;
     }
 
     /// Checkpoints the write-ahead log if it has grown.
-    async fn settle(&mut self) -> Result<(), LogError> {
+    async fn checkpoint_if_due(&mut self) -> Result<(), LogError> {
         // Overhead besides the rows, since whole pages are written.
-        self.wal += 3 * PAGE_SIZE;
-        if self.wal < MAX_WAL_BYTES && self.settled {
+        self.wal_bytes += 3 * PAGE_SIZE;
+        if self.wal_bytes < MAX_WAL_BYTES && self.checkpointed {
             return Ok(());
         }
-        self.wal = 0;
+        self.wal_bytes = 0;
         match checkpoint(&mut self.connection).await {
-            Ok(true) => self.settled = true,
+            Ok(true) => self.checkpointed = true,
             // Later commits can stay in the write-ahead log for now.
-            Ok(false) if self.settled => {}
+            Ok(false) if self.checkpointed => {}
             Ok(false) => {
-                let place = &self.place;
+                let location = &self.location;
                 return Err(LogError::Refused(format!(
-                    "the disk of the store {place} is full: free disk space and retry"
+                    "the disk of the store {location} is full: free disk space and retry"
                 )));
             }
-            Err(error) => return Err(self.trouble(&error)),
+            Err(error) => return Err(self.write_error(&error)),
         }
         Ok(())
     }
@@ -415,65 +416,65 @@ impl Sqlite {
 impl Log for Sqlite {
     async fn append(&mut self, changes: &[TimedChange]) -> Result<(), LogError> {
         // Before the commit, so that a failed checkpoint never hides a durable commit.
-        self.settle().await?;
+        self.checkpoint_if_due().await?;
         if let Err(error) = self.insert_all(changes).await {
             self.roll_back().await;
-            return Err(self.trouble(&error));
+            return Err(self.write_error(&error));
         }
         Ok(())
     }
 
     async fn set_term(&mut self, term: u64) -> Result<(), LogError> {
-        self.settle().await?;
+        self.checkpoint_if_due().await?;
         let update = sqlx::query("UPDATE head SET term = ?").bind(signed(term));
         let updated = self.connection.execute(update).await;
-        updated.map(drop).map_err(|error| self.trouble(&error))
+        updated.map(drop).map_err(|error| self.write_error(&error))
     }
 
     async fn set_oldest(&mut self, oldest: Revision, time: Time) -> Result<(), LogError> {
-        self.settle().await?;
+        self.checkpoint_if_due().await?;
         let update = sqlx::query("UPDATE head SET oldest = ?, time = ?").bind(signed(oldest.0)).bind(time.micros());
         let updated = self.connection.execute(update).await;
-        updated.map(drop).map_err(|error| self.trouble(&error))
+        updated.map(drop).map_err(|error| self.write_error(&error))
     }
 
-    async fn sweep(&mut self, revisions: &[Revision]) -> Result<(), LogError> {
-        self.settle().await?;
-        self.wal += revisions.len() * PAGE_SIZE;
+    async fn delete_rows(&mut self, revisions: &[Revision]) -> Result<(), LogError> {
+        self.checkpoint_if_due().await?;
+        self.wal_bytes += revisions.len() * PAGE_SIZE;
         let revisions: Vec<u64> = revisions.iter().map(|revision| revision.0).collect();
         let delete = sqlx::query("DELETE FROM log WHERE revision IN (SELECT value FROM json_each(?))");
         let deleted = self.connection.execute(delete.bind(format!("{revisions:?}"))).await;
-        deleted.map(drop).map_err(|error| self.trouble(&error))
+        deleted.map(drop).map_err(|error| self.write_error(&error))
     }
 
     async fn rotate_key(&mut self) -> Result<(), LogError> {
         self.keys.rotate().map_err(|error| LogError::Refused(error.to_string()))?;
-        self.seal_all().await.map_err(|error| LogError::Refused(error.to_string()))
+        self.reencrypt_all().await.map_err(|error| LogError::Refused(error.to_string()))
     }
 
     async fn close(self) {
         // If the checkpoint fails, the next start repeats it.
-        let _left_in_the_log = self.connection.close().await;
+        let _ignored = self.connection.close().await;
     }
 }
 
 #[async_trait]
 impl ImportLog for Sqlite {
-    async fn take_over(&mut self, state: &State) -> Result<LoadedState, SqlError> {
-        let place = Place(self.place.clone());
-        if let Err(error) = self.begin_with(state).await {
+    async fn import(&mut self, state: &State) -> Result<LoadedState, SqlError> {
+        let location = Location(self.location.clone());
+        if let Err(error) = self.write_state(state).await {
             self.roll_back().await;
-            return Err(place.explain(&error));
+            return Err(location.map_error(&error));
         }
-        read(&mut self.connection, &place, &self.keys).await
+        read(&mut self.connection, &location, &self.keys).await
     }
 
     async fn clear(&mut self) {
         let clear = "DELETE FROM log; UPDATE head SET oldest = 0, time = 0, term = 0;";
-        let _as_far_as_can_be = self.connection.execute(sqlx::raw_sql(clear)).await;
+        let _ignored = self.connection.execute(sqlx::raw_sql(clear)).await;
     }
 
-    fn place(&self) -> String {
-        self.place.clone()
+    fn location(&self) -> String {
+        self.location.clone()
     }
 }

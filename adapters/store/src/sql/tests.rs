@@ -74,7 +74,7 @@ async fn conforms() {
 }
 
 #[tokio::test]
-async fn differs_in_nothing_from_the_store_in_memory() {
+async fn matches_the_in_memory_store() {
     for seed in 0..5 {
         let file = File::new();
         let open = async || Arc::new(file.open().await.expect("whole")) as Arc<dyn Store>;
@@ -83,7 +83,7 @@ async fn differs_in_nothing_from_the_store_in_memory() {
 }
 
 #[tokio::test]
-async fn a_file_is_one_servers_until_it_is_closed() {
+async fn file_is_locked_until_the_store_closes() {
     let file = File::new();
     let first = file.open().await.expect("new");
     commit(&first, put("a", "1")).await.expect("written");
@@ -92,12 +92,12 @@ async fn a_file_is_one_servers_until_it_is_closed() {
     commit(&first, put("b", "1")).await.expect("the first goes on");
     first.close().await;
     assert!(matches!(commit(&first, put("c", "1")).await, Err(StoreError::Unavailable(_))));
-    assert_eq!(names(&first).await, ["a@1", "b@2"], "what is closed can be read still");
+    assert_eq!(names(&first).await, ["a@1", "b@2"], "a closed store is still readable");
     assert_eq!(names(&SqlStore::sqlite(&file.path).await.expect("free again")).await, ["a@1", "b@2"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_goes_on_in_another_file_while_it_is_written_and_watched() {
+async fn store_migrates_to_another_file_during_writes_and_watches() {
     const EACH: u64 = 300;
     let file = File::new();
     let store = file.open().await.expect("new");
@@ -136,11 +136,11 @@ async fn a_store_goes_on_in_another_file_while_it_is_written_and_watched() {
     let moved = SqlStore::sqlite(&next).await.expect("whole, and free");
     assert_eq!(names(&moved).await, known);
     assert_eq!(moved.head().await.expect("readable").oldest, Revision(0), "with its past");
-    assert!(left.len() <= known.len(), "what was left has not gone on");
+    assert!(left.len() <= known.len(), "the old file has no later writes");
 }
 
 #[tokio::test]
-async fn what_is_no_store_is_refused_and_left_as_it_is() {
+async fn foreign_file_is_rejected_and_left_unchanged() {
     let file = File::new();
     let store = file.open().await.expect("new");
     for number in 0..200 {
@@ -154,7 +154,7 @@ async fn what_is_no_store_is_refused_and_left_as_it_is() {
         assert_eq!(fs::read(&file.path).expect("readable"), bytes, "left as it was: {error}");
         error
     };
-    let text = refused("these are notes, and no database, and somebody wants them back\n".repeat(20).as_bytes()).await;
+    let text = refused("these are notes and not a database, so they must stay unchanged\n".repeat(20).as_bytes()).await;
     assert!(matches!(text, SqlError::Foreign { .. }), "{text}");
     // By SQLite's documentation, the header has the user version at offset 60 and the application
     // ID at 68.
@@ -184,7 +184,7 @@ async fn a_file_of_an_earlier_version_is_brought_up_to_date() {
     commit(&file.open().await.expect("new"), put("a", "1")).await.expect("written");
     file.open().await.expect("whole").close().await;
     let (mut log, _) = sqlite::open(&file.path, keys(&file.path)).await.expect("whole");
-    log.age().await;
+    log.downgrade_schema().await;
     log.close().await;
     let copy = format!("{}.format-2.state", file.path.display());
     // A directory blocks the path of the copy.
@@ -197,8 +197,8 @@ async fn a_file_of_an_earlier_version_is_brought_up_to_date() {
     assert_eq!(saved.objects.len(), 1);
     commit(&store, put("b", "1")).await.expect("written");
     let page = file.open().await.expect("whole").list(ListQuery::default()).await.expect("readable");
-    let told: Vec<_> = page.items.iter().map(|stored| format!("{} by {:?}", stored.key.name, stored.by)).collect();
-    assert_eq!(told, [r#"a by """#, r#"b by "me""#]);
+    let authors: Vec<_> = page.items.iter().map(|stored| format!("{} by {:?}", stored.key.name, stored.by)).collect();
+    assert_eq!(authors, [r#"a by """#, r#"b by "me""#]);
 }
 
 #[tokio::test]
@@ -216,13 +216,13 @@ async fn many_commits_share_a_write() {
     for writer in writers.collect::<Vec<_>>() {
         writer.await.expect("it does not panic");
     }
-    let groups = store.figures.groups.get();
+    let groups = store.metrics.batches.get();
     assert!(groups <= 640 / 16, "640 commits took {groups} writes");
     assert_eq!(file.open().await.expect("whole").head().await.expect("readable").revision, Revision(640));
 }
 
 #[tokio::test]
-async fn a_large_transaction_is_there_wholly() {
+async fn large_transaction_is_stored_completely() {
     let file = File::new();
     let store = file.open().await.expect("new");
     let ops = (0..1000).flat_map(|number| put(&format!("{number:04}"), "1").ops).collect();
@@ -232,7 +232,7 @@ async fn a_large_transaction_is_there_wholly() {
 }
 
 #[tokio::test]
-async fn what_nobody_can_read_any_more_is_removed() {
+async fn compacted_rows_are_deleted() {
     let file = File::new();
     let store = file.open().await.expect("new");
     let txns = (0..3000).map(|number| put("a", &number.to_string())).collect();
@@ -242,13 +242,13 @@ async fn what_nobody_can_read_any_more_is_removed() {
     for _ in 0..9 {
         file.open().await.expect("whole").close().await;
     }
-    let (mut log, told) = sqlite::open(&file.path, keys(&file.path)).await.expect("whole");
-    assert_eq!((told.superseded.len(), told.state.oldest), (0, Revision(2990)));
-    assert_eq!(log.rows().await, 11, "the oldest, and what came after it");
+    let (mut log, loaded) = sqlite::open(&file.path, keys(&file.path)).await.expect("whole");
+    assert_eq!((loaded.superseded.len(), loaded.state.oldest), (0, Revision(2990)));
+    assert_eq!(log.rows().await, 11, "the oldest revision and later ones");
 }
 
 #[tokio::test]
-async fn begins_with_what_a_journal_tells() {
+async fn imports_a_journal() {
     let file = File::new();
     let journal = file.path.with_file_name("journal");
     let before = MemoryStore::open(&journal).expect("new");
@@ -258,11 +258,11 @@ async fn begins_with_what_a_journal_tells() {
     before.set_term(7).await.expect("written");
     for start in 0..2 {
         let store = SqlStore::sqlite_after(&file.path, &journal, keys(&journal)).await.expect("whole");
-        let now = store.view.present();
-        assert!(now == before.present(), "start {start}: nothing is lost");
+        let now = store.view.current_state();
+        assert!(now == before.current_state(), "start {start}: nothing is lost");
         assert_eq!((now.revision, now.term), (Revision(1000), 7));
-        assert!(!journal.exists(), "nobody takes it for what is there");
-        assert!(MemoryStore::open(&journal.with_extension("before-sqlite")).expect("kept").present() == now);
+        assert!(!journal.exists(), "the imported journal is renamed");
+        assert!(MemoryStore::open(&journal.with_extension("before-sqlite")).expect("kept").current_state() == now);
         store.close().await;
     }
     // A damaged journal must not lead to an empty store.
@@ -273,10 +273,10 @@ async fn begins_with_what_a_journal_tells() {
 }
 
 /// A log with injected errors.
-struct Failing(Arc<Mutex<Vec<LogError>>>);
+struct FailingLog(Arc<Mutex<Vec<LogError>>>);
 
 #[async_trait]
-impl Log for Failing {
+impl Log for FailingLog {
     async fn append(&mut self, _: &[TimedChange]) -> Result<(), LogError> {
         self.0.lock().expect("no holder panics").pop().map_or(Ok(()), Err)
     }
@@ -286,7 +286,7 @@ impl Log for Failing {
     async fn set_oldest(&mut self, _: Revision, _: Time) -> Result<(), LogError> {
         Ok(())
     }
-    async fn sweep(&mut self, _: &[Revision]) -> Result<(), LogError> {
+    async fn delete_rows(&mut self, _: &[Revision]) -> Result<(), LogError> {
         Ok(())
     }
     async fn rotate_key(&mut self) -> Result<(), LogError> {
@@ -296,33 +296,32 @@ impl Log for Failing {
 }
 
 #[tokio::test]
-async fn what_is_not_durable_has_not_happened_and_a_failing_disk_ends_all_writes() {
-    let troubles =
-        Arc::new(Mutex::new(vec![LogError::Broken("fsync failed".into()), LogError::Refused("full".into())]));
+async fn failed_writes_are_invisible_and_a_disk_failure_stops_writing() {
+    let errors = Arc::new(Mutex::new(vec![LogError::Fatal("fsync failed".into()), LogError::Refused("full".into())]));
     let dir = tempfile::tempdir().expect("a directory");
-    let told = load::LoadedState::since(Revision(0), Time::default(), 0, keys(&dir.path().join("none")));
-    let store = SqlStore::begin(Failing(troubles), told);
-    let unavailable = |why: &str| Err(StoreError::Unavailable(why.into()));
+    let loaded = load::LoadedState::since(Revision(0), Time::default(), 0, keys(&dir.path().join("none")));
+    let store = SqlStore::start(FailingLog(errors), loaded);
+    let unavailable = |reason: &str| Err(StoreError::Unavailable(reason.into()));
     let unknown = Err(StoreError::Late("fsync failed".into()));
     assert_eq!(commit(&store, put("a", "1")).await, unavailable("full"));
-    assert_eq!(names(&store).await, Vec::<String>::new(), "readers see what was before");
+    assert_eq!(names(&store).await, Vec::<String>::new(), "readers see the previous state");
     let mut next = put("a", "1");
     next.preconditions.push(Precondition::Absent(next.ops[0].key().clone()));
     assert_eq!(commit(&store, next).await, unknown, "it could be tried again, and may be there after a restart");
     for _ in 0..2 {
-        assert_eq!(commit(&store, put("a", "1")).await, unavailable("fsync failed"), "the disk is not asked again");
+        assert_eq!(commit(&store, put("a", "1")).await, unavailable("fsync failed"), "the write is not attempted");
     }
     assert!(store.set_term(1).await.is_err());
     assert_eq!(store.head().await.expect("reads go on").revision, Revision(0));
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_writes_until_there_is_room() {
+async fn full_disk_rejects_writes_until_space_is_freed() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("objects.db");
-    let (mut log, told) = sqlite::open(&path, keys(&path)).await.expect("new");
-    let pages = log.most_pages(20).await;
-    let store = SqlStore::begin(log, told);
+    let (mut log, loaded) = sqlite::open(&path, keys(&path)).await.expect("new");
+    let pages = log.set_max_pages(20).await;
+    let store = SqlStore::start(log, loaded);
     let mut written = 0;
     let refused = loop {
         match commit(&store, put(&written.to_string(), &"x".repeat(1000))).await {
@@ -330,12 +329,12 @@ async fn a_full_disk_refuses_writes_until_there_is_room() {
             Err(error) => break error,
         }
     };
-    let told = refused.to_string();
-    assert!(told.contains("is full") && told.contains("free disk space and retry"), "{told}");
+    let message = refused.to_string();
+    assert!(message.contains("is full") && message.contains("free disk space and retry"), "{message}");
     assert_eq!(names(&store).await.len(), written, "reads go on");
     store.close().await;
-    let (mut log, told) = sqlite::open(&path, keys(&path)).await.expect("whole");
-    assert_eq!(told.revision(), Revision(written as u64), "what was answered is there, and nothing else");
-    log.most_pages(pages).await;
-    commit(&SqlStore::begin(log, told), put("more", "1")).await.expect("there is room");
+    let (mut log, loaded) = sqlite::open(&path, keys(&path)).await.expect("whole");
+    assert_eq!(loaded.revision(), Revision(written as u64), "exactly the acknowledged writes exist");
+    log.set_max_pages(pages).await;
+    commit(&SqlStore::start(log, loaded), put("more", "1")).await.expect("the disk has space");
 }

@@ -2,7 +2,7 @@
 //! once.
 
 use super::log::{Log, LogError, LogUpdate};
-use super::migration::{Note, Target};
+use super::migration::{Target, WriteNote};
 use super::{MAX_QUEUED, SqlError};
 use crate::keys::KeyRing;
 use crate::memory::{CurrentState, MemoryStore, TimedChange};
@@ -25,36 +25,36 @@ const MAX_ATTEMPTS: usize = 8;
 
 /// Results of the transactions in a commit.
 type CommitResults = Vec<Result<Committed, Rejected>>;
-type Answer = Result<CommitResults, StoreError>;
-type Commit = (Vec<Txn>, oneshot::Sender<Answer>);
+type CommitResponse = Result<CommitResults, StoreError>;
+type Commit = (Vec<Txn>, oneshot::Sender<CommitResponse>);
 
 /// Requests to the writer.
 pub(super) enum WriterRequest {
     Commit {
         txns: Vec<Txn>,
-        answer: oneshot::Sender<Answer>,
+        reply: oneshot::Sender<CommitResponse>,
     },
     /// Fetches everything that other servers have written so far.
-    Fresh(oneshot::Sender<Result<(), StoreError>>),
+    CatchUp(oneshot::Sender<Result<(), StoreError>>),
     Compact {
         before: Revision,
-        answer: oneshot::Sender<Result<Revision, StoreError>>,
+        reply: oneshot::Sender<Result<Revision, StoreError>>,
     },
-    Term {
+    SetTerm {
         term: u64,
-        answer: oneshot::Sender<Result<(), StoreError>>,
+        reply: oneshot::Sender<Result<(), StoreError>>,
     },
-    Reseal {
-        answer: oneshot::Sender<Result<(), StoreError>>,
+    RotateKey {
+        reply: oneshot::Sender<Result<(), StoreError>>,
     },
     /// Migrates to another database.
-    Move {
+    Migrate {
         to: Target,
         keys: KeyRing,
-        note: Note,
-        answer: oneshot::Sender<Result<(), SqlError>>,
+        note: WriteNote,
+        reply: oneshot::Sender<Result<(), SqlError>>,
     },
-    End(oneshot::Sender<()>),
+    Close(oneshot::Sender<()>),
 }
 
 /// Requests that are served as one batch.
@@ -66,10 +66,10 @@ struct WriteBatch {
 
 impl WriteBatch {
     /// Adds a request if it can be batched, and otherwise returns it.
-    fn take(&mut self, order: WriterRequest) -> Option<WriterRequest> {
-        match order {
-            WriterRequest::Commit { txns, answer } => self.commits.push((txns, answer)),
-            WriterRequest::Fresh(answer) => self.readers.push(answer),
+    fn try_add(&mut self, request: WriterRequest) -> Option<WriterRequest> {
+        match request {
+            WriterRequest::Commit { txns, reply } => self.commits.push((txns, reply)),
+            WriterRequest::CatchUp(reply) => self.readers.push(reply),
             other => return Some(other),
         }
         None
@@ -83,75 +83,77 @@ impl WriteBatch {
 /// Metrics in addition to those of the in-memory store.
 #[derive(Debug, Default)]
 pub(super) struct WriterMetrics {
-    pub(super) groups: Counter,
+    pub(super) batches: Counter,
 }
 
 /// State of a writer that does not depend on its database.
-pub(super) struct LogWriter {
+pub(super) struct WriterState {
     view: MemoryStore,
-    orders: Receiver<WriterRequest>,
+    requests: Receiver<WriterRequest>,
     /// A request after a batch that could not be part of it.
     next: Option<WriterRequest>,
     /// Callers that wait for the writer to end.
-    enders: Vec<oneshot::Sender<()>>,
-    figures: Arc<WriterMetrics>,
+    close_waiters: Vec<oneshot::Sender<()>>,
+    metrics: Arc<WriterMetrics>,
 }
 
-impl LogWriter {
-    pub(super) fn new(view: MemoryStore, orders: Receiver<WriterRequest>, figures: Arc<WriterMetrics>) -> Self {
-        LogWriter { view, orders, next: None, enders: Vec::new(), figures }
+impl WriterState {
+    pub(super) fn new(view: MemoryStore, requests: Receiver<WriterRequest>, metrics: Arc<WriterMetrics>) -> Self {
+        WriterState { view, requests, next: None, close_waiters: Vec::new(), metrics }
     }
 }
 
 pub(super) struct Writer<L> {
     log: L,
-    pen: LogWriter,
+    state: WriterState,
     /// Rows to remove when the writer is idle.
     superseded: VecDeque<Revision>,
-    /// Whether the last removal was rejected. It is retried after the next successful write.
-    held_up: bool,
+    /// True if the last removal was rejected. It is retried after the next successful write.
+    sweep_paused: bool,
     /// Reason why writing has stopped.
-    broken: Option<String>,
+    failure: Option<String>,
 }
 
 impl<L: Log> Writer<L> {
-    pub(super) fn new(log: L, pen: LogWriter) -> Self {
-        Writer { log, pen, superseded: VecDeque::new(), held_up: false, broken: None }
+    pub(super) fn new(log: L, state: WriterState) -> Self {
+        Writer { log, state, superseded: VecDeque::new(), sweep_paused: false, failure: None }
     }
 
     /// Adds rows to remove.
-    pub(super) fn sweeping(mut self, superseded: Vec<Revision>) -> Self {
+    pub(super) fn with_superseded(mut self, superseded: Vec<Revision>) -> Self {
         self.superseded.extend(superseded);
         self
     }
 
     /// Handles requests until all senders are dropped.
     pub(super) async fn run(mut self) {
-        while let Some(order) = self.order().await {
-            match order {
-                order @ (WriterRequest::Commit { .. } | WriterRequest::Fresh(_)) => self.serve(order).await,
-                WriterRequest::Compact { before, answer } => {
-                    let _gone = answer.send(self.compact(before).await);
+        while let Some(request) = self.next_request().await {
+            match request {
+                request @ (WriterRequest::Commit { .. } | WriterRequest::CatchUp(_)) => self.serve(request).await,
+                WriterRequest::Compact { before, reply } => {
+                    let _ignored = reply.send(self.compact(before).await);
                 }
-                WriterRequest::Term { term, answer } => {
-                    let _gone = answer.send(self.set_term(term).await);
+                WriterRequest::SetTerm { term, reply } => {
+                    let _ignored = reply.send(self.set_term(term).await);
                 }
-                WriterRequest::Reseal { answer } => {
-                    let _gone = answer.send(self.reseal().await);
+                WriterRequest::RotateKey { reply } => {
+                    let _ignored = reply.send(self.rotate_key().await);
                 }
-                WriterRequest::Move { to, keys, note, answer } => match to.migrate(keys, &self.pen.view, note).await {
-                    Ok(successor) => {
-                        self.log.close().await;
-                        let _gone = answer.send(Ok(()));
-                        return successor.write(self.pen).await;
+                WriterRequest::Migrate { to, keys, note, reply } => {
+                    match to.migrate(keys, &self.state.view, note).await {
+                        Ok(writer) => {
+                            self.log.close().await;
+                            let _ignored = reply.send(Ok(()));
+                            return writer.run(self.state).await;
+                        }
+                        Err(error) => {
+                            let _ignored = reply.send(Err(error));
+                        }
                     }
-                    Err(error) => {
-                        let _gone = answer.send(Err(error));
-                    }
-                },
-                WriterRequest::End(answer) => {
-                    self.pen.enders.push(answer);
-                    self.pen.orders.close();
+                }
+                WriterRequest::Close(reply) => {
+                    self.state.close_waiters.push(reply);
+                    self.state.requests.close();
                 }
             }
             // Always removes a few rows. Otherwise the log of a busy or short-lived store would
@@ -159,59 +161,59 @@ impl<L: Log> Writer<L> {
             self.sweep().await;
         }
         self.log.close().await;
-        for answer in self.pen.enders {
-            let _gone = answer.send(());
+        for reply in self.state.close_waiters {
+            let _ignored = reply.send(());
         }
     }
 
     /// Returns the next request. While there is none, removes unreadable rows.
-    async fn order(&mut self) -> Option<WriterRequest> {
-        if let Some(next) = self.pen.next.take() {
+    async fn next_request(&mut self) -> Option<WriterRequest> {
+        if let Some(next) = self.state.next.take() {
             return Some(next);
         }
-        while !self.superseded.is_empty() && !self.held_up {
-            match self.pen.orders.try_recv() {
-                Ok(order) => return Some(order),
+        while !self.superseded.is_empty() && !self.sweep_paused {
+            match self.state.requests.try_recv() {
+                Ok(request) => return Some(request),
                 Err(TryRecvError::Disconnected) => return None,
                 Err(TryRecvError::Empty) => self.sweep().await,
             }
         }
-        self.pen.orders.recv().await
+        self.state.requests.recv().await
     }
 
     /// Returns the batch that starts with this request.
-    async fn group(&mut self, first: WriterRequest) -> WriteBatch {
-        let mut group = WriteBatch::default();
-        let mut next = group.take(first);
+    async fn collect_batch(&mut self, first: WriterRequest) -> WriteBatch {
+        let mut batch = WriteBatch::default();
+        let mut next = batch.try_add(first);
         // Callers that just got a response may have further commits. Yielding lets them join this
         // batch.
         tokio::task::yield_now().await;
-        while next.is_none() && group.len() < MAX_QUEUED {
-            match self.pen.orders.try_recv() {
-                Ok(order) => next = group.take(order),
+        while next.is_none() && batch.len() < MAX_QUEUED {
+            match self.state.requests.try_recv() {
+                Ok(request) => next = batch.try_add(request),
                 Err(_) => break,
             }
         }
-        self.pen.next = next;
-        group
+        self.state.next = next;
+        batch
     }
 
     async fn serve(&mut self, first: WriterRequest) {
-        let WriteBatch { mut commits, readers } = self.group(first).await;
-        let settled = self.apply_commits(&mut commits).await;
+        let WriteBatch { mut commits, readers } = self.collect_batch(first).await;
+        let outcome = self.apply_commits(&mut commits).await;
         // The caller may have been cancelled.
         for reader in readers {
-            let _gone = reader.send(settled.as_ref().map(drop).map_err(Clone::clone));
+            let _ignored = reader.send(outcome.as_ref().map(drop).map_err(Clone::clone));
         }
-        match settled {
-            Ok(answers) => {
-                for ((_, answer), answered) in commits.into_iter().zip(answers) {
-                    let _gone = answer.send(Ok(answered));
+        match outcome {
+            Ok(results) => {
+                for ((_, reply), result) in commits.into_iter().zip(results) {
+                    let _ignored = reply.send(Ok(result));
                 }
             }
             Err(error) => {
-                for (_, answer) in commits {
-                    let _gone = answer.send(Err(error.clone()));
+                for (_, reply) in commits {
+                    let _ignored = reply.send(Err(error.clone()));
                 }
             }
         }
@@ -220,90 +222,91 @@ impl<L: Log> Writer<L> {
     /// Applies pending commits to the newest state and stores their changes. Afterwards all earlier
     /// writes by any server are visible.
     async fn apply_commits(&mut self, commits: &mut [Commit]) -> Result<Vec<CommitResults>, StoreError> {
-        let mut newest = !L::SHARED;
+        let mut caught_up = !L::SHARED;
         for _ in 0..MAX_ATTEMPTS {
-            let (next, changes, answered) = self.decide(commits);
-            if changes.is_empty() && newest {
+            let (next, changes, results) = self.apply_to_copy(commits);
+            if changes.is_empty() && caught_up {
                 self.log.release().await;
-                return Ok(answered);
+                return Ok(results);
             }
             // A rejection may be outdated, since other servers may have written what it lacked. If
             // they were faster, they are locked out for the next attempt.
-            let alone = !changes.is_empty();
+            let exclusive = !changes.is_empty();
             // Other servers may have compacted the record of a completed request, which creates no
             // revision.
-            let is_sure = newest || !answered.iter().flatten().any(|one| matches!(one, Err(Rejected::Done { .. })));
-            if alone && is_sure && self.append(next, changes).await? {
-                return Ok(answered);
+            let is_reliable =
+                caught_up || !results.iter().flatten().any(|one| matches!(one, Err(Rejected::Done { .. })));
+            if exclusive && is_reliable && self.append(next, changes).await? {
+                return Ok(results);
             }
-            self.catch_up(alone).await?;
-            newest = true;
+            self.catch_up(exclusive).await?;
+            caught_up = true;
         }
         Err(StoreError::Unavailable("too many concurrent writes by other servers: retry".into()))
     }
 
     /// Applies commits to a copy of the current state.
-    fn decide(&self, commits: &mut [Commit]) -> (CurrentState, Vec<TimedChange>, Vec<CommitResults>) {
-        let (mut next, mut changes) = (self.pen.view.present(), Vec::new());
-        let mut answers = Vec::with_capacity(commits.len());
+    fn apply_to_copy(&self, commits: &mut [Commit]) -> (CurrentState, Vec<TimedChange>, Vec<CommitResults>) {
+        let (mut next, mut changes) = (self.state.view.current_state(), Vec::new());
+        let mut results = Vec::with_capacity(commits.len());
         for (txns, _) in commits {
             // With other writers, the transactions may have to be applied again.
             let txns = if L::SHARED { txns.clone() } else { std::mem::take(txns) };
-            answers.push(txns.into_iter().map(|txn| next.apply(txn, &mut changes)).collect());
+            results.push(txns.into_iter().map(|txn| next.apply(txn, &mut changes)).collect());
         }
-        (next, changes, answers)
+        (next, changes, results)
     }
 
     /// Stores changes and publishes them. Returns whether they directly followed the database's
     /// newest revision.
     async fn append(&mut self, next: CurrentState, changes: Vec<TimedChange>) -> Result<bool, StoreError> {
-        self.usable()?;
+        self.check_writable()?;
         let appended = self.log.append(&changes).await;
         #[cfg(feature = "postgres")]
         if appended == Err(LogError::Outdated) {
             return Ok(false);
         }
-        let is_unknown = appended.as_ref().is_err_and(LogError::is_unclear);
+        let is_unknown = appended.as_ref().is_err_and(LogError::is_outcome_unknown);
         self.check_result(appended).map_err(|error| match error {
-            StoreError::Unavailable(why) if is_unknown => StoreError::Late(why),
+            StoreError::Unavailable(reason) if is_unknown => StoreError::Late(reason),
             error => error,
         })?;
-        self.pen.figures.groups.inc();
-        self.pen.view.publish(next, changes);
-        self.held_up = false;
+        self.state.metrics.batches.inc();
+        self.state.view.publish(next, changes);
+        self.sweep_paused = false;
         Ok(true)
     }
 
     /// Fetches and publishes the changes of other servers.
-    async fn catch_up(&mut self, alone: bool) -> Result<(), StoreError> {
+    async fn catch_up(&mut self, exclusive: bool) -> Result<(), StoreError> {
         if !L::SHARED {
             return Ok(());
         }
-        self.usable()?;
-        let before = self.pen.view.revision();
-        let news = self.log.updates(before, alone).await;
-        match self.check_result(news)? {
+        self.check_writable()?;
+        let before = self.state.view.revision();
+        let update = self.log.updates(before, exclusive).await;
+        match self.check_result(update)? {
             LogUpdate::Since { mut txns, term, oldest } => {
-                self.pen.view.prepare(&mut txns);
-                let (mut next, mut changes) = (self.pen.view.present(), Vec::with_capacity(txns.len()));
+                self.state.view.prepare(&mut txns);
+                let (mut next, mut changes) = (self.state.view.current_state(), Vec::with_capacity(txns.len()));
                 for txn in txns {
                     let applied = next.apply(txn, &mut changes).map(drop);
                     self.check_result(
-                        applied.map_err(|error| LogError::Broken(format!("the store is damaged: {error}"))),
+                        applied.map_err(|error| LogError::Fatal(format!("the store is damaged: {error}"))),
                     )?;
                 }
                 if next.revision > before || term > next.term {
                     next.term = next.term.max(term);
-                    self.pen.view.publish(next, changes);
+                    self.state.view.publish(next, changes);
                 }
-                if self.pen.view.head().await?.oldest < oldest {
-                    self.pen.view.compact(oldest).await?;
+                if self.state.view.head().await?.oldest < oldest {
+                    self.state.view.compact(oldest).await?;
                 }
             }
             #[cfg(feature = "postgres")]
-            LogUpdate::Reload(told) => {
-                self.superseded = told.superseded.into();
-                self.pen.view.replace_state(told.state);
+            LogUpdate::Reload(loaded) => {
+                self.superseded = loaded.superseded.into();
+                self.state.view.replace_state(loaded.state);
             }
         }
         Ok(())
@@ -311,66 +314,66 @@ impl<L: Log> Writer<L> {
 
     async fn compact(&mut self, before: Revision) -> Result<Revision, StoreError> {
         self.catch_up(false).await?;
-        if let Some(forgotten) = self.pen.view.compaction(before) {
-            self.usable()?;
-            let noted = self.log.set_oldest(forgotten.oldest, forgotten.time).await;
-            self.check_result(noted)?;
-            self.superseded.extend(forgotten.revisions);
+        if let Some(compaction) = self.state.view.compaction(before) {
+            self.check_writable()?;
+            let stored = self.log.set_oldest(compaction.oldest, compaction.time).await;
+            self.check_result(stored)?;
+            self.superseded.extend(compaction.revisions);
         }
-        self.pen.view.compact(before).await
+        self.state.view.compact(before).await
     }
 
     async fn set_term(&mut self, term: u64) -> Result<(), StoreError> {
-        if term > self.pen.view.present().term {
-            self.usable()?;
-            let noted = self.log.set_term(term).await;
-            self.check_result(noted)?;
+        if term > self.state.view.current_state().term {
+            self.check_writable()?;
+            let stored = self.log.set_term(term).await;
+            self.check_result(stored)?;
         }
         // Another server may have started a later term.
         self.catch_up(false).await?;
-        self.pen.view.set_term(term).await
+        self.state.view.set_term(term).await
     }
 
-    async fn reseal(&mut self) -> Result<(), StoreError> {
+    async fn rotate_key(&mut self) -> Result<(), StoreError> {
         // Other servers may have changed the key.
         self.catch_up(false).await?;
-        self.usable()?;
-        let resealed = self.log.rotate_key().await;
-        self.check_result(resealed)
+        self.check_writable()?;
+        let rotated = self.log.rotate_key().await;
+        self.check_result(rotated)
     }
 
     /// Removes some unreadable rows.
     async fn sweep(&mut self) {
-        if self.superseded.is_empty() || self.held_up || self.broken.is_some() {
+        if self.superseded.is_empty() || self.sweep_paused || self.failure.is_some() {
             return;
         }
         let count = self.superseded.len().min(SWEEP_BATCH_ROWS);
-        let some: Vec<Revision> = self.superseded.drain(..count).collect();
-        let swept = self.log.sweep(&some).await;
+        let batch: Vec<Revision> = self.superseded.drain(..count).collect();
+        let swept = self.log.delete_rows(&batch).await;
         if self.check_result(swept).is_err() {
-            self.superseded.extend(some);
-            self.held_up = true;
+            self.superseded.extend(batch);
+            self.sweep_paused = true;
         }
     }
 
-    fn usable(&self) -> Result<(), StoreError> {
-        match &self.broken {
+    fn check_writable(&self) -> Result<(), StoreError> {
+        match &self.failure {
             None => Ok(()),
-            Some(why) => Err(StoreError::Unavailable(why.clone())),
+            Some(reason) => Err(StoreError::Unavailable(reason.clone())),
         }
     }
 
     /// Converts a database error. If the outcome is unknown until a restart, the writer stops.
-    fn check_result<T>(&mut self, said: Result<T, LogError>) -> Result<T, StoreError> {
-        said.map_err(|trouble| match trouble {
-            LogError::Refused(why) => StoreError::Unavailable(why),
+    fn check_result<T>(&mut self, result: Result<T, LogError>) -> Result<T, StoreError> {
+        result.map_err(|error| match error {
+            LogError::Refused(reason) => StoreError::Unavailable(reason),
             #[cfg(feature = "postgres")]
-            LogError::OutcomeUnknown(why) => StoreError::Unavailable(why),
+            LogError::OutcomeUnknown(reason) => StoreError::Unavailable(reason),
             #[cfg(feature = "postgres")]
             LogError::Outdated => StoreError::Unavailable("other servers have written in the meantime: retry".into()),
-            LogError::Broken(why) => {
-                self.held_up = true;
-                StoreError::Unavailable(self.broken.insert(why).clone())
+            LogError::Fatal(reason) => {
+                self.sweep_paused = true;
+                StoreError::Unavailable(self.failure.insert(reason).clone())
             }
         })
     }

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::log::Log;
-use crate::member::membership::tests::{peer, start, until};
-use crate::testing::{ForgetfulDisk, Neighbours};
+use crate::member::membership::tests::{peer, start, wait_for_status};
+use crate::testing::{LocalNetwork, SimulatedDisk};
 use crate::types::Entry;
 use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
@@ -15,16 +15,16 @@ fn restart(term: u64, last: (u64, u64)) -> Restart {
     Restart { member: 2, started: 3, term, last: Some(last) }
 }
 
-fn found(own: &Restart, known: &[Knowledge]) -> Findings {
+fn merge_all(state: &Restart, info: &[RecoveryInfo]) -> Findings {
     let mut findings = Findings::default();
-    (1..).zip(known).for_each(|(from, known)| findings.hear(own, from, known));
+    (1..).zip(info).for_each(|(from, info)| findings.merge(state, from, info));
     findings
 }
 
 #[test]
-fn a_log_is_older_where_it_lacks_what_it_acknowledged() {
-    let known = Knowledge { term: 3, acknowledged: Some((3, (3, 9))), ..Knowledge::default() };
-    let lost = |own: Restart| found(&own, &[Knowledge::default(), known]).lost.map(|entry| entry.index);
+fn lost_acknowledged_entries_are_detected() {
+    let info = RecoveryInfo { term: 3, acknowledged: Some((3, (3, 9))), ..RecoveryInfo::default() };
+    let lost = |state: Restart| merge_all(&state, &[RecoveryInfo::default(), info]).lost.map(|entry| entry.index);
     assert_eq!(lost(restart(3, (3, 9))), None, "it has all");
     assert_eq!(lost(restart(3, (3, 8))), Some(9));
     assert_eq!(lost(restart(2, (2, 20))), Some(9), "those were replaced, and it has forgotten that");
@@ -32,11 +32,12 @@ fn a_log_is_older_where_it_lacks_what_it_acknowledged() {
 }
 
 #[test]
-fn votes_need_the_newest_entry_that_anybody_knows_to_be_committed() {
-    let known = |term, index| Knowledge { term, committed: Some((term, index)), started: term, ..Knowledge::default() };
-    let findings = found(&restart(3, (3, 9)), &[known(4, 12), known(3, 20)]);
+fn vote_floor_is_the_newest_known_committed_entry() {
+    let info =
+        |term, index| RecoveryInfo { term, committed: Some((term, index)), started: term, ..RecoveryInfo::default() };
+    let findings = merge_all(&restart(3, (3, 9)), &[info(4, 12), info(3, 20)]);
     assert_eq!(findings.floor, VoteFloor { term: 4, entry: Some(log_id(4, 12)) });
-    assert_eq!((findings.newest, findings.lost, findings.started), (1, None, 4));
+    assert_eq!((findings.term_source, findings.lost, findings.started), (1, None, 4));
 }
 
 async fn put(member: &Member, name: &str) {
@@ -52,45 +53,46 @@ async fn put(member: &Member, name: &str) {
 
 /// Returns three members: the first is the leader, the second has lost its newest entries, and the
 /// third was offline before they were written.
-async fn one_that_lost_its_end(way: &Neighbours) -> (Member, Member, Arc<ForgetfulDisk>) {
-    let disks: Vec<Arc<ForgetfulDisk>> = (0..3).map(|_| Arc::default()).collect();
+async fn cluster_with_stale_member(network: &LocalNetwork) -> (Member, Member, Arc<SimulatedDisk>) {
+    let disks: Vec<Arc<SimulatedDisk>> = (0..3).map(|_| Arc::default()).collect();
     let mut members = Vec::new();
     for (disk, id) in disks.iter().zip(1..) {
-        members.push(start(way, id, disk.clone()).await);
+        members.push(start(network, id, disk.clone()).await);
     }
     members[0].bootstrap((1..=3).map(|id| (id, peer(id))).collect()).await.expect("new");
-    until(&members[0], "one leads", |status| status.leader.is_some()).await;
+    wait_for_status(&members[0], "one leads", |status| status.leader.is_some()).await;
     members[0].transfer_leader(1).await.expect("it is well");
     put(&members[0], "old").await;
-    until(&members[0], "all have it", |status| status.members.iter().all(|member| member.behind == Some(0))).await;
-    way.leave(3);
+    wait_for_status(&members[0], "all have it", |status| status.members.iter().all(|member| member.lag == Some(0)))
+        .await;
+    network.leave(3);
     members[2].close().await;
     let older = Arc::new(disks[1].copy(|_, work| work()));
     for name in ["new-1", "new-2", "new-3"] {
         put(&members[0], name).await;
     }
-    way.leave(2);
+    network.leave(2);
     members[1].close().await;
-    let second = start(way, 2, older).await;
+    let second = start(network, 2, older).await;
     (members.swap_remove(0), second, disks[2].clone())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_an_older_disk_gets_everything_again_though_the_third_is_away() {
-    let way = Neighbours::default();
-    let (first, second, _) = one_that_lost_its_end(&way).await;
+async fn stale_member_catches_up_while_the_third_is_down() {
+    let network = LocalNetwork::default();
+    let (first, second, _) = cluster_with_stale_member(&network).await;
     put(&first, "newest").await;
     put(&second, "written there").await;
     second.fresh().await.expect("it serves again");
     assert_eq!(second.head().await.expect("open").revision, first.head().await.expect("open").revision);
-    assert_eq!(second.unfit(), None);
+    assert_eq!(second.recovery_blocker(), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_an_older_disk_votes_for_none_that_lacks_what_it_had() {
-    let way = Neighbours::default();
-    let (first, second, third) = one_that_lost_its_end(&way).await;
-    second.0.recovery.over().await;
+async fn stale_member_rejects_candidates_below_its_floor() {
+    let network = LocalNetwork::default();
+    let (first, second, third) = cluster_with_stale_member(&network).await;
+    second.0.recovery.wait_complete().await;
     let lacking = Log::open(Arc::new(third.copy(|_, work| work())), None, 0).expect("whole").last();
     let term = second.metrics().current_term.max(first.metrics().current_term) + 1;
     let vote = Vote { leader_id: LeaderId { term, voted_for: 3 }, committed: false };
@@ -101,22 +103,22 @@ async fn a_member_with_an_older_disk_votes_for_none_that_lacks_what_it_had() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_ends_when_a_leader_has_another_entry_in_the_place_of_one_that_it_applied() {
-    let way = Neighbours::default();
-    let member = start(&way, 1, Arc::default()).await;
+async fn member_halts_when_the_leader_conflicts_with_an_applied_entry() {
+    let network = LocalNetwork::default();
+    let member = start(&network, 1, Arc::default()).await;
     member.bootstrap([(1, peer(1))].into()).await.expect("new");
     put(&member, "applied").await;
     let last = member.0.log.last().expect("there");
     let vote = Vote { leader_id: LeaderId { term: 9, voted_for: 2 }, committed: true };
-    let (prev_log_id, leader_commit) = (member.0.log.identity(last.index - 1), None);
-    let question = |entry| {
+    let (prev_log_id, leader_commit) = (member.0.log.log_id_at(last.index - 1), None);
+    let request = |entry| {
         let entries = vec![Entry { log_id: entry, payload: EntryPayload::Blank }];
-        RaftRequest::Append(AppendEntriesRequest { vote, prev_log_id, leader_commit, entries }).write()
+        RaftRequest::Append(AppendEntriesRequest { vote, prev_log_id, leader_commit, entries }).encode()
     };
-    let same = RaftResponse::read(&member.answer(&question(last)).await);
+    let same = RaftResponse::decode(&member.handle_rpc(&request(last)).await);
     assert!(matches!(same, Ok(RaftResponse::Append(_))), "it is the same entry");
-    let other = RaftResponse::read(&member.answer(&question(log_id(8, last.index))).await);
-    assert!(matches!(other, Ok(RaftResponse::Refused(why)) if why.contains("replaced entries")));
+    let other = RaftResponse::decode(&member.handle_rpc(&request(log_id(8, last.index))).await);
+    assert!(matches!(other, Ok(RaftResponse::Refused(reason)) if reason.contains("replaced entries")));
     assert!(member.halted().await.contains("replaced entries"));
     let refused = member.commit(Vec::new()).await.expect_err("it has ended").to_string();
     assert!(refused.contains("replaced entries"), "{refused}");

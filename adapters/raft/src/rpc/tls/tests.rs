@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::rpc::messages::{RaftRequest, RaftResponse};
-use crate::testing::{ForgetfulDisk, host};
+use crate::testing::{SimulatedDisk, host};
 use crate::{Settings, Timing};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use steersman_domain::ports::{Consensus, ConsensusRole, Store};
@@ -30,7 +30,7 @@ impl Authority {
 
 /// Returns three members, each with a running server. The first has bootstrapped the cluster, and
 /// all know the leader.
-async fn three(authority: &Authority) -> Vec<Member> {
+async fn start_three(authority: &Authority) -> Vec<Member> {
     let (mut members, mut peers) = (Vec::new(), BTreeMap::new());
     for id in 1..=3 {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -39,15 +39,15 @@ async fn three(authority: &Authority) -> Vec<Member> {
         peers.insert(id, peer.clone());
         let keys = authority.keys(id);
         let way = Arc::new(TlsPeers::new(&keys).expect("keys"));
-        let (disk, host, timing) = (Arc::new(ForgetfulDisk::new()), host(id), Timing::default());
+        let (disk, host, timing) = (Arc::new(SimulatedDisk::new()), host(id), Timing::default());
         let settings = Settings { id, peer, disk, keys: None, host, peers: way, timing };
         let member = Member::open(settings).await.expect("new");
         members.push(member.clone());
         tokio::spawn(async move { serve(listener, member, &keys).await });
     }
-    members[0].bootstrap(peers).await.expect("nobody has begun");
+    members[0].bootstrap(peers).await.expect("not initialized yet");
     for member in &members {
-        member.fresh().await.expect("somebody leads");
+        member.fresh().await.expect("a leader is elected");
     }
     members
 }
@@ -55,8 +55,9 @@ async fn three(authority: &Authority) -> Vec<Member> {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_conform_as_a_group() {
     let authority = Authority::new();
-    let open =
-        async || three(&authority).await.into_iter().map(|member| Arc::new(member) as Arc<dyn Consensus>).collect();
+    let open = async || {
+        start_three(&authority).await.into_iter().map(|member| Arc::new(member) as Arc<dyn Consensus>).collect()
+    };
     consensus::conformance(open).await;
 }
 
@@ -64,7 +65,7 @@ async fn three_conform_as_a_group() {
 async fn a_follower_conforms_as_a_store() {
     let authority = Authority::new();
     let open = async || {
-        for member in three(&authority).await {
+        for member in start_three(&authority).await {
             if member.state().await.role == ConsensusRole::Follower {
                 return Arc::new(member) as Arc<dyn Store>;
             }
@@ -75,31 +76,31 @@ async fn a_follower_conforms_as_a_store() {
 }
 
 #[tokio::test]
-async fn strangers_are_not_listened_to() {
+async fn non_members_are_rejected() {
     let (authority, other) = (Authority::new(), Authority::new());
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
     let peer = Peer { name: "a".into(), address: address.as_str().into() };
     let keys = authority.keys(1);
-    let (disk, peers) = (Arc::new(ForgetfulDisk::new()), Arc::new(TlsPeers::new(&keys).expect("keys")));
+    let (disk, peers) = (Arc::new(SimulatedDisk::new()), Arc::new(TlsPeers::new(&keys).expect("keys")));
     let (host, timing) = (host(1), Timing::default());
     let settings = Settings { id: 1, peer: peer.clone(), disk, keys: None, host, peers, timing };
     let member = Member::open_single(settings).await.expect("new");
     tokio::spawn(async move { serve(listener, member, &keys).await });
-    let ask = async |keys: PeerKeys, to| {
-        TlsPeers::new(&keys).expect("keys").ask(to, &peer, RaftRequest::ReadIndex.write()).await
+    let call = async |keys: PeerKeys, to| {
+        TlsPeers::new(&keys).expect("keys").call(to, &peer, RaftRequest::ReadIndex.encode()).await
     };
-    let heard = ask(authority.keys(2), 1).await.expect("a member is heard");
-    assert!(RaftResponse::read(&heard).is_ok(), "{heard:?}");
-    let wrong_member = ask(authority.keys(2), 3).await.expect_err("it is member 1 that answers there").to_string();
+    let response = call(authority.keys(2), 1).await.expect("a member is accepted");
+    assert!(RaftResponse::decode(&response).is_ok(), "{response:?}");
+    let wrong_member = call(authority.keys(2), 3).await.expect_err("it is member 1 that answers there").to_string();
     assert!(wrong_member.contains("member 3 (a) at 127.0.0.1"), "{wrong_member}");
     let trusts_it = PeerKeys { authority: authority.keys(1).authority, ..other.keys(2) };
-    ask(trusts_it, 1).await.expect_err("another authority signed it");
-    ask(other.keys(2), 1).await.expect_err("and it trusts another one");
+    call(trusts_it, 1).await.expect_err("another authority signed it");
+    call(other.keys(2), 1).await.expect_err("and it trusts another one");
     let mut plain = TcpStream::connect(&address).await.expect("it listens");
-    send(&mut plain, &RaftRequest::ReadIndex.write()).await.expect("sent");
+    send(&mut plain, &RaftRequest::ReadIndex.encode()).await.expect("sent");
     // A TLS alert may arrive, but no response.
     let mut rest = Vec::new();
     let _ended = plain.read_to_end(&mut rest).await;
-    assert!(rest.get(4..).is_none_or(|rest| RaftResponse::read(rest).is_err()), "{rest:?}");
+    assert!(rest.get(4..).is_none_or(|rest| RaftResponse::decode(rest).is_err()), "{rest:?}");
 }

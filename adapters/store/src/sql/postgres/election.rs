@@ -3,7 +3,7 @@
 //! the database's clock. The leader measures its lease with its own clock from before the renewal,
 //! so it stops leading before another can start.
 
-use super::session::{Session, address};
+use super::session::{Session, parse_url};
 use crate::sql::SqlError;
 use crate::sql::log::{LogError, signed};
 use async_trait::async_trait;
@@ -36,13 +36,13 @@ const MAX_ENTRY_BYTES: usize = 64 << 10;
 
 const RENEW: &str = "UPDATE steersman_leader SET until = clock_timestamp() + interval '2 s' WHERE id = $1 \
     RETURNING term, id, name, address, TRUE, set_config('synchronous_commit', 'off', true)";
-const TAKE: &str = "WITH turn AS (UPDATE steersman_leader \
+const ACQUIRE: &str = "WITH turn AS (UPDATE steersman_leader \
         SET term = term + 1, id = $1, name = $2, address = $3, until = clock_timestamp() + interval '2 s' \
         WHERE until < clock_timestamp() RETURNING term, id, name, address) \
     SELECT term, id, name, address, TRUE FROM turn UNION ALL \
     SELECT term, id, name, address, until > clock_timestamp() FROM steersman_leader WHERE NOT EXISTS (SELECT 1 FROM turn)";
 /// A restarted server replaces its old row, which has the same name.
-const PRESENT: &str = "WITH gone AS (DELETE FROM steersman_server \
+const UPDATE_PRESENCE: &str = "WITH gone AS (DELETE FROM steersman_server \
         WHERE id <> $1 AND (name = $2 OR seen < clock_timestamp() - interval '1 day')) \
     INSERT INTO steersman_server VALUES ($1, $2, $3, clock_timestamp()) ON CONFLICT (id) DO UPDATE SET seen = excluded.seen";
 const MEMBERS: &str =
@@ -53,7 +53,7 @@ const APPEND: &str = "WITH turn AS (UPDATE steersman_leader SET entry = entry + 
         RETURNING entry, term), \
     gone AS (DELETE FROM steersman_entry WHERE number <= (SELECT entry FROM turn) - $3) \
     INSERT INTO steersman_entry SELECT entry, term, $4 FROM turn RETURNING number";
-const ENDS: &str = "SELECT entry, (SELECT coalesce(min(number), 0) FROM steersman_entry) FROM steersman_leader";
+const LOG_BOUNDS: &str = "SELECT entry, (SELECT coalesce(min(number), 0) FROM steersman_entry) FROM steersman_leader";
 
 /// The leader according to the database.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +63,7 @@ struct KnownLeader {
     is_self: bool,
     /// Monotonic time until which this is guaranteed.
     until: Duration,
-    heard: Time,
+    last_contact: Time,
 }
 
 struct Shared {
@@ -82,7 +82,7 @@ struct Shared {
 /// its newest 10,000 entries, of at most 64 KiB each.
 pub struct DatabaseGroup {
     shared: Arc<Shared>,
-    beating: JoinHandle<()>,
+    lease_task: JoinHandle<()>,
 }
 
 impl std::fmt::Debug for DatabaseGroup {
@@ -93,13 +93,13 @@ impl std::fmt::Debug for DatabaseGroup {
 
 impl Drop for DatabaseGroup {
     fn drop(&mut self) {
-        self.beating.abort();
+        self.lease_task.abort();
     }
 }
 
-fn unavailable(trouble: LogError) -> ConsensusError {
-    ConsensusError::Unavailable(match trouble {
-        LogError::Refused(why) | LogError::OutcomeUnknown(why) | LogError::Broken(why) => why,
+fn unavailable(error: LogError) -> ConsensusError {
+    ConsensusError::Unavailable(match error {
+        LogError::Refused(reason) | LogError::OutcomeUnknown(reason) | LogError::Fatal(reason) => reason,
         LogError::Outdated => "another server has written first".into(),
     })
 }
@@ -111,38 +111,38 @@ impl DatabaseGroup {
     /// # Errors
     /// If the database is unreachable.
     pub async fn join(url: &str, member: Member, clock: Arc<dyn Clock>) -> Result<Self, SqlError> {
-        let (options, place) = address(url)?;
-        let session = || Session::new(options.clone(), place.clone(), "");
-        let draw = "SELECT ('x' || left(md5(gen_random_uuid()::text), 16))::bit(64)::bigint";
-        let failed = |trouble| SqlError::Unavailable { place: place.0.clone(), what: unavailable(trouble).to_string() };
-        let mut questions = session();
-        let drawn = ask(&mut questions, sqlx::query(draw)).await.map_err(failed)?;
-        let id = drawn.first().and_then(|row| row.try_get(0).ok()).unwrap_or_default();
+        let (options, location) = parse_url(url)?;
+        let session = || Session::new(options.clone(), location.clone(), "");
+        let random_id = "SELECT ('x' || left(md5(gen_random_uuid()::text), 16))::bit(64)::bigint";
+        let failed = |error| SqlError::Unavailable { place: location.0.clone(), what: unavailable(error).to_string() };
+        let mut query_session = session();
+        let rows = fetch(&mut query_session, sqlx::query(random_id)).await.map_err(failed)?;
+        let id = rows.first().and_then(|row| row.try_get(0).ok()).unwrap_or_default();
         let (known, session) = (watch::Sender::default(), session());
-        let shared = Arc::new(Shared { member, id, clock, known, session: Mutex::new(questions) });
-        let mut beat = LeaseTask { shared: shared.clone(), session, count: 0 };
-        beat.once().await.map_err(failed)?;
-        Ok(DatabaseGroup { shared, beating: tokio::spawn(beat.run()) })
+        let shared = Arc::new(Shared { member, id, clock, known, session: Mutex::new(query_session) });
+        let mut task = LeaseTask { shared: shared.clone(), session, count: 0 };
+        task.tick().await.map_err(failed)?;
+        Ok(DatabaseGroup { shared, lease_task: tokio::spawn(task.run()) })
     }
 
     /// Leaves the cluster and releases the lease, so that another server can lead immediately.
     pub async fn leave(&self) {
-        self.beating.abort();
+        self.lease_task.abort();
         self.shared.known.send_modify(|known| known.until = Duration::ZERO);
         let leave = sqlx::query(LEAVE).bind(self.shared.id);
         // If this fails, the lease expires by itself.
-        let _left = ask(&mut *self.shared.session.lock().await, leave).await;
+        let _ignored = fetch(&mut *self.shared.session.lock().await, leave).await;
     }
 
-    async fn ask(&self, question: super::Statement<'_>) -> Result<Vec<PgRow>, ConsensusError> {
-        ask(&mut *self.shared.session.lock().await, question).await.map_err(unavailable)
+    async fn fetch(&self, statement: super::Statement<'_>) -> Result<Vec<PgRow>, ConsensusError> {
+        fetch(&mut *self.shared.session.lock().await, statement).await.map_err(unavailable)
     }
 }
 
-async fn ask(session: &mut Session, question: super::Statement<'_>) -> Result<Vec<PgRow>, LogError> {
+async fn fetch(session: &mut Session, statement: super::Statement<'_>) -> Result<Vec<PgRow>, LogError> {
     let mut connection = session.connection().await?;
-    let answer = super::with_timeout(connection.fetch_all(question)).await;
-    session.handle_response(connection, answer)
+    let response = super::with_timeout(connection.fetch_all(statement)).await;
+    session.handle_response(connection, response)
 }
 
 /// Task that renews the lease or waits for its expiry.
@@ -157,30 +157,30 @@ impl LeaseTask {
         loop {
             self.shared.clock.sleep(RENEW_INTERVAL).await;
             // Without responses, the known leader expires; see `KnownLeader::until`.
-            if !matches!(tokio::time::timeout(RENEW_TIMEOUT, self.once()).await, Ok(Ok(()))) {
-                self.session.lose();
+            if !matches!(tokio::time::timeout(RENEW_TIMEOUT, self.tick()).await, Ok(Ok(()))) {
+                self.session.disconnect();
             }
         }
     }
 
-    async fn once(&mut self) -> Result<(), LogError> {
-        let (shared, began) = (self.shared.clone(), self.shared.clock.monotonic());
+    async fn tick(&mut self) -> Result<(), LogError> {
+        let (shared, started) = (self.shared.clone(), self.shared.clock.monotonic());
         let Member { name, address } = &shared.member;
-        let mut told = Vec::new();
+        let mut rows = Vec::new();
         if shared.known.borrow().is_self {
-            told = ask(&mut self.session, sqlx::query(RENEW).bind(shared.id)).await?;
+            rows = fetch(&mut self.session, sqlx::query(RENEW).bind(shared.id)).await?;
         }
-        if told.is_empty() {
-            let take = sqlx::query(TAKE).bind(shared.id).bind(name.as_str()).bind(address.as_str());
-            told = ask(&mut self.session, take).await?;
+        if rows.is_empty() {
+            let acquire = sqlx::query(ACQUIRE).bind(shared.id).bind(name.as_str()).bind(address.as_str());
+            rows = fetch(&mut self.session, acquire).await?;
         }
-        let row = told.first().ok_or_else(|| LogError::Refused("there has never been a leader".into()))?;
-        let known = shared.read(row, began).map_err(|error| LogError::Refused(error.to_string()))?;
+        let row = rows.first().ok_or_else(|| LogError::Refused("there has never been a leader".into()))?;
+        let known = shared.read(row, started).map_err(|error| LogError::Refused(error.to_string()))?;
         // Sent after each check. Receivers compare it with the previous value.
         shared.known.send_replace(known);
         if self.count.is_multiple_of(PRESENCE_INTERVAL) {
-            let present = sqlx::query(PRESENT).bind(shared.id).bind(name.as_str()).bind(address.as_str());
-            ask(&mut self.session, present).await?;
+            let present = sqlx::query(UPDATE_PRESENCE).bind(shared.id).bind(name.as_str()).bind(address.as_str());
+            fetch(&mut self.session, present).await?;
         }
         self.count = self.count.wrapping_add(1);
         Ok(())
@@ -188,15 +188,15 @@ impl LeaseTask {
 }
 
 impl Shared {
-    fn read(&self, row: &PgRow, began: Duration) -> Result<KnownLeader, sqlx::Error> {
-        let (term, id, leads): (i64, i64, bool) = (row.try_get(0)?, row.try_get(1)?, row.try_get(4)?);
+    fn read(&self, row: &PgRow, started: Duration) -> Result<KnownLeader, sqlx::Error> {
+        let (term, id, is_valid): (i64, i64, bool) = (row.try_get(0)?, row.try_get(1)?, row.try_get(4)?);
         let leader = Member { name: row.try_get::<&str, _>(2)?.into(), address: row.try_get::<&str, _>(3)?.into() };
         Ok(KnownLeader {
             term: term.unsigned_abs(),
-            leader: leads.then_some(leader),
-            is_self: leads && id == self.id,
-            until: began + LEASE_DURATION,
-            heard: self.clock.now(),
+            leader: is_valid.then_some(leader),
+            is_self: is_valid && id == self.id,
+            until: started + LEASE_DURATION,
+            last_contact: self.clock.now(),
         })
     }
 
@@ -212,9 +212,10 @@ impl Shared {
 #[async_trait]
 impl Consensus for DatabaseGroup {
     async fn state(&self) -> ConsensusState {
-        let ends = self.ask(sqlx::query(ENDS)).await.ok();
-        let ends = ends.as_ref().and_then(|rows| rows.first());
-        let number = |at: usize| ends.and_then(|row| row.try_get::<i64, _>(at).ok()).unwrap_or_default().unsigned_abs();
+        let bounds = self.fetch(sqlx::query(LOG_BOUNDS)).await.ok();
+        let bounds = bounds.as_ref().and_then(|rows| rows.first());
+        let number =
+            |at: usize| bounds.and_then(|row| row.try_get::<i64, _>(at).ok()).unwrap_or_default().unsigned_abs();
         let (commit_index, oldest) = (number(0), number(1));
         let Leadership { term, leader, is_self } = self.shared.leadership();
         ConsensusState {
@@ -228,7 +229,7 @@ impl Consensus for DatabaseGroup {
             last_applied: commit_index,
             oldest,
             election_timeout: LEASE_DURATION,
-            last_heard: self.shared.known.borrow().heard,
+            last_heard: self.shared.known.borrow().last_contact,
         }
     }
 
@@ -237,31 +238,31 @@ impl Consensus for DatabaseGroup {
     }
 
     async fn changed(&self, known: &Leadership) -> Leadership {
-        let mut beats = self.shared.known.subscribe();
+        let mut updates = self.shared.known.subscribe();
         loop {
-            let until = beats.borrow_and_update().until;
+            let until = updates.borrow_and_update().until;
             let now = self.shared.leadership();
             if now != *known {
                 return now;
             }
             // After the expiry, only the next check brings new information.
-            let left = until.checked_sub(self.shared.clock.monotonic()).filter(|left| !left.is_zero());
-            let run_out = async {
-                match left {
-                    Some(left) => self.shared.clock.sleep(left).await,
+            let remaining = until.checked_sub(self.shared.clock.monotonic()).filter(|remaining| !remaining.is_zero());
+            let expiry = async {
+                match remaining {
+                    Some(remaining) => self.shared.clock.sleep(remaining).await,
                     None => std::future::pending().await,
                 }
             };
             tokio::select! {
                 biased;
-                _ = beats.changed() => {}
-                () = run_out => {}
+                _ = updates.changed() => {}
+                () = expiry => {}
             }
         }
     }
 
     async fn members(&self) -> Vec<Member> {
-        let Ok(rows) = self.ask(sqlx::query(MEMBERS)).await else { return vec![self.shared.member.clone()] };
+        let Ok(rows) = self.fetch(sqlx::query(MEMBERS)).await else { return vec![self.shared.member.clone()] };
         let text = |row: &PgRow, at: usize| row.try_get::<&str, _>(at).map(Str::from).unwrap_or_default();
         rows.iter().map(|row| Member { name: text(row, 0), address: text(row, 1) }).collect()
     }
@@ -274,7 +275,7 @@ impl Consensus for DatabaseGroup {
         let Leadership { term, leader, is_self } = self.shared.leadership();
         if is_self {
             let append = sqlx::query(APPEND).bind(self.shared.id).bind(signed(term)).bind(MAX_ENTRIES).bind(data);
-            if let Some(row) = self.ask(append).await?.first() {
+            if let Some(row) = self.fetch(append).await?.first() {
                 let number: i64 = row.try_get(0).map_err(|error| ConsensusError::Unavailable(error.to_string()))?;
                 return Ok(number.unsigned_abs());
             }
@@ -284,8 +285,8 @@ impl Consensus for DatabaseGroup {
     }
 
     async fn entries(&self, after: u64, limit: usize) -> Result<Vec<LogEntry>, ConsensusError> {
-        let ends = self.ask(sqlx::query(ENDS)).await?;
-        let oldest = ends.first().and_then(|row| row.try_get::<i64, _>(1).ok()).unwrap_or_default().unsigned_abs();
+        let bounds = self.fetch(sqlx::query(LOG_BOUNDS)).await?;
+        let oldest = bounds.first().and_then(|row| row.try_get::<i64, _>(1).ok()).unwrap_or_default().unsigned_abs();
         if after.saturating_add(1) < oldest {
             return Err(ConsensusError::Compacted { oldest });
         }
@@ -296,7 +297,7 @@ impl Consensus for DatabaseGroup {
             let data = serde_json::from_str(row.try_get(2)?).map_err(|error| sqlx::Error::Decode(error.into()))?;
             Ok(LogEntry { term: term.unsigned_abs(), index: index.unsigned_abs(), data })
         };
-        let entries: Result<Vec<LogEntry>, sqlx::Error> = self.ask(page).await?.iter().map(entry).collect();
+        let entries: Result<Vec<LogEntry>, sqlx::Error> = self.fetch(page).await?.iter().map(entry).collect();
         entries.map_err(|error| ConsensusError::Unavailable(error.to_string()))
     }
 }

@@ -1,7 +1,7 @@
 //! Key rotation for the Secrets in a database. The head of the log names the current key. Writes
 //! that use another key are rejected, so that no Secret is missed when the key changes.
 
-use super::session::Place;
+use super::session::Location;
 use crate::keys::KeyRing;
 use crate::sql::SqlError;
 use crate::sql::log::{REENCRYPT_BATCH, reencrypted};
@@ -10,14 +10,22 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
 /// Sets the encryption key for all servers. Returns false if another key was chosen in the
 /// meantime.
-pub(super) async fn note_key(connection: &mut PgConnection, former: &str, key: &str) -> Result<bool, sqlx::Error> {
-    let note = sqlx::query("UPDATE steersman_head SET key = $2 WHERE key = $1").bind(former).bind(key);
-    connection.execute(note).await.map(|noted| noted.rows_affected() > 0)
+pub(super) async fn swap_active_key(
+    connection: &mut PgConnection,
+    former: &str,
+    key: &str,
+) -> Result<bool, sqlx::Error> {
+    let update = sqlx::query("UPDATE steersman_head SET key = $2 WHERE key = $1").bind(former).bind(key);
+    connection.execute(update).await.map(|result| result.rows_affected() > 0)
 }
 
 /// Re-encrypts all Secrets with the current key.
-pub(super) async fn seal_all(connection: &mut PgConnection, place: &Place, keys: &KeyRing) -> Result<(), SqlError> {
-    let explain = |error: sqlx::Error| place.explain(&error);
+pub(super) async fn reencrypt_all(
+    connection: &mut PgConnection,
+    location: &Location,
+    keys: &KeyRing,
+) -> Result<(), SqlError> {
+    let map_error = |error: sqlx::Error| location.map_error(&error);
     let page = format!(
         "SELECT revision, namespace, name, object FROM steersman_log \
          WHERE revision > $1 AND kind = 'Secret' AND object IS NOT NULL ORDER BY revision LIMIT {REENCRYPT_BATCH}"
@@ -25,22 +33,22 @@ pub(super) async fn seal_all(connection: &mut PgConnection, place: &Place, keys:
     let (mut after, mut plain) = (0, false);
     loop {
         let rows = sqlx::query_as(AssertSqlSafe(&*page)).bind(after).fetch_all(&mut *connection).await;
-        let rows: Vec<(i64, String, String, String)> = rows.map_err(explain)?;
+        let rows: Vec<(i64, String, String, String)> = rows.map_err(map_error)?;
         let Some(last) = rows.last() else { break };
-        let mut transaction = connection.begin().await.map_err(explain)?;
+        let mut transaction = connection.begin().await.map_err(map_error)?;
         for (revision, namespace, name, written) in &rows {
             if let Some(sealed) = reencrypted(keys, namespace, name, written)? {
                 plain |= written.starts_with('{');
                 let update = sqlx::query("UPDATE steersman_log SET object = $1 WHERE revision = $2");
-                transaction.execute(update.bind(sealed).bind(revision)).await.map_err(explain)?;
+                transaction.execute(update.bind(sealed).bind(revision)).await.map_err(map_error)?;
             }
         }
-        transaction.commit().await.map_err(explain)?;
+        transaction.commit().await.map_err(map_error)?;
         after = last.0;
     }
     if plain {
         // The table's file still contains the old text.
-        connection.execute(sqlx::raw_sql("VACUUM FULL steersman_log")).await.map_err(explain)?;
+        connection.execute(sqlx::raw_sql("VACUUM FULL steersman_log")).await.map_err(map_error)?;
     }
     Ok(())
 }

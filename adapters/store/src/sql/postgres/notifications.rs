@@ -23,17 +23,17 @@ pub(in crate::sql) struct Notifications {
     pub(super) options: PgConnectOptions,
     pub(super) channel: String,
     /// Resolves when the log is closed.
-    pub(super) end: oneshot::Receiver<()>,
+    pub(super) closed: oneshot::Receiver<()>,
 }
 
 impl Notifications {
     /// Listens until the log is closed.
-    pub(in crate::sql) async fn listen(self, view: MemoryStore, orders: mpsc::WeakSender<WriterRequest>) {
-        let Notifications { options, channel, end } = self;
+    pub(in crate::sql) async fn listen(self, view: MemoryStore, requests: mpsc::WeakSender<WriterRequest>) {
+        let Notifications { options, channel, closed } = self;
         let listen = async {
             loop {
                 let ended = match connect(&options, &channel).await {
-                    Ok(listener) => follow(listener, &view, &orders).await,
+                    Ok(listener) => handle_notifications(listener, &view, &requests).await,
                     // Clients of the store get the error.
                     Err(_) => ControlFlow::Continue(()),
                 };
@@ -45,7 +45,7 @@ impl Notifications {
         };
         tokio::select! {
             biased;
-            _ = end => {}
+            _ = closed => {}
             () = listen => {}
         }
     }
@@ -61,40 +61,41 @@ async fn connect(options: &PgConnectOptions, channel: &str) -> Result<PgListener
 }
 
 /// Requests a check for changes from the store's writer. Breaks if the store is closed.
-async fn request_updates(orders: &mpsc::WeakSender<WriterRequest>) -> ControlFlow<()> {
-    let Some(orders) = orders.upgrade() else { return ControlFlow::Break(()) };
-    let (answer, answered) = oneshot::channel();
-    if orders.send(WriterRequest::Fresh(answer)).await.is_err() {
+async fn request_updates(requests: &mpsc::WeakSender<WriterRequest>) -> ControlFlow<()> {
+    let Some(requests) = requests.upgrade() else { return ControlFlow::Break(()) };
+    let (reply, response) = oneshot::channel();
+    if requests.send(WriterRequest::CatchUp(reply)).await.is_err() {
         return ControlFlow::Break(());
     }
-    drop(orders);
+    drop(requests);
     // A failed check is repeated at the next notification or interval.
-    let _fresh = answered.await;
+    let _ignored = response.await;
     ControlFlow::Continue(())
 }
 
 /// Handles the notifications of one connection until it closes.
-async fn follow(
+async fn handle_notifications(
     mut listener: PgListener,
     view: &MemoryStore,
-    orders: &mpsc::WeakSender<WriterRequest>,
+    requests: &mpsc::WeakSender<WriterRequest>,
 ) -> ControlFlow<()> {
     // Fetches what was written before this connection was listening.
-    request_updates(orders).await?;
+    request_updates(requests).await?;
     loop {
-        let mut heard = pin!(listener.try_recv());
-        let heard = loop {
+        let mut received = pin!(listener.try_recv());
+        let received = loop {
             tokio::select! {
                 biased;
-                heard = &mut heard => break heard,
-                () = tokio::time::sleep(POLL_INTERVAL) => request_updates(orders).await?,
+                received = &mut received => break received,
+                () = tokio::time::sleep(POLL_INTERVAL) => request_updates(requests).await?,
             }
         };
-        match heard {
+        match received {
             // Each notification has the last revision of its batch. Most batches are this server's
             // own, or were already fetched.
-            Ok(Some(news)) if news.payload().parse().is_ok_and(|last: u64| last <= view.revision().0) => {}
-            Ok(Some(_)) => request_updates(orders).await?,
+            Ok(Some(notification))
+                if notification.payload().parse().is_ok_and(|last: u64| last <= view.revision().0) => {}
+            Ok(Some(_)) => request_updates(requests).await?,
             Ok(None) | Err(_) => return ControlFlow::Continue(()),
         }
     }

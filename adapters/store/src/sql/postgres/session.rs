@@ -33,87 +33,89 @@ pub(super) fn database_message(error: &sqlx::Error) -> String {
 
 /// Waits for a response with a timeout.
 pub(super) async fn with_timeout<T>(
-    answer: impl Future<Output = Result<T, sqlx::Error>> + Send,
+    response: impl Future<Output = Result<T, sqlx::Error>> + Send,
 ) -> Result<T, sqlx::Error> {
-    tokio::time::timeout(RESPONSE_TIMEOUT, answer).await.map_err(|_| silence())?
+    tokio::time::timeout(RESPONSE_TIMEOUT, response).await.map_err(|_| timeout_error())?
 }
 
-fn silence() -> sqlx::Error {
+fn timeout_error() -> sqlx::Error {
     sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, "no response"))
 }
 
-fn is_silence(error: &sqlx::Error) -> bool {
+fn is_timeout(error: &sqlx::Error) -> bool {
     matches!(error, sqlx::Error::Io(error) if error.kind() == io::ErrorKind::TimedOut)
 }
 
 /// Location of the database, without passwords.
 #[derive(Clone)]
-pub(super) struct Place(pub(super) String);
+pub(super) struct Location(pub(super) String);
 
-impl Place {
-    pub(super) fn explain(&self, error: &sqlx::Error) -> SqlError {
-        let place = self.0.clone();
+impl Location {
+    pub(super) fn map_error(&self, error: &sqlx::Error) -> SqlError {
+        let location = self.0.clone();
         if matches!(error, sqlx::Error::RowNotFound) {
             return self.damaged("a required row is missing");
         }
         match error.as_database_error().and_then(|error| error.code()).as_deref() {
-            Some(LOCKED) => SqlError::InUse { place },
+            Some(LOCKED) => SqlError::InUse { place: location },
             // undefined_table, undefined_column
             Some("42P01" | "42703") => self.damaged(database_message(error)),
-            _ => SqlError::Unavailable { place, what: database_message(error) },
+            _ => SqlError::Unavailable { place: location, what: database_message(error) },
         }
     }
 
-    pub(super) fn damaged(&self, what: impl std::fmt::Display) -> SqlError {
-        SqlError::Damaged { place: self.0.clone(), what: what.to_string() }
+    pub(super) fn damaged(&self, reason: impl std::fmt::Display) -> SqlError {
+        SqlError::Damaged { place: self.0.clone(), what: reason.to_string() }
     }
 }
 
 /// Parses a URL.
-pub(super) fn address(url: &str) -> Result<(PgConnectOptions, Place), SqlError> {
-    let options = PgConnectOptions::from_str(url).map_err(|error| Place("postgres://…".into()).explain(&error))?;
+pub(super) fn parse_url(url: &str) -> Result<(PgConnectOptions, Location), SqlError> {
+    let options = PgConnectOptions::from_str(url).map_err(|error| Location("postgres://…".into()).map_error(&error))?;
     let database = options.get_database().unwrap_or_else(|| options.get_username());
-    let place = Place(match options.get_socket() {
+    let location = Location(match options.get_socket() {
         Some(socket) => format!("postgres://{}/{database}", socket.display()),
         None => format!("postgres://{}:{}/{database}", options.get_host(), options.get_port()),
     });
-    Ok((options.disable_statement_logging().application_name("steersman"), place))
+    Ok((options.disable_statement_logging().application_name("steersman"), location))
 }
 
 /// A session that may have to reconnect.
 pub(super) struct Session {
     options: PgConnectOptions,
-    place: Place,
+    location: Location,
     /// Statements that run after connecting.
-    opening: String,
+    init_sql: String,
     /// `None`: the session must reconnect.
     connection: Option<PgConnection>,
     /// Task that reconnects. It continues if its caller is cancelled, so that slow connections also
     /// succeed.
     attempt: Option<JoinHandle<Result<NewConnection, sqlx::Error>>>,
-    /// Whether the last request timed out.
-    silent: bool,
+    /// True if the last request timed out.
+    timed_out: bool,
     /// Timeline of the last connection, if known.
     timeline: Option<String>,
-    /// Whether the database has continued from an earlier state since [`Session::accept`] was
+    /// True if the database has resumed from an older state since [`Session::accept_timeline`] was
     /// called. Acknowledged commits may be lost then.
-    moved: bool,
+    timeline_changed: bool,
 }
 
 /// A connection, and the timeline of its database.
 type NewConnection = (PgConnection, Option<String>);
 
-async fn begin(options: PgConnectOptions, opening: String) -> Result<NewConnection, sqlx::Error> {
-    let refused = |why: &str| sqlx::Error::Io(io::Error::other(why));
+async fn connect(options: PgConnectOptions, init_sql: String) -> Result<NewConnection, sqlx::Error> {
+    let refused = |reason: &str| sqlx::Error::Io(io::Error::other(reason));
     let mut connection = options.connect().await?;
     let read_only = sqlx::query_scalar("SELECT current_setting('transaction_read_only')");
     let read_only: String = read_only.fetch_one(&mut connection).await?;
     if read_only == "on" {
         return Err(refused("the database is a standby or read-only"));
     }
-    connection.execute(sqlx::raw_sql(AssertSqlSafe(opening))).await.map_err(|error| match code(&error).as_deref() {
-        Some(LOCKED) => refused("an earlier write is still waiting for a standby of the database"),
-        _ => error,
+    connection.execute(sqlx::raw_sql(AssertSqlSafe(init_sql))).await.map_err(|error| {
+        match code(&error).as_deref() {
+            Some(LOCKED) => refused("an earlier write is still waiting for a standby of the database"),
+            _ => error,
+        }
     })?;
     // Some databases have no timeline.
     let timeline = sqlx::query_scalar(TIMELINE).fetch_one(&mut connection).await.ok();
@@ -130,25 +132,34 @@ fn code(error: &sqlx::Error) -> Option<String> {
 }
 
 impl Session {
-    pub(super) fn new(options: PgConnectOptions, place: Place, opening: &str) -> Self {
-        let opening = format!("{SETTINGS} {opening}");
+    pub(super) fn new(options: PgConnectOptions, location: Location, init_sql: &str) -> Self {
+        let init_sql = format!("{SETTINGS} {init_sql}");
         let (connection, attempt, timeline) = (None, None, None);
-        Session { options, place, opening, connection, attempt, silent: false, timeline, moved: false }
+        Session {
+            options,
+            location,
+            init_sql,
+            connection,
+            attempt,
+            timed_out: false,
+            timeline,
+            timeline_changed: false,
+        }
     }
 
     /// Returns whether the database may lack acknowledged commits, since another one has taken
     /// over.
-    pub(super) fn has_moved(&self) -> bool {
-        self.moved
+    pub(super) fn timeline_changed(&self) -> bool {
+        self.timeline_changed
     }
 
     /// Accepts the current state of the database.
-    pub(super) fn accept(&mut self) {
-        self.moved = false;
+    pub(super) fn accept_timeline(&mut self) {
+        self.timeline_changed = false;
     }
 
-    pub(super) fn place(&self) -> &Place {
-        &self.place
+    pub(super) fn location(&self) -> &Location {
+        &self.location
     }
 
     /// Takes the connection for one request. [`Session::handle_response`] returns it.
@@ -156,75 +167,77 @@ impl Session {
         if let Some(connection) = self.connection.take() {
             return Ok(connection);
         }
-        let begun = self.begun().await;
-        self.silent = begun.as_ref().is_err_and(is_silence);
-        let begun = begun.map(|(connection, timeline)| {
-            self.moved |= self.timeline.is_some() && timeline.is_some() && self.timeline != timeline;
+        let connected = self.reconnect().await;
+        self.timed_out = connected.as_ref().is_err_and(is_timeout);
+        let connected = connected.map(|(connection, timeline)| {
+            self.timeline_changed |= self.timeline.is_some() && timeline.is_some() && self.timeline != timeline;
             self.timeline = timeline.or(self.timeline.take());
             connection
         });
-        begun.map_err(|error| {
+        connected.map_err(|error| {
             LogError::Refused(format!(
                 "the store {} is unreachable ({}): nothing was changed; retry when it is available",
-                self.place.0,
+                self.location.0,
                 database_message(&error)
             ))
         })
     }
 
     /// Returns a new connection, with a timeout.
-    async fn begun(&mut self) -> Result<NewConnection, sqlx::Error> {
+    async fn reconnect(&mut self) -> Result<NewConnection, sqlx::Error> {
         if let Some(ended) = self.attempt.take_if(|attempt| attempt.is_finished())
-            && let Ok(Ok(begun)) = ended.await
+            && let Ok(Ok(connected)) = ended.await
         {
-            return Ok(begun);
+            return Ok(connected);
         }
-        let begin = || tokio::spawn(with_timeout(begin(self.options.clone(), self.opening.clone())));
-        let attempt = self.attempt.get_or_insert_with(begin);
-        let patience = if self.silent { SHORT_TIMEOUT } else { RESPONSE_TIMEOUT };
-        let begun = tokio::time::timeout(patience, attempt).await.map_err(|_| silence())?;
+        let spawn = || tokio::spawn(with_timeout(connect(self.options.clone(), self.init_sql.clone())));
+        let attempt = self.attempt.get_or_insert_with(spawn);
+        let timeout = if self.timed_out { SHORT_TIMEOUT } else { RESPONSE_TIMEOUT };
+        let connected = tokio::time::timeout(timeout, attempt).await.map_err(|_| timeout_error())?;
         self.attempt = None;
-        begun.map_err(|error| sqlx::Error::Io(io::Error::other(error)))?
+        connected.map_err(|error| sqlx::Error::Io(io::Error::other(error)))?
     }
 
     /// Interprets the response to a request. A usable connection is kept.
     pub(super) fn handle_response<T>(
         &mut self,
         connection: PgConnection,
-        answer: Result<T, sqlx::Error>,
+        response: Result<T, sqlx::Error>,
     ) -> Result<T, LogError> {
-        let place = &self.place.0;
-        let error = match answer {
-            Ok(answer) => {
+        let location = &self.location.0;
+        let error = match response {
+            Ok(response) => {
                 self.connection = Some(connection);
-                return Ok(answer);
+                return Ok(response);
             }
             Err(error) => error,
         };
-        self.silent = is_silence(&error);
-        let Some(told) = error.as_database_error() else {
+        self.timed_out = is_timeout(&error);
+        let Some(db_error) = error.as_database_error() else {
             return Err(LogError::OutcomeUnknown(format!(
-                "the store {place} does not respond ({error}): the outcome of this write will be known when it is \
+                "the store {location} does not respond ({error}): the outcome of this write will be known when it is \
                     available again"
             )));
         };
-        let refused =
-            LogError::Refused(format!("the store {place} rejected a write ({}): nothing was changed", told.message()));
+        let refused = LogError::Refused(format!(
+            "the store {location} rejected a write ({}): nothing was changed",
+            db_error.message()
+        ));
         // A database that shuts down reports it and closes the session. A read-only one must be
         // left for another.
-        if !told.code().is_some_and(|code| code.starts_with("57P") || code == READ_ONLY) {
+        if !db_error.code().is_some_and(|code| code.starts_with("57P") || code == READ_ONLY) {
             self.connection = Some(connection);
         }
         Err(refused)
     }
 
     /// Returns whether the next request needs a new connection.
-    pub(super) fn is_lost(&self) -> bool {
+    pub(super) fn is_disconnected(&self) -> bool {
         self.connection.is_none()
     }
 
     /// Closes the connection and its current transaction.
-    pub(super) fn lose(&mut self) {
+    pub(super) fn disconnect(&mut self) {
         self.connection = None;
     }
 
@@ -234,7 +247,7 @@ impl Session {
         }
         if let Some(connection) = self.connection {
             // The database also detects the end of a session by itself.
-            let _ended = with_timeout(connection.close()).await;
+            let _ignored = with_timeout(connection.close()).await;
         }
     }
 }

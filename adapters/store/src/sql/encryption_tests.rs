@@ -10,15 +10,15 @@ use steersman_domain::{ConfigMap, Kind, ObjectMeta, Resource as _, Secret};
 
 /// Secret text, as clients send it, that must not be found, and control text that must be.
 const CANARY: &str = "Y2FuYXJ5LWluLWEtY29hbC1taW5l";
-const SPARROW: &str = "a-sparrow-that-everybody-may-see";
+const CONTROL: &str = "a-sparrow-that-everybody-may-see";
 
-struct Home {
+struct Fixture {
     dir: tempfile::TempDir,
 }
 
-impl Home {
+impl Fixture {
     fn new() -> Self {
-        Home { dir: tempfile::tempdir().expect("a directory") }
+        Fixture { dir: tempfile::tempdir().expect("a directory") }
     }
 
     fn file(&self) -> PathBuf {
@@ -34,7 +34,7 @@ impl Home {
     }
 
     /// Returns the files that contain a text unencrypted.
-    fn holders(&self, text: &str) -> Vec<String> {
+    fn files_with(&self, text: &str) -> Vec<String> {
         let files = fs::read_dir(self.dir.path()).expect("readable").map(|file| file.expect("readable").path());
         let holds =
             |path: &PathBuf| fs::read(path).expect("readable").windows(text.len()).any(|w| w == text.as_bytes());
@@ -63,10 +63,10 @@ impl Home {
             raw.execute(insert.bind(namespace).bind(name).bind(plain)).await.expect("writable");
         }
         // A deleted Secret remains in free pages.
-        let gone = format!(
+        let delete = format!(
             "INSERT INTO log VALUES (99, 9, 'Secret', 'ns', 'z', '{CANARY}'); DELETE FROM log WHERE revision = 99;"
         );
-        raw.execute(sqlx::raw_sql(AssertSqlSafe(gone))).await.expect("writable");
+        raw.execute(sqlx::raw_sql(AssertSqlSafe(delete))).await.expect("writable");
         raw.close().await.expect("written");
         fs::remove_file(self.keys()).expect("there");
     }
@@ -91,7 +91,7 @@ fn secret(name: &str) -> Txn {
 
 fn map() -> Txn {
     let metadata = ObjectMeta { name: "map".into(), namespace: "ns".into(), ..ObjectMeta::default() };
-    let data = [("seen", SPARROW.into())].into_iter().collect();
+    let data = [("seen", CONTROL.into())].into_iter().collect();
     let map = ConfigMap { metadata, data, ..ConfigMap::default() };
     let op = Op::Put(map.key(), ConfigMap::into_object(Arc::new(map)));
     Txn { preconditions: Vec::new(), ops: vec![op], at: Time::from_secs(9), by: "me".into() }
@@ -99,45 +99,49 @@ fn map() -> Txn {
 
 /// Writes three Secrets, of which one is then changed and one deleted.
 async fn fill(store: &dyn Store) {
-    let gone = Op::Delete(Key::new(Kind::Secret, "ns", "a"));
-    let gone = Txn { preconditions: Vec::new(), ops: vec![gone], at: Time::from_secs(9), by: "me".into() };
-    let txns = vec![secret("a"), secret("b"), secret("c"), map(), secret("c"), gone];
-    for answer in store.commit(txns).await.expect("written") {
-        answer.expect("nothing is required");
+    let delete = Op::Delete(Key::new(Kind::Secret, "ns", "a"));
+    let delete = Txn { preconditions: Vec::new(), ops: vec![delete], at: Time::from_secs(9), by: "me".into() };
+    let txns = vec![secret("a"), secret("b"), secret("c"), map(), secret("c"), delete];
+    for result in store.commit(txns).await.expect("written") {
+        result.expect("nothing is required");
     }
 }
 
 /// Returns how many Secrets are readable with their original content, now or at a revision.
-async fn legible(store: &dyn Store, at: Option<Revision>) -> usize {
+async fn count_readable(store: &dyn Store, at: Option<Revision>) -> usize {
     let query = ListQuery { scope: Scope::kind(Kind::Secret), at, ..ListQuery::default() };
     let page = store.list(query).await.expect("readable");
-    let told = |stored: &Arc<Stored>| {
-        stored.typed::<Secret>().and_then(|secret| secret.data.get("password")).is_some_and(|told| told == CANARY)
+    let intact = |stored: &Arc<Stored>| {
+        stored.typed::<Secret>().and_then(|secret| secret.data.get("password")).is_some_and(|intact| intact == CANARY)
     };
-    page.items.iter().filter(|stored| told(stored)).count()
+    page.items.iter().filter(|stored| intact(stored)).count()
 }
 
 #[tokio::test]
-async fn nothing_of_a_secret_can_be_found() {
-    let home = Home::new();
-    let store = home.open().await.expect("new");
+async fn secrets_never_appear_in_plain_text() {
+    let fixture = Fixture::new();
+    let store = fixture.open().await.expect("new");
     fill(&store).await;
     for _ in 0..2 {
-        assert!(!home.holders(SPARROW).is_empty(), "the search finds unencrypted text");
-        assert_eq!(home.holders(CANARY), Vec::<String>::new());
+        assert!(!fixture.files_with(CONTROL).is_empty(), "the search finds unencrypted text");
+        assert_eq!(fixture.files_with(CANARY), Vec::<String>::new());
         store.close().await;
     }
-    let again = home.open().await.expect("whole");
-    assert_eq!((legible(&again, None).await, legible(&again, Some(Revision(3))).await), (2, 3), "the history too");
+    let again = fixture.open().await.expect("whole");
+    assert_eq!(
+        (count_readable(&again, None).await, count_readable(&again, Some(Revision(3))).await),
+        (2, 3),
+        "the history too"
+    );
 }
 
 #[tokio::test]
-async fn a_journal_is_encrypted_too_and_an_old_one_becomes_so() {
-    let home = Home::new();
-    let journal = home.dir.path().join("journal");
+async fn new_and_old_journals_are_encrypted() {
+    let fixture = Fixture::new();
+    let journal = fixture.dir.path().join("journal");
     let store = MemoryStore::open(&journal).expect("new");
     fill(&store).await;
-    assert_eq!((home.holders(SPARROW), home.holders(CANARY)), (vec!["journal".to_owned()], Vec::new()));
+    assert_eq!((fixture.files_with(CONTROL), fixture.files_with(CANARY)), (vec!["journal".to_owned()], Vec::new()));
     let object = format!(
         r#"{{"metadata":{{"name":"a","namespace":"ns","resourceVersion":"1"}},"data":{{"password":"{CANARY}"}}}}"#
     );
@@ -146,67 +150,68 @@ async fn a_journal_is_encrypted_too_and_an_old_one_becomes_so() {
          {{\"kind\":\"Secret\",\"namespace\":\"ns\",\"name\":\"a\",\"object\":{object}}}\n"
     );
     fs::write(&journal, &old).expect("writable");
-    assert_eq!(legible(&MemoryStore::open(&journal).expect("old"), None).await, 1);
-    assert_eq!(home.holders(CANARY), Vec::<String>::new());
+    assert_eq!(count_readable(&MemoryStore::open(&journal).expect("old"), None).await, 1);
+    assert_eq!(fixture.files_with(CANARY), Vec::<String>::new());
     // A journal from before the migration to SQLite is still in plain text.
-    fs::write(home.dir.path().join("journal.before-sqlite"), &old).expect("writable");
+    fs::write(fixture.dir.path().join("journal.before-sqlite"), &old).expect("writable");
     let keys = KeyRing::beside(&journal).expect("readable");
-    let store = SqlStore::sqlite_after(&home.file(), &journal, keys).await.expect("whole");
-    assert_eq!((legible(&store, None).await, home.holders(CANARY)), (1, Vec::new()));
+    let store = SqlStore::sqlite_after(&fixture.file(), &journal, keys).await.expect("whole");
+    assert_eq!((count_readable(&store, None).await, fixture.files_with(CANARY)), (1, Vec::new()));
 }
 
 #[tokio::test]
-async fn what_was_plain_is_encrypted_by_the_next_start_and_leaves_no_trace() {
-    let home = Home::new();
-    let store = home.open().await.expect("new");
+async fn plain_secrets_are_encrypted_and_wiped_at_startup() {
+    let fixture = Fixture::new();
+    let store = fixture.open().await.expect("new");
     fill(&store).await;
     store.close().await;
-    home.make_plain().await;
-    assert_eq!(home.holders(CANARY), ["objects.db"]);
-    let store = home.open().await.expect("taken over");
-    assert_eq!(home.holders(CANARY), Vec::<String>::new());
-    assert_eq!(legible(&store, None).await, 2);
+    fixture.make_plain().await;
+    assert_eq!(fixture.files_with(CANARY), ["objects.db"]);
+    let store = fixture.open().await.expect("taken over");
+    assert_eq!(fixture.files_with(CANARY), Vec::<String>::new());
+    assert_eq!(count_readable(&store, None).await, 2);
     store.close().await;
-    assert_eq!(legible(&home.open().await.expect("whole"), None).await, 2);
+    assert_eq!(count_readable(&fixture.open().await.expect("whole"), None).await, 2);
 }
 
 #[tokio::test]
 async fn without_its_keys_a_store_is_refused_and_left_as_it_is() {
-    let home = Home::new();
-    let store = home.open().await.expect("new");
+    let fixture = Fixture::new();
+    let store = fixture.open().await.expect("new");
     fill(&store).await;
     store.close().await;
-    let (whole, own) = (fs::read(home.file()).expect("readable"), fs::read(home.keys()).expect("readable"));
-    fs::remove_file(home.keys()).expect("there");
-    let told = home.open().await.expect_err("no keys").to_string();
-    assert!(told.contains("encryption.keys: restore the key file"), "{told}");
-    assert!(!home.keys().exists(), "no new keys are created");
-    KeyRing::open(home.keys()).and_then(|keys| keys.ready()).expect("writable");
-    assert!(matches!(home.open().await, Err(SqlError::Keys(KeyError::Missing { .. }))), "wrong keys");
-    assert_eq!(fs::read(home.file()).expect("readable"), whole);
-    fs::write(home.keys(), own).expect("writable");
-    assert_eq!(legible(&home.open().await.expect("its own"), None).await, 2);
+    let (original, key_file) =
+        (fs::read(fixture.file()).expect("readable"), fs::read(fixture.keys()).expect("readable"));
+    fs::remove_file(fixture.keys()).expect("there");
+    let message = fixture.open().await.expect_err("no keys").to_string();
+    assert!(message.contains("encryption.keys: restore the key file"), "{message}");
+    assert!(!fixture.keys().exists(), "no new keys are created");
+    KeyRing::open(fixture.keys()).and_then(|keys| keys.ready()).expect("writable");
+    assert!(matches!(fixture.open().await, Err(SqlError::Keys(KeyError::Missing { .. }))), "wrong keys");
+    assert_eq!(fs::read(fixture.file()).expect("readable"), original);
+    fs::write(fixture.keys(), key_file).expect("writable");
+    assert_eq!(count_readable(&fixture.open().await.expect("its own"), None).await, 2);
 }
 
 #[tokio::test]
-async fn after_a_rotation_the_former_key_opens_nothing() {
-    let home = Home::new();
-    let store = home.open().await.expect("new");
+async fn old_key_is_not_needed_after_rotation() {
+    let fixture = Fixture::new();
+    let store = fixture.open().await.expect("new");
     fill(&store).await;
-    let former = KeyRing::open(home.keys()).and_then(|keys| keys.ready()).expect("there");
-    assert!(!home.holders(&former).is_empty());
+    let former = KeyRing::open(fixture.keys()).and_then(|keys| keys.ready()).expect("there");
+    assert!(!fixture.files_with(&former).is_empty());
     store.rotate_keys().await.expect("written");
     store.commit(vec![secret("d")]).await.expect("written");
     store.close().await;
     // An interrupted rotation is completed by the next start.
     for left in [3, 3] {
-        let text = fs::read_to_string(home.keys()).expect("readable");
+        let text = fs::read_to_string(fixture.keys()).expect("readable");
         let first = text.lines().find(|line| !line.starts_with('#')).expect("a key").to_owned();
-        fs::write(home.keys(), first).expect("writable");
-        let store = home.open().await.expect("the newest key is sufficient");
-        assert_eq!((legible(&store, None).await, legible(&store, Some(Revision(3))).await), (left, 3));
+        fs::write(fixture.keys(), first).expect("writable");
+        let store = fixture.open().await.expect("the newest key is sufficient");
+        assert_eq!((count_readable(&store, None).await, count_readable(&store, Some(Revision(3))).await), (left, 3));
         store.close().await;
-        KeyRing::open(home.keys()).and_then(|keys| keys.rotate()).expect("writable");
-        home.open().await.expect("whole").close().await;
+        KeyRing::open(fixture.keys()).and_then(|keys| keys.rotate()).expect("writable");
+        fixture.open().await.expect("whole").close().await;
     }
 }

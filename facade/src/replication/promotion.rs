@@ -18,12 +18,12 @@ const MAX_SILENCE: Duration = Duration::from_secs(3);
 /// Returns whether a server is healthy: the leader, or a server that the leader has heard from
 /// recently.
 pub(super) fn is_healthy(server: &ServerStatus) -> bool {
-    server.role == ServerRole::Leader || server.heard.is_some_and(|heard| heard < MAX_SILENCE)
+    server.role == ServerRole::Leader || server.heard.is_some_and(|silence| silence < MAX_SILENCE)
 }
 
 /// Returns the learner to promote next, if any. Learners are promoted one after the other, so a
 /// pair of them restores an odd number of voters.
-fn next_vote(status: &GroupStatus) -> Option<&ServerStatus> {
+fn next_promotion(status: &GroupStatus) -> Option<&ServerStatus> {
     let (learners, voters): (Vec<_>, Vec<_>) =
         status.servers.iter().partition(|server| server.role == ServerRole::Learner);
     let ready = || {
@@ -44,7 +44,7 @@ pub(crate) async fn promote_learners(group: Arc<dyn Membership>, consensus: Arc<
             continue;
         }
         let status = group.status().await;
-        if let Some(server) = next_vote(&status)
+        if let Some(server) = next_promotion(&status)
             && let Err(error) = group.promote(&server.member.name).await
         {
             tracing::warn!(%error, server = %server.member.name, "cannot promote a learner yet");
@@ -67,9 +67,9 @@ mod tests {
     }
 
     #[test]
-    fn votes_are_given_in_pairs_and_to_those_who_are_well() {
+    fn healthy_learners_are_promoted_in_pairs() {
         use ServerRole::{Leader, Learner, Voter};
-        let next = |status: &GroupStatus| next_vote(status).map(|server| server.id);
+        let next = |status: &GroupStatus| next_promotion(status).map(|server| server.id);
         assert_eq!(next(&group(&[Leader])), None);
         assert_eq!(next(&group(&[Leader, Learner])), None, "two votes would bear no failure, as one does");
         assert_eq!(next(&group(&[Leader, Learner, Learner])), Some(2));

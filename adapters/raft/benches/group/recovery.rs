@@ -13,14 +13,14 @@ async fn write(member: &Member, name: &str) {
 }
 
 /// The leader crashes, and a client immediately writes through another member.
-pub(crate) async fn leader() {
+pub(crate) async fn leader_failover() {
     let directory = directory();
-    let mut group = Group::found(directory.path().into(), Timing::default()).await;
+    let mut group = Group::bootstrap(directory.path().into(), Timing::default()).await;
     let mut taken = Vec::new();
     for round in 0..7 {
         let leader = group.leader().await.id();
         write(&group.members[0], &format!("before-{round}")).await;
-        group.end(leader).await;
+        group.stop(leader).await;
         let begin = Instant::now();
         write(&group.members[0], &format!("after-{round}")).await;
         taken.push(begin.elapsed());
@@ -33,16 +33,16 @@ pub(crate) async fn leader() {
 }
 
 /// Runs clients that together write at a fixed rate per second.
-async fn paced(member: &Member, name: &'static str, rate: f64, over: Arc<AtomicBool>) -> f64 {
+async fn paced(member: &Member, name: &'static str, rate: f64, stop: Arc<AtomicBool>) -> f64 {
     let (begin, written) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| {
-            let (member, over, written) = (member.clone(), over.clone(), written.clone());
+            let (member, stop, written) = (member.clone(), stop.clone(), written.clone());
             tokio::spawn(async move {
                 let each = Duration::from_secs_f64(CLIENTS as f64 / rate);
                 for number in 0u32.. {
                     tokio::time::sleep_until((begin + each * number).into()).await;
-                    if over.load(Ordering::Relaxed) {
+                    if stop.load(Ordering::Relaxed) {
                         break;
                     }
                     write(&member, &format!("{name}-{client}-{number}")).await;
@@ -58,45 +58,45 @@ async fn paced(member: &Member, name: &'static str, rate: f64, over: Arc<AtomicB
 }
 
 /// A follower restarts 100,000 entries behind while clients continue to write.
-pub(crate) async fn behind() {
-    let most = members(CLIENTS, 0).await.per_second();
+pub(crate) async fn follower_catch_up() {
+    let max = members(CLIENTS, 0).await.per_second();
     let directory = directory();
-    let mut group = Group::found(directory.path().into(), Timing::default()).await;
+    let mut group = Group::bootstrap(directory.path().into(), Timing::default()).await;
     let leader = group.leader().await;
     let away = group.members.iter().map(Member::id).find(|id| *id != leader.id()).expect("there are three");
-    group.end(away).await;
+    group.stop(away).await;
     // Sequential, since concurrent writes would share an entry.
     for number in 0..100_000 {
         write(&leader, &format!("away-{number}")).await;
     }
-    let (over, rate) = (Arc::new(AtomicBool::new(false)), most / 2.0);
-    let later = over.clone();
+    let (stop, rate) = (Arc::new(AtomicBool::new(false)), max / 2.0);
+    let later = stop.clone();
     let timer = tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(3)).await;
         later.store(true, Ordering::Relaxed);
     });
-    let before = paced(&leader, "before", rate, over).await;
+    let before = paced(&leader, "before", rate, stop).await;
     timer.await.expect("it does not panic");
-    let over = Arc::new(AtomicBool::new(false));
+    let stop = Arc::new(AtomicBool::new(false));
     let during = {
-        let (leader, over) = (leader.clone(), over.clone());
-        tokio::spawn(async move { paced(&leader, "during", rate, over).await })
+        let (leader, stop) = (leader.clone(), stop.clone());
+        tokio::spawn(async move { paced(&leader, "during", rate, stop).await })
     };
     let begin = Instant::now();
     group.start(away).await;
     loop {
         let status = leader.status().await;
-        let behind = status.members.iter().find(|member| member.id == away).and_then(|member| member.behind);
+        let behind = status.members.iter().find(|member| member.id == away).and_then(|member| member.lag);
         if behind.is_some_and(|behind| behind < 1000) {
             break;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let taken = begin.elapsed();
-    over.store(true, Ordering::Relaxed);
+    stop.store(true, Ordering::Relaxed);
     let during = during.await.expect("it does not panic");
     println!(
-        "100,000 entries behind -> caught up: {:.2} s; clients at half of {most:.0}/s: {before:.0}/s before, \
+        "100,000 entries behind -> caught up: {:.2} s; clients at half of {max:.0}/s: {before:.0}/s before, \
             {during:.0}/s during catch-up",
         taken.as_secs_f64()
     );
@@ -105,10 +105,10 @@ pub(crate) async fn behind() {
 
 /// Time from the start of a member with 100,000 objects until it serves reads: with all objects in
 /// a snapshot, and with half of them in the log.
-pub(crate) async fn start() {
+pub(crate) async fn restart() {
     let directory = directory();
     let timing = Timing { snapshot_after_entries: u64::MAX, snapshot_after_bytes: u64::MAX, ..Timing::default() };
-    let mut group = Group::found(directory.path().into(), timing).await;
+    let mut group = Group::bootstrap(directory.path().into(), timing).await;
     for half in 0..2 {
         let leader = group.leader().await;
         let clients: Vec<_> = (0..CLIENTS)
@@ -126,7 +126,7 @@ pub(crate) async fn start() {
         }
         if half == 0 {
             for member in &group.members {
-                member.draw().await;
+                member.snapshot_now().await;
             }
         }
     }
@@ -134,26 +134,26 @@ pub(crate) async fn start() {
         let other = group.members.iter().map(Member::id).find(|id| *id != 1).expect("there are three");
         let mut taken = Vec::new();
         for _ in 0..5 {
-            group.end(other).await;
+            group.stop(other).await;
             let begin = Instant::now();
             let member = group.start(other).await;
-            member.fresh().await.expect("somebody leads");
+            member.fresh().await.expect("a leader is elected");
             taken.push(begin.elapsed().as_secs_f64());
         }
         taken.sort_unstable_by(f64::total_cmp);
         println!("start with 100,000 objects, {what}: {:.2} s, maximum {:.2} s", taken[2], taken[4]);
         for member in &group.members {
-            member.draw().await;
+            member.snapshot_now().await;
         }
     }
     group.close().await;
 }
 
 /// Maximum write latency while a snapshot of 100,000 objects is created.
-pub(crate) async fn image() {
+pub(crate) async fn snapshot() {
     let directory = directory();
     let timing = Timing { snapshot_after_entries: u64::MAX, snapshot_after_bytes: u64::MAX, ..Timing::default() };
-    let group = Group::found(directory.path().into(), timing).await;
+    let group = Group::bootstrap(directory.path().into(), timing).await;
     let leader = group.leader().await;
     for first in (0..100_000).step_by(1000) {
         let txns = (first..first + 1000).map(|number| create(&number.to_string())).collect();
@@ -161,12 +161,12 @@ pub(crate) async fn image() {
     }
     for round in 0..5 {
         for with in [false, true] {
-            let (over, writer) = (Arc::new(AtomicBool::new(false)), leader.clone());
+            let (stop, writer) = (Arc::new(AtomicBool::new(false)), leader.clone());
             let writes = {
-                let over = over.clone();
+                let stop = stop.clone();
                 tokio::spawn(async move {
                     let mut taken = Vec::new();
-                    while !over.load(Ordering::Relaxed) {
+                    while !stop.load(Ordering::Relaxed) {
                         let begin = Instant::now();
                         write(&writer, &format!("{with}-{round}-{}", taken.len())).await;
                         taken.push(begin.elapsed());
@@ -177,12 +177,12 @@ pub(crate) async fn image() {
             };
             let begin = Instant::now();
             if with {
-                leader.draw().await
+                leader.snapshot_now().await
             } else {
                 tokio::time::sleep(Duration::from_secs(1)).await
             }
             let drawn = begin.elapsed();
-            over.store(true, Ordering::Relaxed);
+            stop.store(true, Ordering::Relaxed);
             let taken = writes.await.expect("it does not panic");
             let (longest, median) = (taken[taken.len() - 1], taken[taken.len() / 2]);
             println!(

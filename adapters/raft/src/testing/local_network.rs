@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 /// In-process transport. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Neighbours(Arc<Mutex<BTreeMap<MemberId, Member>>>);
+pub struct LocalNetwork(Arc<Mutex<BTreeMap<MemberId, Member>>>);
 
-impl Neighbours {
+impl LocalNetwork {
     /// Connects a member.
     pub fn join(&self, id: MemberId, member: Member) {
         self.0.lock().insert(id, member);
@@ -24,10 +24,10 @@ impl Neighbours {
 }
 
 #[async_trait::async_trait]
-impl Peers for Neighbours {
-    async fn ask(&self, to: MemberId, _: &Peer, question: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
+impl Peers for LocalNetwork {
+    async fn call(&self, to: MemberId, _: &Peer, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
         let member = self.0.lock().get(&to).cloned();
         let member = member.ok_or_else(|| Unreachable(format!("member {to} is not there")))?;
-        Ok(member.answer(&question).await)
+        Ok(member.handle_rpc(&request).await)
     }
 }
