@@ -10,7 +10,7 @@
 //! `?at=REVISION` lists the objects at a past revision, one per line, and then ends.
 //! `?nodes=REVISION&pods=REVISION…` delivers only the changes after these revisions.
 
-use crate::refusal::Refusal;
+use crate::rejection::Rejection;
 use bytes::Bytes;
 use form_urlencoded::parse;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
@@ -40,27 +40,27 @@ const SOURCES: [(&str, &str, &str); 14] = [
 ];
 
 /// Interval between the empty lines that keep the stream alive.
-pub(crate) const HEARTBEAT: Duration = Duration::from_secs(4);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
 
 /// An item of the stream. `None` means that one of its sources has ended.
-type Piece = Option<Result<Bytes, BoxError>>;
+type Chunk = Option<Result<Bytes, BoxError>>;
 
 /// Returns the objects of the cluster, and their changes while `is_signed_in` holds.
 pub(crate) async fn stream(
     api: &HttpApi,
     query: &str,
     is_signed_in: impl Fn() -> bool + Send + 'static,
-) -> Result<Response<Body>, Refusal> {
+) -> Result<Response<Body>, Rejection> {
     let revision = |name: &str| {
         let value = parse(query.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value.into_owned());
         value.map(|text| {
-            text.parse::<u64>().map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "revisions must be numbers"))
+            text.parse::<u64>().map_err(|_| Rejection::new(StatusCode::BAD_REQUEST, "revisions must be numbers"))
         })
     };
     let at = revision("at").transpose()?;
     let mut sources = Vec::new();
     for (name, path, selector) in SOURCES {
-        let words = match (at, revision(name).transpose()?) {
+        let params = match (at, revision(name).transpose()?) {
             (Some(at), _) => format!("resourceVersion={at}&resourceVersionMatch=Exact"),
             (None, Some(seen)) => format!("watch=true&allowWatchBookmarks=true&resourceVersion={seen}"),
             (None, None) => {
@@ -68,21 +68,21 @@ pub(crate) async fn stream(
                     .to_owned()
             }
         };
-        sources.push(source(api, name, format!("{path}?{words}&{selector}")).await?);
+        sources.push(source(api, name, format!("{path}?{params}&{selector}")).await?);
     }
     let body = match at {
         Some(_) => Body::stream(stream::iter(sources).flatten().filter_map(std::future::ready)),
         None => {
             let heartbeat = stream::unfold(is_signed_in, |is_signed_in| async move {
-                tokio::time::sleep(HEARTBEAT).await;
-                let piece = is_signed_in().then(|| Ok(Bytes::from_static(b"\n")));
-                Some((piece, is_signed_in))
+                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+                let chunk = is_signed_in().then(|| Ok(Bytes::from_static(b"\n")));
+                Some((chunk, is_signed_in))
             });
             sources.push(heartbeat.boxed());
             // The API ends each watch after a while. The page then resumes from its last revision.
             Body::stream(
                 stream::select_all(sources)
-                    .take_while(|piece| std::future::ready(piece.is_some()))
+                    .take_while(|chunk| std::future::ready(chunk.is_some()))
                     .filter_map(std::future::ready),
             )
         }
@@ -93,8 +93,8 @@ pub(crate) async fn stream(
 }
 
 /// Returns the body of the API's response for a path.
-pub(crate) async fn text_of(api: &HttpApi, uri: String) -> Result<Body, Refusal> {
-    let failed = |error: &dyn std::fmt::Display| Refusal::new(StatusCode::BAD_GATEWAY, error.to_string());
+pub(crate) async fn get_body(api: &HttpApi, uri: String) -> Result<Body, Rejection> {
+    let failed = |error: &dyn std::fmt::Display| Rejection::new(StatusCode::BAD_GATEWAY, error.to_string());
     let request = Request::get(uri).body(Empty::<Bytes>::new()).map_err(|error| failed(&error))?;
     let Ok(response) = api.clone().call(request).await;
     let (status, body) = (response.status(), response.into_body());
@@ -103,23 +103,23 @@ pub(crate) async fn text_of(api: &HttpApi, uri: String) -> Result<Body, Refusal>
     }
     let body = body.collect_all().await.map_err(|error| failed(&error))?;
     let message = serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default()["message"].take();
-    Err(Refusal::new(status, message.as_str().unwrap_or("the API refused the request")))
+    Err(Rejection::new(status, message.as_str().unwrap_or("the API refused the request")))
 }
 
 /// Streams one API response, with a line that names the source before each chunk.
-async fn source(api: &HttpApi, name: &'static str, uri: String) -> Result<BoxStream<'static, Piece>, Refusal> {
-    let body = text_of(api, uri).await?;
+async fn source(api: &HttpApi, name: &'static str, uri: String) -> Result<BoxStream<'static, Chunk>, Rejection> {
+    let body = get_body(api, uri).await?;
     let head = Bytes::from(format!("{{\"from\":\"{name}\"}}\n"));
     // Watches send whole lines. A list is one line in many chunks, which must stay together.
-    let mut is_whole = true;
-    let pieces = BodyStream::new(body)
+    let mut at_line_start = true;
+    let chunks = BodyStream::new(body)
         .filter_map(|frame| std::future::ready(frame.map(|frame| frame.into_data().ok()).transpose()));
-    let pieces = pieces.map(move |piece| {
-        let piece = piece?;
-        let starts = is_whole;
-        is_whole = piece.ends_with(b"\n");
-        Ok(if starts { [&head[..], &piece[..]].concat().into() } else { piece })
+    let chunks = chunks.map(move |chunk| {
+        let chunk = chunk?;
+        let needs_head = at_line_start;
+        at_line_start = chunk.ends_with(b"\n");
+        Ok(if needs_head { [&head[..], &chunk[..]].concat().into() } else { chunk })
     });
     let end = stream::iter([Some(Ok(Bytes::from_static(b"\n"))), None]);
-    Ok(pieces.map(Some).chain(end).boxed())
+    Ok(chunks.map(Some).chain(end).boxed())
 }

@@ -39,7 +39,7 @@ pub enum Files {
     #[default]
     Embedded,
     /// A directory that is read on every request, for development.
-    Folder(PathBuf),
+    Dir(PathBuf),
 }
 
 /// A static file with its response headers.
@@ -48,7 +48,7 @@ pub(crate) struct File {
     pub(crate) bytes: Bytes,
     pub(crate) media_type: &'static str,
     /// ETag, which changes with the content.
-    pub(crate) tag: String,
+    pub(crate) etag: String,
 }
 
 impl Files {
@@ -60,18 +60,18 @@ impl Files {
         };
         let bytes = match self {
             Files::Embedded => Bytes::from_static(EMBEDDED.iter().find(|(known, _)| *known == name)?.1),
-            Files::Folder(folder) => {
+            Files::Dir(dir) => {
                 let is_plain = name.split('/').all(|part| !part.is_empty() && !part.starts_with('.'));
-                std::fs::read(folder.join(name)).ok().filter(|_| is_plain)?.into()
+                std::fs::read(dir.join(name)).ok().filter(|_| is_plain)?.into()
             }
         };
-        let tag = Sha256::digest(&bytes)[..8].iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        Some(File { bytes, media_type: media_type(name), tag: format!("\"{tag}\"") })
+        let etag = Sha256::digest(&bytes)[..8].iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        Some(File { bytes, media_type: media_type(name), etag: format!("\"{etag}\"") })
     }
 }
 
 fn media_type(name: &str) -> &'static str {
-    match name.rsplit_once('.').map_or("", |(_, ending)| ending) {
+    match name.rsplit_once('.').map_or("", |(_, extension)| extension) {
         "html" => "text/html; charset=utf-8",
         "js" => "text/javascript; charset=utf-8",
         "css" => "text/css; charset=utf-8",
@@ -86,8 +86,8 @@ mod tests {
     use std::collections::BTreeSet;
     use std::path::Path;
 
-    fn names(folder: &Path, prefix: &str, found: &mut BTreeSet<String>) {
-        for entry in std::fs::read_dir(folder).expect("a folder").flatten() {
+    fn names(dir: &Path, prefix: &str, found: &mut BTreeSet<String>) {
+        for entry in std::fs::read_dir(dir).expect("a folder").flatten() {
             let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
             if entry.path().is_dir() {
                 names(&entry.path(), &format!("{name}/"), found);
@@ -98,20 +98,20 @@ mod tests {
     }
 
     #[test]
-    fn the_program_has_every_file() {
+    fn every_web_file_is_embedded() {
         let mut found = BTreeSet::new();
         names(&Path::new(env!("CARGO_MANIFEST_DIR")).join("web"), "", &mut found);
         assert_eq!(found, EMBEDDED.iter().map(|(name, _)| (*name).to_owned()).collect());
     }
 
     #[test]
-    fn only_files_of_the_folder_are_found() {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::write(folder.path().join("index.html"), "page").expect("written");
-        std::fs::create_dir(folder.path().join("js")).expect("made");
-        let files = Files::Folder(folder.path().join("js"));
+    fn files_outside_the_directory_are_not_served() {
+        let dir = tempfile::tempdir().expect("a folder");
+        std::fs::write(dir.path().join("index.html"), "page").expect("written");
+        std::fs::create_dir(dir.path().join("js")).expect("made");
+        let files = Files::Dir(dir.path().join("js"));
         assert!(files.find("/../index.html").is_none() && files.find("//etc/passwd").is_none());
-        let files = Files::Folder(folder.path().to_owned());
+        let files = Files::Dir(dir.path().to_owned());
         assert_eq!(files.find("/").map(|file| (file.bytes, file.media_type)).expect("it is there").0, "page");
         assert!(files.find("/js").is_none() && files.find("").is_none());
     }

@@ -19,7 +19,7 @@ mod cluster;
 mod files;
 mod listener;
 mod logs;
-mod refusal;
+mod rejection;
 mod sessions;
 mod site;
 mod tls;

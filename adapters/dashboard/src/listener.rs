@@ -19,7 +19,7 @@ use tokio_rustls::TlsAcceptor;
 /// Maximum open connections. A browser opens six, and a server has tens of users at a time.
 const MAX_CONNECTIONS: usize = 500;
 /// Timeout for a TLS handshake, and for the headers of a request.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before the next accept when the process has run out of file descriptors.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -41,7 +41,7 @@ pub async fn serve(listener: TcpListener, site: Site, tls: Option<Tls>) {
         };
         let (site, tls) = (site.clone(), tls.clone());
         connections.spawn(async move {
-            if let Err(error) = connection(stream, site, tls).await {
+            if let Err(error) = serve_connection(stream, site, tls).await {
                 tracing::debug!(%error, "dashboard connection closed with an error");
             }
             drop(permit);
@@ -49,22 +49,22 @@ pub async fn serve(listener: TcpListener, site: Site, tls: Option<Tls>) {
     }
 }
 
-async fn connection(
+async fn serve_connection(
     stream: TcpStream,
     site: Site,
     tls: Option<Arc<Tls>>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     stream.set_nodelay(true)?;
     match tls {
-        None => talk(stream, site).await,
+        None => serve_http(stream, site).await,
         Some(tls) => {
             let acceptor = TlsAcceptor::from(tls.config().map_err(io::Error::other)?);
-            talk(tokio::time::timeout(HEAD_TIMEOUT, acceptor.accept(stream)).await??, site).await
+            serve_http(tokio::time::timeout(HEADER_TIMEOUT, acceptor.accept(stream)).await??, site).await
         }
     }
 }
 
-async fn talk(
+async fn serve_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     site: Site,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -73,7 +73,7 @@ async fn talk(
         async move { Ok::<_, Infallible>(site.respond(request).await) }
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-    builder.http2().timer(TokioTimer::new()).keep_alive_interval(Some(HEAD_TIMEOUT));
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+    builder.http2().timer(TokioTimer::new()).keep_alive_interval(Some(HEADER_TIMEOUT));
     builder.serve_connection(TokioIo::new(stream), service).await
 }

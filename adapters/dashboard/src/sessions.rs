@@ -26,13 +26,13 @@ struct Entry {
     groups: Vec<String>,
     /// Unix time in seconds.
     expires: u64,
-    /// Whether the session is persisted. Sessions created from a token are not: after a restart the
+    /// True if the session is persisted. Sessions created from a token are not: after a restart the
     /// token may no longer be valid.
-    #[serde(skip, default = "outlives")]
-    outlives: bool,
+    #[serde(skip, default = "persistent")]
+    persistent: bool,
 }
 
-fn outlives() -> bool {
+fn persistent() -> bool {
     true
 }
 
@@ -61,7 +61,7 @@ fn lock(entries: &Mutex<Entries>) -> MutexGuard<'_, Entries> {
 }
 
 /// Adds an entry and returns its secret.
-fn add(entries: &mut Entries, user: &User, (expires, outlives): (u64, bool)) -> Result<String, getrandom::Error> {
+fn add(entries: &mut Entries, user: &User, (expires, persistent): (u64, bool)) -> Result<String, getrandom::Error> {
     let mut bits = [0; 24];
     getrandom::fill(&mut bits)?;
     let secret = URL_SAFE_NO_PAD.encode(bits);
@@ -71,8 +71,10 @@ fn add(entries: &mut Entries, user: &User, (expires, outlives): (u64, bool)) -> 
         let first = entries.iter().min_by_key(|(_, entry)| entry.expires).map(|(key, _)| key.clone());
         first.map(|key| entries.remove(&key));
     }
-    entries
-        .insert(hash(&secret), Entry { user: user.name.to_string(), groups: user.groups.to_vec(), expires, outlives });
+    entries.insert(
+        hash(&secret),
+        Entry { user: user.name.to_string(), groups: user.groups.to_vec(), expires, persistent },
+    );
     Ok(secret)
 }
 
@@ -83,7 +85,7 @@ fn user(entry: &Entry) -> Option<User> {
 
 impl Sessions {
     /// Returns sessions that are persisted in a file, and loads the file if it exists.
-    pub fn kept_in(file: PathBuf) -> Self {
+    pub fn with_file(file: PathBuf) -> Self {
         let text = std::fs::read_to_string(&file).unwrap_or_default();
         // If the file is unreadable, users sign in again.
         let sessions = Mutex::new(serde_json::from_str(&text).unwrap_or_default());
@@ -104,11 +106,11 @@ impl Sessions {
         user(&entry)
     }
 
-    /// Signs a user in and returns the value of the cookie. `outlives` allows the session to be
+    /// Signs a user in and returns the value of the cookie. `persistent` allows the session to be
     /// persisted.
-    pub(crate) fn begin(&self, user: &User, outlives: bool) -> Result<String, getrandom::Error> {
+    pub(crate) fn sign_in(&self, user: &User, persistent: bool) -> Result<String, getrandom::Error> {
         let mut sessions = lock(&self.sessions);
-        let cookie = add(&mut sessions, user, (now() + SESSION_LIFETIME.as_secs(), outlives))?;
+        let cookie = add(&mut sessions, user, (now() + SESSION_LIFETIME.as_secs(), persistent))?;
         self.save(&sessions);
         Ok(cookie)
     }
@@ -119,7 +121,7 @@ impl Sessions {
     }
 
     /// Ends the session of a cookie.
-    pub(crate) fn end(&self, cookie: &str) {
+    pub(crate) fn sign_out(&self, cookie: &str) {
         let mut sessions = lock(&self.sessions);
         if sessions.remove(&hash(cookie)).is_some() {
             self.save(&sessions);
@@ -128,9 +130,9 @@ impl Sessions {
 
     fn save(&self, sessions: &Entries) {
         let Some(file) = &self.file else { return };
-        let sessions: BTreeMap<_, _> = sessions.iter().filter(|(_, entry)| entry.outlives).collect();
-        let written = serde_json::to_string(&sessions).map_err(|error| error.to_string());
-        if let Err(error) = written.and_then(|text| write_private(file, &text).map_err(|error| error.to_string())) {
+        let sessions: BTreeMap<_, _> = sessions.iter().filter(|(_, entry)| entry.persistent).collect();
+        let json = serde_json::to_string(&sessions).map_err(|error| error.to_string());
+        if let Err(error) = json.and_then(|text| write_private(file, &text).map_err(|error| error.to_string())) {
             tracing::warn!(%error, "saving dashboard sessions failed: users must sign in again after a restart");
         }
     }
@@ -154,34 +156,34 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_at_its_time_or_when_its_user_signs_out() {
+    fn a_session_ends_on_expiry_or_sign_out() {
         let sessions = Sessions::default();
-        let cookie = sessions.begin(&ann(), true).expect("random numbers");
+        let cookie = sessions.sign_in(&ann(), true).expect("random numbers");
         assert_eq!(sessions.find(&cookie), Some(ann()));
-        sessions.end(&cookie);
+        sessions.sign_out(&cookie);
         assert_eq!(sessions.find(&cookie), None);
-        let cookie = sessions.begin(&ann(), true).expect("random numbers");
+        let cookie = sessions.sign_in(&ann(), true).expect("random numbers");
         lock(&sessions.sessions).values_mut().for_each(|entry| entry.expires = now());
         assert_eq!(sessions.find(&cookie), None);
     }
 
     #[test]
     fn sessions_outlive_the_process_without_their_secrets() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("sessions.json");
-        let before = Sessions::kept_in(file.clone());
-        let by_token = before.begin(&ann(), false).expect("random numbers");
-        let cookie = before.begin(&ann(), true).expect("random numbers");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("sessions.json");
+        let before = Sessions::with_file(file.clone());
+        let by_token = before.sign_in(&ann(), false).expect("random numbers");
+        let cookie = before.sign_in(&ann(), true).expect("random numbers");
         assert_eq!(before.find(&by_token), Some(ann()));
-        assert_eq!(Sessions::kept_in(file.clone()).find(&by_token), None, "its token may be withdrawn");
+        assert_eq!(Sessions::with_file(file.clone()).find(&by_token), None, "its token may be withdrawn");
         assert!(!std::fs::read_to_string(&file).expect("written").contains(&cookie));
-        assert_eq!(Sessions::kept_in(file.clone()).find(&cookie), Some(ann()));
+        assert_eq!(Sessions::with_file(file.clone()).find(&cookie), Some(ann()));
         std::fs::write(&file, "broken").expect("written");
-        assert_eq!(Sessions::kept_in(file).find(&cookie), None);
+        assert_eq!(Sessions::with_file(file).find(&cookie), None);
     }
 
     #[test]
-    fn the_oldest_of_too_many_makes_room() {
+    fn the_oldest_entry_is_evicted_at_the_limit() {
         let mut entries = Entries::new();
         let first = add(&mut entries, &ann(), (now() + 10, true)).expect("random numbers");
         for _ in 0..MAX_ENTRIES {

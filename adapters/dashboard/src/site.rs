@@ -4,7 +4,7 @@
 use crate::cluster;
 use crate::files::Files;
 use crate::logs;
-use crate::refusal::{Refusal, json_response};
+use crate::rejection::{Rejection, json_response};
 use crate::sessions::{SESSION_LIFETIME, Sessions};
 use http::header::{self, HeaderName};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
@@ -30,10 +30,10 @@ const HEADERS: [(HeaderName, &str); 6] = [
 ];
 
 /// Request headers that are forwarded to the API. Cookies and headers that name a user are not.
-const FORWARDED: [HeaderName; 2] = [header::ACCEPT, header::CONTENT_TYPE];
+const FORWARDED_HEADERS: [HeaderName; 2] = [header::ACCEPT, header::CONTENT_TYPE];
 
 /// Maximum size of a sign-in request, in bytes.
-const MAX_SIGN_IN: usize = 16 * 1024;
+const MAX_SIGN_IN_BYTES: usize = 16 * 1024;
 
 /// The dashboard of one server. Clones share their state.
 #[derive(Clone, Debug)]
@@ -63,7 +63,7 @@ impl Site {
     {
         let mut response = match self.route(request).await {
             Ok(response) => response,
-            Err(refusal) => refusal.response(),
+            Err(rejection) => rejection.response(),
         };
         for (name, value) in HEADERS {
             response.headers_mut().insert(name, HeaderValue::from_static(value));
@@ -74,7 +74,7 @@ impl Site {
         response
     }
 
-    async fn route<B>(&self, request: Request<B>) -> Result<Response<Body>, Refusal>
+    async fn route<B>(&self, request: Request<B>) -> Result<Response<Body>, Rejection>
     where
         B: hyper::body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
     {
@@ -89,20 +89,20 @@ impl Site {
             return self.file(&request);
         }
         self.check_origin(&request)?;
-        let cookie = self.cookie_of(request.headers()).ok_or_else(Refusal::signed_out)?;
-        let user = self.0.sessions.find(&cookie).ok_or_else(Refusal::signed_out)?;
+        let cookie = self.cookie_of(request.headers()).ok_or_else(Rejection::signed_out)?;
+        let user = self.0.sessions.find(&cookie).ok_or_else(Rejection::signed_out)?;
         let mut api = self.0.api.clone().as_user(user);
         if !is_api {
             let (sessions, query) = (self.0.sessions.clone(), request.uri().query().unwrap_or_default());
             return match (request.method(), &*path) {
                 (&Method::GET, "/logs") => logs::stream(&api, query).await,
                 (&Method::GET, _) => cluster::stream(&api, query, move || sessions.find(&cookie).is_some()).await,
-                _ => Err(Refusal::method()),
+                _ => Err(Rejection::method_not_allowed()),
             };
         }
         let (mut parts, body) = request.into_parts();
         let mut headers = HeaderMap::new();
-        for name in FORWARDED {
+        for name in FORWARDED_HEADERS {
             if let Some(value) = parts.headers.get(&name) {
                 headers.insert(name, value.clone());
             }
@@ -114,16 +114,16 @@ impl Site {
         }
     }
 
-    fn file<B>(&self, request: &Request<B>) -> Result<Response<Body>, Refusal> {
+    fn file<B>(&self, request: &Request<B>) -> Result<Response<Body>, Rejection> {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            return Err(Refusal::method());
+            return Err(Rejection::method_not_allowed());
         }
         let file = self.0.files.find(request.uri().path());
-        let file = file.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "file not found"))?;
-        let is_known = request.headers().get(header::IF_NONE_MATCH).is_some_and(|tag| *tag == *file.tag);
-        let has_body = !is_known && request.method() == Method::GET;
+        let file = file.ok_or_else(|| Rejection::new(StatusCode::NOT_FOUND, "file not found"))?;
+        let not_modified = request.headers().get(header::IF_NONE_MATCH).is_some_and(|tag| *tag == *file.etag);
+        let has_body = !not_modified && request.method() == Method::GET;
         let mut response = Response::new(if has_body { Body::whole(file.bytes) } else { Body::empty() });
-        if is_known {
+        if not_modified {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
         }
         let headers = response.headers_mut();
@@ -131,12 +131,12 @@ impl Site {
         // Browsers revalidate at every visit, so that a new server version never runs with old
         // pages.
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        headers.extend(HeaderValue::try_from(file.tag).ok().map(|tag| (header::ETAG, tag)));
+        headers.extend(HeaderValue::try_from(file.etag).ok().map(|tag| (header::ETAG, tag)));
         Ok(response)
     }
 
     /// Signs in, signs out, or returns the signed-in user.
-    async fn session<B>(&self, request: Request<B>) -> Result<Response<Body>, Refusal>
+    async fn session<B>(&self, request: Request<B>) -> Result<Response<Body>, Rejection>
     where
         B: hyper::body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
     {
@@ -144,40 +144,43 @@ impl Site {
         let sessions = &self.0.sessions;
         match *request.method() {
             Method::GET => {
-                let user = cookie.and_then(|cookie| sessions.find(&cookie)).ok_or_else(Refusal::signed_out)?;
-                Ok(json_response(StatusCode::OK, &described(&user)))
+                let user = cookie.and_then(|cookie| sessions.find(&cookie)).ok_or_else(Rejection::signed_out)?;
+                Ok(json_response(StatusCode::OK, &user_json(&user)))
             }
             Method::DELETE => {
-                cookie.into_iter().for_each(|cookie| sessions.end(&cookie));
+                cookie.into_iter().for_each(|cookie| sessions.sign_out(&cookie));
                 Ok(self.with_cookie(Response::new(Body::empty()), "", 0))
             }
             Method::POST => {
-                let (user, is_by_link) = self.user(request.into_body()).await?;
+                let (user, is_by_link) = self.authenticate(request.into_body()).await?;
                 // A browser has one session at a time.
-                cookie.into_iter().for_each(|cookie| sessions.end(&cookie));
-                let cookie = sessions.begin(&user, is_by_link).map_err(|error| {
-                    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, format!("no random numbers from the system: {error}"))
+                cookie.into_iter().for_each(|cookie| sessions.sign_out(&cookie));
+                let cookie = sessions.sign_in(&user, is_by_link).map_err(|error| {
+                    Rejection::new(
+                        StatusCode::SERVICE_UNAVAILABLE,
+                        format!("no random numbers from the system: {error}"),
+                    )
                 })?;
-                let response = json_response(StatusCode::CREATED, &described(&user));
+                let response = json_response(StatusCode::CREATED, &user_json(&user));
                 Ok(self.with_cookie(response, &cookie, SESSION_LIFETIME.as_secs()))
             }
-            _ => Err(Refusal::method()),
+            _ => Err(Rejection::method_not_allowed()),
         }
     }
 
     /// Returns the user for `{link}` or `{token}`, read-only with `view`, and whether a link was
     /// used.
-    async fn user<B>(&self, body: B) -> Result<(User, bool), Refusal>
+    async fn authenticate<B>(&self, body: B) -> Result<(User, bool), Rejection>
     where
         B: hyper::body::Body<Data = bytes::Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        let unreadable = || Refusal::new(StatusCode::BAD_REQUEST, "send {\"link\": …} or {\"token\": …}");
-        let body = Limited::new(body, MAX_SIGN_IN).collect().await.map_err(|_| unreadable())?.to_bytes();
-        let wish: Value = serde_json::from_slice(&body).map_err(|_| unreadable())?;
-        let user = match (wish["link"].as_str(), wish["token"].as_str()) {
+        let unreadable = || Rejection::new(StatusCode::BAD_REQUEST, "send {\"link\": …} or {\"token\": …}");
+        let body = Limited::new(body, MAX_SIGN_IN_BYTES).collect().await.map_err(|_| unreadable())?.to_bytes();
+        let request: Value = serde_json::from_slice(&body).map_err(|_| unreadable())?;
+        let user = match (request["link"].as_str(), request["token"].as_str()) {
             (Some(key), None) => self.0.sessions.take_link(key.trim()).ok_or_else(|| {
                 let message = "this link was used before or has expired: run `steer dashboard` for a new one";
-                Refusal::new(StatusCode::UNAUTHORIZED, message)
+                Rejection::new(StatusCode::UNAUTHORIZED, message)
             })?,
             (None, Some(token)) => self.token_user(token.trim()).await?,
             _ => return Err(unreadable()),
@@ -188,15 +191,15 @@ impl Site {
                     steersman:viewers (read-only)",
                 user.name
             );
-            return Err(Refusal::new(StatusCode::FORBIDDEN, message));
+            return Err(Rejection::new(StatusCode::FORBIDDEN, message));
         }
-        let user = if wish["view"] == true { User::viewer(&user.name) } else { user };
-        Ok((user, wish["link"].is_string()))
+        let user = if request["view"] == true { User::viewer(&user.name) } else { user };
+        Ok((user, request["link"].is_string()))
     }
 
     /// Returns the user of a bearer token, as the API authenticates it.
-    async fn token_user(&self, token: &str) -> Result<User, Refusal> {
-        let unknown = || Refusal::new(StatusCode::UNAUTHORIZED, "invalid token");
+    async fn token_user(&self, token: &str) -> Result<User, Rejection> {
+        let unknown = || Rejection::new(StatusCode::UNAUTHORIZED, "invalid token");
         let review = json!({"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1"});
         let request = Request::post("/apis/authentication.k8s.io/v1/selfsubjectreviews")
             .header(header::CONTENT_TYPE, "application/json")
@@ -208,8 +211,8 @@ impl Site {
             return Err(unknown());
         }
         let body = response.into_body().collect_all().await.map_err(|_| unknown())?;
-        let answer: Value = serde_json::from_slice(&body).map_err(|_| unknown())?;
-        let info = &answer["status"]["userInfo"];
+        let result: Value = serde_json::from_slice(&body).map_err(|_| unknown())?;
+        let info = &result["status"]["userInfo"];
         let groups: Vec<&str> = info["groups"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         info["username"].as_str().map(|name| User::new(name, &groups)).ok_or_else(unknown)
     }
@@ -228,29 +231,29 @@ impl Site {
     }
 
     /// Rejects foreign host names (DNS rebinding): plain HTTP serves only this host.
-    fn check_host<B>(&self, request: &Request<B>) -> Result<(), Refusal> {
+    fn check_host<B>(&self, request: &Request<B>) -> Result<(), Rejection> {
         let host = host(request).unwrap_or_default();
         let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
         let address = name.trim_matches(['[', ']']).parse::<IpAddr>();
-        let is_own = name == "localhost" || address.is_ok_and(|address| address.is_loopback());
-        if self.0.scheme == "https" && !name.is_empty() || is_own {
+        let is_local = name == "localhost" || address.is_ok_and(|address| address.is_loopback());
+        if self.0.scheme == "https" && !name.is_empty() || is_local {
             return Ok(());
         }
         let message = "unknown host name: open the dashboard at the address that `steer dashboard` prints";
-        Err(Refusal::new(StatusCode::MISDIRECTED_REQUEST, message))
+        Err(Rejection::new(StatusCode::MISDIRECTED_REQUEST, message))
     }
 
     /// Rejects cross-origin requests that carry this site's cookie (CSRF).
-    fn check_origin<B>(&self, request: &Request<B>) -> Result<(), Refusal> {
+    fn check_origin<B>(&self, request: &Request<B>) -> Result<(), Rejection> {
         let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
-        let own = format!("{}://{}", self.0.scheme, host(request).unwrap_or_default());
-        let is_own = match (header("origin"), header("sec-fetch-site")) {
-            (Some(origin), None | Some("same-origin")) => origin.eq_ignore_ascii_case(&own),
+        let site_origin = format!("{}://{}", self.0.scheme, host(request).unwrap_or_default());
+        let is_same_origin = match (header("origin"), header("sec-fetch-site")) {
+            (Some(origin), None | Some("same-origin")) => origin.eq_ignore_ascii_case(&site_origin),
             (None, Some(site)) => site == "same-origin",
             _ => false,
         };
         let message = "only the dashboard's own pages may use this path: other programs use the API";
-        if is_own { Ok(()) } else { Err(Refusal::new(StatusCode::FORBIDDEN, message)) }
+        if is_same_origin { Ok(()) } else { Err(Rejection::new(StatusCode::FORBIDDEN, message)) }
     }
 }
 
@@ -261,6 +264,6 @@ fn host<B>(request: &Request<B>) -> Option<&str> {
 }
 
 /// Returns a user in the JSON format of the pages.
-fn described(user: &User) -> Value {
+fn user_json(user: &User) -> Value {
     json!({"user": &*user.name, "canWrite": user.can_write()})
 }

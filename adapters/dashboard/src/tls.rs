@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use steersman_http::pki::Authority;
 
 /// Interval between certificate renewals. Certificates are valid for a year.
-const RENEWAL: Duration = Duration::from_secs(30 * 24 * 3600);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// TLS configuration that renews its certificate while the server runs.
 pub struct Tls {
@@ -38,17 +38,17 @@ impl Tls {
     /// If a name is not valid in a certificate.
     pub(crate) fn config(&self) -> Result<Arc<ServerConfig>, String> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((made, config)) = &*current
-            && made.elapsed() < RENEWAL
+        if let Some((issued_at, config)) = &*current
+            && issued_at.elapsed() < RENEWAL_INTERVAL
         {
             return Ok(config.clone());
         }
-        let config = Arc::new(self.make()?);
+        let config = Arc::new(self.build_config()?);
         *current = Some((Instant::now(), config.clone()));
         Ok(config)
     }
 
-    fn make(&self) -> Result<ServerConfig, String> {
+    fn build_config(&self) -> Result<ServerConfig, String> {
         let fail = |error: &dyn std::fmt::Display| format!("creating the dashboard's certificate failed: {error}");
         let names: Vec<&str> = self.names.iter().map(String::as_str).collect();
         let identity = self.authority.server(&names, &self.addresses).map_err(|error| fail(&error))?;

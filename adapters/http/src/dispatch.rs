@@ -5,19 +5,19 @@ use crate::auth::attributes::verb;
 use crate::auth::pki::Peer;
 use crate::auth::user::{Identity, User, bearer};
 use crate::routing::endpoint::{Endpoint, has_method};
-use crate::routing::endpoints::{Route, counter, route};
+use crate::routing::endpoints::{Route, counter_index, route};
 use crate::routing::path::PathParams;
 use crate::routing::requests::{OTHER, RequestLabels};
-use crate::routing::route::{Address, old_watch};
+use crate::routing::route::{Address, rewrite_legacy_watch};
 use crate::routing::subresources;
 use crate::serve::Handler;
 use crate::service::{ApiService, Call};
 use crate::wire::body::Body;
-use crate::wire::encode::encoded;
+use crate::wire::encode::encode_response;
 use crate::wire::error::Failure;
-use crate::wire::negotiate::{self, Form};
+use crate::wire::negotiate::{self, Format};
 use crate::wire::query::Query;
-use crate::wire::websocket::{Handshake, Messages};
+use crate::wire::websocket::{Framing, Handshake};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
@@ -35,35 +35,35 @@ impl ApiService {
     pub async fn call(&self, request: Request<Body>) -> Response<Body> {
         let (mut parts, body) = request.into_parts();
         let handshake = Handshake::of(&mut parts);
-        if let Some(uri) = old_watch(&parts.uri) {
+        if let Some(uri) = rewrite_legacy_watch(&parts.uri) {
             parts.uri = uri;
         }
         let route = route(parts.uri.path());
         let watch = matches!(route, Some(Route::Object(_)))
             && Query::parse(parts.uri.query()).flag("watch").unwrap_or_default();
-        let messages = match &route {
-            Some(Route::Object(address)) => Messages::of(address, watch),
+        let framing = match &route {
+            Some(Route::Object(address)) => Framing::of(address, watch),
             Some(Route::Endpoint(..)) | None => None,
         };
-        let asked = labels(route.as_ref(), &parts.method, watch);
+        let metric_labels = labels(route.as_ref(), &parts.method, watch);
         let (requests, clock) = (self.requests(), self.api().clock());
-        let (began, under_way) = (clock.monotonic(), requests.begins(asked));
+        let (started, in_flight) = (clock.monotonic(), requests.start_request(metric_labels));
         let mut warnings = Vec::new();
-        let mut response = match Box::pin(self.answer(route, &parts, body, &mut warnings)).await {
+        let mut response = match Box::pin(self.dispatch(route, &parts, body, &mut warnings)).await {
             Ok(response) => response,
             Err(failure) => failure.response(),
         };
-        response = match (messages, handshake) {
-            (None, _) => encoded(&parts.headers, response).await,
-            (Some(messages), Some(handshake)) if response.status() == StatusCode::OK => {
-                handshake.accept(messages, response.into_body())
+        response = match (framing, handshake) {
+            (None, _) => encode_response(&parts.headers, response).await,
+            (Some(framing), Some(handshake)) if response.status() == StatusCode::OK => {
+                handshake.accept(framing, response.into_body())
             }
             (Some(_), _) => response,
         };
-        drop(under_way);
-        requests.answered(asked, response.status(), clock.monotonic().saturating_sub(began));
-        let mut told = BTreeSet::new();
-        for warning in warnings.iter().filter(|w| told.insert(w.as_str())).take(MAX_WARNINGS) {
+        drop(in_flight);
+        requests.record_response(metric_labels, response.status(), clock.monotonic().saturating_sub(started));
+        let mut seen = BTreeSet::new();
+        for warning in warnings.iter().filter(|w| seen.insert(w.as_str())).take(MAX_WARNINGS) {
             if let Some(value) = warning_header(warning) {
                 response.headers_mut().append(header::WARNING, value);
             }
@@ -74,7 +74,7 @@ impl ApiService {
         response
     }
 
-    async fn answer(
+    async fn dispatch(
         &self,
         route: Option<Route>,
         parts: &Parts,
@@ -85,7 +85,7 @@ impl ApiService {
             Some(Route::Endpoint(endpoint, _)) if endpoint.access.is_public() => Identity::anonymous(),
             _ => self.authenticate(parts).await?,
         };
-        let form = negotiate::form(&parts.headers);
+        let format = negotiate::format(&parts.headers);
         let call = Call {
             service: self,
             identity: &identity,
@@ -94,14 +94,16 @@ impl ApiService {
             uri: &parts.uri,
             headers: &parts.headers,
             query: Query::parse(parts.uri.query()),
-            form: form.unwrap_or(Form::Json),
+            format: format.unwrap_or(Format::Json),
             warnings,
         };
         match route {
             None => Err(Failure::no_such_path()),
             Some(Route::Endpoint(endpoint, path)) => call.endpoint(endpoint, path, body).await,
             // Logs are plain text, whatever the client accepts.
-            Some(Route::Object(address)) if form.is_none() && address.sub != "log" => Err(Failure::not_acceptable()),
+            Some(Route::Object(address)) if format.is_none() && address.subresource != "log" => {
+                Err(Failure::not_acceptable())
+            }
             Some(Route::Object(address)) => call.object_or_subresource(&address, body).await,
         }
     }
@@ -146,18 +148,18 @@ impl Call<'_> {
     async fn object_or_subresource(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let verb = verb(self.method, address.name.is_some(), self.query.flag("watch")?);
         self.authorize(verb, address).await?;
-        if let Some(answer) = self.done(address).await? {
-            return Ok(answer);
+        if let Some(response) = self.replay_response(address).await? {
+            return Ok(response);
         }
-        if address.sub.is_empty() {
-            return self.whole(address, body).await;
+        if address.subresource.is_empty() {
+            return self.object_or_collection(address, body).await;
         }
         let subresource = subresources::find(address, self.method)?;
         (subresource.handler)(self, address, body).await
     }
 
     /// Handles a request for an object or a collection, without a subresource.
-    async fn whole(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+    async fn object_or_collection(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let named = address.name.is_some();
         match *self.method {
             Method::GET | Method::HEAD if self.query.flag("watch")? => self.watch(address).await,
@@ -179,9 +181,11 @@ impl Call<'_> {
 pub(crate) fn labels(route: Option<&Route>, method: &Method, watch: bool) -> RequestLabels {
     match route {
         Some(Route::Object(address)) => {
-            RequestLabels::object(address, method, watch, subresources::label(&address.sub))
+            RequestLabels::object(address, method, watch, subresources::label(&address.subresource))
         }
-        Some(Route::Endpoint(endpoint, _)) => RequestLabels::endpoint(counter(endpoint.label), endpoint.label, method),
+        Some(Route::Endpoint(endpoint, _)) => {
+            RequestLabels::endpoint(counter_index(endpoint.label), endpoint.label, method)
+        }
         None => RequestLabels::endpoint(0, OTHER, method),
     }
 }

@@ -67,7 +67,7 @@ where
             if body.is_end_stream() {
                 return Body::empty();
             }
-            Body::stream(Pieces(Box::pin(BodyDataStream::new(body))))
+            Body::stream(DataFrames(Box::pin(BodyDataStream::new(body))))
         });
         if let Some(user) = user {
             request.extensions_mut().insert(user);
@@ -77,9 +77,9 @@ where
 }
 
 /// The data frames of a body, with a single error type.
-struct Pieces<B>(Pin<Box<BodyDataStream<B>>>);
+struct DataFrames<B>(Pin<Box<BodyDataStream<B>>>);
 
-impl<B> futures_util::Stream for Pieces<B>
+impl<B> futures_util::Stream for DataFrames<B>
 where
     B: hyper::body::Body<Data = Bytes>,
     B::Error: Into<BoxError>,
@@ -87,6 +87,6 @@ where
     type Item = Result<Bytes, BoxError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.as_mut().poll_next(cx).map(|piece| piece.map(|piece| piece.map_err(Into::into)))
+        self.0.as_mut().poll_next(cx).map(|chunk| chunk.map(|chunk| chunk.map_err(Into::into)))
     }
 }

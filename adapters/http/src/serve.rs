@@ -30,20 +30,20 @@ use tokio_rustls::server::TlsStream;
 /// above what a cluster needs and well below the file descriptor limit.
 const MAX_CONNECTIONS: usize = 8_000;
 /// Timeout for a TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for receiving request headers.
-const HEAD: Duration = Duration::from_secs(30);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Grace period for open requests when the server stops. Watches end immediately through their own
 /// signal.
-const DRAIN: Duration = Duration::from_secs(3);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum unsent bytes that the server buffers for a client: per HTTP/1.1 connection (where it
 /// also limits request headers), per HTTP/2 stream, and as TLS records. Enough to keep a connection
 /// busy. It limits the memory that a client uses if it does not read.
-const UNSENT: usize = 64 * 1024;
-const UNSENT_STREAM: usize = 32 * 1024;
-const UNSENT_TLS: usize = 32 * 1024;
+const HTTP1_BUFFER_BYTES: usize = 64 * 1024;
+const STREAM_BUFFER_BYTES: usize = 32 * 1024;
+const TLS_BUFFER_BYTES: usize = 32 * 1024;
 /// Delay before the next accept when the process has run out of file descriptors.
-const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Request handler.
 pub trait Handler: Clone + Send + Sync + 'static {
@@ -77,18 +77,18 @@ pub trait SniHandler: Send + Sync + 'static {
 /// clients wait up to the handshake timeout until the API is registered.
 pub struct SniRouter<H> {
     api: watch::Sender<Option<(Arc<ServerConfig>, H)>>,
-    guest: OnceLock<Arc<dyn SniHandler>>,
+    sni_handler: OnceLock<Arc<dyn SniHandler>>,
 }
 
 impl<H> Default for SniRouter<H> {
     fn default() -> Self {
-        SniRouter { api: watch::Sender::new(None), guest: OnceLock::new() }
+        SniRouter { api: watch::Sender::new(None), sni_handler: OnceLock::new() }
     }
 }
 
 impl<H> std::fmt::Debug for SniRouter<H> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Doors").field("guest", &self.guest.get().is_some()).finish_non_exhaustive()
+        f.debug_struct("SniRouter").field("sni_handler", &self.sni_handler.get().is_some()).finish_non_exhaustive()
     }
 }
 
@@ -99,8 +99,8 @@ impl<H: Handler> SniRouter<H> {
     }
 
     /// Registers a handler for other server names. Only the first call has an effect.
-    pub fn register(&self, guest: Arc<dyn SniHandler>) {
-        let _first = self.guest.set(guest);
+    pub fn register(&self, sni_handler: Arc<dyn SniHandler>) {
+        let _first = self.sni_handler.set(sni_handler);
     }
 
     async fn api(&self) -> io::Result<(Arc<ServerConfig>, H)> {
@@ -111,7 +111,7 @@ impl<H: Handler> SniRouter<H> {
 }
 
 /// Serves until `stop` resolves, then drains open requests for a short grace period.
-pub async fn serve<H: Handler>(listener: TcpListener, doors: Arc<SniRouter<H>>, stop: impl Future<Output = ()>) {
+pub async fn serve<H: Handler>(listener: TcpListener, router: Arc<SniRouter<H>>, stop: impl Future<Output = ()>) {
     let graceful = Arc::new(GracefulShutdown::new());
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut stop = std::pin::pin!(stop);
@@ -125,13 +125,13 @@ pub async fn serve<H: Handler>(listener: TcpListener, doors: Arc<SniRouter<H>>, 
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "accepting a connection failed");
-                tokio::time::sleep(ACCEPT_RETRY).await;
+                tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await;
                 continue;
             }
         };
-        let (doors, watcher) = (doors.clone(), graceful.watcher());
+        let (router, watcher) = (router.clone(), graceful.watcher());
         tokio::spawn(async move {
-            if let Err(error) = connection(stream, &doors, watcher, Permit { _held: Arc::new(permit) }).await {
+            if let Err(error) = serve_connection(stream, &router, watcher, Permit { _held: Arc::new(permit) }).await {
                 tracing::debug!(%error, "connection closed with an error");
             }
         });
@@ -139,7 +139,7 @@ pub async fn serve<H: Handler>(listener: TcpListener, doors: Arc<SniRouter<H>>, 
     drop(listener);
     if let Some(graceful) = Arc::into_inner(graceful) {
         // Connections that are still open after this are closed with the runtime.
-        let _ended = tokio::time::timeout(DRAIN, graceful.shutdown()).await;
+        let _ended = tokio::time::timeout(DRAIN_TIMEOUT, graceful.shutdown()).await;
     }
 }
 
@@ -159,72 +159,73 @@ async fn accept(listener: &TcpListener, permits: &Arc<Semaphore>) -> io::Result<
 /// Handler for the server name of a connection.
 enum SniTarget<'a, H> {
     Api(H),
-    Guest(&'a Arc<dyn SniHandler>),
+    Other(&'a Arc<dyn SniHandler>),
 }
 
 /// Response to clients that speak HTTP without TLS.
-const PLAIN: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nThis port \
+const PLAIN_HTTP_RESPONSE: &[u8] =
+    b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nThis port \
     serves only HTTPS: use https:// instead of http://.\n";
 
 /// Returns an error if the client starts with an HTTP method instead of TLS, after a response that
 /// explains it.
-async fn speaks_tls(stream: &mut TcpStream) -> io::Result<()> {
+async fn reject_plain_http(stream: &mut TcpStream) -> io::Result<()> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 || !first[0].is_ascii_uppercase() {
         return Ok(());
     }
     // Closing a connection with unread data resets it, and the client would lose the response.
     let _taken = stream.read(&mut [0; 4096]).await?;
-    stream.write_all(PLAIN).await?;
+    stream.write_all(PLAIN_HTTP_RESPONSE).await?;
     stream.shutdown().await?;
     Err(io::Error::new(io::ErrorKind::InvalidData, "the client speaks HTTP without TLS"))
 }
 
 /// Performs the TLS handshake for the handler of the requested server name.
-async fn shake_hands<H: Handler>(
+async fn accept_tls<H: Handler>(
     mut stream: TcpStream,
-    doors: &SniRouter<H>,
+    router: &SniRouter<H>,
 ) -> io::Result<(TlsStream<TcpStream>, SniTarget<'_, H>)> {
-    let greeted = async {
-        speaks_tls(&mut stream).await?;
+    let handshake = async {
+        reject_plain_http(&mut stream).await?;
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let guest = doors.guest.get().filter(|guest| {
+        let sni_handler = router.sni_handler.get().filter(|sni_handler| {
             let hello = start.client_hello();
-            hello.server_name().is_some_and(|name| guest.is_called(name))
+            hello.server_name().is_some_and(|name| sni_handler.is_called(name))
         });
-        let (tls, met) = match guest {
-            Some(guest) => (guest.tls(), SniTarget::Guest(guest)),
-            None => doors.api().await.map(|(tls, handler)| (tls, SniTarget::Api(handler)))?,
+        let (tls, target) = match sni_handler {
+            Some(sni_handler) => (sni_handler.tls(), SniTarget::Other(sni_handler)),
+            None => router.api().await.map(|(tls, handler)| (tls, SniTarget::Api(handler)))?,
         };
         let stream = start.into_stream(tls).await;
         // A client that only disconnects is not suspicious.
-        if let (Err(error), SniTarget::Guest(_)) = (&stream, &met)
+        if let (Err(error), SniTarget::Other(_)) = (&stream, &target)
             && error.kind() == io::ErrorKind::InvalidData
         {
             tracing::warn!(%error, "a client without a valid certificate requested this server's internal name");
         }
-        Ok((stream?, met))
+        Ok((stream?, target))
     };
-    tokio::time::timeout(HANDSHAKE, greeted).await?
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await?
 }
 
-async fn connection<H: Handler>(
+async fn serve_connection<H: Handler>(
     stream: TcpStream,
-    doors: &SniRouter<H>,
+    router: &SniRouter<H>,
     watcher: hyper_util::server::graceful::Watcher,
     permit: Permit,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     stream.set_nodelay(true)?;
-    let (mut stream, handler) = match shake_hands(stream, doors).await? {
+    let (mut stream, handler) = match accept_tls(stream, router).await? {
         (stream, SniTarget::Api(handler)) => (stream, handler),
-        (stream, SniTarget::Guest(guest)) => {
+        (stream, SniTarget::Other(sni_handler)) => {
             // The handler ends its connections itself.
             drop(watcher);
-            guest.talk(stream).await;
+            sni_handler.talk(stream).await;
             return Ok(());
         }
     };
-    stream.get_mut().1.set_buffer_limit(Some(UNSENT_TLS));
+    stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER_BYTES));
     let certificates = stream.get_ref().1.peer_certificates();
     let peer = certificates.and_then(|list| list.first()).and_then(|c| pki::peer(c)).map(Arc::new);
     let service = service_fn(move |mut request: Request<Incoming>| {
@@ -234,15 +235,15 @@ async fn connection<H: Handler>(
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
     // Pipelined flushes would bypass the limit on unsent bytes, so they stay off.
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(UNSENT);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HTTP1_BUFFER_BYTES);
     // As many streams as client-go opens before it uses a second connection. Pings detect dead
     // peers of idle watches.
     builder
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(1000)
-        .max_send_buf_size(UNSENT_STREAM)
-        .keep_alive_interval(Some(HEAD));
+        .max_send_buf_size(STREAM_BUFFER_BYTES)
+        .keep_alive_interval(Some(HEADER_TIMEOUT));
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
     watcher.watch(connection.into_owned()).await
 }
@@ -257,9 +258,9 @@ mod tests {
     use rustls_pki_types::ServerName;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    const PIECE: usize = 16 * 1024;
+    const CHUNK_BYTES: usize = 16 * 1024;
     /// Far more than socket buffers hold.
-    const PIECES: u64 = 8 * 1024;
+    const CHUNKS: u64 = 8 * 1024;
 
     /// Responds with 128 MiB and counts how many chunks were consumed.
     #[derive(Clone)]
@@ -269,33 +270,33 @@ mod tests {
         type Body = Body;
 
         async fn handle(&self, _: Option<Arc<Peer>>, _: Request<Incoming>) -> Response<Body> {
-            let piece = Bytes::from(vec![b'x'; PIECE]);
+            let chunk = Bytes::from(vec![b'x'; CHUNK_BYTES]);
             let taken = self.0.clone();
             Response::new(Body::stream(stream::unfold(0, move |at| {
-                let (piece, taken) = (piece.clone(), taken.clone());
+                let (chunk, taken) = (chunk.clone(), taken.clone());
                 async move {
                     taken.store(at, Ordering::SeqCst);
-                    (at < PIECES).then_some((Ok(piece), at + 1))
+                    (at < CHUNKS).then_some((Ok(chunk), at + 1))
                 }
             })))
         }
     }
 
     #[tokio::test]
-    async fn who_speaks_no_tls_is_told_so() {
+    async fn plain_http_gets_a_hint_to_use_https() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let server = listener.local_addr().expect("an address");
         let serving = tokio::spawn(serve(listener, Arc::<SniRouter<Endless>>::default(), std::future::pending()));
         let mut plain = TcpStream::connect(server).await.expect("connects");
         plain.write_all(b"GET /version HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("sent");
-        let mut told = String::new();
-        plain.read_to_string(&mut told).await.expect("an answer that ends");
-        assert!(told.starts_with("HTTP/1.0 400 ") && told.contains("use https://"), "{told:?}");
+        let mut response = String::new();
+        plain.read_to_string(&mut response).await.expect("a complete response");
+        assert!(response.starts_with("HTTP/1.0 400 ") && response.contains("use https://"), "{response:?}");
         serving.abort();
     }
 
     #[tokio::test]
-    async fn who_does_not_read_is_not_written_for() {
+    async fn a_client_that_does_not_read_causes_backpressure() {
         let directory = tempfile::tempdir().expect("a directory");
         let authority = Authority::open(directory.path()).expect("made");
         let address = std::net::Ipv4Addr::LOCALHOST;
@@ -303,9 +304,9 @@ mod tests {
         let listener = TcpListener::bind((address, 0)).await.expect("a port");
         let server = listener.local_addr().expect("an address");
         let taken = Arc::new(AtomicU64::new(0));
-        let doors = Arc::<SniRouter<Endless>>::default();
-        let serving = tokio::spawn(serve(listener, doors.clone(), std::future::pending()));
-        doors.open(Arc::new(tls), Endless(taken.clone()));
+        let router = Arc::<SniRouter<Endless>>::default();
+        let serving = tokio::spawn(serve(listener, router.clone(), std::future::pending()));
+        router.open(Arc::new(tls), Endless(taken.clone()));
 
         let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
@@ -316,7 +317,7 @@ mod tests {
         let name = ServerName::IpAddress(address.into());
         let mut client = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await.expect("TLS");
         client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("sent");
-        client.read_exact(&mut [0; 12]).await.expect("an answer begins");
+        client.read_exact(&mut [0; 12]).await.expect("the response starts");
         // Once the socket buffers are full, the count must stay constant.
         let mut last = u64::MAX;
         tokio::time::timeout(Duration::from_secs(30), async {
@@ -327,7 +328,7 @@ mod tests {
         })
         .await
         .expect("comes to rest");
-        assert!(last < PIECES / 2, "{last} of {PIECES} pieces were taken for a client that does not read");
+        assert!(last < CHUNKS / 2, "{last} of {CHUNKS} pieces were taken for a client that does not read");
         let before = last;
         client.read_exact(&mut vec![0; 32 << 20]).await.expect("it goes on as the client reads");
         assert!(taken.load(Ordering::SeqCst) > before);

@@ -11,7 +11,7 @@ use crate::node::node_metrics::NodeMetrics;
 use crate::routing::requests::Requests;
 use crate::wire::body::Body;
 use crate::wire::error::{Failure, json_response};
-use crate::wire::negotiate::Form;
+use crate::wire::negotiate::Format;
 use crate::wire::query::Query;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
@@ -69,7 +69,7 @@ pub(crate) struct Shared {
     stop: watch::Sender<bool>,
     references: References,
     requests: Arc<Requests>,
-    deliveries: NodeMetrics,
+    node_metrics: NodeMetrics,
     /// Set once the dashboard of this server listens.
     dashboard: OnceLock<Arc<dyn LinkIssuer>>,
 }
@@ -91,7 +91,7 @@ impl ApiService {
             stop,
             references: References::default(),
             requests: Arc::default(),
-            deliveries: NodeMetrics::default(),
+            node_metrics: NodeMetrics::default(),
             dashboard: OnceLock::new(),
         }))
     }
@@ -128,8 +128,8 @@ impl ApiService {
         &self.0.requests
     }
 
-    pub(crate) fn deliveries(&self) -> &NodeMetrics {
-        &self.0.deliveries
+    pub(crate) fn node_metrics(&self) -> &NodeMetrics {
+        &self.0.node_metrics
     }
 
     pub(crate) fn dashboard(&self) -> &OnceLock<Arc<dyn LinkIssuer>> {
@@ -138,11 +138,11 @@ impl ApiService {
 
     /// Returns the metrics of this service, of other components in the process, and of the agents
     /// of joined nodes.
-    pub(crate) fn counted(&self) -> MetricsSnapshot {
-        let mut record = self.0.config.meters.record();
-        self.0.requests.read(&mut record);
-        self.0.deliveries.read(self.api().clock().monotonic(), &mut record);
-        record
+    pub(crate) fn metrics_snapshot(&self) -> MetricsSnapshot {
+        let mut snapshot = self.0.config.meters.record();
+        self.0.requests.read(&mut snapshot);
+        self.0.node_metrics.read(self.api().clock().monotonic(), &mut snapshot);
+        snapshot
     }
 
     /// Returns a receiver that becomes true once the service stops.
@@ -152,7 +152,7 @@ impl ApiService {
 }
 
 /// Response of a handler, once it is ready.
-pub(crate) type Answer<'a> = BoxFuture<'a, Result<Response<Body>, Failure>>;
+pub(crate) type ResponseFuture<'a> = BoxFuture<'a, Result<Response<Body>, Failure>>;
 
 /// One request by one user, after routing.
 pub(crate) struct Call<'a> {
@@ -164,7 +164,7 @@ pub(crate) struct Call<'a> {
     pub(crate) uri: &'a Uri,
     pub(crate) headers: &'a HeaderMap,
     pub(crate) query: Query<'a>,
-    pub(crate) form: Form,
+    pub(crate) format: Format,
     pub(crate) warnings: &'a mut Vec<String>,
 }
 

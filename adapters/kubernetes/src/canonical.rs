@@ -10,28 +10,32 @@ use steersman_domain::Quantity;
 /// Converts an object of a type to its canonical form. Values of the wrong type stay unchanged.
 pub(crate) fn canonicalize(id: TypeId, value: &mut Value) {
     let Value::Object(map) = value else { return };
-    let known = schema().get(id);
-    map.retain(|name, value| known.field(name).is_some_and(|field| !is_idle(field, value)));
+    let ty = schema().get(id);
+    map.retain(|name, value| ty.field(name).is_some_and(|field| !is_omittable(field, value)));
     for (name, value) in map {
-        let Some(field) = known.field(name) else { continue };
+        let Some(field) = ty.field(name) else { continue };
         match (field.shape, value) {
-            (Shape::One, value) => one(field.base, value),
-            (Shape::List(_), Value::Array(list)) => list.iter_mut().for_each(|value| one(field.base, value)),
-            (Shape::Map, Value::Object(map)) => map.values_mut().for_each(|value| one(field.base, value)),
+            (Shape::One, value) => canonicalize_value(field.base, value),
+            (Shape::List(_), Value::Array(list)) => {
+                list.iter_mut().for_each(|value| canonicalize_value(field.base, value))
+            }
+            (Shape::Map, Value::Object(map)) => {
+                map.values_mut().for_each(|value| canonicalize_value(field.base, value))
+            }
             _ => {}
         }
     }
 }
 
-fn one(base: Base, value: &mut Value) {
+fn canonicalize_value(base: Base, value: &mut Value) {
     match base {
         Base::Object(id) => canonicalize(id, value),
-        Base::Quantity => quantity(value),
+        Base::Quantity => canonicalize_quantity(value),
         _ => {}
     }
 }
 
-fn quantity(value: &mut Value) {
+fn canonicalize_quantity(value: &mut Value) {
     let text = match &*value {
         Value::String(text) => text.clone(),
         Value::Number(number) => number.to_string(),
@@ -44,7 +48,7 @@ fn quantity(value: &mut Value) {
 
 /// Returns whether an inactive field's value is equivalent to its absence. The domain types drop
 /// the zeros of active fields.
-fn is_idle(field: &Field, value: &Value) -> bool {
+fn is_omittable(field: &Field, value: &Value) -> bool {
     if field.acted || field.required || field.pointer || field.default.is_some() {
         return false;
     }
@@ -68,7 +72,7 @@ pub(crate) fn restore(stored: &Value, canonical: &Value, new: &mut Value) {
         return;
     }
     match (stored, canonical, new) {
-        (Value::Object(stored), Value::Object(canonical), Value::Object(new)) => fields(stored, canonical, new),
+        (Value::Object(stored), Value::Object(canonical), Value::Object(new)) => restore_fields(stored, canonical, new),
         (Value::Array(stored), Value::Array(canonical), Value::Array(new)) => {
             for ((stored, canonical), new) in stored.iter().zip(canonical).zip(new) {
                 restore(stored, canonical, new);
@@ -78,7 +82,7 @@ pub(crate) fn restore(stored: &Value, canonical: &Value, new: &mut Value) {
     }
 }
 
-fn fields(stored: &Map<String, Value>, canonical: &Map<String, Value>, new: &mut Map<String, Value>) {
+fn restore_fields(stored: &Map<String, Value>, canonical: &Map<String, Value>, new: &mut Map<String, Value>) {
     for (name, value) in stored {
         match (canonical.get(name), new.get_mut(name)) {
             (Some(canonical), Some(new)) => restore(value, canonical, new),
@@ -99,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn spellings_of_one_meaning_become_one() {
+    fn equivalent_values_have_one_canonical_form() {
         let written = json!({
             "hostNetwork": false, "imagePullSecrets": [], "bogus": {"deep": 1}, "automountServiceAccountToken": false,
             "securityContext": {"sysctls": [], "seccompProfile": {"type": "RuntimeDefault", "localhostProfile": ""}},
@@ -117,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_left_for_validation() {
+    fn invalid_values_are_left_for_validation() {
         let wrong = json!({"containers": 7, "overhead": {"cpu": "much"}});
         assert_eq!(canonical("core.v1.PodSpec", wrong.clone()), wrong);
     }

@@ -6,7 +6,7 @@ mod duplicate;
 mod value;
 
 pub use duplicate::{DuplicateError, duplicate_fields, unite_problems};
-pub(crate) use value::unwrapped;
+pub(crate) use value::strip_line_breaks;
 
 use crate::schema::{Base, Field, Gvk, Shape, TypeId, schema};
 use serde_json::{Map, Value};
@@ -67,7 +67,7 @@ pub fn check_fields(gvk: Gvk<'_>, object: &Value) -> Vec<FieldProblem> {
 pub fn missing_fields(gvk: Gvk<'_>, object: &Value) -> Vec<String> {
     let mut missing = Vec::new();
     if let Some(id) = schema().of_kind(gvk) {
-        visit(id, object, VisitScope::Acted, &mut Path::default(), &mut |id, map, path| {
+        visit(id, object, VisitScope::Active, &mut Path::default(), &mut |id, map, path| {
             for field in schema().get(id).fields.iter().filter(|f| f.required) {
                 let absent = map.get(field.name).is_none_or(|v| v.is_null() || v == "");
                 if absent && missing.len() < MAX_PROBLEMS {
@@ -90,8 +90,8 @@ pub fn unsupported_values(gvk: Gvk<'_>, object: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let Some(id) = schema().of_kind(gvk) else { return errors };
     visit(id, object, VisitScope::All, &mut Path::default(), &mut |id, map, path| {
-        let is_free = |field: &&Field| field.acted && !ENUM_FIELDS.contains(&field.name);
-        for field in schema().get(id).fields.iter().filter(|field| !field.values.is_empty() && !is_free(field)) {
+        let domain_checks = |field: &&Field| field.acted && !ENUM_FIELDS.contains(&field.name);
+        for field in schema().get(id).fields.iter().filter(|field| !field.values.is_empty() && !domain_checks(field)) {
             let value = map.get(field.name).and_then(Value::as_str).unwrap_or_default();
             if !value.is_empty() && !field.values.iter().any(|v| v == value) && errors.len() < MAX_PROBLEMS {
                 let supported: Vec<String> = field.values.iter().map(|value| format!("{value:?}")).collect();
@@ -111,7 +111,7 @@ pub fn unsupported_values(gvk: Gvk<'_>, object: &Value) -> Vec<FieldError> {
 pub fn carried_fields(gvk: Gvk<'_>, object: &Value) -> Vec<String> {
     let mut carried = Vec::new();
     if let Some(id) = schema().of_kind(gvk) {
-        visit(id, object, VisitScope::Acted, &mut Path::default(), &mut |id, map, path| {
+        visit(id, object, VisitScope::Active, &mut Path::default(), &mut |id, map, path| {
             for (name, value) in map {
                 let Some(field) = schema().get(id).field(name) else { continue };
                 if !field.acted && !field.quiet && !is_default(field, value) && carried.len() < MAX_PROBLEMS {
@@ -146,13 +146,13 @@ type VisitObject<'a> = dyn FnMut(TypeId, &Map<String, Value>, &mut Path) + 'a;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum VisitScope {
     /// Only objects that have an effect in Steersman.
-    Acted,
+    Active,
     /// Also objects that are only stored.
     All,
 }
 
 /// Calls `each` for every object that the table describes, outer objects first.
-fn visit(id: TypeId, value: &Value, reach: VisitScope, path: &mut Path, each: &mut VisitObject<'_>) {
+fn visit(id: TypeId, value: &Value, scope: VisitScope, path: &mut Path, each: &mut VisitObject<'_>) {
     let Value::Object(map) = value else { return };
     each(id, map, path);
     for (name, value) in map {
@@ -161,19 +161,19 @@ fn visit(id: TypeId, value: &Value, reach: VisitScope, path: &mut Path, each: &m
         }
         let Some(field) = schema().get(id).field(name) else { continue };
         let Base::Object(inner) = field.base else { continue };
-        if !field.acted && reach == VisitScope::Acted {
+        if !field.acted && scope == VisitScope::Active {
             continue;
         }
         path.with_field(name, |path| match (field.shape, value) {
-            (Shape::One, value) => visit(inner, value, reach, path, each),
+            (Shape::One, value) => visit(inner, value, scope, path, each),
             (Shape::List(_), Value::Array(list)) => {
-                for (at, value) in list.iter().enumerate() {
-                    path.with_index(at, |path| visit(inner, value, reach, path, each));
+                for (index, value) in list.iter().enumerate() {
+                    path.with_index(index, |path| visit(inner, value, scope, path, each));
                 }
             }
             (Shape::Map, Value::Object(map)) => {
                 for (key, value) in map {
-                    path.with_field(key, |path| visit(inner, value, reach, path, each));
+                    path.with_field(key, |path| visit(inner, value, scope, path, each));
                 }
             }
             _ => {}
@@ -185,14 +185,14 @@ fn check_object(id: TypeId, value: &Value, path: &mut Path, problems: &mut Vec<F
     let map = match value {
         Value::Null => return,
         Value::Object(map) => map,
-        other => return wrong(path, "an object", other, problems),
+        other => return push_wrong_type(path, "an object", other, problems),
     };
-    let known = schema().get(id);
+    let ty = schema().get(id);
     for (name, value) in map {
-        match known.field(name) {
+        match ty.field(name) {
             Some(field) => path.with_field(name, |path| check_field(field, value, path, problems)),
             None => path.with_field(name, |path| {
-                let near = nearest(name, known.fields.iter().map(|f| f.name));
+                let near = nearest(name, ty.fields.iter().map(|f| f.name));
                 let hint = near.map(|n| format!(", did you mean {n:?}?")).unwrap_or_default();
                 push(problems, path, ProblemKind::Unknown, format!("unknown field \"{path}\"{hint}"));
             }),
@@ -205,17 +205,17 @@ fn check_field(field: &Field, value: &Value, path: &mut Path, problems: &mut Vec
         (_, Value::Null) => {}
         (Shape::One, value) => check_one(field.base, value, path, problems),
         (Shape::List(_), Value::Array(list)) => {
-            for (at, value) in list.iter().enumerate() {
-                path.with_index(at, |path| check_one(field.base, value, path, problems));
+            for (index, value) in list.iter().enumerate() {
+                path.with_index(index, |path| check_one(field.base, value, path, problems));
             }
         }
-        (Shape::List(_), other) => wrong(path, "a list", other, problems),
+        (Shape::List(_), other) => push_wrong_type(path, "a list", other, problems),
         (Shape::Map, Value::Object(map)) => {
             for (key, value) in map {
                 path.with_field(key, |path| check_one(field.base, value, path, problems));
             }
         }
-        (Shape::Map, other) => wrong(path, "a map", other, problems),
+        (Shape::Map, other) => push_wrong_type(path, "a map", other, problems),
     }
 }
 
@@ -225,13 +225,13 @@ fn check_one(base: Base, value: &Value, path: &mut Path, problems: &mut Vec<Fiel
         _ if value.is_null() => {}
         base => {
             if let Some(expected) = value::expected(base, value) {
-                wrong(path, expected, value, problems);
+                push_wrong_type(path, expected, value, problems);
             }
         }
     }
 }
 
-fn wrong(path: &Path, expected: &str, found: &Value, problems: &mut Vec<FieldProblem>) {
+fn push_wrong_type(path: &Path, expected: &str, found: &Value, problems: &mut Vec<FieldProblem>) {
     let subject = if path.is_root() { "the body".to_owned() } else { path.to_string() };
     let message = format!("{subject}: expected {expected}, found {}", value::describe(found));
     push(problems, path, ProblemKind::WrongType, message);
@@ -245,13 +245,13 @@ fn push(problems: &mut Vec<FieldProblem>, path: &Path, kind: ProblemKind, messag
 
 /// Returns the known name that is closest to a misspelled one, with an edit distance of at most
 /// two.
-fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     // Long names are rarely misspelled by two letters, and the limit bounds the work.
     if name.len() > 64 {
         return None;
     }
     let allowed = if name.len() < 4 { 1 } else { 2 };
-    known.map(|k| (distance(name, k), k)).filter(|(d, _)| *d <= allowed).min().map(|(_, k)| k)
+    candidates.map(|k| (distance(name, k), k)).filter(|(d, _)| *d <= allowed).min().map(|(_, k)| k)
 }
 
 /// Returns the edit distance (insertions, deletions, replacements) between two words.
@@ -303,9 +303,9 @@ impl Path {
     }
 
     /// Calls `inside` with a list index appended to the path.
-    pub(crate) fn with_index<T>(&mut self, at: usize, inside: impl FnOnce(&mut Self) -> T) -> T {
+    pub(crate) fn with_index<T>(&mut self, index: usize, inside: impl FnOnce(&mut Self) -> T) -> T {
         let length = self.0.len();
-        self.0.push_str(&format!("[{at}]"));
+        self.0.push_str(&format!("[{index}]"));
         let result = inside(self);
         self.0.truncate(length);
         result
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_outside_the_table_has_a_free_body() {
+    fn a_kind_outside_the_table_accepts_any_body() {
         let gvk = Gvk::new("example.org", "v1", "Widget");
         let object = json!({"metadata": {"nam": "x"}, "spec": {"anything": 1}});
         assert_eq!(messages(gvk, object), [r#"unknown field "metadata.nam", did you mean "name"?"#]);
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn carried_fields_are_those_set_to_something() {
+    fn only_non_default_carried_fields_are_reported() {
         let object = json!({
             "metadata": {"name": "a"},
             "spec": {
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_whose_absence_nobody_notices_are_not_warned_of() {
+    fn quiet_fields_cause_no_warning() {
         let object = json!({
             "metadata": {"name": "a", "managedFields": [{"manager": "kubectl"}]},
             "spec": {
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_a_field_cannot_be_are_named_with_those_that_it_can() {
+    fn unsupported_values_are_reported_with_the_supported_ones() {
         let port = json!({"containerPort": 80, "protocol": "tcp"});
         let object = json!({"spec": {
             "restartPolicy": "Never", "containers": [{"name": "c", "imagePullPolicy": "always", "ports": [port]}],
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn required_fields_are_missed() {
+    fn missing_required_fields_are_reported() {
         let object = json!({"spec": {"containers": [{"image": "x"}, {"name": "b", "ports": [{}]}]}});
         assert_eq!(
             missing_fields(POD, &object),
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn near_names_are_found() {
+    fn similar_names_are_suggested() {
         assert_eq!(nearest("contaners", ["containers", "volumes"].into_iter()), Some("containers"));
         assert_eq!(nearest("zzz", ["containers", "volumes"].into_iter()), None);
         assert_eq!(distance("kitten", "sitting"), 3);

@@ -3,7 +3,7 @@
 //! stored. [`complete`] adds them to responses, and [`trim`] removes them from requests, so that
 //! writing back an object changes nothing.
 
-use crate::check::unwrapped;
+use crate::check::strip_line_breaks;
 use crate::schema::{Base, Field, Gvk, Shape, TypeId, schema};
 use serde_json::Value;
 use std::borrow::Cow;
@@ -13,8 +13,8 @@ use std::sync::LazyLock;
 struct Additions {
     /// Index of each field in its type, with its text: `"status":{}`.
     fields: Vec<(usize, String)>,
-    /// Whether objects of the type, or objects inside them, can lack such fields.
-    any: bool,
+    /// True if objects of the type, or objects inside them, can lack such fields.
+    needs_scan: bool,
 }
 
 /// Indexed by type.
@@ -24,22 +24,25 @@ static ADDITIONS: LazyLock<Vec<Additions>> = LazyLock::new(|| {
         let always = fields.iter().enumerate().filter(|(_, field)| field.always);
         always.map(|(at, field)| (at, format!("\"{}\":{}", field.name, empty(field)))).collect()
     };
-    let mut all: Vec<Additions> =
-        types.iter().map(|of| added(&of.fields)).map(|fields| Additions { any: !fields.is_empty(), fields }).collect();
+    let mut all: Vec<Additions> = types
+        .iter()
+        .map(|ty| added(&ty.fields))
+        .map(|fields| Additions { needs_scan: !fields.is_empty(), fields })
+        .collect();
     // Repeated until nothing changes, since types refer to each other in any order.
     loop {
-        let reach = |at: usize| {
+        let nested_needs_scan = |at: usize| {
             let mut inner = types[at].fields.iter().filter_map(|field| match field.base {
                 Base::Object(id) => Some(usize::from(id.0)),
                 _ => None,
             });
-            inner.any(|id| all[id].any)
+            inner.any(|id| all[id].needs_scan)
         };
-        let found: Vec<usize> = (0..types.len()).filter(|at| !all[*at].any && reach(*at)).collect();
+        let found: Vec<usize> = (0..types.len()).filter(|at| !all[*at].needs_scan && nested_needs_scan(*at)).collect();
         if found.is_empty() {
             return all;
         }
-        found.into_iter().for_each(|at| all[at].any = true);
+        found.into_iter().for_each(|at| all[at].needs_scan = true);
     }
 });
 
@@ -66,9 +69,9 @@ fn empty(field: &Field) -> String {
 #[must_use]
 pub fn complete(gvk: Gvk<'_>, json: &[u8]) -> Vec<u8> {
     let Some(id) = schema().of_kind(gvk) else { return json.to_vec() };
-    let mut scan = Scan { json, at: 0, copied: 0, out: Vec::with_capacity(json.len() + json.len() / 4 + 64) };
+    let mut scan = Scanner { json, pos: 0, copied: 0, out: Vec::with_capacity(json.len() + json.len() / 4 + 64) };
     match scan.object(id) {
-        Some(()) if scan.at == json.len() => {
+        Some(()) if scan.pos == json.len() => {
             scan.copy();
             scan.out
         }
@@ -77,27 +80,27 @@ pub fn complete(gvk: Gvk<'_>, json: &[u8]) -> Vec<u8> {
 }
 
 /// Scanner of compact JSON that copies long unchanged parts at once.
-struct Scan<'a> {
+struct Scanner<'a> {
     json: &'a [u8],
-    at: usize,
+    pos: usize,
     /// Everything before this offset has been copied.
     copied: usize,
     out: Vec<u8>,
 }
 
-impl<'a> Scan<'a> {
+impl<'a> Scanner<'a> {
     fn copy(&mut self) {
-        self.out.extend_from_slice(&self.json[self.copied..self.at]);
-        self.copied = self.at;
+        self.out.extend_from_slice(&self.json[self.copied..self.pos]);
+        self.copied = self.pos;
     }
 
     fn peek(&self) -> Option<u8> {
-        self.json.get(self.at).copied()
+        self.json.get(self.pos).copied()
     }
 
     fn next(&mut self) -> Option<u8> {
         let byte = self.peek()?;
-        self.at += 1;
+        self.pos += 1;
         Some(byte)
     }
 
@@ -108,11 +111,11 @@ impl<'a> Scan<'a> {
     /// Returns the content of a string, with its escapes.
     fn string(&mut self) -> Option<&'a [u8]> {
         self.expect(b'"')?;
-        let start = self.at;
+        let start = self.pos;
         loop {
             match self.next()? {
-                b'"' => return Some(&self.json[start..self.at - 1]),
-                b'\\' => self.at += 1,
+                b'"' => return Some(&self.json[start..self.pos - 1]),
+                b'\\' => self.pos += 1,
                 _ => {}
             }
         }
@@ -128,20 +131,20 @@ impl<'a> Scan<'a> {
                 }
                 b'{' | b'[' => {
                     depth += 1;
-                    self.at += 1;
+                    self.pos += 1;
                     continue;
                 }
                 b'}' | b']' => {
                     depth = depth.checked_sub(1)?;
-                    self.at += 1;
+                    self.pos += 1;
                 }
                 _ if depth > 0 => {
-                    self.at += 1;
+                    self.pos += 1;
                     continue;
                 }
                 _ => {
                     while !matches!(self.peek()?, b',' | b'}' | b']') {
-                        self.at += 1;
+                        self.pos += 1;
                     }
                 }
             }
@@ -152,28 +155,28 @@ impl<'a> Scan<'a> {
     }
 
     fn object(&mut self, id: TypeId) -> Option<()> {
-        let (known, additions) = (schema().get(id), &ADDITIONS[usize::from(id.0)]);
-        if !additions.any || self.peek()? != b'{' {
+        let (ty, additions) = (schema().get(id), &ADDITIONS[usize::from(id.0)]);
+        if !additions.needs_scan || self.peek()? != b'{' {
             return self.skip();
         }
         let mut seen = 0_u128;
         self.members(|scan, name| {
-            let field = std::str::from_utf8(name).ok().and_then(|name| known.position(name));
-            let Some(at) = field else { return scan.skip() };
-            seen |= 1 << at;
-            scan.value(&known.fields[at])
+            let field = std::str::from_utf8(name).ok().and_then(|name| ty.position(name));
+            let Some(pos) = field else { return scan.skip() };
+            seen |= 1 << pos;
+            scan.value(&ty.fields[pos])
         })?;
-        // Back to the opening brace.
-        self.at -= 1;
-        let mut is_first = self.json[self.at - 1] == b'{';
-        for (_, text) in additions.fields.iter().filter(|(at, _)| seen & (1 << at) == 0) {
+        // Back to the closing brace.
+        self.pos -= 1;
+        let mut is_first = self.json[self.pos - 1] == b'{';
+        for (_, text) in additions.fields.iter().filter(|(pos, _)| seen & (1 << pos) == 0) {
             self.copy();
             if !std::mem::take(&mut is_first) {
                 self.out.push(b',');
             }
             self.out.extend_from_slice(text.as_bytes());
         }
-        self.at += 1;
+        self.pos += 1;
         Some(())
     }
 
@@ -201,7 +204,7 @@ impl<'a> Scan<'a> {
             (Shape::One, _) => self.object(id),
             (Shape::Map, b'{') => self.members(|scan, _| scan.object(id)),
             (Shape::List(_), b'[') => {
-                self.at += 1;
+                self.pos += 1;
                 if self.peek()? == b']' {
                     return self.expect(b']');
                 }
@@ -229,13 +232,13 @@ pub fn trim(gvk: Gvk<'_>, object: &mut Value) {
 
 fn trim_object(id: TypeId, value: &mut Value) {
     let Value::Object(map) = value else { return };
-    let known = schema().get(id);
+    let ty = schema().get(id);
     map.retain(|name, value| {
-        let Some(field) = known.field(name) else { return true };
+        let Some(field) = ty.field(name) else { return true };
         if field.base == Base::Bytes {
             match &mut *value {
-                Value::Object(map) => map.values_mut().for_each(unwrap),
-                value => unwrap(value),
+                Value::Object(map) => map.values_mut().for_each(trim_base64),
+                value => trim_base64(value),
             }
         }
         if let Base::Object(inner) = field.base {
@@ -250,11 +253,11 @@ fn trim_object(id: TypeId, value: &mut Value) {
     });
 }
 
-fn unwrap(value: &mut Value) {
+fn trim_base64(value: &mut Value) {
     if let Value::String(text) = value
-        && let Cow::Owned(whole) = unwrapped(text)
+        && let Cow::Owned(stripped) = strip_line_breaks(text)
     {
-        *text = whole;
+        *text = stripped;
     }
 }
 
@@ -280,15 +283,15 @@ mod tests {
     }
 
     /// Finds missing required fields of an object, including its status.
-    fn lacking(id: TypeId, value: &Value, path: &str, found: &mut Vec<String>) {
+    fn collect_missing(id: TypeId, value: &Value, path: &str, found: &mut Vec<String>) {
         let Value::Object(map) = value else { return };
         for field in &schema().get(id).fields {
             let path = format!("{path}.{}", field.name);
             match (map.get(field.name), field.base) {
                 (None, _) if field.always => found.push(path),
                 (Some(value), Base::Object(inner)) => match value {
-                    Value::Array(list) => list.iter().for_each(|value| lacking(inner, value, &path, found)),
-                    value => lacking(inner, value, &path, found),
+                    Value::Array(list) => list.iter().for_each(|value| collect_missing(inner, value, &path, found)),
+                    value => collect_missing(inner, value, &path, found),
                 },
                 _ => {}
             }
@@ -316,14 +319,14 @@ mod tests {
                 let mut object = sparse(id, depth);
                 object["apiVersion"] = json!(kind.api_version());
                 object["kind"] = json!(kind.kind);
-                lacking(id, &completed(gvk, &object), kind.kind, &mut found);
+                collect_missing(id, &completed(gvk, &object), kind.kind, &mut found);
                 assert_eq!(found, Vec::<String>::new(), "at a depth of {depth}");
             }
         }
     }
 
     #[test]
-    fn sending_back_what_was_read_changes_nothing() {
+    fn writing_back_a_response_changes_nothing() {
         let gvk = Gvk::new("apps", "v1", "Deployment");
         let stored = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "a \"b\\"},
             "spec": {"replicas": 0, "selector": {"matchLabels": {"a": "b"}}, "template": {"metadata": {"labels": {"a": "b"}},
@@ -337,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_object_stays() {
+    fn non_object_text_is_unchanged() {
         let pod = Gvk::new("", "v1", "Pod");
         for text in ["", "[]", "{", r#"{"spec":{"a"#, "null", r#"{ "spec": 1}"#] {
             assert_eq!(complete(pod, text.as_bytes()), text.as_bytes(), "{text}");
@@ -347,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn types_fit_the_bits_that_say_what_was_seen() {
-        assert!(schema().types.iter().all(|of| of.fields.len() <= 128));
+    fn field_counts_fit_the_seen_bitmask() {
+        assert!(schema().types.iter().all(|ty| ty.fields.len() <= 128));
     }
 }

@@ -48,9 +48,9 @@ fn is_unset(field: &Field, value: &Value) -> bool {
 
 fn default_object(id: TypeId, value: &mut Value) {
     let Value::Object(map) = value else { return };
-    let known = schema().get(id);
-    before(known.name, map);
-    for field in &known.fields {
+    let ty = schema().get(id);
+    computed_defaults(ty.name, map);
+    for field in &ty.fields {
         if let Some(default) = &field.default
             && map.get(field.name).is_none_or(|v| is_unset(field, v))
         {
@@ -69,7 +69,7 @@ fn default_object(id: TypeId, value: &mut Value) {
 
 /// Sets the computed defaults of one object, before its constants and before the defaults of nested
 /// objects.
-fn before(type_name: &str, map: &mut Map<String, Value>) {
+fn computed_defaults(type_name: &str, map: &mut Map<String, Value>) {
     match type_name {
         "apps.v1.DeploymentStrategy" | "apps.v1.DaemonSetUpdateStrategy" | "apps.v1.StatefulSetUpdateStrategy" => {
             default_strategy(map);
@@ -92,7 +92,7 @@ fn text<'a>(map: &'a Map<String, Value>, name: &str) -> &'a str {
     map.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn set_absent(map: &mut Map<String, Value>, name: &str, value: Value) {
+fn set_if_absent(map: &mut Map<String, Value>, name: &str, value: Value) {
     if map.get(name).is_none_or(|v| v.is_null() || v == "") {
         map.insert(name.to_owned(), value);
     }
@@ -101,7 +101,7 @@ fn set_absent(map: &mut Map<String, Value>, name: &str, value: Value) {
 /// Sets the parameters of a rolling update. `Recreate` has none.
 fn default_strategy(map: &mut Map<String, Value>) {
     if matches!(text(map, "type"), "" | "RollingUpdate") {
-        set_absent(map, "rollingUpdate", json!({}));
+        set_if_absent(map, "rollingUpdate", json!({}));
     }
 }
 
@@ -118,14 +118,14 @@ fn default_behavior(map: &mut Map<String, Value>) {
     let fast = json!([{"type": "Pods", "value": 4, "periodSeconds": 15}, {"type": "Percent", "value": 100, "periodSeconds": 15}]);
     let all = json!([{"type": "Percent", "value": 100, "periodSeconds": 15}]);
     for (direction, policies) in [("scaleUp", fast), ("scaleDown", all)] {
-        set_absent(map, direction, json!({}));
+        set_if_absent(map, direction, json!({}));
         if let Some(Value::Object(rules)) = map.get_mut(direction) {
-            set_absent(rules, "selectPolicy", json!("Max"));
+            set_if_absent(rules, "selectPolicy", json!("Max"));
             if rules.get("policies").and_then(Value::as_array).is_none_or(Vec::is_empty) {
                 rules.insert("policies".to_owned(), policies);
             }
             if direction == "scaleUp" {
-                set_absent(rules, "stabilizationWindowSeconds", json!(0));
+                set_if_absent(rules, "stabilizationWindowSeconds", json!(0));
             }
         }
     }
@@ -140,14 +140,14 @@ fn default_pull_policy(map: &mut Map<String, Value>) {
     }
     let name = image.rsplit('/').next().unwrap_or_default();
     let tag = name.split_once(':').map(|(_, tag)| tag.split('@').next().unwrap_or_default());
-    let moving = !image.contains('@') && matches!(tag, None | Some("latest")) || tag == Some("latest");
-    set_absent(map, "imagePullPolicy", json!(if moving { "Always" } else { "IfNotPresent" }));
+    let is_latest = !image.contains('@') && matches!(tag, None | Some("latest")) || tag == Some("latest");
+    set_if_absent(map, "imagePullPolicy", json!(if is_latest { "Always" } else { "IfNotPresent" }));
 }
 
 /// The allocatable resources of a node default to its capacity.
 fn default_allocatable(map: &mut Map<String, Value>) {
     if let Some(capacity) = map.get("capacity").filter(|c| c.is_object()).cloned() {
-        set_absent(map, "allocatable", capacity);
+        set_if_absent(map, "allocatable", capacity);
     }
 }
 
@@ -158,7 +158,7 @@ fn default_limits(map: &mut Map<String, Value>) {
     }
     for (from, to) in [("max", "default"), ("default", "defaultRequest"), ("min", "defaultRequest")] {
         let Some(Value::Object(given)) = map.get(from).cloned() else { continue };
-        set_absent(map, to, json!({}));
+        set_if_absent(map, to, json!({}));
         if let Some(Value::Object(defaults)) = map.get_mut(to) {
             for (name, value) in given {
                 defaults.entry(name).or_insert(value);
@@ -173,7 +173,7 @@ fn default_account(map: &mut Map<String, Value>) {
         Some("") => drop(map.remove("serviceAccount")),
         Some(account) => {
             let account = json!(account);
-            set_absent(map, "serviceAccountName", account);
+            set_if_absent(map, "serviceAccountName", account);
         }
         None => {}
     }
@@ -181,7 +181,7 @@ fn default_account(map: &mut Map<String, Value>) {
 
 fn default_grpc(map: &mut Map<String, Value>) {
     if let Some(Value::Object(grpc)) = map.get_mut("grpc") {
-        set_absent(grpc, "service", json!(""));
+        set_if_absent(grpc, "service", json!(""));
     }
 }
 
@@ -193,7 +193,7 @@ fn default_service(map: &mut Map<String, Value>) {
                 *config = json!({});
             }
             if let Value::Object(config) = config {
-                set_absent(config, "clientIP", json!({}));
+                set_if_absent(config, "clientIP", json!({}));
             }
         }
         "" | "None" => {
@@ -206,16 +206,16 @@ fn default_service(map: &mut Map<String, Value>) {
         other => other,
     }
     .to_owned();
-    let outside = matches!(kind.as_str(), "NodePort" | "LoadBalancer")
+    let is_external = matches!(kind.as_str(), "NodePort" | "LoadBalancer")
         || kind == "ClusterIP" && map.get("externalIPs").and_then(Value::as_array).is_some_and(|a| !a.is_empty());
-    if outside {
-        set_absent(map, "externalTrafficPolicy", json!("Cluster"));
+    if is_external {
+        set_if_absent(map, "externalTrafficPolicy", json!("Cluster"));
     }
     if matches!(kind.as_str(), "ClusterIP" | "NodePort" | "LoadBalancer") {
-        set_absent(map, "internalTrafficPolicy", json!("Cluster"));
+        set_if_absent(map, "internalTrafficPolicy", json!("Cluster"));
     }
     if kind == "LoadBalancer" {
-        set_absent(map, "allocateLoadBalancerNodePorts", json!(true));
+        set_if_absent(map, "allocateLoadBalancerNodePorts", json!(true));
     }
 }
 
@@ -242,7 +242,7 @@ fn default_namespace(namespace: &mut Value) {
     let name = namespace.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default().to_owned();
     let Value::Object(map) = namespace else { return };
     if let Value::Object(status) = map.entry("status").or_insert_with(|| json!({})) {
-        set_absent(status, "phase", json!("Active"));
+        set_if_absent(status, "phase", json!("Active"));
     }
     if name.is_empty() {
         return;
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deployment_gets_its_figures() {
+    fn a_deployment_gets_its_defaults() {
         let object =
             json!({"spec": {"selector": {}, "template": {"spec": {"containers": [{"name": "a", "image": "x:1"}]}}}});
         let spec = &defaulted("apps", "Deployment", object)["spec"];
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn chosen_zeros_stay() {
+    fn explicit_zeros_are_preserved() {
         let spec =
             &defaulted("apps", "Deployment", json!({"spec": {"replicas": 0, "revisionHistoryLimit": 0}}))["spec"];
         assert_eq!((&spec["replicas"], &spec["revisionHistoryLimit"]), (&json!(0), &json!(0)));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn recreate_has_no_rolling_figures() {
+    fn recreate_has_no_rolling_update_defaults() {
         let object = json!({"spec": {"strategy": {"type": "Recreate"}}});
         assert_eq!(defaulted("apps", "Deployment", object)["spec"]["strategy"], json!({"type": "Recreate"}));
     }
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_do_not_take_over_the_labels_of_their_templates() {
+    fn sets_do_not_inherit_template_labels() {
         for kind in ["DaemonSet", "StatefulSet"] {
             let set = json!({"metadata": {"name": "s"}, "spec": {"template": {"metadata": {"labels": {"app": "s"}}}}});
             assert_eq!(defaulted("apps", kind, set)["metadata"], json!({"name": "s"}));
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn the_form_of_a_stored_template_stays_while_it_means_the_same() {
+    fn an_equivalent_template_preserves_the_stored_notation() {
         let gvk = Gvk::new("apps", "v1", "Deployment");
         let template = |cpu: &str, image: &str, more: Value| {
             let mut container = json!({"name": "a", "image": image, "resources": {"requests": {"cpu": cpu}}});
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn small_kinds_get_theirs() {
+    fn other_kinds_get_their_defaults() {
         assert_eq!(defaulted("", "Secret", json!({}))["type"], "Opaque");
         let namespace = defaulted("", "Namespace", json!({"metadata": {"name": "a"}}));
         assert_eq!(namespace["metadata"]["labels"]["kubernetes.io/metadata.name"], "a");
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_range_spells_out_what_it_gives() {
+    fn a_limit_range_derives_default_limits_and_requests() {
         let limits = |item: Value| {
             let range = defaulted("", "LimitRange", json!({"spec": {"limits": [item]}}));
             let item = &range["spec"]["limits"][0];
@@ -400,20 +400,20 @@ mod tests {
         };
         let (given, none) = (json!({"cpu": "2"}), Value::Null);
         assert_eq!(limits(json!({"type": "Container", "max": given})), (given.clone(), given.clone()));
-        let least = json!({"type": "Container", "min": {"cpu": "1", "memory": "1Mi"}, "default": given});
-        assert_eq!(limits(least), (given.clone(), json!({"cpu": "2", "memory": "1Mi"})));
+        let min = json!({"type": "Container", "min": {"cpu": "1", "memory": "1Mi"}, "default": given});
+        assert_eq!(limits(min), (given.clone(), json!({"cpu": "2", "memory": "1Mi"})));
         assert_eq!(limits(json!({"type": "Pod", "max": given})), (none.clone(), none));
     }
 
     #[test]
-    fn the_old_name_of_the_account_is_understood() {
+    fn the_deprecated_service_account_field_is_accepted() {
         let spec = |spec: Value| defaulted("", "Pod", json!({"spec": spec}))["spec"]["serviceAccountName"].clone();
         assert_eq!(spec(json!({"serviceAccount": "a"})), "a");
         assert_eq!(spec(json!({"serviceAccount": "a", "serviceAccountName": "b"})), "b");
     }
 
     #[test]
-    fn values_of_the_wrong_type_do_no_harm() {
+    fn values_of_the_wrong_type_are_tolerated() {
         let object = json!({"spec": {"template": 7, "strategy": "x"}});
         assert_eq!(defaulted("apps", "Deployment", object)["spec"]["template"], 7);
         assert_eq!(defaulted("", "Pod", json!([1])), json!([1]));

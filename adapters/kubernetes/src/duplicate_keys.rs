@@ -40,21 +40,21 @@ impl fmt::Display for DoubledKey {
 /// # Errors
 /// As for [`yaml_documents`], and if there are more than 16 duplicate keys.
 pub fn yaml_documents_and_doubled_keys(text: &str) -> Result<(Vec<Value>, Vec<DoubledKey>), YamlError> {
-    let (mut marked, mut doubled) = (Cow::Borrowed(text), Vec::new());
+    let (mut marked, mut duplicates) = (Cow::Borrowed(text), Vec::new());
     loop {
         let error = match yaml_documents(&marked) {
             Err(error) => error,
             Ok(mut documents) => {
-                if !doubled.is_empty() {
+                if !duplicates.is_empty() {
                     documents.iter_mut().for_each(unmark);
                 }
-                return Ok((documents, doubled));
+                return Ok((documents, duplicates));
             }
         };
-        let found = if doubled.len() < MAX_DUPLICATES { mark(&marked, &error, doubled.len()) } else { None };
-        let Some((key, more)) = found else { return Err(error) };
-        doubled.push(key);
-        marked = Cow::Owned(more);
+        let found = if duplicates.len() < MAX_DUPLICATES { mark(&marked, &error, duplicates.len()) } else { None };
+        let Some((key, rewritten)) = found else { return Err(error) };
+        duplicates.push(key);
+        marked = Cow::Owned(rewritten);
     }
 }
 
@@ -68,9 +68,9 @@ fn mark(text: &str, error: &YamlError, number: usize) -> Option<(DoubledKey, Str
     if key.is_empty() || !text[name..].starts_with(key) {
         return None;
     }
-    let more = format!("{}{OPEN}{number:02}{CLOSE}{}", &text[..name], &text[name..]);
+    let rewritten = format!("{}{OPEN}{number:02}{CLOSE}{}", &text[..name], &text[name..]);
     let first = first_line(&text[..at], key, column).unwrap_or(error.line);
-    Some((DoubledKey { key: key.to_owned(), first, again: error.line }, more))
+    Some((DoubledKey { key: key.to_owned(), first, again: error.line }, rewritten))
 }
 
 /// Returns the line of the key's first occurrence: in the same column, like all keys of a mapping,
@@ -80,12 +80,12 @@ fn first_line(before: &str, key: &str, column: usize) -> Option<u64> {
         let after = before[at + key.len()..].trim_start_matches(['"', '\'']);
         after.trim_start_matches(' ').starts_with(':')
     };
-    let places = || before.rmatch_indices(key).map(|(at, _)| at).filter(is_key);
+    let offsets = || before.rmatch_indices(key).map(|(at, _)| at).filter(is_key);
     let is_near = |at: &usize| {
         let start = before[..*at].rfind('\n').map_or(0, |end| end + 1);
         before[start..*at].trim_end_matches(['"', '\'']).chars().count() + 1 == column || !before[*at..].contains('\n')
     };
-    let found = places().find(is_near).or_else(|| places().next())?;
+    let found = offsets().find(is_near).or_else(|| offsets().next())?;
     u64::try_from(before[..found].matches('\n').count() + 1).ok()
 }
 
@@ -113,11 +113,11 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_last_of_equal_keys_counts_and_both_lines_are_named() {
+    fn the_last_duplicate_wins_and_both_lines_are_reported() {
         let text = "a: 1\nb:\n  a: 2\n  \"c\": 3\n  \"c\": {a: 4, a: 5}\na: 6\na: 7\n";
-        let (documents, doubled) = yaml_documents_and_doubled_keys(text).expect("reads");
+        let (documents, duplicates) = yaml_documents_and_doubled_keys(text).expect("reads");
         assert_eq!(documents, [json!({"a": 7, "b": {"a": 2, "c": {"a": 5}}})]);
-        let mut found: Vec<_> = doubled.iter().map(|d| (d.key.as_str(), d.first, d.again)).collect();
+        let mut found: Vec<_> = duplicates.iter().map(|d| (d.key.as_str(), d.first, d.again)).collect();
         found.sort_unstable();
         assert_eq!(found, [("a", 1, 6), ("a", 1, 7), ("a", 5, 5), ("c", 4, 5)]);
         assert_eq!(yaml_documents_and_doubled_keys("a: 1\n"), Ok((vec![json!({"a": 1})], vec![])));

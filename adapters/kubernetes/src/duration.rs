@@ -14,7 +14,7 @@ pub fn human_duration(seconds: i64) -> String {
     const HOUR: i64 = 60 * MINUTE;
     const DAY: i64 = 24 * HOUR;
     const YEAR: i64 = 365 * DAY;
-    let two = |unit: i64, name: &str, small: i64, small_name: &str| match seconds % unit / small {
+    let two_units = |unit: i64, name: &str, small: i64, small_name: &str| match seconds % unit / small {
         0 => format!("{}{name}", seconds / unit),
         rest => format!("{}{name}{rest}{small_name}", seconds / unit),
     };
@@ -22,13 +22,13 @@ pub fn human_duration(seconds: i64) -> String {
         i64::MIN..-1 => "<invalid>".to_owned(),
         -1 => "0s".to_owned(),
         0..120 => format!("{seconds}s"),
-        s if s < 10 * MINUTE => two(MINUTE, "m", 1, "s"),
+        s if s < 10 * MINUTE => two_units(MINUTE, "m", 1, "s"),
         s if s < 3 * HOUR => format!("{}m", s / MINUTE),
-        s if s < 8 * HOUR => two(HOUR, "h", MINUTE, "m"),
+        s if s < 8 * HOUR => two_units(HOUR, "h", MINUTE, "m"),
         s if s < 2 * DAY => format!("{}h", s / HOUR),
-        s if s < 8 * DAY => two(DAY, "d", HOUR, "h"),
+        s if s < 8 * DAY => two_units(DAY, "d", HOUR, "h"),
         s if s < 2 * YEAR => format!("{}d", s / DAY),
-        s if s < 8 * YEAR => two(YEAR, "y", DAY, "d"),
+        s if s < 8 * YEAR => two_units(YEAR, "y", DAY, "d"),
         s => format!("{}y", s / YEAR),
     }
 }

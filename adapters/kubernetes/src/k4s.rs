@@ -31,7 +31,7 @@ const REPLICA_SET: &str = "steersman.io/replicaset";
 /// Environment variable with the parameters of a program, as JSON.
 const PARAMETERS: &str = "STEERSMAN_PARAMETERS";
 /// Termination grace period of a worker, in seconds.
-const GRACE: u64 = 5;
+const GRACE_PERIOD_SECS: u64 = 5;
 
 /// Kinds of documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,7 +99,7 @@ impl fmt::Display for Program {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Program::Function(name) => write!(f, "function {name}"),
-            Program::Command(words) => write!(f, "process {}", words.first().map_or("", String::as_str)),
+            Program::Command(args) => write!(f, "process {}", args.first().map_or("", String::as_str)),
         }
     }
 }
@@ -119,12 +119,12 @@ pub fn kind_of(value: &Value) -> Option<DocumentKind> {
     }
     let kind = DocumentKind::parse(value["kind"].as_str()?)?;
     let spec = &value["spec"];
-    let has_form = match kind {
+    let spec_matches = match kind {
         DocumentKind::Container => true,
         DocumentKind::ReplicaSet => !spec["container"].is_null(),
         DocumentKind::Service => spec["selector"].is_string(),
     };
-    has_form.then_some(kind)
+    spec_matches.then_some(kind)
 }
 
 type Fields = Map<String, Value>;
@@ -180,8 +180,8 @@ impl Document {
 
     /// Returns the document that an object was created from.
     pub fn of_object(object: &Value) -> Option<Self> {
-        let kept = object["metadata"]["annotations"][ORIGINAL].as_str()?;
-        let mut value: Value = serde_json::from_str(kept).ok()?;
+        let original = object["metadata"]["annotations"][ORIGINAL].as_str()?;
+        let mut value: Value = serde_json::from_str(original).ok()?;
         value["metadata"]["name"] = object["metadata"]["name"].clone();
         Document::read(&value).ok()
     }
@@ -222,10 +222,10 @@ impl Document {
     pub fn program(&self) -> Result<Program, String> {
         mapping(self.field("parameters"), "spec.parameters")?;
         mapping(self.field("env"), "spec.env")?;
-        if let Value::Array(words) = self.field("command") {
-            let words: Option<Vec<String>> = words.iter().map(|word| word.as_str().map(str::to_owned)).collect();
-            let words = words.filter(|words| words.first().is_some_and(|program| !program.is_empty()));
-            return words.map(Program::Command).ok_or_else(|| "spec.command must be a list of strings".to_owned());
+        if let Value::Array(args) = self.field("command") {
+            let args: Option<Vec<String>> = args.iter().map(|arg| arg.as_str().map(str::to_owned)).collect();
+            let args = args.filter(|args| args.first().is_some_and(|program| !program.is_empty()));
+            return args.map(Program::Command).ok_or_else(|| "spec.command must be a list of strings".to_owned());
         }
         if !self.field("command").is_null() {
             return Err("spec.command must be a list of strings: the program and its arguments".to_owned());
@@ -248,7 +248,7 @@ impl Document {
     /// The invalid field.
     pub fn object(&self, template: Option<&Document>) -> Result<Value, String> {
         let (api_version, kind) = self.kind.object_kind();
-        let mut metadata = self.own_metadata(&self.original());
+        let mut metadata = self.object_metadata(&self.original());
         metadata["name"] = self.name.as_str().into();
         if let Some(namespace) = self.namespace() {
             metadata["namespace"] = namespace.into();
@@ -256,10 +256,10 @@ impl Document {
         let spec = match self.kind {
             DocumentKind::Container => {
                 metadata["labels"][ORIGINAL] = "container".into();
-                self.give_mailbox(&mut metadata)?;
+                self.enable_mailbox(&mut metadata)?;
                 self.pod_spec("OnFailure")?
             }
-            DocumentKind::ReplicaSet => self.set_spec(template)?,
+            DocumentKind::ReplicaSet => self.stateful_set_spec(template)?,
             DocumentKind::Service => {
                 let annotations = &mut metadata["annotations"];
                 annotations[POD_NAMES] = self.field("selector").as_str().unwrap_or_default().trim().into();
@@ -278,15 +278,16 @@ impl Document {
     }
 
     /// Returns the labels and annotations of the document, including the document itself.
-    fn own_metadata(&self, original: &Value) -> Value {
-        let own = |field: &str| self.metadata.get(field).filter(|own| own.is_object()).cloned().unwrap_or(json!({}));
-        let mut metadata = json!({"labels": own("labels"), "annotations": own("annotations")});
+    fn object_metadata(&self, original: &Value) -> Value {
+        let entries =
+            |field: &str| self.metadata.get(field).filter(|entries| entries.is_object()).cloned().unwrap_or(json!({}));
+        let mut metadata = json!({"labels": entries("labels"), "annotations": entries("annotations")});
         metadata["annotations"][ORIGINAL] = original.to_string().into();
         metadata
     }
 
     /// Adds the mailbox annotation to a program. Functions always have a mailbox.
-    fn give_mailbox(&self, metadata: &mut Value) -> Result<(), String> {
+    fn enable_mailbox(&self, metadata: &mut Value) -> Result<(), String> {
         let annotations = &mut metadata["annotations"];
         if matches!(self.program()?, Program::Command(_)) && annotations[MAILBOX].is_null() {
             annotations[MAILBOX] = MAILBOX_SIZE.into();
@@ -301,12 +302,13 @@ impl Document {
             // Functions without parameters receive no document instead of an empty one.
             Program::Function(name) if is_empty => ("task", json!({"image": name})),
             Program::Function(name) => ("task", json!({"image": name, "args": [parameters.to_string()]})),
-            Program::Command(words) => ("process", json!({"command": words})),
+            Program::Command(args) => ("process", json!({"command": args})),
         };
         container["name"] = "main".into();
-        let said = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let own = mapping(self.field("env"), "spec.env")?;
-        let mut env: Vec<Value> = own.iter().map(|(name, value)| json!({"name": name, "value": said(value)})).collect();
+        let as_text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let variables = mapping(self.field("env"), "spec.env")?;
+        let mut env: Vec<Value> =
+            variables.iter().map(|(name, value)| json!({"name": name, "value": as_text(value)})).collect();
         if runtime == "process" {
             env.push(json!({"name": PARAMETERS, "value": parameters.to_string()}));
         }
@@ -317,7 +319,7 @@ impl Document {
         let mut spec = json!({
             "runtimeClassName": runtime,
             "restartPolicy": restart,
-            "terminationGracePeriodSeconds": GRACE,
+            "terminationGracePeriodSeconds": GRACE_PERIOD_SECS,
             "containers": [container],
         });
         if !self.field("nodeSelector").is_null() {
@@ -326,18 +328,18 @@ impl Document {
         Ok(spec)
     }
 
-    fn set_spec(&self, template: Option<&Document>) -> Result<Value, String> {
+    fn stateful_set_spec(&self, template: Option<&Document>) -> Result<Value, String> {
         let replicas = if template.is_some() { self.replicas()? } else { 0 };
-        let nothing = || json!({"containers": [{"name": "main", "image": MISSING}]});
-        let pod = template.map_or_else(|| Ok(nothing()), |template| template.pod_spec("Always"))?;
+        let placeholder = || json!({"containers": [{"name": "main", "image": MISSING}]});
+        let pod = template.map_or_else(|| Ok(placeholder()), |template| template.pod_spec("Always"))?;
         let original = json!({
             "kind": DocumentKind::Container.to_string(),
             "metadata": {"replicaset": self.name},
             "spec": template.map(|template| &template.spec),
         });
-        let mut metadata = template.unwrap_or(self).own_metadata(&original);
+        let mut metadata = template.unwrap_or(self).object_metadata(&original);
         if let Some(template) = template {
-            template.give_mailbox(&mut metadata)?;
+            template.enable_mailbox(&mut metadata)?;
         }
         metadata["labels"][ORIGINAL] = "container".into();
         metadata["labels"][REPLICA_SET] = self.name.as_str().into();

@@ -103,9 +103,9 @@ fn table_hash() -> String {
         }
     };
     mix(env!("CARGO_PKG_VERSION"));
-    for known in &schema().types {
-        mix(known.name);
-        for field in &known.fields {
+    for ty in &schema().types {
+        mix(ty.name);
+        for field in &ty.fields {
             mix(field.name);
             mix(field.docs);
             field.values.iter().for_each(|value| mix(value));
@@ -117,21 +117,21 @@ fn table_hash() -> String {
 /// Returns the types of these kinds and their subresources, and all types that they refer to.
 fn definitions(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> {
     let mut all = definitions::scalars();
-    let mut wanted: Vec<TypeId> = Vec::new();
-    let mut want = |name: &str| wanted.extend(schema().named(name));
+    let mut pending: Vec<TypeId> = Vec::new();
+    let mut enqueue = |name: &str| pending.extend(schema().named(name));
     for kind in kinds {
-        want(kind.type_name);
+        enqueue(kind.type_name);
         for body in kind.subresources.iter().filter_map(paths::body_kind) {
-            want(body.type_name);
+            enqueue(body.type_name);
         }
     }
-    ["meta.v1.DeleteOptions", "meta.v1.Status", "meta.v1.ListMeta"].into_iter().for_each(want);
+    ["meta.v1.DeleteOptions", "meta.v1.Status", "meta.v1.ListMeta"].into_iter().for_each(enqueue);
     let mut seen = BTreeSet::new();
-    while let Some(id) = wanted.pop() {
+    while let Some(id) = pending.pop() {
         if seen.insert(id.0) {
-            let known: &Type = schema().get(id);
-            all.insert(known.openapi_name(), definitions::definition(known, dialect));
-            wanted.extend(known.fields.iter().filter_map(|f| match f.base {
+            let ty: &Type = schema().get(id);
+            all.insert(ty.openapi_name(), definitions::definition(ty, dialect));
+            pending.extend(ty.fields.iter().filter_map(|f| match f.base {
                 Base::Object(inner) => Some(inner),
                 _ => None,
             }));
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn references_lead_somewhere() {
+    fn all_references_resolve() {
         no_dangling_reference(&v2());
         for path in group_paths() {
             no_dangling_reference(&v3_document(&path).expect(&path));
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn patches_take_the_parameters_that_kubectl_looks_for() {
+    fn patches_have_the_parameters_that_kubectl_expects() {
         let document = v3_document("apis/apps/v1").expect("apps/v1");
         let patch = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
         let names: Vec<&str> =
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn the_index_leads_to_every_document() {
+    fn the_index_lists_every_document() {
         let index = v3_index();
         let paths = index["paths"].as_object().expect("paths");
         assert!(paths.contains_key("api/v1") && paths.contains_key("apis/apps/v1"));

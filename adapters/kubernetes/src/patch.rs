@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn media_types_name_the_form() {
+    fn the_media_type_selects_the_patch_type() {
         let json = PatchType::from_media_type("application/json-patch+json; charset=utf-8");
         assert_eq!(json, Ok(PatchType::Json));
         let apply = PatchType::from_media_type("application/apply-patch+yaml").expect_err("not supported");

@@ -84,7 +84,7 @@ pub enum Base {
     Object(TypeId),
 }
 
-/// Whether a field has one value, a list or a map.
+/// Cardinality of a field: one value, a list or a map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
     /// One value.
@@ -126,20 +126,20 @@ pub struct Field {
     pub base: Base,
     /// One value, a list, or a map.
     pub shape: Shape,
-    /// Whether Kubernetes requires the field.
+    /// True if Kubernetes requires the field.
     pub required: bool,
-    /// Whether it is on the wire even if it is empty: true for required fields, and for objects
+    /// True if it is on the wire even if it is empty, as are required fields and objects
     /// that are not pointers in Go.
     pub always: bool,
-    /// Whether zero or `false` differs from absence.
+    /// True if zero or `false` differs from absence.
     pub pointer: bool,
-    /// Whether the field has an effect in Steersman. Otherwise it is only stored.
+    /// True if the field has an effect in Steersman. Otherwise it is only stored.
     pub acted: bool,
     /// List handling of strategic merge patches.
     pub merge: ListMerge,
-    /// Whether a strategic merge patch may use `$retainKeys`.
+    /// True if a strategic merge patch may use `$retainKeys`.
     pub retain_keys: bool,
-    /// Whether server-side apply treats the object or map as atomic.
+    /// True if server-side apply treats the object or map as atomic.
     pub atomic: bool,
     /// Key fields of a [`ListKind::Map`].
     pub keys: Vec<&'static str>,
@@ -147,7 +147,7 @@ pub struct Field {
     pub default: Option<Value>,
     /// Another value, besides the default, that is equivalent to absence.
     pub neutral: Option<Value>,
-    /// Whether no user would notice that the field has no effect, so that there is no warning.
+    /// True if no user would notice that the field has no effect, so that there is no warning.
     pub quiet: bool,
     /// Allowed values of a string field; empty if all are.
     pub values: Vec<String>,
@@ -208,7 +208,7 @@ pub struct Schema {
 }
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
-    let texts = load::Texts {
+    let texts = load::Sources {
         types: include_str!("schema/types.tsv"),
         defaults: include_str!("schema/defaults.tsv"),
         neutral: include_str!("schema/neutral.tsv"),
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn hand_kept_facts_are_joined() {
+    fn manually_maintained_files_are_merged() {
         assert_eq!(field("apps.v1.DeploymentSpec", "replicas").default, Some(Value::from(1)));
         assert!(field("apps.v1.DeploymentSpec", "replicas").pointer);
         assert!(!field("core.v1.PodSpec", "hostNetwork").pointer);

@@ -40,37 +40,38 @@ const MAX_OVERSIZED_NUMBERS: usize = 16;
 /// [`YamlError`] for invalid YAML, for duplicate keys, and above these limits: 48 levels of
 /// nesting, 10,000 documents, 2 million nodes, 100,000 events replayed by aliases.
 pub fn yaml_documents(text: &str) -> Result<Vec<Value>, YamlError> {
-    let mut read = read_documents(text);
+    let mut result = read_documents(text);
     let mut quoted = Cow::Borrowed(text);
     for _ in 0..MAX_OVERSIZED_NUMBERS {
-        let Some(more) = read.as_ref().err().and_then(|error| with_text_for_number(&quoted, error)) else { break };
-        quoted = Cow::Owned(more);
-        read = read_documents(&quoted);
+        let Some(rewritten) = result.as_ref().err().and_then(|error| quote_oversized_number(&quoted, error)) else {
+            break;
+        };
+        quoted = Cow::Owned(rewritten);
+        result = read_documents(&quoted);
     }
-    read.or_else(|error| json_in_a_row(text).ok_or(error))
+    result.or_else(|error| parse_concatenated_json(text).ok_or(error))
 }
 
 /// Returns the text with the number in quotes that caused an error, if it exceeds the number range.
-fn with_text_for_number(text: &str, error: &YamlError) -> Option<String> {
+fn quote_oversized_number(text: &str, error: &YamlError) -> Option<String> {
     let (line, column) = (usize::try_from(error.line).ok()?, usize::try_from(error.column).ok()?);
     let start: usize = text.split_inclusive('\n').take(line.checked_sub(1)?).map(str::len).sum();
     let in_line = text[start..].lines().next()?;
     let at = start + in_line.char_indices().nth(column.checked_sub(1)?)?.0;
     let number = text[at..].split([' ', '\t', '\r', '\n', ',', ']', '}']).next()?;
-    let is_boundless =
-        number.contains(|c: char| c.is_ascii_digit()) && number.parse::<f64>().is_ok_and(f64::is_infinite);
-    is_boundless.then(|| format!("{}\"{number}\"{}", &text[..at], &text[at + number.len()..]))
+    let overflows = number.contains(|c: char| c.is_ascii_digit()) && number.parse::<f64>().is_ok_and(f64::is_infinite);
+    overflows.then(|| format!("{}\"{number}\"{}", &text[..at], &text[at + number.len()..]))
 }
 
 /// Parses several consecutive JSON objects. Returns `None` for any other text.
-fn json_in_a_row(text: &str) -> Option<Vec<Value>> {
+fn parse_concatenated_json(text: &str) -> Option<Vec<Value>> {
     let text = text.trim_start_matches('\u{feff}').trim_start();
     if !text.starts_with('{') {
         return None;
     }
     let objects: Vec<Value> = serde_json::Deserializer::from_str(text).into_iter().collect::<Result<_, _>>().ok()?;
-    let is_good = objects.len() > 1 && objects.iter().all(|object| object.is_object() && depth(object) <= MAX_DEPTH);
-    is_good.then_some(objects)
+    let is_valid = objects.len() > 1 && objects.iter().all(|object| object.is_object() && depth(object) <= MAX_DEPTH);
+    is_valid.then_some(objects)
 }
 
 fn depth(value: &Value) -> usize {
@@ -85,15 +86,15 @@ fn read_documents(text: &str) -> Result<Vec<Value>, YamlError> {
     let documents = serde_saphyr::from_multiple_with_options(text, options());
     documents
         .map(|mut all: Vec<Value>| {
-            all.iter_mut().for_each(whole_numbers);
+            all.iter_mut().for_each(floats_to_integers);
             all
         })
         .map_err(|error| {
             let error = error.without_snippet();
-            let place = error.location().filter(|l| l.line() > 0);
-            let (line, column) = place.map_or((0, 0), |l| (l.line(), l.column()));
-            let wrong = usize::try_from(line).ok().and_then(|line| text.lines().nth(line.checked_sub(1)?));
-            let message = match wrong.is_some_and(|line| line.contains("{{")) {
+            let location = error.location().filter(|l| l.line() > 0);
+            let (line, column) = location.map_or((0, 0), |l| (l.line(), l.column()));
+            let source_line = usize::try_from(line).ok().and_then(|line| text.lines().nth(line.checked_sub(1)?));
+            let message = match source_line.is_some_and(|line| line.contains("{{")) {
                 true => "this looks like a Helm template: render it first with `helm template`".to_owned(),
                 false => message(error),
             };
@@ -147,17 +148,17 @@ fn options() -> Options {
 
 /// Converts whole floats to integers: Kubernetes reads `1e3` and `5.0` as 1000 and 5, since JSON
 /// does not distinguish them.
-fn whole_numbers(value: &mut Value) {
+fn floats_to_integers(value: &mut Value) {
     /// Up to this value, a 64-bit float represents every integer exactly.
-    const EXACT: f64 = 9_007_199_254_740_992.0;
+    const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
     match value {
         Value::Number(number) if number.is_f64() => {
-            if let Some(float) = number.as_f64().filter(|f| f.fract() == 0.0 && f.abs() <= EXACT) {
+            if let Some(float) = number.as_f64().filter(|f| f.fract() == 0.0 && f.abs() <= MAX_EXACT_INTEGER) {
                 *value = Value::from(float as i64);
             }
         }
-        Value::Array(list) => list.iter_mut().for_each(whole_numbers),
-        Value::Object(map) => map.values_mut().for_each(whole_numbers),
+        Value::Array(list) => list.iter_mut().for_each(floats_to_integers),
+        Value::Object(map) => map.values_mut().for_each(floats_to_integers),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_is_too_large_for_one_is_text() {
+    fn an_oversized_number_becomes_a_string() {
         let text = "é: 1\nlabels: {commit: 12e45678, other: 9e999}\nlist:\n- 1e400 # text\n- 1e3\n";
         let expect = json!({"é": 1, "labels": {"commit": "12e45678", "other": "9e999"}, "list": ["1e400", 1000]});
         assert_eq!(yaml_documents(text), Ok(vec![expect]));
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_in_json_may_follow_each_other() {
+    fn concatenated_json_objects_are_parsed() {
         let expect = vec![json!({"a": 1}), json!({"b": {"c": []}})];
         assert_eq!(yaml_documents("{\"a\":1}\n{\"b\":{\"c\":[]}}\n"), Ok(expect.clone()));
         assert_eq!(yaml_documents("{\n  \"a\": 1\n}{\n  \"b\": {\"c\": []}\n}\n"), Ok(expect));
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_text_is_refused_with_its_place() {
+    fn malformed_text_is_rejected_with_its_position() {
         let error = yaml_documents("a: 1\n---\nkind: Pod\nspec: [1, 2\nmore: x\n").expect_err("malformed");
         assert_eq!(error.document, 2, "{error}");
         assert!(error.line >= 4 && error.column > 0, "{error}");
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_stands_twice_is_refused() {
+    fn duplicate_keys_are_rejected() {
         let error = yaml_documents("a: 1\nb: 2\na: 3\n").expect_err("duplicate");
         assert_eq!(error.line, 3, "{error}");
         assert!(error.message.contains("duplicate"), "{error}");

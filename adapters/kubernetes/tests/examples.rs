@@ -7,10 +7,10 @@ use steersman_kubernetes::{
 };
 
 #[test]
-fn examples_are_whole_and_need_no_warning() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/examples");
+fn examples_are_valid_and_cause_no_warnings() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/examples");
     let mut seen = 0;
-    for entry in std::fs::read_dir(&folder).expect("docs/examples") {
+    for entry in std::fs::read_dir(&dir).expect("docs/examples") {
         let path = entry.expect("an entry").path();
         if path.extension().is_none_or(|e| e != "yaml") {
             continue;
@@ -20,20 +20,20 @@ fn examples_are_whole_and_need_no_warning() {
         for mut object in documents {
             let written = object.clone();
             let gvk = Gvk::of(&written);
-            let place = format!("{} {}", path.display(), gvk.kind);
-            assert_eq!(check_fields(gvk, &object), [], "{place}");
-            assert_eq!(missing_fields(gvk, &object), Vec::<String>::new(), "{place}");
-            assert_eq!(carried_fields(gvk, &object), Vec::<String>::new(), "{place}");
+            let context = format!("{} {}", path.display(), gvk.kind);
+            assert_eq!(check_fields(gvk, &object), [], "{context}");
+            assert_eq!(missing_fields(gvk, &object), Vec::<String>::new(), "{context}");
+            assert_eq!(carried_fields(gvk, &object), Vec::<String>::new(), "{context}");
             apply_defaults(gvk, &mut object);
-            assert_eq!(check_fields(gvk, &object), [], "{place} with its defaults");
-            assert_eq!(carried_fields(gvk, &object), Vec::<String>::new(), "{place} with its defaults");
+            assert_eq!(check_fields(gvk, &object), [], "{context} with its defaults");
+            assert_eq!(carried_fields(gvk, &object), Vec::<String>::new(), "{context} with its defaults");
             // Applying an unchanged manifest changes nothing, once the defaults in replaced lists
             // are set again.
             let mut again = strategic_merge(gvk, &object, &written).expect("a patch");
             apply_defaults(gvk, &mut again);
-            assert_eq!(again, object, "{place}");
+            assert_eq!(again, object, "{context}");
             seen += 1;
         }
     }
-    assert!(seen > 0, "there are no examples in {}", folder.display());
+    assert!(seen > 0, "there are no examples in {}", dir.display());
 }

@@ -10,7 +10,7 @@ use crate::wire::error::Failure;
 pub(crate) struct Access {
     users: Users,
     /// Message in which `{user}` stands for the user's name, and `{node}` for the node in the path.
-    refusal: &'static str,
+    denial_message: &'static str,
     precedes_method: bool,
 }
 
@@ -22,7 +22,7 @@ pub(crate) enum Users {
     /// All authenticated users.
     Authenticated,
     /// Users that the handler admits.
-    Admitted,
+    HandlerDecides,
     /// Members of `system:masters`.
     Masters,
     /// Users who may read objects of every kind.
@@ -45,14 +45,14 @@ impl Access {
     pub(crate) const AUTHENTICATED: Access = Access::only(Users::Authenticated, "");
     /// The handler decides, because the rule depends on more than the path. Self-reviews of the
     /// path deny access to all but `system:masters`.
-    pub(crate) const HANDLER: Access = Access::only(Users::Admitted, "");
+    pub(crate) const HANDLER: Access = Access::only(Users::HandlerDecides, "");
     /// Only the agent of the node in the path has access.
     pub(crate) const NODE: Access =
         Access::only(Users::NodeInPath, "User {user} is not the agent of node {node}").on_every_method();
 
-    /// Returns a rule for these users. All others get 403 with the message `refusal`.
-    pub(crate) const fn only(users: Users, refusal: &'static str) -> Self {
-        Access { users, refusal, precedes_method: false }
+    /// Returns a rule for these users. All others get 403 with `denial_message`.
+    pub(crate) const fn only(users: Users, denial_message: &'static str) -> Self {
+        Access { users, denial_message, precedes_method: false }
     }
 
     /// Checks the rule before the method: without access, a method that the endpoint lacks gets 403
@@ -75,7 +75,7 @@ impl Access {
     pub(crate) fn allows(&self, user: &User, path: &PathParams) -> bool {
         match self.users {
             Users::Anyone | Users::Authenticated => true,
-            Users::Admitted => false,
+            Users::HandlerDecides => false,
             Users::Masters => user.is_master(),
             Users::Readers => user.can_read(),
             Users::Monitoring => user.can_scrape(),
@@ -87,10 +87,10 @@ impl Access {
 
     /// Returns the `Forbidden` error unless the user has access or the handler decides.
     pub(crate) fn check(&self, user: &User, path: &PathParams) -> Result<(), Failure> {
-        if self.users == Users::Admitted || self.allows(user, path) {
+        if self.users == Users::HandlerDecides || self.allows(user, path) {
             return Ok(());
         }
-        let message = self.refusal.replace("{node}", &format!("{:?}", path.get("node")));
+        let message = self.denial_message.replace("{node}", &format!("{:?}", path.get("node")));
         Err(Failure::forbidden(message.replace("{user}", &format!("\"{}\"", user.name))))
     }
 }
@@ -100,13 +100,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_agent_of_a_node_speaks_for_it() {
+    fn node_endpoints_require_the_agent_of_that_node() {
         let path = PathParams::parse("/nodes/{node}", &["nodes", "n1"]).expect("matches");
         let agent = |node: &str| User::new(&format!("system:node:{node}"), &["system:nodes"]);
         assert_eq!(Access::NODE.check(&agent("n1"), &path), Ok(()));
         assert_eq!(Access::NODE.check(&User::master("admin"), &path), Ok(()));
         let refused = Access::NODE.check(&agent("n2"), &path).expect_err("another node");
         assert_eq!(refused.message, "User \"system:node:n2\" is not the agent of node \"n1\"");
-        assert!(Access::NODE.check(&User::viewer("ann"), &PathParams::default()).is_err(), "nobody is no node");
+        assert!(Access::NODE.check(&User::viewer("ann"), &PathParams::default()).is_err(), "the user is not a node");
     }
 }

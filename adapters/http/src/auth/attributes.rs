@@ -28,7 +28,7 @@ pub(crate) struct Attributes<'a> {
     pub(crate) group: &'a str,
     /// Plural resource name.
     pub(crate) resource: &'a str,
-    pub(crate) sub: &'a str,
+    pub(crate) subresource: &'a str,
     pub(crate) namespace: &'a str,
     pub(crate) name: &'a str,
     pub(crate) fields: FieldSelector,
@@ -42,7 +42,7 @@ impl<'a> Attributes<'a> {
             verb,
             group: address.wire.group,
             resource: address.wire.plural,
-            sub: &address.sub,
+            subresource: &address.subresource,
             namespace: address.namespace.as_deref().unwrap_or_default(),
             name: address.name.as_deref().unwrap_or_default(),
             // An invalid selector selects nothing here. The request is rejected later, when the
@@ -62,23 +62,23 @@ impl<'a> Attributes<'a> {
     }
 
     /// Returns the value that the field selector requires for a field.
-    pub(crate) fn selects(&self, path: &str) -> Option<&str> {
+    pub(crate) fn required_field(&self, path: &str) -> Option<&str> {
         self.fields.0.iter().find(|r| r.path == path && r.equal).map(|r| r.value.as_str())
     }
 
     /// Returns the single value that the label selector requires for a label.
-    pub(crate) fn labels(&self, key: &str) -> Option<&str> {
+    pub(crate) fn required_label(&self, key: &str) -> Option<&str> {
         self.labels.0.iter().find_map(|requirement| match requirement {
-            Requirement::In(of, values) if of == key && values.len() == 1 => Some(values[0].as_str()),
+            Requirement::In(label, values) if label == key && values.len() == 1 => Some(values[0].as_str()),
             _ => None,
         })
     }
 
     /// Returns the single object that the request selects, by path or by field selector.
     pub(crate) fn object(&self, kind: Kind) -> Option<Key> {
-        let name = if self.name.is_empty() { self.selects("metadata.name")? } else { self.name };
-        let is_placed = kind.info().namespaced != self.namespace.is_empty();
-        (!name.is_empty() && is_placed).then(|| Key::new(kind, self.namespace, name))
+        let name = if self.name.is_empty() { self.required_field("metadata.name")? } else { self.name };
+        let scope_matches = kind.info().namespaced != self.namespace.is_empty();
+        (!name.is_empty() && scope_matches).then(|| Key::new(kind, self.namespace, name))
     }
 }
 

@@ -20,16 +20,17 @@ use steersman_domain::{Key, Kind, Object, PersistentVolume, Pod};
 
 impl ApiService {
     /// Authorizes a request. Objects to be stored are checked later, see [`Call::guard_write`].
-    pub(crate) async fn decide(&self, user: &User, what: &Attributes<'_>) -> Result<Decision, Failure> {
+    pub(crate) async fn decide(&self, user: &User, attrs: &Attributes<'_>) -> Result<Decision, Failure> {
         if user.is_master() {
             return Ok(Decision::Allowed("members of system:masters may do everything"));
         }
-        let asks = what.verb == "create" && what.resource.starts_with("selfsubject") && what.sub.is_empty();
-        if asks && matches!(what.group, "authentication.k8s.io" | "authorization.k8s.io") {
+        let is_self_review =
+            attrs.verb == "create" && attrs.resource.starts_with("selfsubject") && attrs.subresource.is_empty();
+        if is_self_review && matches!(attrs.group, "authentication.k8s.io" | "authorization.k8s.io") {
             return Ok(Decision::Allowed("every user may review their own access"));
         }
-        if user.can_read() && matches!(what.verb, "get" | "list" | "watch") {
-            return Ok(match what.resource {
+        if user.can_read() && matches!(attrs.verb, "get" | "list" | "watch") {
+            return Ok(match attrs.resource {
                 "secrets" => Decision::Denied(format!("members of {VIEWERS} may not read secrets")),
                 _ => Decision::Allowed("members of steersman:viewers may read everything but secrets"),
             });
@@ -37,11 +38,11 @@ impl ApiService {
         let Some(node) = user.node() else {
             return Ok(Decision::Denied(String::new()));
         };
-        Ok(match node::judge(node, what) {
+        Ok(match node::authorize(node, attrs) {
             Verdict::Allowed => Decision::Allowed("node agents need this access"),
-            Verdict::Denied(why) => Decision::Denied(why),
+            Verdict::Denied(reason) => Decision::Denied(reason),
             Verdict::IfReferenced(key) => {
-                if self.references().refer(self.api(), node, &key).await? {
+                if self.references().is_referenced(self.api(), node, &key).await? {
                     Decision::Allowed("a pod of the node refers to it")
                 } else {
                     Decision::Denied(format!("no pod on node {node} refers to it"))
@@ -50,14 +51,14 @@ impl ApiService {
             Verdict::IfVolume(key) => match self.api().get(&key).await {
                 Ok(stored) => {
                     let volume = stored.typed::<PersistentVolume>();
-                    let is_own = volume.and_then(|volume| volume.made_by()).is_some_and(|by| by == node);
+                    let is_creator = volume.and_then(|volume| volume.made_by()).is_some_and(|by| by == node);
                     let claim = volume.and_then(|volume| volume.spec.claim_ref.as_ref());
                     let claim = claim.map(|to| Key::new(Kind::PersistentVolumeClaim, &to.namespace, &to.name));
                     let is_used = match claim {
-                        Some(claim) if !is_own => self.references().refer(self.api(), node, &claim).await?,
+                        Some(claim) if !is_creator => self.references().is_referenced(self.api(), node, &claim).await?,
                         _ => false,
                     };
-                    match is_own || is_used {
+                    match is_creator || is_used {
                         true => Decision::Allowed("the volume belongs to the node or is used by a pod on it"),
                         false => Decision::Denied(format!("no pod on node {node} uses the volume")),
                     }
@@ -80,24 +81,24 @@ impl ApiService {
 }
 
 /// Returns whether writes of this kind by node agents are restricted in content.
-fn has_limits(kind: Kind) -> bool {
+fn is_node_restricted(kind: Kind) -> bool {
     matches!(kind, Kind::Node | Kind::Pod | Kind::Lease | Kind::Service | Kind::PersistentVolume)
 }
 
 impl Call<'_> {
     /// Returns an error unless the user may make the request.
     pub(crate) async fn authorize(&self, verb: &'static str, address: &Address) -> Result<(), Failure> {
-        let what = Attributes::of(verb, address, &self.query);
-        match self.service.decide(self.user, &what).await? {
+        let attrs = Attributes::of(verb, address, &self.query);
+        match self.service.decide(self.user, &attrs).await? {
             Decision::Allowed(_) => Ok(()),
-            Decision::Denied(why) => Err(self.user.refusal(&what, &why)),
+            Decision::Denied(reason) => Err(self.user.forbidden(&attrs, &reason)),
         }
     }
 
     /// Rejects writes that a node agent may not make. An update is pinned to the revision that it
     /// was checked against.
     pub(crate) async fn guard_write(&self, address: &Address, object: &mut Object) -> Result<(), Failure> {
-        let Some(node) = self.user.node().filter(|_| has_limits(address.kind)) else {
+        let Some(node) = self.user.node().filter(|_| is_node_restricted(address.kind)) else {
             return Ok(());
         };
         let old = match address.key() {
@@ -115,14 +116,14 @@ impl Call<'_> {
         }
         let verb = verb(self.method, address.name.is_some(), false);
         node::check_write(node, object, old.as_ref().map(|old| &old.object))
-            .map_err(|why| self.user.refusal(&Attributes::of(verb, address, &self.query), &why))
+            .map_err(|reason| self.user.forbidden(&Attributes::of(verb, address, &self.query), &reason))
     }
 }
 
 /// Returns whether a node agent may make a request regardless of its pods.
 #[cfg(test)]
-pub(crate) fn node_rule_holds(node: &str, what: &Attributes<'_>) -> bool {
-    node::judge(node, what) == Verdict::Allowed
+pub(crate) fn node_always_allowed(node: &str, attrs: &Attributes<'_>) -> bool {
+    node::authorize(node, attrs) == Verdict::Allowed
 }
 
 #[cfg(test)]
@@ -137,11 +138,11 @@ mod tests {
         let Some(Route::Object(address)) = route(path) else { panic!("{path} is a resource") };
         let query = Query::parse(Some(query));
         let watch = query.flag("watch").expect("a flag");
-        node::judge("n1", &Attributes::of(verb(method, address.name.is_some(), watch), &address, &query))
+        node::authorize("n1", &Attributes::of(verb(method, address.name.is_some(), watch), &address, &query))
     }
 
     #[test]
-    fn a_node_touches_only_its_own() {
+    fn a_node_accesses_only_its_objects() {
         for (method, path, expected) in [
             (Method::GET, "/api/v1/pods?fieldSelector=spec.nodeName%3Dn1&watch=1", true),
             (Method::GET, "/api/v1/pods?fieldSelector=spec.nodeName%3Dn2", false),

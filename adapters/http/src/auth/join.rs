@@ -16,7 +16,7 @@ use steersman_driver::api::Api;
 
 const NAMESPACE: &str = "kube-system";
 const HASH: &str = "token-secret-sha256";
-/// Key in the Secret: what may join with the token.
+/// Key in the Secret for the role that the token grants.
 const USAGE: &str = "usage";
 
 /// A join token: `<ca-fingerprint>.<id>.<secret>`.
@@ -29,7 +29,7 @@ pub struct JoinToken {
     pub(crate) secret: String,
 }
 
-/// What may join with a token.
+/// Role that a token grants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Joins {
     /// A node, which gets the rights of a node agent.
@@ -40,7 +40,7 @@ pub enum Joins {
 }
 
 impl Joins {
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Joins::Node => "node",
             Joins::Server => "server",
@@ -48,7 +48,7 @@ impl Joins {
     }
 
     /// Returns the command that creates such a token.
-    fn made_by(self) -> &'static str {
+    fn create_command(self) -> &'static str {
         match self {
             Joins::Node => "steer token create",
             Joins::Server => "steer cluster add",
@@ -56,8 +56,9 @@ impl Joins {
     }
 
     /// Returns the same error for every invalid token, so that it reveals nothing to strangers.
-    pub(crate) fn wrong_token(self) -> Failure {
-        let message = format!("the join token is wrong, used or expired: create a new one with `{}`", self.made_by());
+    pub(crate) fn invalid_token(self) -> Failure {
+        let message =
+            format!("the join token is wrong, used or expired: create a new one with `{}`", self.create_command());
         Failure { message, ..Failure::unauthorized() }
     }
 }
@@ -121,18 +122,18 @@ pub async fn create_join_token(
     // Dots separate the parts of a token, and this alphabet contains none.
     let token = JoinToken { fingerprint: authority.fingerprint(), id, secret: URL_SAFE_NO_PAD.encode(bits) };
     let mut secret = Secret { kind: JOIN_TOKEN.into(), ..Secret::default() };
-    let place = key(&token.id);
-    secret.metadata.name = place.name;
-    secret.metadata.namespace = place.namespace;
+    let secret_key = key(&token.id);
+    secret.metadata.name = secret_key.name;
+    secret.metadata.namespace = secret_key.namespace;
     secret.string_data.insert(HASH, hash(&token.secret).into());
-    secret.string_data.insert(USAGE, joins.word().into());
+    secret.string_data.insert(USAGE, joins.as_str().into());
     secret.string_data.insert(EXPIRATION, api.now().after(lifetime).to_string().into());
     api.create(Secret::into_object(Arc::new(secret)), &WriteOptions::default()).await?;
     Ok(token)
 }
 
 /// Compares two strings in constant time.
-fn same(a: &str, b: &str) -> bool {
+fn constant_time_eq(a: &str, b: &str) -> bool {
     a.len() == b.len() && a.bytes().zip(b.bytes()).fold(0, |d, (x, y)| d | (x ^ y)) == 0
 }
 
@@ -146,23 +147,27 @@ fn entry(secret: &Secret, name: &str) -> Option<String> {
 /// # Errors
 /// If the token is wrong, used, expired or for something else.
 pub(crate) async fn check_join_token(api: &Api, token: &str, joins: Joins) -> Result<Arc<Stored>, Failure> {
-    let wrong = || joins.wrong_token();
-    let (id, secret) = token.split_once('.').ok_or_else(wrong)?;
+    let invalid = || joins.invalid_token();
+    let (id, secret) = token.split_once('.').ok_or_else(invalid)?;
     let stored = api.get(&key(id)).await.map_err(|error| match error {
         ApiError::Unavailable(_) | ApiError::Late(_) => Failure::from(error),
-        _ => wrong(),
+        _ => invalid(),
     })?;
-    let kept = stored.typed::<Secret>().filter(|s| s.kind == Str::new_static(JOIN_TOKEN)).ok_or_else(wrong)?;
-    let known = entry(kept, HASH).is_some_and(|kept| same(&kept, &hash(secret)));
-    let expires = entry(kept, EXPIRATION).and_then(|t| Time::parse(&t).ok());
-    if !known || expires.is_none_or(|at| at <= api.now()) {
-        return Err(wrong());
+    let record = stored.typed::<Secret>().filter(|s| s.kind == Str::new_static(JOIN_TOKEN)).ok_or_else(invalid)?;
+    let hash_matches = entry(record, HASH).is_some_and(|record| constant_time_eq(&record, &hash(secret)));
+    let expires = entry(record, EXPIRATION).and_then(|t| Time::parse(&t).ok());
+    if !hash_matches || expires.is_none_or(|at| at <= api.now()) {
+        return Err(invalid());
     }
     // The usage is revealed only to clients that know the secret.
-    let usage = entry(kept, USAGE).unwrap_or_else(|| Joins::Node.word().to_owned());
-    if usage != joins.word() {
-        let (message, wanted) = (format!("this token is for a {usage}, not for a {}", joins.word()), joins.word());
-        return Err(Failure::forbidden(format!("{message}: create one for a {wanted} with `{}`", joins.made_by())));
+    let usage = entry(record, USAGE).unwrap_or_else(|| Joins::Node.as_str().to_owned());
+    if usage != joins.as_str() {
+        let (message, expected) =
+            (format!("this token is for a {usage}, not for a {}", joins.as_str()), joins.as_str());
+        return Err(Failure::forbidden(format!(
+            "{message}: create one for a {expected} with `{}`",
+            joins.create_command()
+        )));
     }
     Ok(stored)
 }
@@ -172,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_written_and_read() {
+    fn tokens_round_trip() {
         let text = format!("{}.abc.{}", "a".repeat(64), "s".repeat(32));
         let token = JoinToken::parse(&text).expect("a token");
         assert_eq!(token.reveal(), text);
@@ -183,7 +188,12 @@ mod tests {
     }
 
     #[test]
-    fn comparison_sees_every_difference() {
-        assert!(same("abc", "abc") && !same("abc", "abd") && !same("abc", "ab") && !same("", "a"));
+    fn constant_time_eq_detects_every_difference() {
+        assert!(
+            constant_time_eq("abc", "abc")
+                && !constant_time_eq("abc", "abd")
+                && !constant_time_eq("abc", "ab")
+                && !constant_time_eq("", "a")
+        );
     }
 }

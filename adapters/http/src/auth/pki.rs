@@ -26,10 +26,10 @@ use steersman_domain::{Str, Time};
 use time::{Duration, OffsetDateTime};
 
 /// Validity of the CA certificate, in days.
-const AUTHORITY_DAYS: i64 = 3650;
+const CA_VALIDITY_DAYS: i64 = 3650;
 /// Validity of issued certificates, in days. They are reissued at every start, and after two thirds
 /// of this time.
-const ISSUED_DAYS: i64 = 365;
+const CERT_VALIDITY_DAYS: i64 = 365;
 
 /// Group of servers that have presented a join token but are not members yet.
 pub const JOINING: &str = "steersman:joining-servers";
@@ -55,8 +55,8 @@ pub enum PkiError {
     },
 }
 
-fn invalid(what: &str) -> impl Fn(String) -> PkiError + '_ {
-    move |why| PkiError::Invalid { what: what.to_owned(), why }
+fn invalid(item: &str) -> impl Fn(String) -> PkiError + '_ {
+    move |reason| PkiError::Invalid { what: item.to_owned(), why: reason }
 }
 
 /// Peer of a connection, as identified by its certificate.
@@ -145,7 +145,7 @@ impl Authority {
     fn from_pem(certificate: String, key: &str) -> Result<Self, PkiError> {
         let key = KeyPair::from_pem(key).map_err(|e| invalid("ca.key")(e.to_string()))?;
         let issuer = Issuer::from_ca_cert_pem(&certificate, key).map_err(|e| invalid("ca.crt")(e.to_string()))?;
-        Ok(Authority { certificate, issuer, node_lifetime: Duration::days(ISSUED_DAYS), clock: None })
+        Ok(Authority { certificate, issuer, node_lifetime: Duration::days(CERT_VALIDITY_DAYS), clock: None })
     }
 
     /// Sets the clock from which certificates take their validity. Default: the system clock.
@@ -157,7 +157,7 @@ impl Authority {
     /// Sets the validity of certificates for joining nodes. Default: one year.
     #[must_use]
     pub fn with_node_lifetime(self, lifetime: std::time::Duration) -> Self {
-        let node_lifetime = lifetime.try_into().unwrap_or(Duration::days(ISSUED_DAYS));
+        let node_lifetime = lifetime.try_into().unwrap_or(Duration::days(CERT_VALIDITY_DAYS));
         Authority { node_lifetime, ..self }
     }
 
@@ -296,7 +296,7 @@ impl Authority {
     }
 
     fn issue(&self, params: CertificateParams, key: &impl PublicKeyData) -> Result<Certificate, rcgen::Error> {
-        self.issue_for(Duration::days(ISSUED_DAYS), params, key)
+        self.issue_for(Duration::days(CERT_VALIDITY_DAYS), params, key)
     }
 
     fn issue_for(
@@ -309,7 +309,7 @@ impl Authority {
             .clock
             .as_ref()
             .and_then(|clock| OffsetDateTime::from_unix_timestamp_nanos(i128::from(clock.now().micros()) * 1000).ok());
-        valid_for(&mut params, lifetime, now.unwrap_or_else(OffsetDateTime::now_utc));
+        set_validity(&mut params, lifetime, now.unwrap_or_else(OffsetDateTime::now_utc));
         params.signed_by(key, &self.issuer)
     }
 
@@ -320,7 +320,7 @@ impl Authority {
         let (ca, certificate, key) = (
             STANDARD.encode(&self.certificate),
             STANDARD.encode(&identity.certificate),
-            STANDARD.encode(sec1::of_pkcs8(&identity.key).as_ref().unwrap_or(&identity.key)),
+            STANDARD.encode(sec1::from_pkcs8(&identity.key).as_ref().unwrap_or(&identity.key)),
         );
         let others = match others {
             [] => String::new(),
@@ -347,31 +347,31 @@ pub(crate) fn generate_key() -> Result<KeyPair, rcgen::Error> {
 fn new_authority() -> Result<(String, String), rcgen::Error> {
     let key = generate_key()?;
     let mut params = CertificateParams::default();
-    valid_for(&mut params, Duration::days(AUTHORITY_DAYS), OffsetDateTime::now_utc());
+    set_validity(&mut params, Duration::days(CA_VALIDITY_DAYS), OffsetDateTime::now_utc());
     params.distinguished_name = name("steersman-ca", None);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
 }
 
-fn valid_for(params: &mut CertificateParams, lifetime: Duration, now: OffsetDateTime) {
+fn set_validity(params: &mut CertificateParams, lifetime: Duration, now: OffsetDateTime) {
     // Backdated by an hour for clients whose clock is slow, or by less if the lifetime is short.
     params.not_before = now - Duration::hours(1).min(lifetime / 10);
     params.not_after = now + lifetime;
 }
 
-fn name(common: &str, organisation: Option<&str>) -> DistinguishedName {
+fn name(common_name: &str, organisation: Option<&str>) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     if let Some(organisation) = organisation {
         name.push(DnType::OrganizationName, organisation);
     }
-    name.push(DnType::CommonName, common);
+    name.push(DnType::CommonName, common_name);
     name
 }
 
-fn issued_params(common: &str, organisation: Option<&str>) -> CertificateParams {
+fn issued_params(common_name: &str, organisation: Option<&str>) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name = name(common, organisation);
+    params.distinguished_name = name(common_name, organisation);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params
 }
@@ -448,10 +448,10 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn an_authority_is_kept_and_names_its_clients() {
+    fn the_ca_is_persisted_and_identifies_its_clients() {
         let directory = tempfile::tempdir().expect("a directory");
         let first = Authority::open(directory.path()).expect("made");
-        let mode = fs::metadata(directory.path().join("ca.key")).expect("kept").permissions().mode();
+        let mode = fs::metadata(directory.path().join("ca.key")).expect("the key is stored").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let again = Authority::open(directory.path()).expect("read");
         assert_eq!((again.fingerprint(), again.fingerprint().len()), (first.fingerprint(), 64));
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_are_valid_from_the_time_of_the_given_clock_on() {
+    fn validity_starts_at_the_time_of_the_given_clock() {
         let clock = Arc::new(steersman_domain::testing::ManualClock::default());
         let authority = Authority::generate().expect("made").with_clock(clock.clone());
         clock.advance(std::time::Duration::from_secs(1000 * 24 * 3600));
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_signed_under_our_names() {
+    fn signing_ignores_the_names_in_the_request() {
         let directory = tempfile::tempdir().expect("a directory");
         let authority = Authority::open(directory.path()).expect("made");
         let key = generate_key().expect("a key");
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_files_are_told_by_name() {
+    fn errors_name_the_invalid_file() {
         let directory = tempfile::tempdir().expect("a directory");
         Authority::open(directory.path()).expect("made");
         fs::write(directory.path().join("ca.key"), "broken").expect("writable");

@@ -13,52 +13,52 @@ use tokio::sync::Mutex;
 
 /// Poll interval while the store has not yet delivered a committed change. With the maximum number
 /// of polls, the timeout is five seconds.
-const WAIT: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_POLLS: u32 = 1000;
 
 /// References of the pods of all nodes.
 #[derive(Default)]
-pub(crate) struct References(Mutex<Option<Following>>);
+pub(crate) struct References(Mutex<Option<PodIndex>>);
 
 impl References {
     /// Returns whether a pod on the node refers to the object. The result covers everything
     /// committed before the call.
-    pub(crate) async fn refer(&self, api: &Api, node: &str, key: &Key) -> Result<bool, ApiError> {
-        let mut kept = self.0.lock().await;
-        if let Some(following) = kept.as_mut() {
-            match following.catch_up(api).await {
-                Ok(()) => return Ok(following.counts.has(node, key)),
+    pub(crate) async fn is_referenced(&self, api: &Api, node: &str, key: &Key) -> Result<bool, ApiError> {
+        let mut cached = self.0.lock().await;
+        if let Some(index) = cached.as_mut() {
+            match index.catch_up(api).await {
+                Ok(()) => return Ok(index.counts.contains(node, key)),
                 // There was no query for so long that the changes since the last one are compacted.
                 Err(ApiError::Expired(_)) => {}
                 Err(error) => {
-                    *kept = None;
+                    *cached = None;
                     return Err(error);
                 }
             }
         }
-        let following = kept.insert(Following::begin(api).await?);
-        Ok(following.counts.has(node, key))
+        let index = cached.insert(PodIndex::load(api).await?);
+        Ok(index.counts.contains(node, key))
     }
 }
 
-struct Following {
-    counts: Counts,
+struct PodIndex {
+    counts: RefCounts,
     changes: Box<dyn WatchStream>,
 }
 
-impl Following {
-    async fn begin(api: &Api) -> Result<Self, ApiError> {
+impl PodIndex {
+    async fn load(api: &Api) -> Result<Self, ApiError> {
         let selection = Selection { scope: Scope::kind(Kind::Pod), ..Selection::default() };
         let page = api.list(&selection).await?;
-        let mut counts = Counts::default();
+        let mut counts = RefCounts::default();
         page.items.iter().for_each(|stored| counts.add(stored));
-        Ok(Following { counts, changes: api.watch(&selection, page.revision).await? })
+        Ok(PodIndex { counts, changes: api.watch(&selection, page.revision).await? })
     }
 
     /// Applies all changes up to the newest revision.
     async fn catch_up(&mut self, api: &Api) -> Result<(), ApiError> {
         let newest = api.head().await?.revision;
-        let mut waits = 0;
+        let mut polls = 0;
         while self.changes.progress() < newest {
             // If no pod has changed, the stream yields nothing, but polling it still advances its
             // revision.
@@ -68,15 +68,15 @@ impl Following {
             }
             let changes = match ready {
                 Some(changes) => changes?,
-                None if waits == MAX_POLLS => {
+                None if polls == MAX_POLLS => {
                     return Err(ApiError::Unavailable("the store does not deliver pod changes".into()));
                 }
                 None => {
-                    waits += 1;
+                    polls += 1;
                     tokio::select! {
                         biased;
                         changes = self.changes.next() => changes?,
-                        () = api.clock().sleep(WAIT) => Vec::new(),
+                        () = api.clock().sleep(POLL_INTERVAL) => Vec::new(),
                     }
                 }
             };
@@ -88,14 +88,14 @@ impl Following {
 
 /// Number of pods on each node that refer to an object.
 #[derive(Debug, Default, PartialEq)]
-struct Counts(BTreeMap<Str, BTreeMap<Key, u32>>);
+struct RefCounts(BTreeMap<Str, BTreeMap<Key, u32>>);
 
-fn bound(stored: &Stored) -> Option<&Pod> {
+fn bound_pod(stored: &Stored) -> Option<&Pod> {
     stored.typed::<Pod>().map(|pod| &**pod).filter(|pod| !pod.spec.node_name.is_empty())
 }
 
-impl Counts {
-    fn has(&self, node: &str, key: &Key) -> bool {
+impl RefCounts {
+    fn contains(&self, node: &str, key: &Key) -> bool {
         self.0.get(node).is_some_and(|counts| counts.contains_key(key))
     }
 
@@ -108,22 +108,22 @@ impl Counts {
                 }
                 // Added before removed, so that references the pod keeps never drop to zero.
                 self.add(after);
-                before.iter().for_each(|before| self.take(before));
+                before.iter().for_each(|before| self.remove(before));
             }
-            Change::Delete { before, .. } => self.take(before),
+            Change::Delete { before, .. } => self.remove(before),
         }
     }
 
     fn add(&mut self, stored: &Stored) {
-        let Some(pod) = bound(stored) else { return };
+        let Some(pod) = bound_pod(stored) else { return };
         let counts = self.0.entry(pod.spec.node_name.clone()).or_default();
         for key in pod.references() {
             *counts.entry(key).or_default() += 1;
         }
     }
 
-    fn take(&mut self, stored: &Stored) {
-        let Some(pod) = bound(stored) else { return };
+    fn remove(&mut self, stored: &Stored) {
+        let Some(pod) = bound_pod(stored) else { return };
         let Some(counts) = self.0.get_mut(&pod.spec.node_name) else { return };
         for key in pod.references() {
             if let Some(count) = counts.get_mut(&key) {
@@ -154,24 +154,28 @@ mod tests {
     }
 
     #[test]
-    fn references_come_and_go_with_the_last_pod_that_has_them() {
+    fn a_reference_is_removed_with_its_last_pod() {
         let secret = |name: &str| Key::new(Kind::Secret, "d", name);
         let put = |before: Option<&Arc<Stored>>, after: &Arc<Stored>| Change::Put {
             before: before.cloned(),
             after: after.clone(),
         };
         let delete = |last: &Arc<Stored>| Change::Delete { before: last.clone(), last: last.clone() };
-        let mut counts = Counts::default();
+        let mut counts = RefCounts::default();
         let (open, a, b) = (stored("a", "", "s"), stored("a", "n1", "s"), stored("b", "n1", "s"));
         counts.apply(&put(None, &open));
-        assert_eq!(counts, Counts::default(), "a pod that is not bound gives nobody anything");
+        assert_eq!(counts, RefCounts::default(), "an unbound pod adds no references");
         counts.apply(&put(Some(&open), &a));
         counts.apply(&put(None, &b));
         counts.apply(&put(Some(&b), &b));
-        assert!(counts.has("n1", &secret("s")) && !counts.has("n2", &secret("s")) && !counts.has("n1", &secret("t")));
+        assert!(
+            counts.contains("n1", &secret("s"))
+                && !counts.contains("n2", &secret("s"))
+                && !counts.contains("n1", &secret("t"))
+        );
         counts.apply(&delete(&a));
-        assert!(counts.has("n1", &secret("s")), "the other pod still refers to it");
+        assert!(counts.contains("n1", &secret("s")), "the other pod still refers to it");
         counts.apply(&delete(&b));
-        assert_eq!(counts, Counts::default(), "nothing is kept of pods that are gone");
+        assert_eq!(counts, RefCounts::default(), "deleted pods leave no entries");
     }
 }

@@ -52,48 +52,54 @@ impl User {
 
     /// Returns whether the user may read objects of every kind except Secrets.
     pub fn can_read(&self) -> bool {
-        self.is_master() || self.belongs(VIEWERS)
+        self.is_master() || self.is_in_group(VIEWERS)
     }
 
-    fn belongs(&self, group: &str) -> bool {
+    fn is_in_group(&self, group: &str) -> bool {
         self.groups.iter().any(|g| g == group)
     }
 
     /// Returns the node name if the user is a node agent.
     pub(crate) fn node(&self) -> Option<&str> {
-        if self.belongs(MASTERS) || !self.belongs(NODES) { None } else { self.name.strip_prefix(NODE_PREFIX) }
+        if self.is_in_group(MASTERS) || !self.is_in_group(NODES) { None } else { self.name.strip_prefix(NODE_PREFIX) }
     }
 
     pub(crate) fn is_master(&self) -> bool {
-        self.belongs(MASTERS)
+        self.is_in_group(MASTERS)
     }
 
     /// Returns whether the user may read `/metrics`.
     pub(crate) fn can_scrape(&self) -> bool {
-        self.is_master() || self.belongs(MONITORING)
+        self.is_master() || self.is_in_group(MONITORING)
     }
 
     /// Returns whether the user is a server that is joining the cluster.
     pub(crate) fn is_joining(&self) -> bool {
-        self.belongs(JOINING)
+        self.is_in_group(JOINING)
     }
 
     /// Returns the `Forbidden` error for a request.
-    pub(crate) fn refusal(&self, what: &Attributes<'_>, why: &str) -> Failure {
-        let qualified =
-            if what.group.is_empty() { what.resource.to_owned() } else { format!("{}.{}", what.resource, what.group) };
-        let name = if what.name.is_empty() { String::new() } else { format!(" \"{}\"", what.name) };
-        let resource =
-            if what.sub.is_empty() { what.resource.into() } else { format!("{}/{}", what.resource, what.sub) };
-        let place = if what.namespace.is_empty() {
+    pub(crate) fn forbidden(&self, attrs: &Attributes<'_>, reason: &str) -> Failure {
+        let qualified = if attrs.group.is_empty() {
+            attrs.resource.to_owned()
+        } else {
+            format!("{}.{}", attrs.resource, attrs.group)
+        };
+        let name = if attrs.name.is_empty() { String::new() } else { format!(" \"{}\"", attrs.name) };
+        let resource = if attrs.subresource.is_empty() {
+            attrs.resource.into()
+        } else {
+            format!("{}/{}", attrs.resource, attrs.subresource)
+        };
+        let scope = if attrs.namespace.is_empty() {
             "at the cluster scope".to_owned()
         } else {
-            format!("in the namespace \"{}\"", what.namespace)
+            format!("in the namespace \"{}\"", attrs.namespace)
         };
-        let why = if why.is_empty() { String::new() } else { format!(": {why}") };
+        let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
         Failure::forbidden(format!(
-            "{qualified}{name} is forbidden: User \"{}\" cannot {} resource \"{resource}\" in API group \"{}\" {place}{why}",
-            self.name, what.verb, what.group
+            "{qualified}{name} is forbidden: User \"{}\" cannot {} resource \"{resource}\" in API group \"{}\" {scope}{reason}",
+            self.name, attrs.verb, attrs.group
         ))
     }
 }
@@ -162,11 +168,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_agents_are_named_and_in_their_group() {
+    fn a_node_agent_needs_both_name_and_group() {
         let named = |user: User| user.node().map(str::to_owned);
         assert_eq!(named(User::new("system:node:n1", &[NODES])), Some("n1".into()));
         assert_eq!(named(User::new("system:node:n1", &[])), None, "the group counts too");
-        assert_eq!(named(User::new("system:node:n1", &[NODES, MASTERS])), None, "who may do everything is no node");
+        assert_eq!(named(User::new("system:node:n1", &[NODES, MASTERS])), None, "an administrator is not a node");
     }
 
     #[test]

@@ -23,19 +23,19 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
 /// Timeout for connecting.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between pings on an idle connection.
-const PING: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of consecutive failed requests after which the client switches to another server.
-const UNWELL: usize = 2;
+const FAILOVER_THRESHOLD: usize = 2;
 /// Minimum age of a connection before the client switches servers. If no server is healthy,
 /// switching does not help and ends all watches.
 const MIN_CONNECTION_AGE: Duration = Duration::from_secs(1);
 
 /// An established connection.
-struct Open {
+struct OpenConnection {
     sender: SendRequest<Body>,
-    since: Instant,
+    opened_at: Instant,
     /// Shutting down the socket ends all requests on the connection.
     socket: std::net::TcpStream,
 }
@@ -44,9 +44,9 @@ pub(super) struct Connection {
     pub(super) servers: Servers,
     tls: RwLock<Arc<ClientConfig>>,
     token: Option<HeaderValue>,
-    open: Mutex<Option<Open>>,
+    open: Mutex<Option<OpenConnection>>,
     /// Number of consecutive requests that the server could not serve.
-    unwell: AtomicUsize,
+    failures: AtomicUsize,
 }
 
 impl std::fmt::Debug for Connection {
@@ -55,12 +55,12 @@ impl std::fmt::Debug for Connection {
     }
 }
 
-pub(super) fn broken(error: impl std::fmt::Display) -> ApiError {
+pub(super) fn lost(error: impl std::fmt::Display) -> ApiError {
     ApiError::Unavailable(format!("connection to the server lost: {error}"))
 }
 
 /// Parses host and port of a single `https://HOST:PORT`.
-pub(super) fn address(server: &str) -> Result<Server, ClientError> {
+pub(super) fn parse_address(server: &str) -> Result<Server, ClientError> {
     let bad = || ClientError::Address(server.to_owned());
     let uri: Uri = server.parse().map_err(|_| bad())?;
     if uri.scheme_str() != Some("https") {
@@ -93,11 +93,11 @@ pub(super) fn tls(roots: RootCertStore, identity: Option<&Identity>) -> Result<C
 impl Connection {
     pub(super) fn new(config: &RemoteConfig) -> Result<Self, ClientError> {
         let roots = pki::roots(&config.authority).map_err(|e| ClientError::Tls(e.to_string()))?;
-        Self::with(&config.server, tls(roots, config.identity.as_ref())?, config.token.as_deref())
+        Self::with_tls(&config.server, tls(roots, config.identity.as_ref())?, config.token.as_deref())
     }
 
-    pub(super) fn with(server: &str, tls: ClientConfig, token: Option<&str>) -> Result<Self, ClientError> {
-        let servers = Servers::read(server)?;
+    pub(super) fn with_tls(server: &str, tls: ClientConfig, token: Option<&str>) -> Result<Self, ClientError> {
+        let servers = Servers::parse(server)?;
         let token = match token {
             None => None,
             Some(token) => {
@@ -109,11 +109,11 @@ impl Connection {
             }
         };
         let tls = RwLock::new(Arc::new(tls));
-        Ok(Connection { servers, tls, token, open: Mutex::new(None), unwell: AtomicUsize::new(0) })
+        Ok(Connection { servers, tls, token, open: Mutex::new(None), failures: AtomicUsize::new(0) })
     }
 
     /// Uses this TLS configuration for new connections. An established connection stays open.
-    pub(super) fn replace(&self, tls: ClientConfig) {
+    pub(super) fn set_tls(&self, tls: ClientConfig) {
         *self.tls.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(tls);
     }
 
@@ -128,42 +128,42 @@ impl Connection {
             request.headers_mut().insert(header::AUTHORIZATION, token.clone());
         }
         let mut sender = self.sender().await?;
-        sender.send_request(request).await.map_err(broken)
+        sender.send_request(request).await.map_err(lost)
     }
 
     /// Records whether a server could serve a request. After repeated failures, such as on a
     /// partitioned server, the client switches to the next server if there is one. Requests on the
     /// old connection end. So do watches, which would deliver only stale data.
-    pub(super) async fn heard(&self, server: &Authority, served: bool) {
+    pub(super) async fn record_result(&self, server: &Authority, served: bool) {
         if served {
-            self.unwell.store(0, Ordering::Relaxed);
+            self.failures.store(0, Ordering::Relaxed);
             return;
         }
-        if self.unwell.fetch_add(1, Ordering::Relaxed) + 1 < UNWELL {
+        if self.failures.fetch_add(1, Ordering::Relaxed) + 1 < FAILOVER_THRESHOLD {
             return;
         }
         let mut open = self.open.lock().await;
-        if self.servers.asked() == *server {
-            self.change_server(&mut open);
+        if self.servers.current() == *server {
+            self.switch_server(&mut open);
         }
     }
 
     /// Switches from the current server to the next one, if there is one.
-    pub(super) async fn leave(&self) {
+    pub(super) async fn fail_over(&self) {
         // Another task holds the lock while it connects to another server.
         if let Ok(mut open) = self.open.try_lock() {
-            self.change_server(&mut open);
+            self.switch_server(&mut open);
         }
     }
 
-    fn change_server(&self, open: &mut Option<Open>) {
-        if let [(server, _), (next, _), ..] = &self.servers.in_turn()[..]
-            && let Some(left) = open.take_if(|open| open.since.elapsed() > MIN_CONNECTION_AGE)
+    fn switch_server(&self, open: &mut Option<OpenConnection>) {
+        if let [(server, _), (next, _), ..] = &self.servers.failover_order()[..]
+            && let Some(old) = open.take_if(|open| open.opened_at.elapsed() > MIN_CONNECTION_AGE)
         {
             // A failed shutdown means that the connection is already broken.
-            let _broken = left.socket.shutdown(Shutdown::Both);
-            self.unwell.store(0, Ordering::Relaxed);
-            self.servers.ask(next);
+            let _broken = old.socket.shutdown(Shutdown::Both);
+            self.failures.store(0, Ordering::Relaxed);
+            self.servers.set_current(next);
             tracing::warn!(%server, %next, "the server is unavailable: switching to another one");
         }
     }
@@ -178,59 +178,64 @@ impl Connection {
         if let Some(open) = open.as_ref().filter(|open| !open.sender.is_closed()) {
             return Ok(open.sender.clone());
         }
-        let mut failed = Vec::new();
-        for server in &self.servers.in_turn() {
-            let late = || ApiError::Unavailable(format!("{} did not respond within {} s", server.0, CONNECT.as_secs()));
-            match tokio::time::timeout(CONNECT, self.connect(server)).await.unwrap_or_else(|_| Err(late())) {
+        let mut errors = Vec::new();
+        for server in &self.servers.failover_order() {
+            let timed_out = || {
+                ApiError::Unavailable(format!("{} did not respond within {} s", server.0, CONNECT_TIMEOUT.as_secs()))
+            };
+            match tokio::time::timeout(CONNECT_TIMEOUT, self.connect(server)).await.unwrap_or_else(|_| Err(timed_out()))
+            {
                 Ok(connected) => {
-                    self.servers.ask(&server.0);
+                    self.servers.set_current(&server.0);
                     return Ok(open.insert(connected).sender.clone());
                 }
-                Err(error) => failed.push(error.to_string()),
+                Err(error) => errors.push(error.to_string()),
             }
         }
-        Err(ApiError::Unavailable(failed.join("; ")))
+        Err(ApiError::Unavailable(errors.join("; ")))
     }
 
-    async fn connect(&self, (authority, name): &Server) -> Result<Open, ApiError> {
-        let away = |e: &dyn std::fmt::Display| ApiError::Unavailable(unreachable(authority.as_ref(), &e.to_string()));
+    async fn connect(&self, (authority, name): &Server) -> Result<OpenConnection, ApiError> {
+        let fail = |e: &dyn std::fmt::Display| {
+            ApiError::Unavailable(connect_error_message(authority.as_ref(), &e.to_string()))
+        };
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-        let stream = TcpStream::connect((host, authority.port_u16().unwrap_or(443))).await.map_err(|e| away(&e))?;
-        stream.set_nodelay(true).map_err(|e| away(&e))?;
-        let stream = stream.into_std().map_err(|e| away(&e))?;
-        let socket = stream.try_clone().map_err(|e| away(&e))?;
-        let stream = TcpStream::from_std(stream).map_err(|e| away(&e))?;
+        let stream = TcpStream::connect((host, authority.port_u16().unwrap_or(443))).await.map_err(|e| fail(&e))?;
+        stream.set_nodelay(true).map_err(|e| fail(&e))?;
+        let stream = stream.into_std().map_err(|e| fail(&e))?;
+        let socket = stream.try_clone().map_err(|e| fail(&e))?;
+        let stream = TcpStream::from_std(stream).map_err(|e| fail(&e))?;
         let tls = self.tls.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let stream = TlsConnector::from(tls).connect(name.clone(), stream).await.map_err(|e| away(&e))?;
+        let stream = TlsConnector::from(tls).connect(name.clone(), stream).await.map_err(|e| fail(&e))?;
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
-            .keep_alive_interval(PING)
-            .keep_alive_timeout(PING)
+            .keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_INTERVAL)
             .adaptive_window(true)
             .handshake(TokioIo::new(stream))
             .await
-            .map_err(|e| away(&e))?;
+            .map_err(|e| fail(&e))?;
         tokio::spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "connection to the API lost");
             }
         });
-        Ok(Open { sender, since: Instant::now(), socket })
+        Ok(OpenConnection { sender, opened_at: Instant::now(), socket })
     }
 }
 
 /// Returns the error message for a failed connection. For deliberate rejections during the
 /// handshake, it drops the prefix that the TLS library adds.
-fn unreachable(server: &str, why: &str) -> String {
-    match why.strip_prefix("unexpected error: ") {
-        Some(refusal) => format!("{server}: {refusal}"),
-        None if why.contains("BadSignature") || why.contains("UnknownIssuer") => {
-            format!("{server} belongs to another cluster: its certificate is not signed by the expected CA ({why})")
+fn connect_error_message(server: &str, reason: &str) -> String {
+    match reason.strip_prefix("unexpected error: ") {
+        Some(rejection) => format!("{server}: {rejection}"),
+        None if reason.contains("BadSignature") || reason.contains("UnknownIssuer") => {
+            format!("{server} belongs to another cluster: its certificate is not signed by the expected CA ({reason})")
         }
-        None if why.contains("not valid for name") => format!(
+        None if reason.contains("not valid for name") => format!(
             "{server}: the server's certificate is not valid for this address: start the server with --advertise-address and \
-                the address that other hosts use, or connect to an address in the certificate ({why})"
+                the address that other hosts use, or connect to an address in the certificate ({reason})"
         ),
-        None => format!("cannot reach {server}: {why}"),
+        None => format!("cannot reach {server}: {reason}"),
     }
 }

@@ -24,14 +24,14 @@ use steersman_domain::{Key, Kind};
 /// Certificate verifier that trusts servers of the CA with a given fingerprint. The server sends
 /// the CA certificate after its own.
 #[derive(Debug)]
-struct ByFingerprint {
+struct FingerprintVerifier {
     fingerprint: String,
     provider: Arc<CryptoProvider>,
 }
 
-impl ByFingerprint {
-    fn authority(&self, shown: &[CertificateDer<'_>]) -> Result<Arc<WebPkiServerVerifier>, rustls::Error> {
-        let authority = shown.iter().find(|c| fingerprint_of(c) == self.fingerprint).ok_or_else(|| {
+impl FingerprintVerifier {
+    fn ca_verifier(&self, chain: &[CertificateDer<'_>]) -> Result<Arc<WebPkiServerVerifier>, rustls::Error> {
+        let authority = chain.iter().find(|c| fingerprint_of(c) == self.fingerprint).ok_or_else(|| {
             rustls::Error::General("the server belongs to another cluster than the token: the CA differs".into())
         })?;
         let mut roots = RootCertStore::empty();
@@ -42,7 +42,7 @@ impl ByFingerprint {
     }
 }
 
-impl ServerCertVerifier for ByFingerprint {
+impl ServerCertVerifier for FingerprintVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -51,7 +51,7 @@ impl ServerCertVerifier for ByFingerprint {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        self.authority(intermediates)?.verify_server_cert(end_entity, &[], server_name, ocsp_response, now)
+        self.ca_verifier(intermediates)?.verify_server_cert(end_entity, &[], server_name, ocsp_response, now)
     }
 
     fn verify_tls12_signature(
@@ -84,7 +84,7 @@ impl ServerCertVerifier for ByFingerprint {
 /// `Unreachable` if the server cannot be reached or belongs to another cluster. `Refused` if the
 /// token is wrong, used or expired, or if the name is taken.
 pub async fn join_cluster(server: &str, token: &JoinToken, node: &str) -> Result<RemoteConfig, ClientError> {
-    exchange(server, token, ("node", node)).await.map(|(config, _)| config)
+    redeem_token(server, token, ("node", node)).await.map(|(config, _)| config)
 }
 
 /// Exchanges a join token for the configuration that all servers share, and for the ID of the new
@@ -93,27 +93,27 @@ pub async fn join_cluster(server: &str, token: &JoinToken, node: &str) -> Result
 /// # Errors
 /// As [`join_cluster`], and if the cluster's servers do not replicate their store.
 pub async fn join_servers(server: &str, token: &JoinToken, name: &str) -> Result<(u64, JoinBundle), ClientError> {
-    let (config, answer) = exchange(server, token, ("server", name)).await?;
-    let unreadable = |what: &str| {
+    let (config, reply) = redeem_token(server, token, ("server", name)).await?;
+    let missing = |field: &str| {
         ClientError::Refused(format!(
-            "the server's response has no {what}: check that client and server \
+            "the server's response has no {field}: check that client and server \
             have the same version"
         ))
     };
-    let id = answer["id"].as_u64().ok_or_else(|| unreadable("server ID"))?;
+    let id = reply["id"].as_u64().ok_or_else(|| missing("server ID"))?;
     let client = RemoteClient::new(&config)?;
     let (path, key) = ("/apis/steersman.io/v1/inheritance", Key::cluster(Kind::Node, ""));
-    let inherited = client.exchange(Method::GET, path, Bytes::new(), &key).await;
-    let inherited = inherited.map_err(|error| match error {
-        ApiError::Unavailable(why) => ClientError::Unreachable(why),
+    let body = client.exchange(Method::GET, path, Bytes::new(), &key).await;
+    let body = body.map_err(|error| match error {
+        ApiError::Unavailable(reason) => ClientError::Unreachable(reason),
         other => ClientError::Refused(other.to_string()),
     })?;
-    let inheritance = serde_json::from_slice(&inherited).map_err(|_| unreadable("keys"))?;
-    Ok((id, inheritance))
+    let bundle = serde_json::from_slice(&body).map_err(|_| missing("keys"))?;
+    Ok((id, bundle))
 }
 
 /// Sends a join token with a certificate signing request to a server that the token trusts.
-async fn exchange(
+async fn redeem_token(
     server: &str,
     token: &JoinToken,
     (field, name): (&str, &str),
@@ -121,9 +121,9 @@ async fn exchange(
     let fail = |e: &dyn std::fmt::Display| ClientError::Tls(e.to_string());
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut tls = connection::tls(RootCertStore::empty(), None)?;
-    let verifier = ByFingerprint { fingerprint: token.fingerprint.clone(), provider };
+    let verifier = FingerprintVerifier { fingerprint: token.fingerprint.clone(), provider };
     tls.dangerous().set_certificate_verifier(Arc::new(verifier));
-    let connection = Connection::with(server, tls, None)?;
+    let connection = Connection::with_tls(server, tls, None)?;
     let key = generate_key().map_err(|e| fail(&e))?;
     let request = CertificateParams::default().serialize_request(&key).map_err(|e| fail(&e))?;
     let body = json!({"token": format!("{}.{}", token.id, token.secret), field: name,
@@ -137,13 +137,13 @@ async fn exchange(
     let response = connection.send(request).await.map_err(|e| ClientError::Unreachable(e.to_string()))?;
     let code = response.status();
     let bytes = response.into_body().collect().await.map_err(|e| ClientError::Unreachable(e.to_string()))?.to_bytes();
-    let answer: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    let reply: Value = serde_json::from_slice(&bytes).unwrap_or_default();
     if !code.is_success() {
         let message =
-            answer["message"].as_str().map_or_else(|| format!("the server responded with {code}"), str::to_owned);
+            reply["message"].as_str().map_or_else(|| format!("the server responded with {code}"), str::to_owned);
         return Err(ClientError::Refused(message));
     }
-    let text = |field: &str| answer[field].as_str().unwrap_or_default().to_owned();
+    let text = |field: &str| reply[field].as_str().unwrap_or_default().to_owned();
     let identity = Identity { certificate: text("certificate"), key: key.serialize_pem() };
     let config = RemoteConfig {
         server: server.to_owned(),
@@ -151,5 +151,5 @@ async fn exchange(
         identity: Some(identity),
         token: None,
     };
-    Ok((config, answer))
+    Ok((config, reply))
 }

@@ -121,33 +121,33 @@ impl RemoteClient {
 
     /// Sends a request and returns the response body, or an error for a failure status.
     async fn exchange(&self, method: Method, path: &str, body: Bytes, key: &Key) -> Result<Bytes, ApiError> {
-        let (code, answer) = self.ask(self.request(method, path, Body::whole(body))?, REQUEST_TIMEOUT).await?;
-        if code.is_success() { Ok(answer) } else { Err(status::error(code, &answer, key)) }
+        let (code, bytes) = self.round_trip(self.request(method, path, Body::whole(body))?, REQUEST_TIMEOUT).await?;
+        if code.is_success() { Ok(bytes) } else { Err(status::error(code, &bytes, key)) }
     }
 
     /// Sends a request and returns its status and whole response body.
-    async fn ask(&self, request: Request<Body>, patience: Duration) -> Result<(StatusCode, Bytes), ApiError> {
+    async fn round_trip(&self, request: Request<Body>, timeout: Duration) -> Result<(StatusCode, Bytes), ApiError> {
         let exchange = async {
             let response = self.0.send(request).await?;
             let code = response.status();
-            let answer = response.into_body().collect().await.map_err(connection::broken)?;
-            Ok((code, answer.to_bytes()))
+            let result = response.into_body().collect().await.map_err(connection::lost)?;
+            Ok((code, result.to_bytes()))
         };
-        let late = || ApiError::Unavailable(format!("the server did not respond within {} s", patience.as_secs()));
-        let server = self.0.servers.asked();
-        let answer = tokio::time::timeout(patience, exchange).await.unwrap_or_else(|_| Err(late()));
+        let timed_out = || ApiError::Unavailable(format!("the server did not respond within {} s", timeout.as_secs()));
+        let server = self.0.servers.current();
+        let result = tokio::time::timeout(timeout, exchange).await.unwrap_or_else(|_| Err(timed_out()));
         let served =
-            answer.as_ref().is_ok_and(|(code, _)| !code.is_server_error() || *code == StatusCode::NOT_IMPLEMENTED);
-        self.0.heard(&server, served).await;
-        answer
+            result.as_ref().is_ok_and(|(code, _)| !code.is_server_error() || *code == StatusCode::NOT_IMPLEMENTED);
+        self.0.record_result(&server, served).await;
+        result
     }
 
-    async fn perform(&self, write: Write, options: &WriteOptions) -> Result<Arc<Stored>, ApiError> {
+    async fn write_one(&self, write: Write, options: &WriteOptions) -> Result<Arc<Stored>, ApiError> {
         match write {
             Write::Create(object) => {
                 let key = paths::key_of(&object);
                 let path = format!("{}?{}", paths::collection(key.kind, &key.namespace), paths::options(options));
-                stored(&key, &self.send_idempotent((Method::POST, &path), object.encode(), &key, options).await?)
+                decode_stored(&key, &self.send_idempotent((Method::POST, &path), object.encode(), &key, options).await?)
             }
             Write::Update(object, part) => {
                 let key = paths::key_of(&object);
@@ -160,17 +160,23 @@ impl RemoteClient {
                 if key.kind == Kind::Lease {
                     // Lease renewals are not retried: if a response is lost, the next renewal
                     // follows soon.
-                    return stored(&key, &self.exchange(Method::PUT, &path, object.encode().into(), &key).await?);
+                    return decode_stored(
+                        &key,
+                        &self.exchange(Method::PUT, &path, object.encode().into(), &key).await?,
+                    );
                 }
-                stored(&key, &self.send_idempotent((Method::PUT, &path), object.encode(), &key, options).await?)
+                decode_stored(&key, &self.send_idempotent((Method::PUT, &path), object.encode(), &key, options).await?)
             }
-            Write::Delete(key, how) => {
-                let body = delete_body(&how, options.dry_run).to_string();
-                stored(&key, &self.send_idempotent((Method::DELETE, &paths::object(&key)), body, &key, options).await?)
+            Write::Delete(key, delete) => {
+                let body = delete_body(&delete, options.dry_run).to_string();
+                decode_stored(
+                    &key,
+                    &self.send_idempotent((Method::DELETE, &paths::object(&key)), body, &key, options).await?,
+                )
             }
-            Write::Evict(key, how) => {
+            Write::Evict(key, delete) => {
                 let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": key.name, "namespace": key.namespace},
-                    "deleteOptions": delete_body(&how, options.dry_run)});
+                    "deleteOptions": delete_body(&delete, options.dry_run)});
                 let path = format!("{}/eviction?{}", paths::object(&key), paths::options(options));
                 let before = self.get(&key).await?;
                 self.send_idempotent((Method::POST, &path), body.to_string(), &key, options).await?;
@@ -178,9 +184,9 @@ impl RemoteClient {
                 Ok(self.get(&key).await.unwrap_or(before))
             }
             Write::Replace(..) => {
-                let only = "replacing an object is possible only inside the server process: over the network, delete and \
+                let message = "replacing an object is possible only inside the server process: over the network, delete and \
                         create it";
-                Err(ApiError::NotSupported(only.into()))
+                Err(ApiError::NotSupported(message.into()))
             }
             Write::Bind { pod, uid, node } => {
                 let body = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name, "uid": uid},
@@ -196,14 +202,14 @@ impl RemoteClient {
     ///
     /// # Errors
     /// `Forbidden` if the client is not this node, `Unavailable` if the server cannot be reached.
-    pub async fn deliver_metrics(&self, node: &str, record: &MetricsSnapshot) -> Result<(), ApiError> {
+    pub async fn deliver_metrics(&self, node: &str, snapshot: &MetricsSnapshot) -> Result<(), ApiError> {
         let path = format!("/apis/steersman.io/v1/nodes/{node}/metrics");
-        let body = serde_json::to_vec(record).expect("a record has only strings and numbers");
+        let body = serde_json::to_vec(snapshot).expect("a snapshot has only strings and numbers");
         self.exchange(Method::POST, &path, body.into(), &Key::cluster(Kind::Node, node)).await.map(drop)
     }
 
     /// Sends an encryption key to the server, which stores it.
-    pub(crate) async fn give_key(&self, key: &str) -> Result<(), ApiError> {
+    pub(crate) async fn send_key(&self, key: &str) -> Result<(), ApiError> {
         let (path, body) = ("/apis/steersman.io/v1/encryptionkeys", json!({"key": key}).to_string());
         self.exchange(Method::POST, path, body.into(), &Key::cluster(Kind::Secret, "")).await.map(drop)
     }
@@ -217,15 +223,15 @@ impl RemoteClient {
             Ok(response) => return ApiError::Unavailable(format!("the server accepts no logs: {}", response.status())),
             Err(error) => return error,
         };
-        let mut read = BytesMut::new();
+        let mut buffer = BytesMut::new();
         loop {
             match body.frame().await {
                 None => return ApiError::Unavailable("the server closed the stream of log requests".into()),
-                Some(Err(error)) => return connection::broken(error),
-                Some(Ok(frame)) => read.extend_from_slice(frame.data_ref().map_or(&[], |d| d)),
+                Some(Err(error)) => return connection::lost(error),
+                Some(Ok(frame)) => buffer.extend_from_slice(frame.data_ref().map_or(&[], |d| d)),
             }
-            while let Some(end) = read.iter().position(|b| *b == b'\n') {
-                let line = read.split_to(end + 1);
+            while let Some(end) = buffer.iter().position(|b| *b == b'\n') {
+                let line = buffer.split_to(end + 1);
                 let (client, source, node, path) = (self.clone(), source.clone(), node.to_owned(), path.clone());
                 tokio::spawn(async move { client.serve_log_request(&line, &*source, &node, &path).await });
             }
@@ -233,7 +239,7 @@ impl RemoteClient {
     }
 
     /// Opens a request with a bidirectional stream: both sides write their bodies at any time.
-    pub(crate) async fn converse(&self, path: &str, body: Body) -> Result<Body, ApiError> {
+    pub(crate) async fn open_stream(&self, path: &str, body: Body) -> Result<Body, ApiError> {
         let response = self.send(Method::POST, path, body).await?;
         match response.status() {
             StatusCode::OK => Ok(response.into_body().into()),
@@ -262,39 +268,39 @@ impl RemoteClient {
 fn log_body(log: Box<dyn LogStream>) -> Body {
     Body::stream(stream::unfold(log, |mut log| async move {
         match log.next().await {
-            Ok(Some(piece)) => Some((Ok(piece), log)),
+            Ok(Some(chunk)) => Some((Ok(chunk), log)),
             Ok(None) => None,
             Err(error) => Some((Err(error.into()), log)),
         }
     }))
 }
 
-fn delete_body(how: &DeleteOptions, dry_run: bool) -> Value {
+fn delete_body(delete: &DeleteOptions, dry_run: bool) -> Value {
     let mut body = json!({"kind": "DeleteOptions", "apiVersion": "v1"});
-    if let Some(secs) = how.grace_period_seconds {
+    if let Some(secs) = delete.grace_period_seconds {
         body["gracePeriodSeconds"] = json!(secs);
     }
-    if let Some(policy) = how.propagation {
+    if let Some(policy) = delete.propagation {
         body["propagationPolicy"] = json!(match policy {
             Propagation::Background => "Background",
             Propagation::Foreground => "Foreground",
             Propagation::Orphan => "Orphan",
         });
     }
-    if let Some(uid) = &how.uid {
+    if let Some(uid) = &delete.uid {
         body["preconditions"]["uid"] = json!(uid);
     }
-    if let Some(revision) = how.resource_version {
+    if let Some(revision) = delete.resource_version {
         body["preconditions"]["resourceVersion"] = json!(revision);
     }
-    if how.dry_run || dry_run {
+    if delete.dry_run || dry_run {
         body["dryRun"] = json!(["All"]);
     }
     body
 }
 
 /// Decodes an object from a response.
-fn stored(key: &Key, json: &[u8]) -> Result<Arc<Stored>, ApiError> {
+fn decode_stored(key: &Key, json: &[u8]) -> Result<Arc<Stored>, ApiError> {
     let object = Object::decode(key.kind, json)
         .map_err(|e| ApiError::Unavailable(format!("the server's response is not a {}: {e}", key.kind)))?;
     let revision = object.meta().resource_version;
@@ -318,11 +324,11 @@ struct ListMeta {
 #[async_trait::async_trait]
 impl Client for RemoteClient {
     async fn leave_server(&self) {
-        self.0.leave().await;
+        self.0.fail_over().await;
     }
 
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
-        stored(key, &self.exchange(Method::GET, &paths::object(key), Bytes::new(), key).await?)
+        decode_stored(key, &self.exchange(Method::GET, &paths::object(key), Bytes::new(), key).await?)
     }
 
     async fn list(&self, selection: &Selection) -> Result<ListPage, ApiError> {
@@ -331,7 +337,8 @@ impl Client for RemoteClient {
         let bytes = self.exchange(Method::GET, &path, Bytes::new(), &key).await?;
         let list: List<'_> = serde_json::from_slice(&bytes)
             .map_err(|e| ApiError::Unavailable(format!("the server's response is not a list: {e}")))?;
-        let items: Result<_, ApiError> = list.items.iter().map(|raw| stored(&key, raw.get().as_bytes())).collect();
+        let items: Result<_, ApiError> =
+            list.items.iter().map(|raw| decode_stored(&key, raw.get().as_bytes())).collect();
         Ok(ListPage { items: items?, revision: list.metadata.resource_version, remaining: 0 })
     }
 
@@ -339,38 +346,38 @@ impl Client for RemoteClient {
         let (kind, path) = paths::selection(selection)?;
         let query = format!("watch=1&allowWatchBookmarks=true&resourceVersion={after}");
         let path = if path.contains('?') { format!("{path}&{query}") } else { format!("{path}?{query}") };
-        let begin = async {
+        let open = async {
             let response = self.send(Method::GET, &path, Body::empty()).await?;
             let code = response.status();
             if code == StatusCode::OK {
                 return Ok(response.into_body());
             }
-            let bytes = response.into_body().collect().await.map_err(connection::broken)?.to_bytes();
+            let bytes = response.into_body().collect().await.map_err(connection::lost)?.to_bytes();
             Err(status::error(code, &bytes, &Key::new(kind, "", "")))
         };
-        let late =
+        let timed_out =
             || ApiError::Unavailable(format!("the server did not respond within {} s", REQUEST_TIMEOUT.as_secs()));
-        let body = tokio::time::timeout(REQUEST_TIMEOUT, begin).await.unwrap_or_else(|_| Err(late()))?;
+        let body = tokio::time::timeout(REQUEST_TIMEOUT, open).await.unwrap_or_else(|_| Err(timed_out()))?;
         Ok(Box::new(watch::RemoteWatch::new(kind, body, after)))
     }
 
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
         if options.atomic {
-            let only = "atomic writes are possible only inside the server process: over the network, send the writes one by \
+            let message = "atomic writes are possible only inside the server process: over the network, send the writes one by \
                     one";
-            return writes.iter().map(|_| Err(ApiError::NotSupported(only.into()))).collect();
+            return writes.iter().map(|_| Err(ApiError::NotSupported(message.into()))).collect();
         }
-        let mut answers = Vec::with_capacity(writes.len());
-        let (mut wave, mut touched) = (Vec::new(), BTreeSet::new());
+        let mut results = Vec::with_capacity(writes.len());
+        let (mut batch, mut touched) = (Vec::new(), BTreeSet::new());
         for write in writes {
             // Writes to different objects run concurrently. Writes to the same object run in order.
             if !touched.insert(paths::key_of_write(&write)) {
-                answers.extend(join_all(std::mem::take(&mut wave)).await);
+                results.extend(join_all(std::mem::take(&mut batch)).await);
                 touched = BTreeSet::from([paths::key_of_write(&write)]);
             }
-            wave.push(self.perform(write, options));
+            batch.push(self.write_one(write, options));
         }
-        answers.extend(join_all(wave).await);
-        answers
+        results.extend(join_all(batch).await);
+        results
     }
 }

@@ -28,8 +28,8 @@ fn escaped(text: &str) -> impl std::fmt::Display + '_ {
 pub(super) fn collection(kind: Kind, namespace: &str) -> String {
     let info = kind.info();
     let root = if info.group.is_empty() { "/api" } else { "/apis" };
-    let place = if namespace.is_empty() { String::new() } else { format!("/namespaces/{}", escaped(namespace)) };
-    format!("{root}/{}{place}/{}", info.api_version, info.plural)
+    let scope = if namespace.is_empty() { String::new() } else { format!("/namespaces/{}", escaped(namespace)) };
+    format!("{root}/{}{scope}/{}", info.api_version, info.plural)
 }
 
 pub(super) fn object(key: &Key) -> String {
@@ -79,8 +79,8 @@ fn labels(selector: &Selector) -> String {
             Requirement::NotIn(key, values) => format!("{key} notin ({})", join(values)),
             Requirement::Exists(key) => key.to_string(),
             Requirement::NotExists(key) => format!("!{key}"),
-            Requirement::Gt(key, than) => format!("{key}>{than}"),
-            Requirement::Lt(key, than) => format!("{key}<{than}"),
+            Requirement::Gt(key, bound) => format!("{key}>{bound}"),
+            Requirement::Lt(key, bound) => format!("{key}<{bound}"),
         })
         .collect();
     parts.join(",")
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn selectors_survive_the_way() {
+    fn selectors_round_trip() {
         let text = "a in (b,c),d notin (e),f,!g,h>1,i<2";
         let selector = Selector::parse(text).expect("parses");
         assert_eq!(labels(&selector), text);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_have_their_addresses() {
+    fn keys_map_to_url_paths() {
         assert_eq!(object(&Key::new(Kind::Deployment, "d", "a.b")), "/apis/apps/v1/namespaces/d/deployments/a%2Eb");
         assert_eq!(collection(Kind::Node, ""), "/api/v1/nodes");
     }

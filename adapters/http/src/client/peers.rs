@@ -27,7 +27,7 @@ impl std::fmt::Debug for Peers {
 }
 
 /// Returns the client certificate for requests to other servers.
-fn shown(authority: &Authority) -> Result<Identity, PkiError> {
+fn client_identity(authority: &Authority) -> Result<Identity, PkiError> {
     authority.client("steersman-server", "system:masters")
 }
 
@@ -37,7 +37,7 @@ impl Peers {
     /// # Errors
     /// If no certificate can be issued.
     pub fn new(consensus: Arc<dyn Consensus>, authority: &Authority) -> Result<Self, PkiError> {
-        let identity = Mutex::new(shown(authority)?);
+        let identity = Mutex::new(client_identity(authority)?);
         let authority = authority.certificate().to_owned();
         Ok(Peers { consensus, authority, identity, clients: Mutex::default() })
     }
@@ -48,7 +48,7 @@ impl Peers {
     /// # Errors
     /// If no certificate can be issued. The old one then stays in use.
     pub fn renew_certificate(&self, authority: &Authority) -> Result<String, PkiError> {
-        let identity = shown(authority)?;
+        let identity = client_identity(authority)?;
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         // Clients are recreated on demand. Requests in flight finish with the old ones.
         clients.clear();
@@ -76,23 +76,23 @@ impl Peers {
     /// # Errors
     /// [`ApiError::Unavailable`] if there is no leader.
     pub fn leader(&self) -> Result<Option<RemoteClient>, ApiError> {
-        let known = self.consensus.leadership();
-        match known.leader {
-            _ if known.is_self => Ok(None),
+        let leadership = self.consensus.leadership();
+        match leadership.leader {
+            _ if leadership.is_self => Ok(None),
             Some(leader) => self.client(&leader).map(Some),
             None => Err(ApiError::Unavailable("no leader elected: retry in a few seconds".into())),
         }
     }
 
     /// Returns all members except this server.
-    async fn members(&self) -> Vec<Member> {
-        let own = self.consensus.state().await.member;
-        self.consensus.members().await.into_iter().filter(|member| member.name != own).collect()
+    async fn other_members(&self) -> Vec<Member> {
+        let self_name = self.consensus.state().await.member;
+        self.consensus.members().await.into_iter().filter(|member| member.name != self_name).collect()
     }
 
     /// Returns clients for all other members that have an API address.
     pub(crate) async fn others(&self) -> Vec<RemoteClient> {
-        let members = self.members().await;
+        let members = self.other_members().await;
         let others = members.iter().filter(|member| !member.address.is_empty());
         others.filter_map(|member| self.client(member).ok()).collect()
     }
@@ -102,16 +102,16 @@ impl Peers {
     /// # Errors
     /// The server that failed and its error. Other servers may already have the key.
     pub async fn give_key(&self, key: &str) -> Result<(), ApiError> {
-        for member in self.members().await {
-            let given = async {
+        for member in self.other_members().await {
+            let sent = async {
                 if member.address.is_empty() {
                     return Err(ApiError::Unavailable("it has no API address".into()));
                 }
-                self.client(&member)?.give_key(key).await
+                self.client(&member)?.send_key(key).await
             };
-            let late = |_| Err(ApiError::Unavailable("no response".into()));
-            let given = tokio::time::timeout(KEY_TIMEOUT, given).await.unwrap_or_else(late);
-            given.map_err(|error| {
+            let timed_out = |_| Err(ApiError::Unavailable("no response".into()));
+            let sent = tokio::time::timeout(KEY_TIMEOUT, sent).await.unwrap_or_else(timed_out);
+            sent.map_err(|error| {
                 ApiError::Unavailable(format!("server {} did not store the new encryption key: {error}", member.name))
             })?;
         }

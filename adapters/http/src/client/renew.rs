@@ -30,9 +30,9 @@ impl RemoteClient {
         let request = CertificateParams::default().serialize_request(&key).and_then(|r| r.pem()).map_err(fail)?;
         let body = json!({"csr": request}).to_string();
         let path = "/apis/steersman.io/v1/renew";
-        let answer = self.exchange(Method::POST, path, body.into(), &Key::cluster(Kind::Node, "")).await?;
-        let answer: Value = serde_json::from_slice(&answer).map_err(connection::broken)?;
-        let certificate = answer["certificate"].as_str().unwrap_or_default().to_owned();
+        let response = self.exchange(Method::POST, path, body.into(), &Key::cluster(Kind::Node, "")).await?;
+        let response: Value = serde_json::from_slice(&response).map_err(connection::lost)?;
+        let certificate = response["certificate"].as_str().unwrap_or_default().to_owned();
         if pki::validity(&certificate).is_none() {
             return Err(ApiError::Unavailable("the server's response contains no certificate".into()));
         }
@@ -46,40 +46,40 @@ impl RemoteClient {
     /// If the certificate or its key is invalid. The old certificate then stays in use.
     pub fn show(&self, authority: &str, identity: &Identity) -> Result<(), ClientError> {
         let roots = pki::roots(authority).map_err(|e| ClientError::Tls(e.to_string()))?;
-        self.0.replace(tls(roots, Some(identity))?);
+        self.0.set_tls(tls(roots, Some(identity))?);
         Ok(())
     }
 }
 
 /// Returns when to renew a certificate: after two thirds of its lifetime, minus a random jitter of
 /// up to a tenth. Nodes that joined together thus renew at different times.
-fn due((from, until): (Time, Time), random: u64) -> Time {
-    let life = until.since(from);
-    from.after(life * 2 / 3 - share(life / 10, random))
+fn renewal_time((from, until): (Time, Time), random: u64) -> Time {
+    let lifetime = until.since(from);
+    from.after(lifetime * 2 / 3 - jitter(lifetime / 10, random))
 }
 
 /// Returns a random part of a duration.
-fn share(of: Duration, random: u64) -> Duration {
-    Duration::from_millis(random % u64::try_from(of.as_millis()).unwrap_or(u64::MAX).max(1))
+fn jitter(max: Duration, random: u64) -> Duration {
+    Duration::from_millis(random % u64::try_from(max.as_millis()).unwrap_or(u64::MAX).max(1))
 }
 
 /// Returns the backoff after a number of consecutive failures.
 fn backoff(failures: u32, random: u64) -> Duration {
-    let whole = BACKOFF_RANGE.0.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(BACKOFF_RANGE.1);
-    whole / 2 + share(whole / 2, random)
+    let delay = BACKOFF_RANGE.0.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(BACKOFF_RANGE.1);
+    delay / 2 + jitter(delay / 2, random)
 }
 
 /// Renews a node's certificate whenever it is due, and retries after failures. Runs until it is
-/// cancelled. `keep` stores and installs the new certificate; if it fails, a new one is requested.
+/// cancelled. `install` stores and uses the new certificate; if it fails, a new one is requested.
 pub async fn keep_renewed(
     client: &RemoteClient,
     (clock, entropy): (&dyn Clock, &dyn Entropy),
     mut certificate: String,
-    mut keep: impl FnMut(&Identity) -> Result<(), String> + Send,
+    mut install: impl FnMut(&Identity) -> Result<(), String> + Send,
 ) {
     let mut failures = 0;
-    let Some(mut valid) = pki::validity(&certificate) else { return };
-    let mut next = due(valid, entropy.random());
+    let Some(mut validity) = pki::validity(&certificate) else { return };
+    let mut next = renewal_time(validity, entropy.random());
     loop {
         let wait = next.since(clock.now());
         if !wait.is_zero() {
@@ -87,25 +87,25 @@ pub async fn keep_renewed(
             continue;
         }
         let outcome = match client.renew().await {
-            Ok(identity) => keep(&identity).map(|()| identity),
+            Ok(identity) => install(&identity).map(|()| identity),
             Err(error) => Err(error.to_string()),
         };
         match outcome {
             Ok(identity) => {
                 certificate = identity.certificate;
-                valid = pki::validity(&certificate).unwrap_or(valid);
+                validity = pki::validity(&certificate).unwrap_or(validity);
                 failures = 0;
-                next = due(valid, entropy.random());
-                tracing::info!(until = %valid.1, "node certificate renewed");
+                next = renewal_time(validity, entropy.random());
+                tracing::info!(until = %validity.1, "node certificate renewed");
             }
             Err(error) => {
                 failures += 1;
                 let wait = backoff(failures, entropy.random());
                 next = clock.now().after(wait);
-                if valid.1 > clock.now() {
-                    tracing::warn!(%error, ends = %valid.1, again_in = ?wait, "renewing the node certificate failed");
+                if validity.1 > clock.now() {
+                    tracing::warn!(%error, ends = %validity.1, again_in = ?wait, "renewing the node certificate failed");
                 } else {
-                    tracing::error!(%error, ended = %valid.1, "the node certificate has expired: the node cannot \
+                    tracing::error!(%error, ended = %validity.1, "the node certificate has expired: the node cannot \
                         reconnect");
                 }
             }
@@ -118,18 +118,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificates_are_due_well_before_their_end_and_not_together() {
+    fn renewal_is_jittered_and_well_before_expiry() {
         let (from, until) = (Time::from_secs(1000), Time::from_secs(1000 + 300));
-        assert_eq!(due((from, until), 0), Time::from_secs(1200));
-        let times: Vec<Time> = [3, 70, 29_999, u64::MAX].iter().map(|random| due((from, until), *random)).collect();
+        assert_eq!(renewal_time((from, until), 0), Time::from_secs(1200));
+        let times: Vec<Time> =
+            [3, 70, 29_999, u64::MAX].iter().map(|random| renewal_time((from, until), *random)).collect();
         let early = Time::from_secs(1170);
         assert!(times.iter().all(|time| *time <= Time::from_secs(1200) && *time > early), "{times:?}");
         assert!(times.windows(2).all(|pair| pair[0] != pair[1]), "{times:?}");
-        assert_eq!(due((until, from), 5), until, "a certificate without a life is due at once");
+        assert_eq!(renewal_time((until, from), 5), until, "a certificate without a life is due at once");
     }
 
     #[test]
-    fn failures_are_repeated_ever_more_rarely() {
+    fn retries_back_off_exponentially() {
         let mut last = Duration::ZERO;
         for failures in 1..=10 {
             let wait = backoff(failures, 0);

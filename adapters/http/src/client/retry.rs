@@ -36,35 +36,36 @@ impl RemoteClient {
         key: &Key,
         options: &WriteOptions,
     ) -> Result<Bytes, ApiError> {
-        let (body, mut wish) = (body.into(), options.request.unwrap_or_else(new_idempotency_key));
+        let (body, mut idempotency) = (body.into(), options.request.unwrap_or_else(new_idempotency_key));
         self.0.ready().await?;
-        let (begun, before) = (Instant::now(), wish.told.unwrap_or_default());
-        let until = begun + REQUEST_TIMEOUT;
+        let (started, initial_age) = (Instant::now(), idempotency.told.unwrap_or_default());
+        let deadline = started + REQUEST_TIMEOUT;
         loop {
             let mut request = self.request(method.clone(), path, Body::whole(body.clone()))?;
-            let name = HeaderValue::from_str(&wish.to_string()).expect("the key consists of digits and letters");
-            request.headers_mut().insert(REQUEST, name);
-            let left = until.saturating_duration_since(Instant::now());
-            let why = match self.ask(request, left).await {
-                Ok((code, answer)) if code.is_success() => return Ok(answer),
-                Ok((code, answer)) => {
-                    let error = status::error(code, &answer, key);
+            let value =
+                HeaderValue::from_str(&idempotency.to_string()).expect("the key consists of digits and letters");
+            request.headers_mut().insert(REQUEST, value);
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let reason = match self.round_trip(request, remaining).await {
+                Ok((code, response)) if code.is_success() => return Ok(response),
+                Ok((code, response)) => {
+                    let error = status::error(code, &response, key);
                     // A failed retry does not mean that an earlier attempt failed.
-                    let is_lost = code == StatusCode::GATEWAY_TIMEOUT
-                        || wish.told.is_some() && code == StatusCode::SERVICE_UNAVAILABLE;
-                    if !is_lost {
+                    let outcome_unknown = code == StatusCode::GATEWAY_TIMEOUT
+                        || idempotency.told.is_some() && code == StatusCode::SERVICE_UNAVAILABLE;
+                    if !outcome_unknown {
                         return Err(error);
                     }
                     error
                 }
                 Err(error) => error,
             };
-            if until.saturating_duration_since(Instant::now()) < RETRY_INTERVAL {
-                return Err(ApiError::Late(format!("{why}; the outcome of this write is unknown")));
+            if deadline.saturating_duration_since(Instant::now()) < RETRY_INTERVAL {
+                return Err(ApiError::Late(format!("{reason}; the outcome of this write is unknown")));
             }
-            tracing::debug!(%key, %why, "response lost: retrying the write");
+            tracing::debug!(%key, %reason, "response lost: retrying the write");
             tokio::time::sleep(RETRY_INTERVAL).await;
-            wish.told = Some(before + begun.elapsed());
+            idempotency.told = Some(initial_age + started.elapsed());
         }
     }
 }

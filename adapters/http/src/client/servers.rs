@@ -1,7 +1,7 @@
 //! The servers of a cluster that a client knows, and the one that it currently uses. The list
 //! starts with the configured servers, and the client can discover more.
 
-use super::connection::address;
+use super::connection::parse_address;
 use super::{ClientError, RemoteClient};
 use bytes::Bytes;
 use http::Method;
@@ -27,17 +27,17 @@ pub(super) struct Servers {
 struct KnownServers {
     all: Vec<Server>,
     /// Number of configured servers. They are never removed.
-    named: usize,
+    configured: usize,
     /// Index of the current server.
-    asked: usize,
+    current: usize,
 }
 
 impl Servers {
     /// Parses a comma-separated list.
-    pub(super) fn read(text: &str) -> Result<Self, ClientError> {
-        let all = text.split(',').map(address).collect::<Result<Vec<_>, _>>()?;
+    pub(super) fn parse(text: &str) -> Result<Self, ClientError> {
+        let all = text.split(',').map(parse_address).collect::<Result<Vec<_>, _>>()?;
         let first = all.first().ok_or_else(|| ClientError::Address(text.to_owned()))?.0.clone();
-        Ok(Servers { first, known: RwLock::new(KnownServers { named: all.len(), all, asked: 0 }) })
+        Ok(Servers { first, known: RwLock::new(KnownServers { configured: all.len(), all, current: 0 }) })
     }
 
     fn known(&self) -> RwLockReadGuard<'_, KnownServers> {
@@ -49,35 +49,35 @@ impl Servers {
     }
 
     /// Returns all servers, starting with the current one.
-    pub(super) fn in_turn(&self) -> Vec<Server> {
+    pub(super) fn failover_order(&self) -> Vec<Server> {
         let mut known = self.known().clone();
-        known.all.rotate_left(known.asked);
+        known.all.rotate_left(known.current);
         known.all
     }
 
     /// Returns the current server.
-    pub(super) fn asked(&self) -> Authority {
+    pub(super) fn current(&self) -> Authority {
         let known = self.known();
-        known.all[known.asked].0.clone()
+        known.all[known.current].0.clone()
     }
 
     /// Makes a server the current one.
-    pub(super) fn ask(&self, server: &Authority) {
+    pub(super) fn set_current(&self, server: &Authority) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        known.asked = known.all.iter().position(|(one, _)| one == server).unwrap_or(0);
+        known.current = known.all.iter().position(|(authority, _)| authority == server).unwrap_or(0);
     }
 
     /// Replaces the discovered servers. Configured servers stay. Invalid addresses are skipped.
-    fn learn(&self, servers: &[String]) {
+    fn set_discovered(&self, servers: &[String]) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        let (asked, named) = (known.all[known.asked].0.clone(), known.named);
-        known.all.truncate(named);
-        for server in servers.iter().filter_map(|server| address(server).ok()) {
-            if !known.all.iter().any(|(one, _)| *one == server.0) {
+        let (current, configured) = (known.all[known.current].0.clone(), known.configured);
+        known.all.truncate(configured);
+        for server in servers.iter().filter_map(|server| parse_address(server).ok()) {
+            if !known.all.iter().any(|(authority, _)| *authority == server.0) {
                 known.all.push(server);
             }
         }
-        known.asked = known.all.iter().position(|(one, _)| *one == asked).unwrap_or(0);
+        known.current = known.all.iter().position(|(authority, _)| *authority == current).unwrap_or(0);
     }
 }
 
@@ -90,12 +90,12 @@ impl RemoteClient {
     /// reached.
     pub async fn learn_servers(&self) -> Result<Vec<String>, ApiError> {
         let (path, key) = ("/apis/steersman.io/v1/servers", Key::cluster(Kind::Node, ""));
-        let answer = self.exchange(Method::GET, path, Bytes::new(), &key).await?;
-        let answer: Value = serde_json::from_slice(&answer).map_err(super::connection::broken)?;
-        let servers = answer["servers"].as_array().into_iter().flatten();
+        let response = self.exchange(Method::GET, path, Bytes::new(), &key).await?;
+        let response: Value = serde_json::from_slice(&response).map_err(super::connection::lost)?;
+        let servers = response["servers"].as_array().into_iter().flatten();
         let addresses = servers.filter_map(|server| server["address"].as_str()).filter(|address| !address.is_empty());
         let addresses: Vec<String> = addresses.map(str::to_owned).collect();
-        self.0.servers.learn(&addresses);
+        self.0.servers.set_discovered(&addresses);
         Ok(addresses)
     }
 }
@@ -105,16 +105,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_that_were_named_stay_and_others_come_and_go() {
-        let servers = Servers::read("https://a:1,https://b:2").expect("addresses");
-        let names = || servers.in_turn().iter().map(|(one, _)| one.to_string()).collect::<Vec<_>>();
-        let learn = |all: &[&str]| servers.learn(&all.iter().map(|one| format!("https://{one}")).collect::<Vec<_>>());
-        learn(&["b:2", "c:3", "d:4"]);
+    fn discovery_replaces_only_discovered_servers() {
+        let servers = Servers::parse("https://a:1,https://b:2").expect("addresses");
+        let names = || servers.failover_order().iter().map(|(authority, _)| authority.to_string()).collect::<Vec<_>>();
+        let set_discovered = |all: &[&str]| {
+            servers.set_discovered(&all.iter().map(|authority| format!("https://{authority}")).collect::<Vec<_>>())
+        };
+        set_discovered(&["b:2", "c:3", "d:4"]);
         assert_eq!(names(), ["a:1", "b:2", "c:3", "d:4"]);
-        servers.ask(&"d:4".parse().expect("an address"));
-        learn(&["d:4", "no address"]);
-        assert_eq!((names(), servers.asked().as_str()), (vec!["d:4".into(), "a:1".into(), "b:2".into()], "d:4"));
-        learn(&[]);
+        servers.set_current(&"d:4".parse().expect("an address"));
+        set_discovered(&["d:4", "no address"]);
+        assert_eq!((names(), servers.current().as_str()), (vec!["d:4".into(), "a:1".into(), "b:2".into()], "d:4"));
+        set_discovered(&[]);
         assert_eq!((names(), servers.first().as_str()), (vec!["a:1".into(), "b:2".into()], "a:1"));
     }
 }

@@ -25,12 +25,12 @@ pub(crate) fn error(code: StatusCode, body: &[u8], key: &Key) -> ApiError {
         None => format!("the server responded with {code}"),
     };
     // Errors that name their object add the name when they are displayed.
-    let own = |phrase: &str| message.split_once(phrase).map_or(message.clone(), |(_, rest)| rest.to_owned());
+    let text_after = |phrase: &str| message.split_once(phrase).map_or(message.clone(), |(_, rest)| rest.to_owned());
     match (status["reason"].as_str().unwrap_or_default(), code.as_u16()) {
-        ("NotFound", _) if about(&status, key) => ApiError::NotFound(key.clone()),
+        ("NotFound", _) if concerns_object(&status, key) => ApiError::NotFound(key.clone()),
         ("AlreadyExists", _) => ApiError::AlreadyExists(key.clone()),
-        ("Conflict", _) => ApiError::Conflict { key: key.clone(), message: own("\": ") },
-        ("Forbidden", _) => ApiError::Forbidden { key: key.clone(), message: own("is forbidden: ") },
+        ("Conflict", _) => ApiError::Conflict { key: key.clone(), message: text_after("\": ") },
+        ("Forbidden", _) => ApiError::Forbidden { key: key.clone(), message: text_after("is forbidden: ") },
         ("Invalid", _) if !causes(&status).is_empty() => {
             ApiError::Invalid { key: key.clone(), errors: causes(&status) }
         }
@@ -49,7 +49,7 @@ pub(crate) fn error(code: StatusCode, body: &[u8], key: &Key) -> ApiError {
 
 /// Returns whether a "not found" concerns the requested object, and not, for example, its
 /// namespace.
-fn about(status: &Value, key: &Key) -> bool {
+fn concerns_object(status: &Value, key: &Key) -> bool {
     status["details"]["name"].as_str() == Some(key.name.as_str())
         && status["details"]["kind"].as_str() == Some(key.kind.info().plural)
 }
@@ -75,7 +75,7 @@ mod tests {
     use steersman_domain::Kind;
 
     #[test]
-    fn errors_survive_the_way() {
+    fn errors_round_trip() {
         let key = Key::new(Kind::Deployment, "d", "web");
         let breach = FieldError::new(FieldErrorKind::Required, "spec.selector", "say which");
         for sent in [

@@ -18,11 +18,11 @@ use steersman_domain::{Key, Kind, Object, Revision, Stored};
 pub(super) struct RemoteWatch {
     kind: Kind,
     body: Incoming,
-    read: BytesMut,
+    buffer: BytesMut,
     seen: BTreeMap<Key, Arc<Stored>>,
     ready: VecDeque<Change>,
     progress: Revision,
-    over: Option<StoreError>,
+    error: Option<StoreError>,
 }
 
 #[derive(Deserialize)]
@@ -34,7 +34,7 @@ struct Frame<'a> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Marked {
+struct Bookmark {
     metadata: super::ListMeta,
 }
 
@@ -43,22 +43,22 @@ impl RemoteWatch {
         RemoteWatch {
             kind,
             body,
-            read: BytesMut::new(),
+            buffer: BytesMut::new(),
             seen: BTreeMap::new(),
             ready: VecDeque::new(),
             progress: after,
-            over: None,
+            error: None,
         }
     }
 
-    fn accept(&mut self, line: &[u8]) -> Result<(), StoreError> {
-        let broken = |e: &dyn std::fmt::Display| StoreError::Unavailable(format!("invalid frame in the watch: {e}"));
-        let frame: Frame<'_> = serde_json::from_slice(line).map_err(|e| broken(&e))?;
+    fn decode_line(&mut self, line: &[u8]) -> Result<(), StoreError> {
+        let invalid = |e: &dyn std::fmt::Display| StoreError::Unavailable(format!("invalid frame in the watch: {e}"));
+        let frame: Frame<'_> = serde_json::from_slice(line).map_err(|e| invalid(&e))?;
         let json = frame.object.get().as_bytes();
         match frame.r#type {
             "BOOKMARK" => {
-                let marked: Marked = serde_json::from_slice(json).map_err(|e| broken(&e))?;
-                self.progress = self.progress.max(marked.metadata.resource_version);
+                let bookmark: Bookmark = serde_json::from_slice(json).map_err(|e| invalid(&e))?;
+                self.progress = self.progress.max(bookmark.metadata.resource_version);
                 return Ok(());
             }
             "ERROR" => {
@@ -74,7 +74,7 @@ impl RemoteWatch {
             }
             _ => {}
         }
-        let object = Object::decode(self.kind, json).map_err(|e| broken(&e))?;
+        let object = Object::decode(self.kind, json).map_err(|e| invalid(&e))?;
         let revision = object.meta().resource_version;
         let stored = Arc::new(Stored::new(paths::key_of(&object), revision, object));
         self.progress = self.progress.max(revision);
@@ -93,11 +93,11 @@ impl RemoteWatch {
         Ok(())
     }
 
-    fn accept_all(&mut self) {
-        while let Some(end) = self.read.iter().position(|b| *b == b'\n') {
-            let line = self.read.split_to(end + 1);
-            if let Err(error) = self.accept(&line) {
-                self.over = Some(error);
+    fn decode_buffered(&mut self) {
+        while let Some(end) = self.buffer.iter().position(|b| *b == b'\n') {
+            let line = self.buffer.split_to(end + 1);
+            if let Err(error) = self.decode_line(&line) {
+                self.error = Some(error);
                 return;
             }
         }
@@ -111,17 +111,17 @@ impl WatchStream for RemoteWatch {
             if !self.ready.is_empty() {
                 return Ok(self.ready.drain(..).collect());
             }
-            if let Some(error) = &self.over {
+            if let Some(error) = &self.error {
                 return Err(error.clone());
             }
             // Cancel-safe: a frame is stored as soon as it has been read.
             match self.body.frame().await {
-                None => self.over = Some(StoreError::Unavailable("the server ended the watch".into())),
-                Some(Err(error)) => self.over = Some(StoreError::Unavailable(connection::broken(error).to_string())),
+                None => self.error = Some(StoreError::Unavailable("the server ended the watch".into())),
+                Some(Err(error)) => self.error = Some(StoreError::Unavailable(connection::lost(error).to_string())),
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
-                        self.read.extend_from_slice(&data);
-                        self.accept_all();
+                        self.buffer.extend_from_slice(&data);
+                        self.decode_buffered();
                     }
                 }
             }

@@ -12,7 +12,7 @@ use steersman_domain::meter::MetricsSnapshot;
 const MAX_SERIES: usize = 10_000;
 
 /// Returns an open response with the lines of a body.
-fn lines(media_type: &'static str, body: Body) -> Response<Body> {
+fn streaming_response(media_type: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     response
@@ -21,12 +21,14 @@ fn lines(media_type: &'static str, body: Body) -> Response<Body> {
 impl Call<'_> {
     /// Streams log requests to an agent (`GET …/logs`), or receives the response to one (`POST
     /// …/logs/ID`).
-    pub(crate) async fn relay(&self, node: &str, id: Option<&str>, body: Body) -> Result<Response<Body>, Failure> {
+    pub(crate) async fn relay_logs(&self, node: &str, id: Option<&str>, body: Body) -> Result<Response<Body>, Failure> {
         let Some(relay) = self.service.config().relay.clone() else {
             return Err(Failure::not_supported("this server accepts no logs from remote agents"));
         };
         match (self.method, id) {
-            (&Method::GET, None) => Ok(lines("application/json", relay.listen(node, self.service.stopping()))),
+            (&Method::GET, None) => {
+                Ok(streaming_response("application/json", relay.listen(node, self.service.stopping())))
+            }
             (&Method::POST, Some(id)) => {
                 let content = self.headers.get(header::CONTENT_TYPE);
                 let failed = content.is_some_and(|t| t.as_bytes() == b"application/json");
@@ -39,22 +41,22 @@ impl Call<'_> {
 
     /// Accepts the metrics of an agent (`POST …/metrics`).
     pub(crate) async fn push_metrics(&self, node: &str, body: Body) -> Result<Response<Body>, Failure> {
-        let record: MetricsSnapshot = serde_json::from_slice(&body.read().await?)
+        let snapshot: MetricsSnapshot = serde_json::from_slice(&body.read().await?)
             .map_err(|error| Failure::bad_request(format!("invalid metrics record: {error}")))?;
-        if record.len() > MAX_SERIES || !record.is_well_named() {
+        if snapshot.len() > MAX_SERIES || !snapshot.is_well_named() {
             let message = format!("a node may push at most {MAX_SERIES} series, with valid Prometheus names");
             return Err(Failure::bad_request(message));
         }
-        self.service.deliveries().put(node, record, self.api().clock().monotonic());
+        self.service.node_metrics().put(node, snapshot, self.api().clock().monotonic());
         Ok(json_response(StatusCode::OK, &success(None)))
     }
 
     /// Connects the workers of a node with all others (`POST …/messages`).
-    pub(crate) fn link(&self, body: Body) -> Result<Response<Body>, Failure> {
+    pub(crate) fn message_link(&self, body: Body) -> Result<Response<Body>, Failure> {
         let config = self.service.config();
-        let (Some(workers), Some(here)) = (config.workers.clone(), config.messenger.clone()) else {
+        let (Some(workers), Some(local)) = (config.workers.clone(), config.messenger.clone()) else {
             return Err(Failure::not_supported("this server does not forward messages to workers of other nodes"));
         };
-        Ok(lines("application/x-ndjson", accept_link(body, workers, here, self.service.stopping())))
+        Ok(streaming_response("application/x-ndjson", accept_link(body, workers, local, self.service.stopping())))
     }
 }

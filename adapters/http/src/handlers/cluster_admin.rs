@@ -14,66 +14,66 @@ use steersman_domain::ports::{ClusterAdmin, ClusterAdminError, SavedSecrets};
 
 /// Request body for the encryption keys.
 #[derive(Deserialize)]
-struct Rotation {
+struct RotateRequest {
     /// Key that another server is about to use for encryption.
     key: Option<String>,
 }
 
 /// Request body for moving the state.
 #[derive(Deserialize)]
-struct Move {
+struct MoveRequest {
     /// Target store, as on the command line.
     to: String,
 }
 
-fn read<'a, T: Deserialize<'a>>(body: &'a [u8], what: &str) -> Result<T, Failure> {
-    serde_json::from_slice(body).map_err(|error| Failure::bad_request(format!("invalid {what}: {error}")))
+fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8], description: &str) -> Result<T, Failure> {
+    serde_json::from_slice(body).map_err(|error| Failure::bad_request(format!("invalid {description}: {error}")))
 }
 
 impl Call<'_> {
     /// `GET` returns the text of all objects, with readable Secrets if the query has
     /// `secrets=plain`. `POST` moves them to another store.
     pub(crate) async fn state(self, body: Body) -> Result<Response<Body>, Failure> {
-        let moves = *self.method == Method::POST;
+        let is_move = *self.method == Method::POST;
         if !self.user.is_master() {
-            let what = if moves { "move" } else { "save" };
-            let message = format!("User \"{}\" may not {what} the state of the cluster", self.user.name);
+            let verb = if is_move { "move" } else { "save" };
+            let message = format!("User \"{}\" may not {verb} the state of the cluster", self.user.name);
             return Err(Failure::forbidden(message));
         }
-        let keeper = self.keeper()?;
-        if moves {
+        let admin = self.admin()?;
+        if is_move {
             let body = body.read().await?;
-            keeper.move_to(&read::<Move>(&body, "store to move to")?.to).await.map_err(failure)?;
+            admin.move_to(&parse_body::<MoveRequest>(&body, "store to move to")?.to).await.map_err(failure)?;
             return Ok(self.json(StatusCode::CREATED, &json!({})));
         }
         let secrets = match self.query.get("secrets") {
             "" | "encrypted" => SavedSecrets::Encrypted,
             "plain" => SavedSecrets::Plain,
             other => {
-                let why = format!("{other:?} must be encrypted or plain");
-                return Err(Failure::invalid_parameter("secrets", why));
+                let reason = format!("{other:?} must be encrypted or plain");
+                return Err(Failure::invalid_parameter("secrets", reason));
             }
         };
-        let pieces = keeper.save(secrets).await.map_err(failure)?;
-        let mut response = Response::new(Body::stream(futures_util::stream::iter(pieces.map(Ok))));
+        let chunks = admin.save(secrets).await.map_err(failure)?;
+        let mut response = Response::new(Body::stream(futures_util::stream::iter(chunks.map(Ok))));
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
         Ok(response)
     }
 
     /// Responds once everything is encrypted with a new key, or once the given key is stored.
     pub(crate) async fn encryption_keys(self, body: Body) -> Result<Response<Body>, Failure> {
-        let keeper = self.keeper()?;
+        let admin = self.admin()?;
         let body = body.read().await?;
-        match read::<Rotation>(if body.is_empty() { &b"{}"[..] } else { &body[..] }, "key rotation")?.key {
-            Some(key) => keeper.learn_key(&key).await.map_err(failure)?,
-            None => keeper.rotate_keys().await.map_err(failure)?,
+        match parse_body::<RotateRequest>(if body.is_empty() { &b"{}"[..] } else { &body[..] }, "key rotation")?.key {
+            Some(key) => admin.learn_key(&key).await.map_err(failure)?,
+            None => admin.rotate_keys().await.map_err(failure)?,
         }
         Ok(self.json(StatusCode::CREATED, &json!({})))
     }
 
-    fn keeper(&self) -> Result<Arc<dyn ClusterAdmin>, Failure> {
-        let keeper = self.service.config().keeper.clone();
-        keeper.ok_or_else(|| Failure::not_supported("this server does not manage its own store"))
+    fn admin(&self) -> Result<Arc<dyn ClusterAdmin>, Failure> {
+        let admin = self.service.config().keeper.clone();
+        admin.ok_or_else(|| Failure::not_supported("this server does not manage its own store"))
     }
 }
 

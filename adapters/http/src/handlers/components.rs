@@ -6,7 +6,7 @@ use crate::auth::attributes::{Attributes, Decision};
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
-use crate::wire::negotiate::Form;
+use crate::wire::negotiate::Format;
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use steersman_application::client::ApiError;
@@ -22,26 +22,26 @@ impl Call<'_> {
         if self.query.flag("watch")? {
             return Err(Failure::method_not_allowed());
         }
-        let what = Attributes {
+        let attrs = Attributes {
             verb: if name.is_some() { "get" } else { "list" },
             resource: RESOURCE.0,
             name: name.unwrap_or_default(),
             ..Attributes::default()
         };
-        if let Decision::Denied(why) = self.service.decide(self.user, &what).await? {
-            return Err(self.user.refusal(&what, &why));
+        if let Decision::Denied(reason) = self.service.decide(self.user, &attrs).await? {
+            return Err(self.user.forbidden(&attrs, &reason));
         }
         self.warnings.push("v1 ComponentStatus is deprecated in v1.19+".into());
         let mut items = self.component_health().await;
         if let Some(name) = name {
             items.retain(|item| item["metadata"]["name"] == name);
         }
-        let value = match (self.form, name, items.as_slice()) {
+        let value = match (self.format, name, items.as_slice()) {
             (_, Some(name), []) => {
                 let message = format!("componentstatuses \"{name}\" not found");
                 return Err(Failure::new(StatusCode::NOT_FOUND, "NotFound", message));
             }
-            (Form::Table("v1"), _, items) => {
+            (Format::Table("v1"), _, items) => {
                 let include = IncludeObject::from_query(self.query.get("includeObject"));
                 table(Gvk::new("", "v1", RESOURCE.1), items, self.api().now().secs(), include)
             }

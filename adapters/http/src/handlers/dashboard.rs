@@ -20,8 +20,9 @@ impl Call<'_> {
         let bytes = body.read().await?;
         let (request, _) = parse(media_type(self.headers), &bytes)?;
         let user = if request["view"] == true { User::viewer(&self.user.name) } else { self.user.clone() };
-        let url =
-            dashboard.issue(&user).map_err(|why| Failure::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", why))?;
+        let url = dashboard
+            .issue(&user)
+            .map_err(|reason| Failure::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", reason))?;
         Ok(json_response(StatusCode::CREATED, &json!({"url": url})))
     }
 }

@@ -15,18 +15,18 @@ impl Call<'_> {
     /// Deletes an object, or starts its graceful deletion.
     pub(crate) async fn delete(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
-        let (how, options) = (self.write_options()?, self.delete_options(body).await?);
-        let stored = self.api().delete_as(&key, &options, &how).await?;
-        Ok(self.deleted(address, &stored))
+        let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
+        let stored = self.api().delete_as(&key, &options, &write_options).await?;
+        Ok(self.delete_response(address, &stored))
     }
 
     /// Returns the object while it still exists, and always for some kinds or if the client prefers
     /// it. Otherwise returns a success `Status`.
-    fn deleted(&self, address: &Address, stored: &Stored) -> Response<Body> {
+    fn delete_response(&self, address: &Address, stored: &Stored) -> Response<Body> {
         let meta = stored.object.meta();
-        let asked = self.headers.get_all("prefer").iter().any(|v| v.as_bytes() == b"return=representation");
-        if address.wire.is_returned_when_deleted() || meta.is_deleting() || asked {
-            return self.renderer(address).answer(StatusCode::OK, stored);
+        let prefers_object = self.headers.get_all("prefer").iter().any(|v| v.as_bytes() == b"return=representation");
+        if address.wire.is_returned_when_deleted() || meta.is_deleting() || prefers_object {
+            return self.renderer(address).response(StatusCode::OK, stored);
         }
         json_response(StatusCode::OK, &success(Some((&stored.key, meta.uid.as_str()))))
     }
@@ -36,12 +36,12 @@ impl Call<'_> {
         if address.wire.namespaced && address.namespace.is_none() {
             return Err(Failure::method_not_allowed());
         }
-        if self.request()?.is_some() {
+        if self.idempotency_key()?.is_some() {
             return Err(Failure::bad_request(format!("{REQUEST} applies to single objects, not to collections")));
         }
-        let (how, options) = (self.write_options()?, self.delete_options(body).await?);
+        let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
         let selection = self.selection(address)?;
-        let deleted = self.api().delete_selected(&selection, &options, &how).await?;
+        let deleted = self.api().delete_selected(&selection, &options, &write_options).await?;
         let revision = self.api().head().await?.revision;
         Ok(self.renderer(address).list(deleted, revision, None, None))
     }
@@ -59,7 +59,7 @@ impl Call<'_> {
         if eviction["metadata"]["name"].as_str().is_some_and(|name| !name.is_empty() && name != key.name) {
             return Err(Failure::bad_request("name in URL does not match name in Eviction object"));
         }
-        let mut options = read_options(&eviction["deleteOptions"])?;
+        let mut options = parse_options(&eviction["deleteOptions"])?;
         options.dry_run |= self.query.dry_run()?;
         self.api().evict_as(&key, &options, &self.write_options()?).await?;
         Ok(json_response(StatusCode::CREATED, &success(None)))
@@ -100,8 +100,8 @@ impl Call<'_> {
         }
         let uid = Uid::from(binding["metadata"]["uid"].as_str().unwrap_or_default());
         let write = Write::Bind { pod: key, uid, node: node.into() };
-        for answer in self.api().write(vec![write], options).await {
-            answer?;
+        for result in self.api().write(vec![write], options).await {
+            result?;
         }
         Ok(json_response(StatusCode::CREATED, &success(None)))
     }
@@ -111,34 +111,34 @@ impl Call<'_> {
         let mut options = if bytes.iter().all(u8::is_ascii_whitespace) {
             DeleteOptions::default()
         } else {
-            read_options(&parse(media_type(self.headers), &bytes)?.0)?
+            parse_options(&parse(media_type(self.headers), &bytes)?.0)?
         };
         if let Some(grace) = self.query.number("gracePeriodSeconds")? {
             options.grace_period_seconds = Some(grace);
         }
         let policy = Some(self.query.get("propagationPolicy")).filter(|p| !p.is_empty());
-        let orphan = self.query.choice("orphanDependents")?;
-        options.propagation = wanted_propagation(policy, orphan)?.or(options.propagation);
+        let orphan = self.query.optional_flag("orphanDependents")?;
+        options.propagation = resolve_propagation(policy, orphan)?.or(options.propagation);
         options.dry_run |= self.query.dry_run()?;
         Ok(options)
     }
 }
 
 /// Returns the propagation policy, from `propagationPolicy` or the older `orphanDependents`.
-fn wanted_propagation(policy: Option<&str>, orphan: Option<bool>) -> Result<Option<Propagation>, Failure> {
+fn resolve_propagation(policy: Option<&str>, orphan: Option<bool>) -> Result<Option<Propagation>, Failure> {
     match (policy, orphan) {
         (Some(_), Some(_)) => {
-            let why = "orphanDependents and propagationPolicy cannot both be set: leave out orphanDependents";
-            Err(Failure::invalid_parameter("propagationPolicy", why))
+            let reason = "orphanDependents and propagationPolicy cannot both be set: leave out orphanDependents";
+            Err(Failure::invalid_parameter("propagationPolicy", reason))
         }
-        (Some(policy), None) => propagation(policy).map(Some),
+        (Some(policy), None) => parse_propagation(policy).map(Some),
         (None, Some(true)) => Ok(Some(Propagation::Orphan)),
         (None, Some(false)) => Ok(Some(Propagation::Background)),
         (None, None) => Ok(None),
     }
 }
 
-fn propagation(text: &str) -> Result<Propagation, Failure> {
+fn parse_propagation(text: &str) -> Result<Propagation, Failure> {
     match text {
         "Background" => Ok(Propagation::Background),
         "Foreground" => Ok(Propagation::Foreground),
@@ -151,27 +151,28 @@ fn propagation(text: &str) -> Result<Propagation, Failure> {
     }
 }
 
-fn read_options(value: &Value) -> Result<DeleteOptions, Failure> {
+fn parse_options(value: &Value) -> Result<DeleteOptions, Failure> {
     let mut options = DeleteOptions::default();
     match value {
         Value::Null => return Ok(options),
         Value::Object(_) => {}
         _ => return Err(Failure::bad_request("delete options are an object of kind DeleteOptions")),
     }
-    let wrong = |field: &str| Failure::bad_request(format!("DeleteOptions: {field} has the wrong type"));
+    let wrong_type = |field: &str| Failure::bad_request(format!("DeleteOptions: {field} has the wrong type"));
     match &value["gracePeriodSeconds"] {
         Value::Null => {}
-        other => options.grace_period_seconds = Some(other.as_i64().ok_or_else(|| wrong("gracePeriodSeconds"))?),
+        other => options.grace_period_seconds = Some(other.as_i64().ok_or_else(|| wrong_type("gracePeriodSeconds"))?),
     }
     let policy = match &value["propagationPolicy"] {
         Value::Null => None,
-        other => Some(other.as_str().ok_or_else(|| wrong("propagationPolicy"))?),
+        other => Some(other.as_str().ok_or_else(|| wrong_type("propagationPolicy"))?),
     };
-    options.propagation = wanted_propagation(policy, value["orphanDependents"].as_bool())?;
+    options.propagation = resolve_propagation(policy, value["orphanDependents"].as_bool())?;
     let preconditions = &value["preconditions"];
     options.uid = preconditions["uid"].as_str().filter(|u| !u.is_empty()).map(Uid::from);
     if let Some(text) = preconditions["resourceVersion"].as_str().filter(|t| !t.is_empty()) {
-        options.resource_version = Some(Revision(text.parse().map_err(|_| wrong("preconditions.resourceVersion"))?));
+        options.resource_version =
+            Some(Revision(text.parse().map_err(|_| wrong_type("preconditions.resourceVersion"))?));
     }
     for value in value["dryRun"].as_array().into_iter().flatten() {
         match value.as_str() {

@@ -5,7 +5,7 @@ use crate::handlers::{components, metrics, reported};
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::{Failure, bytes_response, json_response};
-use crate::wire::negotiate::{self, Form};
+use crate::wire::negotiate::{self, Format};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use serde_json::{Value, json};
@@ -43,26 +43,26 @@ static DOCUMENTS: LazyLock<Mutex<BTreeMap<String, Bytes>>> = LazyLock::new(Mutex
 
 impl Call<'_> {
     /// Returns a JSON response if the client accepts one.
-    fn discovered(&self, value: impl FnOnce() -> Result<Value, Failure>) -> Result<Response<Body>, Failure> {
-        self.accepted_form()?;
+    fn discovery_response(&self, value: impl FnOnce() -> Result<Value, Failure>) -> Result<Response<Body>, Failure> {
+        self.accepted_format()?;
         Ok(json_response(StatusCode::OK, &value()?))
     }
 
-    fn accepted_form(&self) -> Result<Form, Failure> {
-        negotiate::form(self.headers).ok_or_else(Failure::not_acceptable)
+    fn accepted_format(&self) -> Result<Format, Failure> {
+        negotiate::format(self.headers).ok_or_else(Failure::not_acceptable)
     }
 
     /// `GET /` lists the paths.
     pub(crate) fn api_paths(&self) -> Result<Response<Body>, Failure> {
-        self.discovered(|| Ok(json!({"paths": paths()})))
+        self.discovery_response(|| Ok(json!({"paths": paths()})))
     }
 
     /// `GET /api` lists the versions of the core group.
     pub(crate) fn core_versions(&self) -> Result<Response<Body>, Failure> {
-        if let Form::Aggregated(version) = self.accepted_form()? {
+        if let Format::Aggregated(version) = self.accepted_format()? {
             return Ok(aggregated(&[("", &["v1"])], version));
         }
-        self.discovered(|| {
+        self.discovery_response(|| {
             Ok(json!({"kind": "APIVersions", "versions": ["v1"],
                 "serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": ""}]}))
         })
@@ -70,16 +70,16 @@ impl Call<'_> {
 
     /// `GET /apis` lists all other groups.
     pub(crate) fn api_groups(&self) -> Result<Response<Body>, Failure> {
-        if let Form::Aggregated(version) = self.accepted_form()? {
+        if let Format::Aggregated(version) = self.accepted_format()? {
             return Ok(aggregated(GROUPS, version));
         }
         let groups = || GROUPS.iter().map(|(name, versions)| group(name, versions)).collect::<Vec<_>>();
-        self.discovered(|| Ok(json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups()})))
+        self.discovery_response(|| Ok(json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups()})))
     }
 
     /// Returns a group and its versions.
     pub(crate) fn api_group(&self, name: &str) -> Result<Response<Body>, Failure> {
-        self.discovered(|| {
+        self.discovery_response(|| {
             let (name, versions) = GROUPS.iter().find(|(g, _)| *g == name).ok_or_else(Failure::no_such_path)?;
             let mut group = group(name, versions);
             group["kind"] = json!("APIGroup");
@@ -90,13 +90,13 @@ impl Call<'_> {
 
     /// Returns the resources of a version of a group.
     pub(crate) fn api_resources(&self, group: &str, version: &str) -> Result<Response<Body>, Failure> {
-        self.discovered(|| resources(group, version))
+        self.discovery_response(|| resources(group, version))
     }
 
     /// Returns an empty list of custom resource definitions. kubectl reads it before it reports an
     /// unknown kind.
     pub(crate) fn custom_resources(&self) -> Result<Response<Body>, Failure> {
-        self.discovered(|| {
+        self.discovery_response(|| {
             Ok(json!({"kind": "CustomResourceDefinitionList", "apiVersion": "apiextensions.k8s.io/v1",
                 "metadata": {"resourceVersion": "0"}, "items": []}))
         })
@@ -104,7 +104,7 @@ impl Call<'_> {
 
     /// Returns the version of the server.
     pub(crate) fn version(&self) -> Result<Response<Body>, Failure> {
-        self.discovered(|| Ok(version()))
+        self.discovery_response(|| Ok(version()))
     }
 
     /// Returns the OpenAPI document of version 2, as JSON or protobuf.
@@ -114,7 +114,7 @@ impl Call<'_> {
 
     /// Returns an OpenAPI document of version 3, or their index if the path is empty.
     pub(crate) fn openapi_v3(&self, path: &str) -> Result<Response<Body>, Failure> {
-        self.accepted_form()?;
+        self.accepted_format()?;
         openapi_v3(path, self.headers)
     }
 }
@@ -145,12 +145,12 @@ fn group(name: &str, versions: &[&str]) -> Value {
     json!({"name": name, "preferredVersion": versions[0], "versions": versions})
 }
 
-fn served(group: &str, version: &str) -> impl Iterator<Item = &'static Kind> {
+fn served_kinds(group: &str, version: &str) -> impl Iterator<Item = &'static Kind> {
     KINDS.iter().filter(move |k| !k.plural.is_empty() && k.group == group && k.version == version)
 }
 
 /// Returns the computed resources: plural, kind, and whether they are namespaced.
-fn computed(group: &str, version: &str) -> &'static [(&'static str, &'static str, bool)] {
+fn computed_resources(group: &str, version: &str) -> &'static [(&'static str, &'static str, bool)] {
     match (group, version) {
         (metrics::GROUP, metrics::VERSION) => &metrics::RESOURCES,
         ("", "v1") => &[components::RESOURCE],
@@ -165,7 +165,7 @@ fn resources(group: &str, version: &str) -> Result<Value, Failure> {
         return Err(Failure::no_such_path());
     }
     let mut list = Vec::new();
-    for kind in served(group, version) {
+    for kind in served_kinds(group, version) {
         let mut entry = json!({"name": kind.plural, "singularName": kind.singular, "namespaced": kind.namespaced,
             "kind": kind.kind, "verbs": kind.verbs()});
         if !kind.short_names.is_empty() {
@@ -186,7 +186,7 @@ fn resources(group: &str, version: &str) -> Result<Value, Failure> {
         }
     }
     let entry = |(plural, kind, namespaced): &(&str, &str, bool)| json!({"name": plural, "singularName": "", "namespaced": namespaced, "kind": kind, "verbs": ["get", "list"]});
-    list.extend(computed(group, version).iter().map(entry));
+    list.extend(computed_resources(group, version).iter().map(entry));
     let group_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
     Ok(json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group_version, "resources": list}))
 }
@@ -194,7 +194,7 @@ fn resources(group: &str, version: &str) -> Result<Value, Failure> {
 fn aggregated(groups: &[(&str, &[&str])], version: &'static str) -> Response<Body> {
     let response_kind =
         |group: &str, version: &str, kind: &str| json!({"group": group, "version": version, "kind": kind});
-    let below = |sub: &Subresource| json!({"subresource": sub.name, "verbs": sub.verbs, "responseKind": response_kind(sub.group, sub.version, sub.kind)});
+    let subresource = |sub: &Subresource| json!({"subresource": sub.name, "verbs": sub.verbs, "responseKind": response_kind(sub.group, sub.version, sub.kind)});
     let entry = |kind: &Kind| {
         let mut entry = json!({"resource": kind.plural, "singularResource": kind.singular, "verbs": kind.verbs(),
             "responseKind": response_kind(kind.group, kind.version, kind.kind),
@@ -206,7 +206,7 @@ fn aggregated(groups: &[(&str, &[&str])], version: &'static str) -> Response<Bod
             entry["categories"] = json!(kind.categories);
         }
         if !kind.subresources.is_empty() {
-            entry["subresources"] = kind.subresources.iter().map(below).collect();
+            entry["subresources"] = kind.subresources.iter().map(subresource).collect();
         }
         entry
     };
@@ -216,8 +216,8 @@ fn aggregated(groups: &[(&str, &[&str])], version: &'static str) -> Response<Bod
             let versions: Vec<Value> = versions
                 .iter()
                 .map(|v| {
-                    let mut resources: Vec<Value> = served(name, v).map(entry).collect();
-                    resources.extend(computed(name, v).iter().map(|(plural, kind, namespaced)| {
+                    let mut resources: Vec<Value> = served_kinds(name, v).map(entry).collect();
+                    resources.extend(computed_resources(name, v).iter().map(|(plural, kind, namespaced)| {
                         json!({"resource": plural, "singularResource": "", "verbs": ["get", "list"],
                             "responseKind": response_kind(name, v, kind),
                             "scope": if *namespaced { "Namespaced" } else { "Cluster" }})
@@ -237,7 +237,7 @@ fn aggregated(groups: &[(&str, &[&str])], version: &'static str) -> Response<Bod
     bytes_response(StatusCode::OK, media_type, value.to_string())
 }
 
-fn document(name: &str, build: impl FnOnce() -> Option<Vec<u8>>) -> Option<Bytes> {
+fn cached_document(name: &str, build: impl FnOnce() -> Option<Vec<u8>>) -> Option<Bytes> {
     let mut documents = DOCUMENTS.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(bytes) = documents.get(name) {
         return Some(bytes.clone());
@@ -249,11 +249,11 @@ fn document(name: &str, build: impl FnOnce() -> Option<Vec<u8>>) -> Option<Bytes
 
 /// Returns a document with its ETag, or "not modified" if the client's copy is current. The ETag
 /// consists of the length and FNV-1a hash of the bytes.
-fn tagged(headers: &HeaderMap, media_type: &'static str, bytes: Bytes) -> Response<Body> {
+fn etag_response(headers: &HeaderMap, media_type: &'static str, bytes: Bytes) -> Response<Body> {
     let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     let tag = format!("\"{:x}-{:x}\"", bytes.len(), bytes.iter().fold(0xcbf2_9ce4_8422_2325, mix));
-    let known = headers.get_all(header::IF_NONE_MATCH).iter().any(|v| v.as_bytes() == tag.as_bytes());
-    let mut response = if known {
+    let not_modified = headers.get_all(header::IF_NONE_MATCH).iter().any(|v| v.as_bytes() == tag.as_bytes());
+    let mut response = if not_modified {
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         response
@@ -274,9 +274,10 @@ fn openapi_v2(headers: &HeaderMap) -> Response<Body> {
         .iter()
         .any(|v| v.to_str().is_ok_and(|v| v.contains("application/com.github.proto-openapi.spec.v2")));
     let (name, media_type) = if protobuf { ("v2.pb", openapi::V2_PROTOBUF) } else { ("v2", "application/json") };
-    let bytes =
-        document(name, || Some(if protobuf { openapi::v2_protobuf() } else { openapi::v2().to_string().into_bytes() }));
-    tagged(headers, media_type, bytes.unwrap_or_default())
+    let bytes = cached_document(name, || {
+        Some(if protobuf { openapi::v2_protobuf() } else { openapi::v2().to_string().into_bytes() })
+    });
+    etag_response(headers, media_type, bytes.unwrap_or_default())
 }
 
 fn openapi_v3(path: &str, headers: &HeaderMap) -> Result<Response<Body>, Failure> {
@@ -284,8 +285,8 @@ fn openapi_v3(path: &str, headers: &HeaderMap) -> Result<Response<Body>, Failure
         "" => Some(openapi::v3_index()),
         path => openapi::v3_document(path),
     };
-    let bytes = document(&format!("v3/{path}"), || build().map(|v| v.to_string().into_bytes()));
-    Ok(tagged(headers, "application/json", bytes.ok_or_else(Failure::no_such_path)?))
+    let bytes = cached_document(&format!("v3/{path}"), || build().map(|v| v.to_string().into_bytes()));
+    Ok(etag_response(headers, "application/json", bytes.ok_or_else(Failure::no_such_path)?))
 }
 
 #[cfg(test)]
@@ -293,7 +294,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_served_kind_is_in_a_group_that_is_offered() {
+    fn every_served_kind_is_in_an_advertised_group() {
         for kind in KINDS.iter().filter(|kind| !kind.plural.is_empty() && !kind.group.is_empty()) {
             let offered =
                 GROUPS.iter().any(|(group, versions)| *group == kind.group && versions.contains(&kind.version));

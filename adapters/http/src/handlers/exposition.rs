@@ -15,35 +15,39 @@ use steersman_domain::ports::{Family, FamilyKind, Labels, Meter, Page, Series, V
 
 /// Text format of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum TextFormat {
     /// Prometheus text format 0.0.4, which every client reads.
     Plain,
     OpenMetrics,
 }
 
-impl Form {
+impl TextFormat {
     const fn content_type(self) -> &'static str {
         match self {
-            Form::Plain => prometheus_text::CONTENT_TYPE,
-            Form::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+            TextFormat::Plain => prometheus_text::CONTENT_TYPE,
+            TextFormat::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
         }
     }
 
     /// Returns OpenMetrics if the client accepts it explicitly, otherwise the plain format.
-    fn accepted(headers: &HeaderMap) -> Self {
-        let named =
+    fn negotiate(headers: &HeaderMap) -> Self {
+        let is_open_metrics =
             |value: &HeaderValue| value.to_str().is_ok_and(|text| text.contains("application/openmetrics-text"));
-        if headers.get_all(header::ACCEPT).iter().any(named) { Form::OpenMetrics } else { Form::Plain }
+        if headers.get_all(header::ACCEPT).iter().any(is_open_metrics) {
+            TextFormat::OpenMetrics
+        } else {
+            TextFormat::Plain
+        }
     }
 }
 
 impl Call<'_> {
     /// Responds to a scrape. `pods=false` in the query omits the series of pods.
     pub(crate) async fn exposition(&self) -> Result<Response<Body>, Failure> {
-        let each_pod = self.query.choice("pods")?.unwrap_or(true);
-        let form = Form::accepted(self.headers);
-        let mut response = Response::new(Body::whole(self.service.text(form, each_pod).await?));
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(form.content_type()));
+        let with_pods = self.query.optional_flag("pods")?.unwrap_or(true);
+        let format = TextFormat::negotiate(self.headers);
+        let mut response = Response::new(Body::whole(self.service.render_metrics(format, with_pods).await?));
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
         Ok(response)
     }
 }
@@ -54,32 +58,33 @@ impl ApiService {
     /// # Errors
     /// If nodes or pods cannot be listed.
     pub async fn metrics_text(&self) -> Result<String, ApiError> {
-        self.text(Form::Plain, true).await
+        self.render_metrics(TextFormat::Plain, true).await
     }
 
-    async fn text(&self, form: Form, each_pod: bool) -> Result<String, ApiError> {
-        let census = self.api().census(each_pod).await?;
-        let counted = self.counted();
+    async fn render_metrics(&self, format: TextFormat, with_pods: bool) -> Result<String, ApiError> {
+        let state = self.api().census(with_pods).await?;
+        let snapshot = self.metrics_snapshot();
         // Runs on a blocking thread: encoding tens of thousands of pods takes tens of milliseconds.
-        let written =
-            tokio::task::spawn_blocking(move || write(form, [Box::new(counted) as Box<dyn Meter>, Box::new(census)]));
-        written.await.map_err(|error| ApiError::Unavailable(format!("encoding the metrics failed: {error}")))
+        let output = tokio::task::spawn_blocking(move || {
+            encode_meters(format, [Box::new(snapshot) as Box<dyn Meter>, Box::new(state)])
+        });
+        output.await.map_err(|error| ApiError::Unavailable(format!("encoding the metrics failed: {error}")))
     }
 }
 
 /// Encodes the metrics of all meters. Each metric family must come from one meter.
-fn write(form: Form, meters: impl IntoIterator<Item = Box<dyn Meter>>) -> String {
+fn encode_meters(format: TextFormat, meters: impl IntoIterator<Item = Box<dyn Meter>>) -> String {
     let mut registry = Registry::default();
     for meter in meters {
         registry.register_collector(Box::new(MeterCollector(meter)));
     }
-    let mut written = String::new();
-    let outcome = match form {
-        Form::Plain => prometheus_text::encode(&mut written, &registry),
-        Form::OpenMetrics => text::encode(&mut written, &registry),
+    let mut output = String::new();
+    let outcome = match format {
+        TextFormat::Plain => prometheus_text::encode(&mut output, &registry),
+        TextFormat::OpenMetrics => text::encode(&mut output, &registry),
     };
     outcome.expect("writing to a string cannot fail");
-    written
+    output
 }
 
 /// Adapter from a meter to the encoder's collector.
@@ -87,31 +92,31 @@ struct MeterCollector(Box<dyn Meter>);
 
 impl fmt::Debug for MeterCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Told").finish_non_exhaustive()
+        f.debug_struct("MeterCollector").finish_non_exhaustive()
     }
 }
 
 impl Collector for MeterCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut page = Written { encoder, outcome: Ok(()) };
+        let mut page = PageEncoder { encoder, outcome: Ok(()) };
         self.0.read(&mut page);
         page.outcome
     }
 }
 
 /// The encoder's output, and its first error.
-struct Written<'a> {
+struct PageEncoder<'a> {
     encoder: DescriptorEncoder<'a>,
     outcome: fmt::Result,
 }
 
-struct WrittenFamily<'a> {
+struct FamilyEncoder<'a> {
     encoder: MetricEncoder<'a>,
     kind: FamilyKind,
     outcome: fmt::Result,
 }
 
-impl Page for Written<'_> {
+impl Page for PageEncoder<'_> {
     fn family(&mut self, family: &Family<'_>, series: &mut dyn FnMut(&mut dyn Series)) {
         let kind = match family.kind {
             FamilyKind::Counter => MetricType::Counter,
@@ -119,26 +124,26 @@ impl Page for Written<'_> {
             FamilyKind::Histogram => MetricType::Histogram,
         };
         let outcome = self.encoder.encode_descriptor(family.name, family.help, None, kind).and_then(|encoder| {
-            let mut written = WrittenFamily { encoder, kind: family.kind, outcome: Ok(()) };
-            series(&mut written);
-            written.outcome
+            let mut output = FamilyEncoder { encoder, kind: family.kind, outcome: Ok(()) };
+            series(&mut output);
+            output.outcome
         });
         self.outcome = self.outcome.and(outcome);
     }
 }
 
-impl Series for WrittenFamily<'_> {
+impl Series for FamilyEncoder<'_> {
     fn put(&mut self, labels: &Labels<'_>, value: Value<'_>) {
-        let counts = self.kind == FamilyKind::Counter;
+        let is_counter = self.kind == FamilyKind::Counter;
         let outcome = self.encoder.encode_family(&labels).and_then(|mut encoder| match value {
-            Value::Count(count) if counts => encoder.encode_counter::<NoLabelSet, _, u64>(&count, None),
-            Value::Amount(amount) if counts => encoder.encode_counter::<NoLabelSet, _, u64>(&amount, None),
+            Value::Count(count) if is_counter => encoder.encode_counter::<NoLabelSet, _, u64>(&count, None),
+            Value::Amount(amount) if is_counter => encoder.encode_counter::<NoLabelSet, _, u64>(&amount, None),
             Value::Count(count) => encoder.encode_gauge(&count),
             Value::Amount(amount) => encoder.encode_gauge(&amount),
-            Value::Spread(spread) => {
+            Value::Spread(histogram) => {
                 let buckets: Vec<(f64, u64)> =
-                    spread.buckets.iter().map(|(bound, count)| (bound.unwrap_or(f64::INFINITY), *count)).collect();
-                encoder.encode_histogram::<NoLabelSet>(spread.sum, spread.count(), &buckets, None)
+                    histogram.buckets.iter().map(|(bound, count)| (bound.unwrap_or(f64::INFINITY), *count)).collect();
+                encoder.encode_histogram::<NoLabelSet>(histogram.sum, histogram.count(), &buckets, None)
             }
         });
         self.outcome = self.outcome.and(outcome);

@@ -13,15 +13,15 @@ use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use steersman_application::client::ApiError;
 
 /// Marks a forwarded request, which the receiving server must handle itself.
-const PASSED_ON: HeaderName = HeaderName::from_static("steersman-passed-on");
+const FORWARDED: HeaderName = HeaderName::from_static("steersman-passed-on");
 /// Headers that are forwarded.
 const HEADERS: [HeaderName; 3] = [header::ACCEPT, header::CONTENT_TYPE, header::USER_AGENT];
 
 impl Call<'_> {
     /// Returns the other servers, unless one of them forwarded this request.
     fn peers(&self) -> Option<&Peers> {
-        let passed_on = self.headers.contains_key(PASSED_ON) && self.user.is_master();
-        self.service.config().peers.as_deref().filter(|_| !passed_on)
+        let is_forwarded = self.headers.contains_key(FORWARDED) && self.user.is_master();
+        self.service.config().peers.as_deref().filter(|_| !is_forwarded)
     }
 
     async fn forward(&self, to: &RemoteClient, body: Bytes) -> Result<Response<Body>, ApiError> {
@@ -33,7 +33,7 @@ impl Call<'_> {
                 request.headers_mut().insert(name, value.clone());
             }
         }
-        request.headers_mut().insert(PASSED_ON, HeaderValue::from_static("1"));
+        request.headers_mut().insert(FORWARDED, HeaderValue::from_static("1"));
         to.forward(path, request).await
     }
 

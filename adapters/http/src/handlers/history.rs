@@ -17,19 +17,19 @@ use steersman_kubernetes::differences;
 /// Default limit of an object's changes: a busy day for most objects.
 const DEFAULT_LIMIT: usize = 100;
 /// Number of objects to compare before yielding to other tasks, which takes a few milliseconds.
-const TURN: usize = 100;
+const YIELD_EVERY: usize = 100;
 /// Replacement for the values of Secrets: differences are reported without the values.
-const HIDDEN: &str = "***";
+const REDACTED: &str = "***";
 
 impl Call<'_> {
     /// Parses a revision parameter: a number, or a time at which the revision was the newest.
-    pub(crate) async fn named_revision(&self, parameter: &str) -> Result<Option<Revision>, Failure> {
+    pub(crate) async fn revision_param(&self, parameter: &str) -> Result<Option<Revision>, Failure> {
         let text = self.query.get(parameter);
         if text.is_empty() {
             return Ok(None);
         }
-        if let Ok(number) = text.parse() {
-            return Ok(Some(Revision(number)));
+        if let Ok(index) = text.parse() {
+            return Ok(Some(Revision(index)));
         }
         let time = Time::parse(text).map_err(|_| {
             let message = format!("Invalid value: {text:?}: a revision or a time such as 2006-01-02T15:04:05Z");
@@ -43,19 +43,19 @@ impl Call<'_> {
     /// Returns the range of readable revisions, and with `at` the revision at that time.
     pub(crate) async fn revisions(self) -> Result<Response<Body>, Failure> {
         let (oldest, newest) = self.api().kept().await?;
-        let mut answer = json!({"kind": "Revisions", "apiVersion": "steersman.io/v1",
-            "oldest": written(oldest), "newest": written(newest)});
-        if let Some(revision) = self.named_revision("at").await? {
-            answer["at"] = written(self.api().point(revision).await?);
+        let mut response = json!({"kind": "Revisions", "apiVersion": "steersman.io/v1",
+            "oldest": point_json(oldest), "newest": point_json(newest)});
+        if let Some(revision) = self.revision_param("at").await? {
+            response["at"] = point_json(self.api().point(revision).await?);
         }
-        Ok(self.json(StatusCode::OK, &answer))
+        Ok(self.json(StatusCode::OK, &response))
     }
 
     /// Returns the changes of an object.
     pub(crate) async fn history(&self, address: &Address) -> Result<Response<Body>, Failure> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
-        let most = self.query.number("limit")?.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
-        let history = self.api().history(&key, most.unwrap_or(DEFAULT_LIMIT)).await?;
+        let max = self.query.number("limit")?.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
+        let history = self.api().history(&key, max.unwrap_or(DEFAULT_LIMIT)).await?;
         let mut items = Vec::new();
         for (time, change) in &history.changes {
             let (before, after) = match change {
@@ -73,21 +73,21 @@ impl Call<'_> {
                 states => items.push(item(states, at, &newest.by)),
             }
         }
-        let answer = json!({"kind": "History", "apiVersion": "steersman.io/v1", "since": written(history.since),
+        let response = json!({"kind": "History", "apiVersion": "steersman.io/v1", "since": point_json(history.since),
             "metadata": {"remainingItemCount": history.left_out}, "items": items});
-        Ok(self.json(StatusCode::OK, &answer))
+        Ok(self.json(StatusCode::OK, &response))
     }
 
     /// Returns the differences between the revisions `from` and `to`; the default for `to` is now.
     /// `namespace` and `resource` (such as `deployments.apps`, repeatable) restrict the result.
     pub(crate) async fn changes(self) -> Result<Response<Body>, Failure> {
-        let from = self.named_revision("from").await?;
+        let from = self.revision_param("from").await?;
         let from = from.ok_or_else(|| Failure::invalid_parameter("from", "Required value: a revision or a time"))?;
-        let to = match self.named_revision("to").await? {
+        let to = match self.revision_param("to").await? {
             Some(to) => to,
             None => self.api().head().await?.revision,
         };
-        let kinds: Vec<Kind> = self.query.all("resource").map(kind).collect::<Result<_, _>>()?;
+        let kinds: Vec<Kind> = self.query.all("resource").map(parse_resource).collect::<Result<_, _>>()?;
         let scope = Scope {
             kind: if let [kind] = kinds[..] { Some(kind) } else { None },
             namespace: Some(self.query.get("namespace")).filter(|name| !name.is_empty()).map(Into::into),
@@ -95,7 +95,7 @@ impl Call<'_> {
         };
         let bounds = (self.api().point(from).await?, self.api().point(to).await?);
         let mut items = Vec::new();
-        for (number, ObjectDiff { before, after, last, by }) in
+        for (index, ObjectDiff { before, after, last, by }) in
             self.api().changed(scope, from, to).await?.into_iter().enumerate()
         {
             let Some(stored) = after.as_deref().or(before.as_deref()) else { continue };
@@ -113,21 +113,21 @@ impl Call<'_> {
             item["resource"] = json!(key.kind.qualified_plural());
             item["object"] = json!({"kind": info.kind, "namespace": key.namespace, "name": key.name});
             items.push(item);
-            if number % TURN == TURN - 1 {
+            if index % YIELD_EVERY == YIELD_EVERY - 1 {
                 tokio::task::yield_now().await;
             }
         }
-        let answer = json!({"kind": "Changes", "apiVersion": "steersman.io/v1",
-            "from": written(bounds.0), "to": written(bounds.1), "items": items});
-        Ok(self.json(StatusCode::OK, &answer))
+        let response = json!({"kind": "Changes", "apiVersion": "steersman.io/v1",
+            "from": point_json(bounds.0), "to": point_json(bounds.1), "items": items});
+        Ok(self.json(StatusCode::OK, &response))
     }
 }
 
-fn written(point: Point) -> Value {
+fn point_json(point: Point) -> Value {
     json!({"resourceVersion": point.revision, "time": point.time})
 }
 
-fn kind(resource: &str) -> Result<Kind, Failure> {
+fn parse_resource(resource: &str) -> Result<Kind, Failure> {
     let mut served = Kind::ALL.iter().copied().filter(|kind| kind.info().served);
     served.find(|kind| kind.qualified_plural() == resource).ok_or_else(|| {
         let message = format!("Invalid value: {resource:?}: a plural with its group, such as deployments.apps");
@@ -137,21 +137,21 @@ fn kind(resource: &str) -> Result<Kind, Failure> {
 
 /// Returns a change in the format of watch events, with the changed fields.
 fn item((before, after): (Option<&Stored>, Option<&Stored>), at: Point, by: &str) -> Value {
-    let word = match (before, after) {
+    let event_type = match (before, after) {
         (None, _) => "ADDED",
         (Some(_), Some(_)) => "MODIFIED",
         (Some(_), None) => "DELETED",
     };
-    let mut item = json!({"type": word, "resourceVersion": at.revision, "time": at.time, "by": by});
+    let mut item = json!({"type": event_type, "resourceVersion": at.revision, "time": at.time, "by": by});
     if let (Some(before), Some(after)) = (before, after) {
         let value = |stored: &Stored| serde_json::from_slice::<Value>(&stored.json()).unwrap_or_default();
-        let told = differences(&value(before), &value(after)).into_iter().map(|difference| {
+        let diffs = differences(&value(before), &value(after)).into_iter().map(|difference| {
             let is_data = difference.path.starts_with("data") || difference.path.starts_with("stringData");
-            let hides = after.key.kind == Kind::Secret && is_data;
-            let shown = |value: Value| if hides && !value.is_null() { json!(HIDDEN) } else { value };
-            json!({"path": difference.path, "from": shown(difference.from), "to": shown(difference.to)})
+            let is_secret = after.key.kind == Kind::Secret && is_data;
+            let redact = |value: Value| if is_secret && !value.is_null() { json!(REDACTED) } else { value };
+            json!({"path": difference.path, "from": redact(difference.from), "to": redact(difference.to)})
         });
-        item["differences"] = told.collect();
+        item["differences"] = diffs.collect();
     }
     item
 }

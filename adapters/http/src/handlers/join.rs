@@ -62,11 +62,11 @@ impl Call<'_> {
         let stored = check_join_token(self.api(), &token, joins).await?;
         let certificate = match joins {
             Joins::Node => {
-                self.may_join(&node).await?;
+                self.check_node_name(&node).await?;
                 authority.sign_node(&csr, &node)
             }
             Joins::Server => {
-                self.service.may_serve(&server).await?;
+                self.service.check_server_name(&server).await?;
                 authority.sign_server(&csr, &server)
             }
         };
@@ -75,19 +75,19 @@ impl Call<'_> {
         let once = DeleteOptions { resource_version: Some(stored.revision), ..DeleteOptions::default() };
         self.api().delete(&stored.key, &once).await.map_err(|error| match error {
             ApiError::Unavailable(_) | ApiError::Late(_) => Failure::from(error),
-            _ => joins.wrong_token(),
+            _ => joins.invalid_token(),
         })?;
-        let mut answer = json!({"certificate": certificate, "certificateAuthority": authority.certificate()});
+        let mut response = json!({"certificate": certificate, "certificateAuthority": authority.certificate()});
         if joins == Joins::Server {
             // The revision is unique to this token.
-            answer["id"] = json!(stored.revision.0);
+            response["id"] = json!(stored.revision.0);
         }
-        Ok(json_response(StatusCode::CREATED, &answer))
+        Ok(json_response(StatusCode::CREATED, &response))
     }
 
     /// Rejects invalid node names and names that are taken.
-    async fn may_join(&self, node: &str) -> Result<(), Failure> {
-        names::subdomain(node).map_err(|why| Failure::invalid_parameter("node", format!("{node:?}: {why}")))?;
+    async fn check_node_name(&self, node: &str) -> Result<(), Failure> {
+        names::subdomain(node).map_err(|reason| Failure::invalid_parameter("node", format!("{node:?}: {reason}")))?;
         let existing = self.api().get(&Key::cluster(Kind::Node, node)).await.ok();
         // A node that is only registered has no agent yet, so its agent may join.
         let existing = existing.and_then(|stored| stored.typed::<Node>().cloned());

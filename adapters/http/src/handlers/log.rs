@@ -23,21 +23,21 @@ impl Call<'_> {
             Err(error @ ApiError::Unavailable(_)) => return self.forward_to_any(Bytes::new(), error.into()).await,
             source => source?,
         };
-        let reader = Reader { service: self.service.clone(), source };
-        let mut response = Response::new(Body::stream(stream::unfold(reader, Reader::step)));
+        let reader = LogReader { service: self.service.clone(), source };
+        let mut response = Response::new(Body::stream(stream::unfold(reader, LogReader::next_chunk)));
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
         Ok(response)
     }
 
     fn log_request(&self) -> Result<LogRequest, Failure> {
-        let least = |name: &str, least: i64| match self.query.number(name)? {
-            Some(n) if n < least => {
-                let what = if least == 0 { "must be greater than or equal to 0" } else { "must be greater than 0" };
-                Err(Failure::invalid_parameter(name, format!("Invalid value: {n}: {what}")))
+        let at_least = |name: &str, min: i64| match self.query.number(name)? {
+            Some(n) if n < min => {
+                let detail = if min == 0 { "must be greater than or equal to 0" } else { "must be greater than 0" };
+                Err(Failure::invalid_parameter(name, format!("Invalid value: {n}: {detail}")))
             }
             other => Ok(other.map(i64::unsigned_abs)),
         };
-        let since_secs = least("sinceSeconds", 1)?;
+        let since_secs = at_least("sinceSeconds", 1)?;
         let since = match (since_secs, self.query.get("sinceTime")) {
             (Some(_), text) if !text.is_empty() => {
                 return Err(Failure::invalid_parameter(
@@ -57,29 +57,29 @@ impl Call<'_> {
             container: self.query.get("container").into(),
             follow: self.query.flag("follow")?,
             previous: self.query.flag("previous")?,
-            tail: least("tailLines", 0)?,
+            tail: at_least("tailLines", 0)?,
             since,
             timestamps: self.query.flag("timestamps")?,
-            limit_bytes: least("limitBytes", 1)?,
+            limit_bytes: at_least("limitBytes", 1)?,
         })
     }
 }
 
-struct Reader {
+struct LogReader {
     service: ApiService,
     source: Box<dyn LogStream>,
 }
 
-impl Reader {
-    async fn step(mut self) -> Option<(Result<Bytes, BoxError>, Reader)> {
+impl LogReader {
+    async fn next_chunk(mut self) -> Option<(Result<Bytes, BoxError>, LogReader)> {
         let mut stopping = self.service.stopping();
-        let piece = tokio::select! {
+        let chunk = tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return None,
-            piece = self.source.next() => piece,
+            chunk = self.source.next() => chunk,
         };
-        match piece {
-            Ok(Some(piece)) => Some((Ok(piece), self)),
+        match chunk {
+            Ok(Some(chunk)) => Some((Ok(chunk), self)),
             Ok(None) => None,
             // The success status has already been sent, so the stream can only be aborted.
             Err(error) => Some((Err(error.into()), self)),

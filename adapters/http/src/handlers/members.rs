@@ -23,10 +23,10 @@ impl ApiService {
     }
 
     /// Rejects invalid server names and names that are taken.
-    pub(crate) async fn may_serve(&self, server: &str) -> Result<(), Failure> {
+    pub(crate) async fn check_server_name(&self, server: &str) -> Result<(), Failure> {
         // Default server names have the form HOST:PORT.
         names::subdomain(&server.replace(':', "-"))
-            .map_err(|why| Failure::invalid_parameter("server", format!("{server:?}: {why}")))?;
+            .map_err(|reason| Failure::invalid_parameter("server", format!("{server:?}: {reason}")))?;
         let status = self.membership()?.status().await;
         if status.servers.iter().any(|other| other.member.name == server) {
             let message = format!(
@@ -42,44 +42,46 @@ impl ApiService {
 impl Call<'_> {
     /// Returns the configuration for a server that has presented a join token.
     pub(crate) async fn join_bundle(self) -> Result<Response<Body>, Failure> {
-        let inheritance = self.service.membership()?.inheritance().await.map_err(failure)?;
-        Ok(self.json(StatusCode::OK, &json!(inheritance)))
+        let bundle = self.service.membership()?.inheritance().await.map_err(failure)?;
+        Ok(self.json(StatusCode::OK, &json!(bundle)))
     }
 
     /// Lists the servers, or changes one.
     pub(crate) async fn servers(self, path: &[&str]) -> Result<Response<Body>, Failure> {
         // Nodes may list the servers for failover.
-        let looks = path.is_empty() && matches!(*self.method, Method::GET | Method::HEAD);
-        let may = self.user.is_master() || looks && self.user.node().is_some();
-        if !may {
+        let is_list = path.is_empty() && matches!(*self.method, Method::GET | Method::HEAD);
+        let allowed = self.user.is_master() || is_list && self.user.node().is_some();
+        if !allowed {
             let message = format!("User \"{}\" may not view or change the servers of the cluster", self.user.name);
             return Err(Failure::forbidden(message));
         }
-        let group = self.service.membership()?;
+        let membership = self.service.membership()?;
         match (self.method, path) {
-            (&Method::GET | &Method::HEAD, []) => return Ok(self.json(StatusCode::OK, &listed(&**group).await)),
-            (&Method::DELETE, [name]) => group.remove(name, self.query.flag("force")?).await,
-            (&Method::POST, [name, "promote"]) => group.promote(name).await,
-            (&Method::POST, [name, "lead"]) => group.transfer_leader(name).await,
+            (&Method::GET | &Method::HEAD, []) => {
+                return Ok(self.json(StatusCode::OK, &servers_json(&**membership).await));
+            }
+            (&Method::DELETE, [name]) => membership.remove(name, self.query.flag("force")?).await,
+            (&Method::POST, [name, "promote"]) => membership.promote(name).await,
+            (&Method::POST, [name, "lead"]) => membership.transfer_leader(name).await,
             (_, [] | [_] | [_, "promote" | "lead"]) => return Err(Failure::method_not_allowed()),
             _ => return Err(Failure::no_such_path()),
         }
         .map_err(failure)?;
-        Ok(self.json(StatusCode::OK, &listed(&**group).await))
+        Ok(self.json(StatusCode::OK, &servers_json(&**membership).await))
     }
 }
 
-async fn listed(group: &dyn Membership) -> serde_json::Value {
-    let (status, troubles) = (group.status().await, group.troubles().await);
+async fn servers_json(membership: &dyn Membership) -> serde_json::Value {
+    let (status, problems) = (membership.status().await, membership.troubles().await);
     let server = |server: &steersman_domain::ports::ServerStatus| {
-        let mut listed = json!({
+        let mut entry = json!({
             "id": server.id, "name": server.member.name, "address": server.member.address, "role": server.role,
-            "behind": server.behind, "heardSeconds": server.heard.map(|heard| heard.as_secs_f64()),
+            "behind": server.behind, "heardSeconds": server.heard.map(|age| age.as_secs_f64()),
         });
-        if let Some(trouble) = troubles.get(&server.id) {
-            listed["message"] = trouble.as_str().into();
+        if let Some(problem) = problems.get(&server.id) {
+            entry["message"] = problem.as_str().into();
         }
-        listed
+        entry
     };
     json!({"term": status.term, "servers": status.servers.iter().map(server).collect::<Vec<_>>()})
 }

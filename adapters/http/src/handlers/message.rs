@@ -13,7 +13,7 @@ use steersman_domain::Kind;
 use steersman_domain::ports::{MessageError, Recipient, RecipientKind};
 
 /// Default timeout of a message.
-const WITHIN: Duration = Duration::from_secs(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum timeout that a request can set.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -23,7 +23,7 @@ impl Call<'_> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let kind = if key.kind == Kind::Service { RecipientKind::Service } else { RecipientKind::Pod };
         let to = Recipient { kind, namespace: key.namespace.clone(), name: key.name.clone() };
-        let within = self.within()?;
+        let timeout = self.message_timeout()?;
         let bytes = body.read().await?;
         let value: Value = serde_json::from_slice(&bytes)
             .map_err(|error| Failure::bad_request(format!("the body is not valid JSON: {error}")))?;
@@ -31,31 +31,31 @@ impl Call<'_> {
         let messenger = messenger.ok_or_else(|| Failure::not_supported("this server runs no functions"))?;
         // Returns "not found" if the object does not exist.
         self.api().get(&key).await?;
-        let answer = match address.sub.as_str() {
-            "ask" => messenger.ask(&to, value, within).await,
-            _ => messenger.send(&to, value, within).await.map(|()| json!({})),
+        let result = match address.subresource.as_str() {
+            "ask" => messenger.ask(&to, value, timeout).await,
+            _ => messenger.send(&to, value, timeout).await.map(|()| json!({})),
         };
-        match answer {
+        match result {
             // The function may run on another server.
             Err(error @ (MessageError::NotFound(_) | MessageError::NotReady(_) | MessageError::NoEndpoint(_))) => {
                 self.forward_to_any(bytes, failure(error)).await
             }
-            answer => Ok(json_response(StatusCode::OK, &answer.map_err(failure)?)),
+            result => Ok(json_response(StatusCode::OK, &result.map_err(failure)?)),
         }
     }
 
-    fn within(&self) -> Result<Duration, Failure> {
-        let Some(millis) = self.query.number("withinMilliseconds")? else { return Ok(WITHIN) };
-        let within = u64::try_from(millis).ok().map(Duration::from_millis).filter(|within| *within <= MAX_TIMEOUT);
-        within.ok_or_else(|| {
-            let most = MAX_TIMEOUT.as_millis();
-            Failure::bad_request(format!("withinMilliseconds is {millis}: it must be from 0 to {most}"))
+    fn message_timeout(&self) -> Result<Duration, Failure> {
+        let Some(millis) = self.query.number("withinMilliseconds")? else { return Ok(DEFAULT_TIMEOUT) };
+        let timeout = u64::try_from(millis).ok().map(Duration::from_millis).filter(|timeout| *timeout <= MAX_TIMEOUT);
+        timeout.ok_or_else(|| {
+            let max = MAX_TIMEOUT.as_millis();
+            Failure::bad_request(format!("withinMilliseconds is {millis}: it must be from 0 to {max}"))
         })
     }
 }
 
 fn failure(error: MessageError) -> Failure {
-    let (message, word) = (error.to_string(), error.reason());
+    let (message, cause) = (error.to_string(), error.reason());
     let (code, reason) = match error {
         MessageError::NotFound(_) | MessageError::NotReady(_) | MessageError::NoEndpoint(_) => {
             (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable")
@@ -68,6 +68,6 @@ fn failure(error: MessageError) -> Failure {
             (StatusCode::INTERNAL_SERVER_ERROR, "InternalError")
         }
     };
-    let details = json!({"causes": [{"reason": word, "message": message}]});
+    let details = json!({"causes": [{"reason": cause, "message": message}]});
     Failure { details, ..Failure::new(code, reason, message) }
 }

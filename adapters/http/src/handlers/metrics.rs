@@ -59,7 +59,7 @@ impl Call<'_> {
         if !matches!(*self.method, Method::GET | Method::HEAD) || self.query.flag("watch")? {
             return Err(Failure::method_not_allowed());
         }
-        let what = Attributes {
+        let attrs = Attributes {
             verb: if path.name.is_some() { "get" } else { "list" },
             group: GROUP,
             resource: if path.pods { "pods" } else { "nodes" },
@@ -67,14 +67,14 @@ impl Call<'_> {
             name: path.name.as_deref().unwrap_or_default(),
             ..Attributes::default()
         };
-        if let Decision::Denied(why) = self.service.decide(self.user, &what).await? {
-            return Err(self.user.refusal(&what, &why));
+        if let Decision::Denied(reason) = self.service.decide(self.user, &attrs).await? {
+            return Err(self.user.forbidden(&attrs, &reason));
         }
         let usages = self.usages().await?;
         let items = if path.pods { self.pods(path, &usages).await? } else { self.nodes(path, &usages).await? };
         let api_version = format!("{GROUP}/{VERSION}");
         if let Some(name) = &path.name {
-            let mut item = items.into_iter().next().ok_or_else(|| Failure::from(self.not_measured(path, name)))?;
+            let mut item = items.into_iter().next().ok_or_else(|| Failure::from(self.metrics_not_found(path, name)))?;
             item["kind"] = json!(path.kind());
             item["apiVersion"] = json!(api_version);
             return Ok(self.json(StatusCode::OK, &item));
@@ -84,7 +84,7 @@ impl Call<'_> {
         Ok(self.json(StatusCode::OK, &list))
     }
 
-    fn not_measured(&self, path: &MetricsPath, name: &str) -> ApiError {
+    fn metrics_not_found(&self, path: &MetricsPath, name: &str) -> ApiError {
         let kind = if path.pods { Kind::Pod } else { Kind::Node };
         ApiError::NotFound(Key::new(kind, path.namespace.as_deref().unwrap_or_default(), name))
     }
@@ -101,7 +101,7 @@ impl Call<'_> {
     }
 
     /// Returns the objects whose metrics are requested.
-    async fn objects(&self, path: &MetricsPath) -> Result<Vec<std::sync::Arc<Stored>>, Failure> {
+    async fn metrics_targets(&self, path: &MetricsPath) -> Result<Vec<std::sync::Arc<Stored>>, Failure> {
         let kind = if path.pods { Kind::Pod } else { Kind::Node };
         let mut fields = FieldSelector::parse(self.query.get("fieldSelector")).map_err(Failure::bad_request)?;
         if let Some(name) = &path.name {
@@ -120,11 +120,11 @@ impl Call<'_> {
         let metrics = |stored: &std::sync::Arc<Stored>| {
             let usage = usages.get(&stored.key.name)?;
             let (cpu, memory) = usage.sum();
-            let mut item = self.head(stored, usage);
-            item["usage"] = amounts(cpu, Some(memory));
+            let mut item = self.common_fields(stored, usage);
+            item["usage"] = usage_json(cpu, Some(memory));
             Some(item)
         };
-        Ok(self.objects(path).await?.iter().filter_map(metrics).collect())
+        Ok(self.metrics_targets(path).await?.iter().filter_map(metrics).collect())
     }
 
     async fn pods(&self, path: &MetricsPath, usages: &BTreeMap<Str, NodeUsage>) -> Result<Vec<Value>, Failure> {
@@ -132,17 +132,17 @@ impl Call<'_> {
             usages.values().flat_map(|usage| usage.pods.iter().map(move |pod| (&pod.uid, (usage, pod)))).collect();
         let metrics = |stored: &std::sync::Arc<Stored>| {
             let (usage, pod) = by_uid.get(&stored.object.meta().uid)?;
-            let mut item = self.head(stored, usage);
-            let container = |c: &steersman_domain::usage::ContainerUsage| json!({"name": c.name, "usage": amounts(c.cpu_nano_cores, c.memory_bytes)});
+            let mut item = self.common_fields(stored, usage);
+            let container = |c: &steersman_domain::usage::ContainerUsage| json!({"name": c.name, "usage": usage_json(c.cpu_nano_cores, c.memory_bytes)});
             item["containers"] = pod.containers.iter().map(container).collect();
             Some(item)
         };
-        Ok(self.objects(path).await?.iter().filter_map(metrics).collect())
+        Ok(self.metrics_targets(path).await?.iter().filter_map(metrics).collect())
     }
 
     /// Returns the fields common to all metrics. The query parameter `samples` adds the usage of
     /// each minute of the last hour.
-    fn head(&self, stored: &Stored, usage: &NodeUsage) -> Value {
+    fn common_fields(&self, stored: &Stored, usage: &NodeUsage) -> Value {
         let meta = stored.object.meta();
         let mut metadata = json!({"name": meta.name, "creationTimestamp": usage.at.0});
         if !meta.namespace.is_empty() {
@@ -152,22 +152,22 @@ impl Call<'_> {
             metadata["labels"] = json!(meta.labels);
         }
         let window = format!("{}.{:03}s", usage.window_ms / 1000, usage.window_ms % 1000);
-        let mut head = json!({"metadata": metadata, "timestamp": usage.at.0, "window": window});
+        let mut fields = json!({"metadata": metadata, "timestamp": usage.at.0, "window": window});
         if self.query.flag("samples").unwrap_or(false) {
-            head["samples"] = samples(&self.api().used().of(&meta.namespace, &meta.name));
+            fields["samples"] = samples(&self.api().used().of(&meta.namespace, &meta.name));
         }
-        head
+        fields
     }
 }
 
 /// Returns the usage samples, oldest first.
 fn samples(samples: &[UsageSample]) -> Value {
-    let sample = |sample: &UsageSample| json!({"timestamp": sample.time(), "usage": amounts(sample.cpu_nano_cores(), Some(sample.memory_bytes()))});
+    let sample = |sample: &UsageSample| json!({"timestamp": sample.time(), "usage": usage_json(sample.cpu_nano_cores(), Some(sample.memory_bytes()))});
     samples.iter().map(sample).collect()
 }
 
 /// Returns quantities in the format of metrics-server.
-fn amounts(cpu_nano_cores: u64, memory_bytes: Option<u64>) -> Value {
+fn usage_json(cpu_nano_cores: u64, memory_bytes: Option<u64>) -> Value {
     let mut usage = json!({"cpu": format!("{cpu_nano_cores}n")});
     if let Some(bytes) = memory_bytes {
         usage["memory"] = json!(format!("{}Ki", bytes / 1024));
@@ -180,8 +180,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_written_as_by_metrics_server() {
-        assert_eq!(amounts(1500, Some(4096)), json!({"cpu": "1500n", "memory": "4Ki"}));
-        assert_eq!(amounts(0, None), json!({"cpu": "0n"}));
+    fn quantities_use_the_metrics_server_format() {
+        assert_eq!(usage_json(1500, Some(4096)), json!({"cpu": "1500n", "memory": "4Ki"}));
+        assert_eq!(usage_json(0, None), json!({"cpu": "0n"}));
     }
 }

@@ -31,8 +31,8 @@ impl From<PatchError> for Failure {
 }
 
 /// Applies a patch to an object.
-pub(crate) fn apply(form: PatchType, gvk: Gvk<'_>, original: &Value, patch: &Value) -> Result<Value, Failure> {
-    Ok(match form {
+pub(crate) fn apply(patch_type: PatchType, gvk: Gvk<'_>, original: &Value, patch: &Value) -> Result<Value, Failure> {
+    Ok(match patch_type {
         PatchType::Json => json_patch(original, patch)?,
         PatchType::Merge => merge_patch(original, patch)?,
         PatchType::Strategic => strategic_merge(gvk, original, patch)?,
@@ -41,24 +41,25 @@ pub(crate) fn apply(form: PatchType, gvk: Gvk<'_>, original: &Value, patch: &Val
 
 impl Call<'_> {
     /// Validates only what a patch changes. Problems in the stored object are ignored.
-    fn judge_change(
+    fn validate_change(
         &mut self,
         gvk: Gvk<'static>,
         original: &Value,
         patched: &Value,
         duplicates: Vec<String>,
     ) -> Result<(), Failure> {
-        let known = check_fields(gvk, original);
-        let added: Vec<FieldProblem> = check_fields(gvk, patched).into_iter().filter(|p| !known.contains(p)).collect();
-        self.judge_problems(gvk, added, duplicates)?;
-        let known = carried_fields(gvk, original);
-        self.warn_of(carried_fields(gvk, patched).into_iter().filter(|path| !known.contains(path)));
+        let existing = check_fields(gvk, original);
+        let added: Vec<FieldProblem> =
+            check_fields(gvk, patched).into_iter().filter(|p| !existing.contains(p)).collect();
+        self.enforce_field_validation(gvk, added, duplicates)?;
+        let existing = carried_fields(gvk, original);
+        self.warn_no_effect(carried_fields(gvk, patched).into_iter().filter(|path| !existing.contains(path)));
         Ok(())
     }
 
     /// Returns the type and the content of a request's patch.
     pub(crate) async fn patch_body(&self, body: Body) -> Result<(PatchType, Value, Vec<String>), Failure> {
-        let form = PatchType::from_media_type(media_type(self.headers))?;
+        let patch_type = PatchType::from_media_type(media_type(self.headers))?;
         let bytes = body.read().await?;
         // kubectl may send YAML as JSON. Every JSON text is YAML too, but the JSON parser is
         // faster.
@@ -72,19 +73,19 @@ impl Call<'_> {
                 }
             }
         };
-        Ok((form, patch, duplicate_fields(&bytes).unwrap_or_default()))
+        Ok((patch_type, patch, duplicate_fields(&bytes).unwrap_or_default()))
     }
 
     /// Patches an object or its status.
     pub(crate) async fn patch(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let options = self.write_options()?;
         let key = address.key().ok_or_else(Failure::no_such_path)?;
-        let (form, patch, duplicates) = self.patch_body(body).await?;
-        let render = self.renderer(address);
+        let (patch_type, patch, duplicates) = self.patch_body(body).await?;
+        let renderer = self.renderer(address);
         for attempt in 1.. {
             let stored = self.api().get(&key).await?;
-            let original = render.value(&stored);
-            let patched = apply(form, address.gvk(), &original, &patch)?;
+            let original = renderer.value(&stored);
+            let patched = apply(patch_type, address.gvk(), &original, &patch)?;
             let uid = &patched["metadata"]["uid"];
             if uid.as_str().is_some_and(|uid| !uid.is_empty()) && *uid != original["metadata"]["uid"] {
                 let error = FieldError::new(FieldErrorKind::Invalid, "metadata.uid", "field is immutable")
@@ -95,9 +96,9 @@ impl Call<'_> {
             let pinned = patched["metadata"]["resourceVersion"] != original["metadata"]["resourceVersion"]
                 || patch["metadata"].get("resourceVersion").is_some();
             if attempt == 1 {
-                self.judge_change(address.gvk(), &original, &patched, duplicates.clone())?;
+                self.validate_change(address.gvk(), &original, &patched, duplicates.clone())?;
             }
-            let mut object = self.object(address, patched, Some(&stored))?;
+            let mut object = self.decode_object(address, patched, Some(&stored))?;
             if attempt == 1 {
                 self.warn_of_mistakes(address, &object, Some(&stored));
             }
@@ -107,7 +108,7 @@ impl Call<'_> {
             }
             match self.api().update(object, address.part(), &options).await {
                 Err(ApiError::Conflict { .. }) if !pinned && attempt < MAX_ATTEMPTS => {}
-                answer => return Ok(render.answer(StatusCode::OK, &*answer?)),
+                result => return Ok(renderer.response(StatusCode::OK, &*result?)),
             }
         }
         Err(Failure::no_such_path())

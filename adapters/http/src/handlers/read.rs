@@ -24,14 +24,14 @@ impl Call<'_> {
             (None, true) => self.api().known(&key).await?,
             (None, false) => self.api().get(&key).await?,
         };
-        Ok(self.renderer(address).answer(StatusCode::OK, &stored))
+        Ok(self.renderer(address).response(StatusCode::OK, &stored))
     }
 
     /// Returns the selection of a list, watch or delete-collection request.
     pub(crate) fn selection(&self, address: &Address) -> Result<Selection, Failure> {
         let labels = Selector::parse(self.query.get("labelSelector")).map_err(Failure::bad_request)?;
         let mut fields = FieldSelector::parse(self.query.get("fieldSelector")).map_err(Failure::bad_request)?;
-        if address.new_events() {
+        if address.is_events_v1() {
             fields = events::selector(fields);
         }
         if let Some(name) = &address.name {
@@ -86,16 +86,16 @@ impl Call<'_> {
         limit: usize,
         from: Option<&Continuation>,
     ) -> Result<(Option<Revision>, bool), Failure> {
-        let wanted = self.revision()?;
+        let requested = self.revision()?;
         let matching = self.query.get("resourceVersionMatch");
         if let Some(from) = from {
-            if wanted.is_some_and(|r| r.0 > 0) {
+            if requested.is_some_and(|r| r.0 > 0) {
                 return Err(Failure::bad_request("specifying resource version is not allowed when using continue"));
             }
             return Ok((from.at, false));
         }
-        let forbidden = |why: &str| Err(Failure::invalid_parameter("resourceVersionMatch", why));
-        match (matching, wanted) {
+        let forbidden = |reason: &str| Err(Failure::invalid_parameter("resourceVersionMatch", reason));
+        match (matching, requested) {
             ("", None) => Ok((None, false)),
             (_, None) => forbidden("resourceVersionMatch is forbidden unless resourceVersion is provided"),
             ("Exact", Some(Revision(0))) => forbidden("\"Exact\" is forbidden for resourceVersion 0"),

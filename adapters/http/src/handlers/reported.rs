@@ -29,7 +29,7 @@ pub(crate) struct ReportedPath {
     namespace: Str,
     /// Plural, kind and name of the described object, with `*` for all names. `None`: an external
     /// metric.
-    about: Option<(Str, Str, Str)>,
+    object: Option<(Str, Str, Str)>,
     metric: Str,
 }
 
@@ -39,32 +39,32 @@ impl ReportedPath {
         ReportedPath {
             version: EXTERNAL.1[0],
             namespace: path.get("namespace").into(),
-            about: None,
+            object: None,
             metric: path.get("metric").into(),
         }
     }
 
     /// Returns the metric of an object, of all objects of a kind, or of a namespace.
     pub(crate) fn custom(version: &'static str, path: &PathParams) -> Self {
-        let about = match path.find("resource") {
+        let object = match path.find("resource") {
             Some(resource) => {
                 let kind = described_kind(resource).map_or("", |kind| kind.kind);
                 (resource.into(), kind.into(), path.get("name").into())
             }
             None => ("namespaces".into(), "Namespace".into(), path.get("namespace").into()),
         };
-        ReportedPath { version, about: Some(about), ..Self::external(path) }
+        ReportedPath { version, object: Some(object), ..Self::external(path) }
     }
 
     fn group(&self) -> &'static str {
-        if self.about.is_some() { CUSTOM.0 } else { EXTERNAL.0 }
+        if self.object.is_some() { CUSTOM.0 } else { EXTERNAL.0 }
     }
 }
 
 /// Request body that reports a value. The fields of responses are accepted and ignored.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Sent {
+struct ReportRequest {
     value: Value,
     #[serde(default)]
     metric_labels: Map<Str>,
@@ -74,43 +74,43 @@ struct Sent {
 
 impl Call<'_> {
     /// Returns the reported values of a metric, or stores a reported value.
-    pub(crate) async fn reported(self, path: &ReportedPath, body: Body) -> Result<Response<Body>, Failure> {
-        let reports = matches!(*self.method, Method::POST | Method::PUT);
-        let about = path.about.as_ref();
-        let what = Attributes {
-            verb: if reports { "create" } else { "get" },
+    pub(crate) async fn reported_metric(self, path: &ReportedPath, body: Body) -> Result<Response<Body>, Failure> {
+        let is_report = matches!(*self.method, Method::POST | Method::PUT);
+        let object = path.object.as_ref();
+        let attrs = Attributes {
+            verb: if is_report { "create" } else { "get" },
             group: path.group(),
-            resource: about.map_or(path.metric.as_str(), |(resource, ..)| resource),
+            resource: object.map_or(path.metric.as_str(), |(resource, ..)| resource),
             namespace: &path.namespace,
-            name: about.map_or("", |(.., name)| name),
-            sub: about.map_or("", |_| path.metric.as_str()),
+            name: object.map_or("", |(.., name)| name),
+            subresource: object.map_or("", |_| path.metric.as_str()),
             ..Attributes::default()
         };
-        if let Decision::Denied(why) = self.service.decide(self.user, &what).await? {
-            return Err(self.user.refusal(&what, &why));
+        if let Decision::Denied(reason) = self.service.decide(self.user, &attrs).await? {
+            return Err(self.user.forbidden(&attrs, &reason));
         }
         let body = body.read().await?;
         // The leader stores them, since its autoscalers use them.
-        if let Some(answer) = self.forward_to_leader(body.clone()).await? {
-            return Ok(answer);
+        if let Some(response) = self.forward_to_leader(body.clone()).await? {
+            return Ok(response);
         }
-        if reports {
-            self.take(path, &body).await?;
+        if is_report {
+            self.store_report(path, &body).await?;
         }
-        let items = self.values(path).await?;
-        let (kind, code) = match (&path.about, reports) {
-            (None, _) => ("ExternalMetricValueList", if reports { StatusCode::CREATED } else { StatusCode::OK }),
-            (Some(_), _) => ("MetricValueList", if reports { StatusCode::CREATED } else { StatusCode::OK }),
+        let items = self.metric_values(path).await?;
+        let (kind, code) = match (&path.object, is_report) {
+            (None, _) => ("ExternalMetricValueList", if is_report { StatusCode::CREATED } else { StatusCode::OK }),
+            (Some(_), _) => ("MetricValueList", if is_report { StatusCode::CREATED } else { StatusCode::OK }),
         };
         let api_version = format!("{}/{}", path.group(), path.version);
         Ok(self.json(code, &json!({"kind": kind, "apiVersion": api_version, "metadata": {}, "items": items})))
     }
 
-    async fn take(&self, path: &ReportedPath, bytes: &[u8]) -> Result<(), Failure> {
-        let form = "send {\"value\": \"12\"}, optionally with metricLabels and windowSeconds";
-        let sent: Sent = serde_json::from_slice(bytes)
-            .map_err(|error| Failure::bad_request(format!("invalid metric report: {error}: {form}")))?;
-        let text = sent.value.as_str().map_or_else(|| sent.value.to_string(), str::to_owned);
+    async fn store_report(&self, path: &ReportedPath, bytes: &[u8]) -> Result<(), Failure> {
+        let hint = "send {\"value\": \"12\"}, optionally with metricLabels and windowSeconds";
+        let request: ReportRequest = serde_json::from_slice(bytes)
+            .map_err(|error| Failure::bad_request(format!("invalid metric report: {error}: {hint}")))?;
+        let text = request.value.as_str().map_or_else(|| request.value.to_string(), str::to_owned);
         let value = Quantity::parse(&text).map_err(|_| {
             Failure::invalid_parameter(
                 "value",
@@ -120,7 +120,7 @@ impl Call<'_> {
                 ),
             )
         })?;
-        let about = match &path.about {
+        let object = match &path.object {
             Some((.., name)) if name == "*" => {
                 return Err(Failure::bad_request(
                     "a value belongs to one object: write its name in the path instead of \
@@ -133,18 +133,18 @@ impl Call<'_> {
         let series = Series {
             namespace: path.namespace.clone(),
             metric: path.metric.clone(),
-            about,
-            labels: sent.metric_labels,
+            about: object,
+            labels: request.metric_labels,
         };
-        let report = MetricReport { series, milli: value.milli(), window: Duration::from_secs(sent.window_seconds) };
+        let report = MetricReport { series, milli: value.milli(), window: Duration::from_secs(request.window_seconds) };
         Ok(self.api().report(vec![report]).await?)
     }
 
-    async fn values(&self, path: &ReportedPath) -> Result<Vec<Value>, Failure> {
+    async fn metric_values(&self, path: &ReportedPath) -> Result<Vec<Value>, Failure> {
         let (all, now) = (self.api().reported().read(), self.api().now());
         let metric = (path.namespace.as_str(), path.metric.as_str());
         let parse = |name: &str| Selector::parse(self.query.get(name)).map_err(Failure::bad_request);
-        let Some((resource, kind, name)) = &path.about else {
+        let Some((resource, kind, name)) = &path.object else {
             let selector = parse("labelSelector")?;
             return Ok(all.find(metric, None, &selector, now).map(|(series, value)| external(series, value)).collect());
         };
@@ -158,18 +158,18 @@ impl Call<'_> {
             }
             return Ok(items);
         }
-        let selected = self.selected(kind, path, &parse("labelSelector")?).await?;
-        let of = |series: &Series| series.about.as_ref().map(|(_, name)| name.clone()).unwrap_or_default();
+        let selected = self.selected_names(kind, path, &parse("labelSelector")?).await?;
+        let name_of = |series: &Series| series.about.as_ref().map(|(_, name)| name.clone()).unwrap_or_default();
         let found = all.of_kind(metric, kind).filter(|(series, value)| {
             value.counts(now)
                 && labels.matches(&series.labels)
-                && selected.as_ref().is_none_or(|s| s.contains(&of(series)))
+                && selected.as_ref().is_none_or(|s| s.contains(&name_of(series)))
         });
         Ok(found.map(|(series, value)| custom(series, value, path.version)).collect())
     }
 
     /// Returns the names of the objects that match the labels, or `None` for all.
-    async fn selected(
+    async fn selected_names(
         &self,
         kind: &str,
         path: &ReportedPath,
@@ -221,7 +221,7 @@ mod tests {
         ] {
             let params = PathParams::parse(pattern, &path.split('/').collect::<Vec<_>>()).expect("matches");
             let read = ReportedPath::custom("v1beta2", &params);
-            let (_, kind, name) = read.about.expect("an object");
+            let (_, kind, name) = read.object.expect("an object");
             assert_eq!((format!("{kind} {name}").as_str(), read.metric.as_str()), (expected, "requests"), "{path}");
         }
     }

@@ -6,7 +6,7 @@ use crate::auth::user::{AUTHENTICATED, Identity, UNAUTHENTICATED, User};
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
-use crate::wire::negotiate::{self, Form};
+use crate::wire::negotiate::{self, Format};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use steersman_domain::selector::{FieldRequirement, FieldSelector, Requirement, Selector};
@@ -48,12 +48,12 @@ impl Call<'_> {
         may_use: MayUse,
         body: Body,
     ) -> Result<Response<Body>, Failure> {
-        negotiate::form_among(self.headers, |form| form == Form::Json).ok_or_else(Failure::not_acceptable)?;
+        negotiate::format_among(self.headers, |form| form == Format::Json).ok_or_else(Failure::not_acceptable)?;
         self.query.dry_run()?;
         let mut value = self.body_value(review.gvk(), body).await?;
         value["status"] = match review {
             Review::User => json!({"userInfo": user_info(self.identity)}),
-            Review::Access => self.access(&value["spec"], may_use).await?,
+            Review::Access => self.access_review(&value["spec"], may_use).await?,
             Review::Rules if value["spec"]["namespace"].as_str().unwrap_or_default().is_empty() => {
                 return Err(Failure::invalid_parameter("spec.namespace", "Required value: namespace"));
             }
@@ -62,35 +62,35 @@ impl Call<'_> {
         Ok(self.json(StatusCode::CREATED, &value))
     }
 
-    async fn access(&self, spec: &Value, may_use: MayUse) -> Result<Value, Failure> {
+    async fn access_review(&self, spec: &Value, may_use: MayUse) -> Result<Value, Failure> {
         let text = |value: &Value, field: &str| value[field].as_str().unwrap_or_default().to_owned();
         let decision = match (&spec["resourceAttributes"], &spec["nonResourceAttributes"]) {
             (Value::Object(_), Value::Object(_)) | (Value::Null, Value::Null) => {
-                let why = "must specify exactly one of: nonResourceAttributes or resourceAttributes";
-                return Err(Failure::invalid_parameter("spec", why));
+                let reason = "must specify exactly one of: nonResourceAttributes or resourceAttributes";
+                return Err(Failure::invalid_parameter("spec", reason));
             }
             (Value::Null, path) => {
                 let allowed = may_use(self.user, &text(path, "verb"), &text(path, "path"));
                 if allowed { Decision::Allowed("") } else { Decision::Denied(String::new()) }
             }
-            (what, _) => {
-                let get = |field: &str| what[field].as_str().unwrap_or_default();
-                let what = Attributes {
+            (attrs, _) => {
+                let get = |field: &str| attrs[field].as_str().unwrap_or_default();
+                let attrs = Attributes {
                     verb: get("verb"),
                     group: get("group"),
                     resource: get("resource"),
-                    sub: get("subresource"),
+                    subresource: get("subresource"),
                     namespace: get("namespace"),
                     name: get("name"),
-                    fields: fields(&what["fieldSelector"]),
-                    labels: labels(&what["labelSelector"]),
+                    fields: fields(&attrs["fieldSelector"]),
+                    labels: labels(&attrs["labelSelector"]),
                 };
-                self.service.decide(self.user, &what).await?
+                self.service.decide(self.user, &attrs).await?
             }
         };
         let (allowed, reason) = match decision {
-            Decision::Allowed(why) => (true, why.to_owned()),
-            Decision::Denied(why) => (false, why),
+            Decision::Allowed(reason) => (true, reason.to_owned()),
+            Decision::Denied(reason) => (false, reason),
         };
         let mut status = json!({"allowed": allowed});
         if !reason.is_empty() {
@@ -194,14 +194,14 @@ fn node_rules(node: &str) -> Vec<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::authorizer::node_rule_holds;
+    use crate::auth::authorizer::node_always_allowed;
 
     #[test]
-    fn what_is_told_to_a_node_is_what_it_may() {
+    fn reported_node_rules_match_the_authorizer() {
         let texts = |value: &Value| -> Vec<String> {
             value.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
         };
-        let mut told = 0;
+        let mut checked = 0;
         for rule in node_rules("n1") {
             let name = texts(&rule["resourceNames"]).pop().unwrap_or_default();
             for group in texts(&rule["apiGroups"]) {
@@ -209,22 +209,22 @@ mod tests {
                     let (resource, sub) = resource.split_once('/').unwrap_or((&resource, ""));
                     for verb in texts(&rule["verbs"]) {
                         let namespace = if resource == "leases" { "kube-node-lease" } else { "" };
-                        let what = Attributes {
+                        let attrs = Attributes {
                             verb: &verb,
                             group: &group,
                             resource,
-                            sub,
+                            subresource: sub,
                             namespace,
                             name: &name,
                             ..Attributes::default()
                         };
-                        assert!(node_rule_holds("n1", &what), "{what:?}");
-                        told += 1;
+                        assert!(node_always_allowed("n1", &attrs), "{attrs:?}");
+                        checked += 1;
                     }
                 }
             }
         }
-        assert!(told > 20, "{told}");
+        assert!(checked > 20, "{checked}");
     }
 
     #[test]

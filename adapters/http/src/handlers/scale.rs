@@ -9,7 +9,7 @@ use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_domain::{LabelSelector, Object, Stored};
 
 /// Returns the scale of an object: desired replicas, current replicas, selector.
-fn figures(object: &Object) -> Option<(i32, i32, &LabelSelector)> {
+fn scale_fields(object: &Object) -> Option<(i32, i32, &LabelSelector)> {
     match object {
         Object::Deployment(d) => Some((d.replicas(), d.status.replicas, &d.spec.selector)),
         Object::ReplicaSet(r) => Some((r.replicas(), r.status.replicas.0, &r.spec.selector)),
@@ -21,15 +21,15 @@ fn figures(object: &Object) -> Option<(i32, i32, &LabelSelector)> {
 /// Returns the `Scale` of an object.
 pub(crate) fn scale_of(stored: &Stored) -> Value {
     let meta = stored.object.meta();
-    let Some((wanted, observed, selector)) = figures(&stored.object) else { return Value::Null };
+    let Some((desired, observed, selector)) = scale_fields(&stored.object) else { return Value::Null };
     json!({"kind": "Scale", "apiVersion": "autoscaling/v1",
         "metadata": {"name": meta.name, "namespace": meta.namespace, "uid": meta.uid, "resourceVersion": stored.revision,
             "creationTimestamp": meta.creation_timestamp},
-        "spec": {"replicas": wanted}, "status": {"replicas": observed, "selector": written(selector)}})
+        "spec": {"replicas": desired}, "status": {"replicas": observed, "selector": format_selector(selector)}})
 }
 
 /// Returns a selector in its query format.
-fn written(selector: &LabelSelector) -> String {
+fn format_selector(selector: &LabelSelector) -> String {
     let mut parts: Vec<String> = selector.match_labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
     for e in &selector.match_expressions {
         let values = e.values.iter().map(|v| v.as_str()).collect::<Vec<_>>().join(",");
@@ -49,7 +49,7 @@ pub(crate) fn rescaled(stored: &Stored, scale: &Value) -> Result<Object, Failure
         let error = FieldError::new(FieldErrorKind::Invalid, "spec.replicas", detail).value(format_args!("{value}"));
         Failure::from(ApiError::Invalid { key: stored.key.clone(), errors: vec![error] })
     };
-    let wanted = match &scale["spec"]["replicas"] {
+    let desired = match &scale["spec"]["replicas"] {
         Value::Null => 0,
         value => match value.as_i64().and_then(|n| i32::try_from(n).ok()) {
             Some(n) if n >= 0 => n,
@@ -58,9 +58,9 @@ pub(crate) fn rescaled(stored: &Stored, scale: &Value) -> Result<Object, Failure
     };
     let mut object = stored.object.clone();
     match &mut object {
-        Object::Deployment(d) => Arc::make_mut(d).spec.replicas = Some(wanted),
-        Object::ReplicaSet(r) => Arc::make_mut(r).spec.replicas = Some(wanted),
-        Object::StatefulSet(s) => Arc::make_mut(s).spec.replicas = Some(wanted),
+        Object::Deployment(d) => Arc::make_mut(d).spec.replicas = Some(desired),
+        Object::ReplicaSet(r) => Arc::make_mut(r).spec.replicas = Some(desired),
+        Object::StatefulSet(s) => Arc::make_mut(s).spec.replicas = Some(desired),
         _ => return Err(Failure::no_such_path()),
     }
     let revision = scale["metadata"]["resourceVersion"].as_str().unwrap_or_default();

@@ -25,35 +25,35 @@ impl Call<'_> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let options = self.write_options()?;
         let stored = self.api().get(&key).await?;
-        enum Wish {
-            Whole(Value),
+        enum ScaleUpdate {
+            Replace(Value),
             Patch(steersman_kubernetes::PatchType, Value),
         }
-        let wish = match *self.method {
+        let update = match *self.method {
             Method::GET | Method::HEAD => return Ok(self.json(StatusCode::OK, &scale_of(&stored))),
-            Method::PUT => Wish::Whole(self.body_value(SCALE, body).await?),
+            Method::PUT => ScaleUpdate::Replace(self.body_value(SCALE, body).await?),
             Method::PATCH => {
-                let (form, patch, _) = self.patch_body(body).await?;
-                Wish::Patch(form, patch)
+                let (patch_type, patch, _) = self.patch_body(body).await?;
+                ScaleUpdate::Patch(patch_type, patch)
             }
             _ => return Err(Failure::method_not_allowed()),
         };
         for attempt in 1.. {
             let stored = self.api().get(&key).await?;
-            let (wanted, pinned) = match &wish {
-                Wish::Whole(value) => {
+            let (desired, pinned) = match &update {
+                ScaleUpdate::Replace(value) => {
                     let pinned = value["metadata"]["resourceVersion"].as_str().is_some_and(|v| !v.is_empty());
                     (value.clone(), pinned)
                 }
-                Wish::Patch(form, patch) => {
+                ScaleUpdate::Patch(patch_type, patch) => {
                     let pinned = patch["metadata"].get("resourceVersion").is_some();
-                    (apply(*form, SCALE, &scale_of(&stored), patch)?, pinned)
+                    (apply(*patch_type, SCALE, &scale_of(&stored), patch)?, pinned)
                 }
             };
-            let object = rescaled(&stored, &wanted)?;
+            let object = rescaled(&stored, &desired)?;
             match self.api().update(object, Part::Main, &options).await {
                 Err(ApiError::Conflict { .. }) if !pinned && attempt < MAX_ATTEMPTS => {}
-                answer => return Ok(self.json(StatusCode::OK, &scale_of(&*answer?))),
+                result => return Ok(self.json(StatusCode::OK, &scale_of(&*result?))),
             }
         }
         Err(Failure::no_such_path())
@@ -64,14 +64,14 @@ impl Call<'_> {
     pub(crate) async fn explain(self, address: &Address) -> Result<Response<Body>, Failure> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         // Only the leader has the reasons of its decisions.
-        if let Some(told) = self.forward_to_leader(Bytes::new()).await? {
-            return Ok(told);
+        if let Some(response) = self.forward_to_leader(Bytes::new()).await? {
+            return Ok(response);
         }
-        let explanation = match self.named_revision("at").await? {
+        let explanation = match self.revision_param("at").await? {
             Some(at) => self.api().explain_at(&key, at).await?,
             None => match self.api().explain(&key).await? {
                 Some(explanation) => explanation,
-                None => forgotten(&*self.api().get(&key).await?),
+                None => fallback_explanation(&*self.api().get(&key).await?),
             },
         };
         let value = serde_json::to_value(explanation)
@@ -81,7 +81,7 @@ impl Call<'_> {
 }
 
 /// Returns the explanation of an object without recorded reasons.
-fn forgotten(stored: &Stored) -> Explanation {
+fn fallback_explanation(stored: &Stored) -> Explanation {
     let node = stored.typed::<Pod>().map(|pod| &pod.spec.node_name).filter(|node| !node.is_empty());
     let (phase, summary) = match node {
         None => ("Unknown", "no decision about it since the server started".to_owned()),

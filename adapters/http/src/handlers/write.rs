@@ -22,23 +22,24 @@ const MAX_MANAGER_BYTES: usize = 128;
 
 impl Call<'_> {
     /// Returns the idempotency key of the request, if it has one.
-    pub(crate) fn request(&self) -> Result<Option<IdempotencyKey>, Failure> {
+    pub(crate) fn idempotency_key(&self) -> Result<Option<IdempotencyKey>, Failure> {
         let Some(value) = self.headers.get(REQUEST) else { return Ok(None) };
         let text = value.to_str().unwrap_or_default();
-        text.parse().map(Some).map_err(|wrong: String| Failure::bad_request(format!("{REQUEST}: {wrong}")))
+        text.parse().map(Some).map_err(|error: String| Failure::bad_request(format!("{REQUEST}: {error}")))
     }
 
     /// Returns the response to a retried write that has already taken effect: the object as it is
     /// now.
-    pub(crate) async fn done(&self, address: &Address) -> Result<Option<Response<Body>>, Failure> {
-        let Some(request) = self.request()?.filter(|request| request.told.is_some() && *self.method != Method::GET)
+    pub(crate) async fn replay_response(&self, address: &Address) -> Result<Option<Response<Body>>, Failure> {
+        let Some(request) =
+            self.idempotency_key()?.filter(|request| request.told.is_some() && *self.method != Method::GET)
         else {
             return Ok(None);
         };
-        let done = self.api().done(request, &address.about()).await?;
-        Ok(done.map(|stored| match address.sub.as_str() {
+        let applied = self.api().done(request, &address.partial_key()).await?;
+        Ok(applied.map(|stored| match address.subresource.as_str() {
             "scale" => self.json(StatusCode::OK, &scale_of(&stored)),
-            _ => self.renderer(address).answer(StatusCode::OK, &stored),
+            _ => self.renderer(address).response(StatusCode::OK, &stored),
         }))
     }
 
@@ -59,7 +60,7 @@ impl Call<'_> {
             field_manager: field_manager.into(),
             user: (*self.user.name).into(),
             // An earlier execution has already been ruled out.
-            request: self.request()?.map(|request| IdempotencyKey { told: None, ..request }),
+            request: self.idempotency_key()?.map(|request| IdempotencyKey { told: None, ..request }),
             ..WriteOptions::default()
         })
     }
@@ -72,11 +73,11 @@ impl Call<'_> {
         }
         let value = self.body_value(address.gvk(), body).await?;
         self.warn_of_carried(address, &value).await;
-        let mut object = self.object(address, value, None)?;
+        let mut object = self.decode_object(address, value, None)?;
         self.warn_of_mistakes(address, &object, None);
         self.guard_write(address, &mut object).await?;
-        let foresees = self.query.flag("placement")?;
-        if foresees && !options.dry_run {
+        let wants_placement = self.query.flag("placement")?;
+        if wants_placement && !options.dry_run {
             return Err(Failure::invalid_parameter(
                 "placement",
                 "needs dryRun=All: it returns where the pods would be \
@@ -84,17 +85,17 @@ impl Call<'_> {
             ));
         }
         let mut stored = self.api().create(object, &options).await?;
-        if foresees {
+        if wants_placement {
             stored = self.with_placement(&stored, &options).await?;
         }
-        Ok(self.renderer(address).answer(StatusCode::CREATED, &stored))
+        Ok(self.renderer(address).response(StatusCode::CREATED, &stored))
     }
 
     /// Returns a dry-run object with the expected scheduling of its pods in the annotation
     /// [`PLACEMENT`].
     async fn with_placement(&self, stored: &Stored, options: &WriteOptions) -> Result<Arc<Stored>, Failure> {
         let pods: Vec<Value> = match self.api().foresee(&stored.object, options).await {
-            Ok(foreseen) => foreseen.iter().map(place).collect(),
+            Ok(predicted) => predicted.iter().map(placement_json).collect(),
             // The object would be created, but its pods would not.
             Err(error @ (ApiError::Unavailable(_) | ApiError::Late(_))) => return Err(error.into()),
             Err(error) => vec![json!({"node": "", "why": error.to_string()})],
@@ -110,9 +111,9 @@ impl Call<'_> {
         let part = address.part();
         let value = self.body_value(address.gvk(), body).await?;
         self.warn_of_carried(address, &value).await;
-        let known = self.known(address).await;
-        let mut object = self.object(address, value, known.as_deref())?;
-        self.warn_of_mistakes(address, &object, known.as_deref());
+        let cached = self.get_cached(address).await;
+        let mut object = self.decode_object(address, value, cached.as_deref())?;
+        self.warn_of_mistakes(address, &object, cached.as_deref());
         self.guard_write(address, &mut object).await?;
         let creates = part == Part::Main && address.wire.is_created_by_update();
         let fresh = creates.then(|| object.clone());
@@ -124,13 +125,13 @@ impl Call<'_> {
                 }
                 fresh.meta_mut().resource_version = Revision::default();
                 let stored = self.api().create(fresh, &options).await?;
-                Ok(self.renderer(address).answer(StatusCode::CREATED, &stored))
+                Ok(self.renderer(address).response(StatusCode::CREATED, &stored))
             }
-            (stored, _) => Ok(self.renderer(address).answer(StatusCode::OK, &*stored?)),
+            (stored, _) => Ok(self.renderer(address).response(StatusCode::OK, &*stored?)),
         }
     }
 }
 
-fn place(pod: &PredictedPlacement) -> Value {
+fn placement_json(pod: &PredictedPlacement) -> Value {
     json!({"pod": pod.pod, "node": pod.node, "why": pod.explanation.summary})
 }

@@ -18,7 +18,7 @@ use steersman_kubernetes::k4s::{APPLIED, Document, DocumentKind, MISSING, ORIGIN
 use steersman_kubernetes::{Gvk, apply_defaults, check_fields};
 
 /// Maximum attempts if other clients change the object concurrently.
-const MAX_TRIES: usize = 10;
+const MAX_ATTEMPTS: usize = 10;
 
 /// Effect of applying a document on its object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub struct Applied {
     pub change: Change,
     /// The object of the document.
     pub stored: Arc<Stored>,
-    /// What the object runs or selects, for display.
+    /// Program or selection of the object, for display.
     pub runs: String,
 }
 
@@ -83,12 +83,12 @@ pub async fn apply(
     document: &Value,
     (options, now): (&WriteOptions, Time),
 ) -> Result<Applied, ApiError> {
-    let what = format!("{} {}", document["kind"].as_str().unwrap_or_default(), document["metadata"]["name"]);
-    let document = Document::read(document).map_err(|error| ApiError::BadRequest(format!("{what}: {error}")))?;
+    let subject = format!("{} {}", document["kind"].as_str().unwrap_or_default(), document["metadata"]["name"]);
+    let document = Document::read(document).map_err(|error| ApiError::BadRequest(format!("{subject}: {error}")))?;
     let applier = Applier { client, namespace: document.namespace().unwrap_or(namespace), options, now };
-    let applied = applier.document(&document).await?;
+    let applied = applier.apply(&document).await?;
     if document.kind == DocumentKind::Container && applied.change != Change::Unchanged {
-        applier.copies_of(&document).await?;
+        applier.update_replica_sets(&document).await?;
     }
     Ok(applied)
 }
@@ -101,27 +101,32 @@ struct Applier<'a> {
 }
 
 impl Applier<'_> {
-    async fn document(&self, document: &Document) -> Result<Applied, ApiError> {
+    async fn apply(&self, document: &Document) -> Result<Applied, ApiError> {
         let key = key(document.kind, self.namespace, &document.name);
-        let mut last = ApiError::NotFound(key.clone());
-        for _ in 0..MAX_TRIES {
+        let mut last_error = ApiError::NotFound(key.clone());
+        for _ in 0..MAX_ATTEMPTS {
             let stored = match self.client.get(&key).await {
                 Ok(stored) => Some(stored),
                 Err(ApiError::NotFound(_)) => None,
                 Err(error) => return Err(error),
             };
-            match self.over(document, stored.as_ref(), &key).await {
+            match self.try_apply(document, stored.as_ref(), &key).await {
                 Err(error @ (ApiError::Conflict { .. } | ApiError::AlreadyExists(_))) if !is_foreign(&stored) => {
-                    last = error;
+                    last_error = error;
                 }
                 applied => return applied,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
     /// Writes the object of a document over the stored one.
-    async fn over(&self, document: &Document, stored: Option<&Arc<Stored>>, key: &Key) -> Result<Applied, ApiError> {
+    async fn try_apply(
+        &self,
+        document: &Document,
+        stored: Option<&Arc<Stored>>,
+        key: &Key,
+    ) -> Result<Applied, ApiError> {
         if let Some(stored) = stored.filter(|stored| original(stored).is_none()) {
             let message = format!(
                 "{} was not created from a k4s document, so no {} can replace it: delete it, or choose another name",
@@ -130,23 +135,25 @@ impl Applier<'_> {
             return Err(ApiError::Conflict { key: key.clone(), message });
         }
         let template = self.template(document).await?;
-        let runs = runs(document, template.as_ref());
+        let runs = describe(document, template.as_ref());
         let applied = |change, stored| Ok(Applied { change, stored, runs: runs.clone() });
-        let wanted = match (document.kind, stored, &template) {
+        let desired = match (document.kind, stored, &template) {
             // The copied container is deleted: its replicas stay unchanged.
             (DocumentKind::ReplicaSet, Some(stored), None) => scaled(document, stored),
             _ => document.object(template.as_ref()),
         };
-        let wanted =
-            wanted.map_err(|error| ApiError::BadRequest(format!("{} {:?}: {error}", document.kind, document.name)));
-        let mut wanted = wanted?;
-        let first = stored.and_then(|stored| stored.object.meta().annotations.get(APPLIED)).map(ToString::to_string);
-        wanted["metadata"]["annotations"][APPLIED] = first.unwrap_or_else(|| self.now.micros().to_string()).into();
-        let object = object(key, wanted)?;
+        let desired =
+            desired.map_err(|error| ApiError::BadRequest(format!("{} {:?}: {error}", document.kind, document.name)));
+        let mut desired = desired?;
+        let first_applied =
+            stored.and_then(|stored| stored.object.meta().annotations.get(APPLIED)).map(ToString::to_string);
+        desired["metadata"]["annotations"][APPLIED] =
+            first_applied.unwrap_or_else(|| self.now.micros().to_string()).into();
+        let object = object(key, desired)?;
         let Some(stored) = stored else {
             let created = self.write(Write::Create(object)).await?;
             if document.kind == DocumentKind::ReplicaSet && template.is_none() {
-                self.tell_missing(document, &created).await;
+                self.record_missing_container(document, &created).await;
             }
             return applied(Change::Created, created);
         };
@@ -164,8 +171,8 @@ impl Applier<'_> {
     }
 
     async fn write(&self, write: Write) -> Result<Arc<Stored>, ApiError> {
-        let mut answers = self.client.write(vec![write], self.options).await;
-        answers
+        let mut results = self.client.write(vec![write], self.options).await;
+        results
             .pop()
             .unwrap_or_else(|| Err(ApiError::Unavailable("the server returned no result for the write".into())))
     }
@@ -181,19 +188,19 @@ impl Applier<'_> {
     }
 
     /// Updates the replica sets that copy a container.
-    async fn copies_of(&self, container: &Document) -> Result<(), ApiError> {
+    async fn update_replica_sets(&self, container: &Document) -> Result<(), ApiError> {
         let scope = Scope::namespaced(Kind::StatefulSet, self.namespace);
         let sets = self.client.list(&Selection { scope, ..Selection::default() }).await?;
         for set in sets.items.iter().filter_map(|stored| Document::of_object(&value(stored))) {
             if set.template().is_ok_and(|name| name == container.name) {
-                self.document(&set).await?;
+                self.apply(&set).await?;
             }
         }
         Ok(())
     }
 
     /// Records an event on a replica set whose container does not exist.
-    async fn tell_missing(&self, document: &Document, set: &Stored) {
+    async fn record_missing_container(&self, document: &Document, set: &Stored) {
         let meta = set.object.meta();
         let now = meta.creation_timestamp;
         let message = format!(
@@ -208,11 +215,11 @@ impl Applier<'_> {
             "firstTimestamp": now, "lastTimestamp": now,
             "source": {"component": "k4s"}, "reportingComponent": "k4s",
         });
-        let told = match Object::from_value(Kind::Event, event) {
+        let result = match Object::from_value(Kind::Event, event) {
             Ok(event) if !self.options.dry_run => self.write(Write::Create(event)).await.map(drop),
             _ => Ok(()),
         };
-        if let Err(error) = told {
+        if let Err(error) = result {
             tracing::warn!(%error, "recording an event about a missing container failed");
         }
     }
@@ -243,19 +250,19 @@ fn object(key: &Key, mut value: Value) -> Result<Object, ApiError> {
     let (info, kind) = (key.kind.info(), key.kind.info().kind);
     let gvk = Gvk::new(info.group, info.version, kind);
     value["metadata"]["namespace"] = key.namespace.as_str().into();
-    let wrong = |error: String| ApiError::BadRequest(format!("{kind} {:?}: {error}", key.name));
+    let invalid = |error: String| ApiError::BadRequest(format!("{kind} {:?}: {error}", key.name));
     if let Some(problem) = check_fields(gvk, &value).first() {
-        return Err(wrong(problem.to_string()));
+        return Err(invalid(problem.to_string()));
     }
     apply_defaults(gvk, &mut value);
-    Object::from_value(key.kind, value).map_err(|error| wrong(error.to_string()))
+    Object::from_value(key.kind, value).map_err(|error| invalid(error.to_string()))
 }
 
 /// Returns what a document runs or selects, for display.
-fn runs(document: &Document, template: Option<&Document>) -> String {
+fn describe(document: &Document, template: Option<&Document>) -> String {
     match (document.kind, template) {
         (DocumentKind::Container, _) => document.program().map_or_else(|error| error, |program| program.to_string()),
-        (DocumentKind::ReplicaSet, Some(template)) => runs(template, None),
+        (DocumentKind::ReplicaSet, Some(template)) => describe(template, None),
         (DocumentKind::ReplicaSet, None) => {
             format!("nothing yet: container {:?} not found", document.template().unwrap_or_default())
         }

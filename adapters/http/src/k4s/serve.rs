@@ -15,9 +15,9 @@ use steersman_kubernetes::k4s::{APPLIED, Document, DocumentKind, kind_of};
 use steersman_kubernetes::yaml_documents;
 
 /// Returns a document as it was applied, with the status of its object.
-fn shown(stored: &Stored) -> Option<Value> {
-    let mut shown = Document::of_object(&value(stored))?.original();
-    shown["status"] = match &stored.object {
+fn document_with_status(stored: &Stored) -> Option<Value> {
+    let mut document = Document::of_object(&value(stored))?.original();
+    document["status"] = match &stored.object {
         Object::Pod(pod) => {
             let restarts: i64 = pod.status.container_statuses.iter().map(|c| i64::from(c.restart_count.0)).sum();
             json!({"phase": pod.status.phase, "ready": pod.is_ready(), "restarts": restarts})
@@ -25,11 +25,11 @@ fn shown(stored: &Stored) -> Option<Value> {
         Object::StatefulSet(set) => json!({"ready": set.status.ready_replicas}),
         _ => json!({}),
     };
-    Some(shown)
+    Some(document)
 }
 
 /// Sort key: by creation time, and replicas, which are created together, by their index.
-fn order(stored: &Stored) -> (i64, String, u64) {
+fn sort_key(stored: &Stored) -> (i64, String, u64) {
     let (meta, name) = (stored.object.meta(), stored.key.name.as_str());
     let digits = name.len() - name.trim_end_matches(|c: char| c.is_ascii_digit()).len();
     let (start, number) = name.split_at(name.len() - digits);
@@ -61,12 +61,12 @@ impl Call<'_> {
                     (&Method::GET, []) => self.documents(kind, &namespace).await,
                     (&Method::GET, [name]) => {
                         let stored = self.api().get(&key(kind, &namespace, name)).await?;
-                        let shown = shown(&stored).ok_or(ApiError::NotFound(stored.key.clone()))?;
-                        Ok(json_response(StatusCode::OK, &shown))
+                        let document = document_with_status(&stored).ok_or(ApiError::NotFound(stored.key.clone()))?;
+                        Ok(json_response(StatusCode::OK, &document))
                     }
                     (&Method::DELETE, [name]) => {
                         let stored = self.api().get(&key(kind, &namespace, name)).await?;
-                        shown(&stored).ok_or(ApiError::NotFound(stored.key.clone()))?;
+                        document_with_status(&stored).ok_or(ApiError::NotFound(stored.key.clone()))?;
                         self.api().delete(&stored.key, &DeleteOptions::default()).await?;
                         Ok(json_response(StatusCode::OK, &success(None)))
                     }
@@ -82,9 +82,9 @@ impl Call<'_> {
     async fn documents(&self, kind: DocumentKind, namespace: &str) -> Result<Response<Body>, Failure> {
         let scope = Scope::namespaced(key(kind, namespace, "").kind, namespace);
         let mut page = self.api().list(&Selection { scope, ..Selection::default() }).await?;
-        page.items.sort_by_cached_key(|stored| order(stored));
-        let there = page.items.iter().filter(|stored| !stored.object.meta().is_deleting());
-        let items: Vec<Value> = there.filter_map(|stored| shown(stored)).collect();
+        page.items.sort_by_cached_key(|stored| sort_key(stored));
+        let live = page.items.iter().filter(|stored| !stored.object.meta().is_deleting());
+        let items: Vec<Value> = live.filter_map(|stored| document_with_status(stored)).collect();
         Ok(json_response(StatusCode::OK, &json!({"items": items})))
     }
 
@@ -124,16 +124,16 @@ impl Call<'_> {
         options: &WriteOptions,
     ) -> Result<(&'static str, String), Failure> {
         if kind_of(document).is_none() {
-            let what = format!("{} {}", document["kind"], document["metadata"]["name"]);
+            let subject = format!("{} {}", document["kind"], document["metadata"]["name"]);
             return Err(Failure::bad_request(format!(
-                "{what} must be a Container, a ReplicaSet with spec.container, or a Service with a string as its \
+                "{subject} must be a Container, a ReplicaSet with spec.container, or a Service with a string as its \
                     selector, without apiVersion"
             )));
         }
         if let Some(functions) = &self.service.config().functions {
-            functions.check(document).map_err(|why| {
+            functions.check(document).map_err(|reason| {
                 let name = document["metadata"]["name"].as_str().unwrap_or_default();
-                Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", format!("Container {name:?}: {why}"))
+                Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", format!("Container {name:?}: {reason}"))
             })?;
         }
         let applied = apply(&**self.api(), namespace, document, (options, self.api().clock().now())).await?;

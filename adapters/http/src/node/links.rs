@@ -28,7 +28,7 @@ const MAX_UNSENT: usize = 64;
 /// responses on the same connection.
 const MAX_CALLS: usize = 1024;
 /// Maximum length of a line in bytes: more than the largest request body of the API.
-const MAX_LINE: usize = 8 << 20;
+const MAX_LINE_BYTES: usize = 8 << 20;
 
 /// Pods by namespace and name.
 pub type PodNames = BTreeSet<(Str, Str)>;
@@ -44,8 +44,8 @@ type Outcome = Result<Value, (String, String)>;
 
 #[derive(Default)]
 struct Pending {
-    last: u64,
-    answers: BTreeMap<u64, oneshot::Sender<Outcome>>,
+    last_id: u64,
+    replies: BTreeMap<u64, oneshot::Sender<Outcome>>,
     is_closed: bool,
 }
 
@@ -67,11 +67,11 @@ fn line(value: &Value) -> Bytes {
 }
 
 /// Guard that removes a pending message when its caller is cancelled.
-struct Waiting<'a>(&'a MessageLink, u64);
+struct PendingGuard<'a>(&'a MessageLink, u64);
 
-impl Drop for Waiting<'_> {
+impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
-        self.0.pending().answers.remove(&self.1);
+        self.0.pending().replies.remove(&self.1);
     }
 }
 
@@ -89,7 +89,7 @@ impl MessageLink {
     fn close(&self) {
         let mut pending = self.pending();
         pending.is_closed = true;
-        let open = std::mem::take(&mut pending.answers);
+        let open = std::mem::take(&mut pending.replies);
         drop(pending);
         drop(open);
     }
@@ -98,40 +98,44 @@ impl MessageLink {
         &self,
         to: &Recipient,
         value: Value,
-        (within, asks): (Duration, bool),
+        (timeout, wants_reply): (Duration, bool),
     ) -> Result<Value, MessageError> {
-        let (answer, outcome) = oneshot::channel();
+        let (reply, outcome) = oneshot::channel();
         let id = {
             let mut pending = self.pending();
             if pending.is_closed {
                 return Err(MessageError::NotReady(to.clone()));
             }
-            pending.last += 1;
-            let id = pending.last;
-            pending.answers.insert(id, answer);
+            pending.last_id += 1;
+            let id = pending.last_id;
+            pending.replies.insert(id, reply);
             id
         };
-        let _waiting = Waiting(self, id);
+        let _guard = PendingGuard(self, id);
         let kind = if to.kind == RecipientKind::Service { "service" } else { "pod" };
-        let millis = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
+        let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         let message = json!({"id": id, "kind": kind, "namespace": to.namespace, "name": to.name, "value": value,
-            "asks": asks, "millis": millis});
+            "asks": wants_reply, "millis": millis});
         if self.lines.send(line(&message)).await.is_err() {
             return Err(MessageError::NotReady(to.clone()));
         }
         // The other side enforces the deadline. This timeout is for a hanging connection.
-        let late = within.saturating_add(Duration::from_secs(5));
-        match tokio::time::timeout(late, outcome).await {
-            Ok(Ok(Ok(answer))) => Ok(answer),
-            Ok(Ok(Err((reason, text)))) => Err(MessageError::reported(&reason, &text, to, within)),
+        let max_wait = timeout.saturating_add(Duration::from_secs(5));
+        match tokio::time::timeout(max_wait, outcome).await {
+            Ok(Ok(Ok(reply))) => Ok(reply),
+            Ok(Ok(Err((reason, text)))) => Err(MessageError::reported(&reason, &text, to, timeout)),
             Ok(Err(_)) => Err(MessageError::Ended),
-            Err(_) => Err(MessageError::Deadline { to: to.clone(), waited: late }),
+            Err(_) => Err(MessageError::Deadline { to: to.clone(), waited: max_wait }),
         }
     }
 
-    /// Handles a line from the other side, whose messages `here` delivers. Returns the pods if the
+    /// Handles a line from the other side, whose messages `local` delivers. Returns the pods if the
     /// line lists open mailboxes.
-    fn take(self: &Arc<Self>, text: &[u8], (here, places): (&Arc<dyn Messenger>, &Arc<Semaphore>)) -> Option<PodNames> {
+    fn handle_line(
+        self: &Arc<Self>,
+        text: &[u8],
+        (local, permits): (&Arc<dyn Messenger>, &Arc<Semaphore>),
+    ) -> Option<PodNames> {
         let mut value: Value = serde_json::from_slice(text).ok()?;
         if let Some(open) = value["open"].as_array() {
             let name = |pod: &Value| Some((Str::from(pod[0].as_str()?), Str::from(pod[1].as_str()?)));
@@ -142,49 +146,49 @@ impl MessageLink {
                 Some(error) => Err((value["reason"].as_str().unwrap_or_default().to_owned(), error.to_owned())),
                 None => Ok(value["answer"].take()),
             };
-            let answer = self.pending().answers.remove(&id);
+            let reply = self.pending().replies.remove(&id);
             // The caller may have been cancelled.
-            answer.into_iter().for_each(|answer| drop(answer.send(outcome.clone())));
+            reply.into_iter().for_each(|reply| drop(reply.send(outcome.clone())));
             return None;
         }
-        let (id, within) = (value["id"].as_u64()?, Duration::from_millis(value["millis"].as_u64()?));
+        let (id, timeout) = (value["id"].as_u64()?, Duration::from_millis(value["millis"].as_u64()?));
         let (namespace, name) = (value["namespace"].as_str()?, value["name"].as_str()?);
         let to = match value["kind"].as_str()? {
             "service" => Recipient::service(namespace, name),
             _ => Recipient::pod(namespace, name),
         };
-        let (this, here, place) = (self.clone(), here.clone(), places.clone().try_acquire_owned());
-        let asks = value["asks"] == true;
+        let (this, local, permit) = (self.clone(), local.clone(), permits.clone().try_acquire_owned());
+        let wants_reply = value["asks"] == true;
         let message = value["value"].take();
         tokio::spawn(async move {
-            let outcome = match (&place, asks) {
+            let outcome = match (&permit, wants_reply) {
                 (Err(_), _) => Err(MessageError::Full { to, waited: Duration::ZERO }),
-                (Ok(_), true) => here.ask(&to, message, within).await,
-                (Ok(_), false) => here.send(&to, message, within).await.map(|()| Value::Null),
+                (Ok(_), true) => local.ask(&to, message, timeout).await,
+                (Ok(_), false) => local.send(&to, message, timeout).await.map(|()| Value::Null),
             };
-            let told = match outcome {
-                Ok(answer) => json!({"to": id, "answer": answer}),
+            let response = match outcome {
+                Ok(reply) => json!({"to": id, "answer": reply}),
                 Err(error) => json!({"to": id, "error": error.to_string(), "reason": error.reason()}),
             };
             // If the connection is closed, the caller is gone too.
-            let _gone = this.lines.send(line(&told)).await;
+            let _gone = this.lines.send(line(&response)).await;
         });
         None
     }
 
     /// Handles the lines of a body until it ends.
-    async fn listen(self: &Arc<Self>, mut body: Body, here: Arc<dyn Messenger>, mut opened: impl FnMut(&PodNames)) {
-        let (mut read, places) = (BytesMut::new(), Arc::new(Semaphore::new(MAX_CALLS)));
+    async fn listen(self: &Arc<Self>, mut body: Body, local: Arc<dyn Messenger>, mut on_open: impl FnMut(&PodNames)) {
+        let (mut buffer, permits) = (BytesMut::new(), Arc::new(Semaphore::new(MAX_CALLS)));
         while let Some(Ok(frame)) = body.frame().await {
-            read.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
-            while let Some(end) = read.iter().position(|byte| *byte == b'\n') {
-                let text = read.split_to(end + 1);
-                if let Some(open) = self.take(&text, (&here, &places)) {
-                    opened(&open);
+            buffer.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+            while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
+                let text = buffer.split_to(end + 1);
+                if let Some(open) = self.handle_line(&text, (&local, &permits)) {
+                    on_open(&open);
                 }
             }
-            if read.len() > MAX_LINE {
-                tracing::warn!("closing a connection between workers: a line exceeds {MAX_LINE} bytes");
+            if buffer.len() > MAX_LINE_BYTES {
+                tracing::warn!("closing a connection between workers: a line exceeds {MAX_LINE_BYTES} bytes");
                 break;
             }
         }
@@ -194,33 +198,33 @@ impl MessageLink {
 
 #[async_trait::async_trait]
 impl Messenger for MessageLink {
-    async fn ask(&self, to: &Recipient, value: Value, within: Duration) -> Result<Value, MessageError> {
-        self.call(to, value, (within, true)).await
+    async fn ask(&self, to: &Recipient, value: Value, timeout: Duration) -> Result<Value, MessageError> {
+        self.call(to, value, (timeout, true)).await
     }
 
-    async fn send(&self, to: &Recipient, value: Value, within: Duration) -> Result<(), MessageError> {
-        self.call(to, value, (within, false)).await.map(drop)
+    async fn send(&self, to: &Recipient, value: Value, timeout: Duration) -> Result<(), MessageError> {
+        self.call(to, value, (timeout, false)).await.map(drop)
     }
 }
 
-/// Returns the outgoing lines of a link as a body, until `over` resolves.
-fn lines(unsent: mpsc::Receiver<Bytes>, over: impl Future<Output = ()> + Send + 'static) -> Body {
+/// Returns the outgoing lines of a link as a body, until `done` resolves.
+fn lines(unsent: mpsc::Receiver<Bytes>, done: impl Future<Output = ()> + Send + 'static) -> Body {
     let lines = stream::unfold(unsent, |mut unsent| async move { Some((Ok(unsent.recv().await?), unsent)) });
-    Body::stream(lines.take_until(Box::pin(over)))
+    Body::stream(lines.take_until(Box::pin(done)))
 }
 
 /// Connects a node's agent, which offers the mailboxes of its pods to `workers` and sends messages to
-/// others through `here`. Returns the lines to the agent, until `stopping` becomes true.
+/// others through `local`. Returns the lines to the agent, until `stopping` becomes true.
 pub(crate) fn accept_link(
     body: Body,
     workers: Arc<dyn RemoteWorkers>,
-    here: Arc<dyn Messenger>,
+    local: Arc<dyn Messenger>,
     mut stopping: watch::Receiver<bool>,
 ) -> Body {
     let (link, unsent) = MessageLink::new();
     let (ended, end) = oneshot::channel::<()>();
     tokio::spawn(async move {
-        link.listen(body, here, |open| workers.offer(open, &link)).await;
+        link.listen(body, local, |open| workers.offer(open, &link)).await;
         workers.offer(&PodNames::new(), &link);
         drop(ended);
     });
@@ -245,34 +249,34 @@ impl Uplink {
 
 #[async_trait::async_trait]
 impl Messenger for Uplink {
-    async fn ask(&self, to: &Recipient, value: Value, within: Duration) -> Result<Value, MessageError> {
-        self.link(to)?.ask(to, value, within).await
+    async fn ask(&self, to: &Recipient, value: Value, timeout: Duration) -> Result<Value, MessageError> {
+        self.link(to)?.ask(to, value, timeout).await
     }
 
-    async fn send(&self, to: &Recipient, value: Value, within: Duration) -> Result<(), MessageError> {
-        self.link(to)?.send(to, value, within).await
+    async fn send(&self, to: &Recipient, value: Value, timeout: Duration) -> Result<(), MessageError> {
+        self.link(to)?.send(to, value, timeout).await
     }
 }
 
 impl RemoteClient {
     /// Offers the open mailboxes of a node's pods to the server, delivers incoming messages through
-    /// `here`, and opens `uplink`. Runs until the connection closes, and returns the reason.
+    /// `local`, and opens `uplink`. Runs until the connection closes, and returns the reason.
     pub async fn serve_workers(
         &self,
         node: &str,
         mut open: watch::Receiver<PodNames>,
-        (here, uplink): (Arc<dyn Messenger>, &Uplink),
+        (local, uplink): (Arc<dyn Messenger>, &Uplink),
     ) -> ApiError {
         let (link, unsent) = MessageLink::new();
         let path = format!("/apis/steersman.io/v1/nodes/{node}/messages");
-        let (over, end) = oneshot::channel::<()>();
+        let (done, end) = oneshot::channel::<()>();
         let body = lines(unsent, async move { drop(end.await) });
-        let answer = match self.converse(&path, body).await {
-            Ok(answer) => answer,
+        let response = match self.open_stream(&path, body).await {
+            Ok(response) => response,
             Err(error) => return error,
         };
         *uplink.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(link.clone());
-        let tell = async {
+        let publish = async {
             loop {
                 let names: Vec<[Str; 2]> = open
                     .borrow_and_update()
@@ -285,12 +289,12 @@ impl RemoteClient {
             }
         };
         tokio::select! {
-            () = link.listen(answer, here, |_| {}) => {}
-            () = tell => {}
+            () = link.listen(response, local, |_| {}) => {}
+            () = publish => {}
         }
         link.close();
         *uplink.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        drop(over);
+        drop(done);
         ApiError::Unavailable("the server closed the connection between workers".into())
     }
 }

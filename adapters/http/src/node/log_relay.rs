@@ -23,16 +23,16 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum pending log requests per agent. More are rejected as unavailable.
 const MAX_PENDING_LOG_REQUESTS: usize = 64;
 /// Buffered chunks of a log for a slow reader. Beyond that the agent waits.
-const PIECES: usize = 8;
+const MAX_BUFFERED_CHUNKS: usize = 8;
 
-type Pieces = mpsc::Receiver<Bytes>;
-type Opened = Result<Pieces, ApiError>;
+type Chunks = mpsc::Receiver<Bytes>;
+type OpenResult = Result<Chunks, ApiError>;
 
 /// Registers the logs of remote nodes in a log registry while their agents are connected.
 pub struct LogRelay {
     registry: Arc<LogRegistry>,
-    next: AtomicU64,
-    open: Mutex<BTreeMap<(String, String), oneshot::Sender<Opened>>>,
+    next_id: AtomicU64,
+    pending: Mutex<BTreeMap<(String, String), oneshot::Sender<OpenResult>>>,
 }
 
 impl std::fmt::Debug for LogRelay {
@@ -44,33 +44,33 @@ impl std::fmt::Debug for LogRelay {
 impl LogRelay {
     /// Creates a relay for the registry that the API reads.
     pub fn new(registry: Arc<LogRegistry>) -> Self {
-        LogRelay { registry, next: AtomicU64::new(1), open: Mutex::default() }
+        LogRelay { registry, next_id: AtomicU64::new(1), pending: Mutex::default() }
     }
 
-    fn wait_for(&self, node: &str, id: &str, answer: oneshot::Sender<Opened>) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.insert((node.to_owned(), id.to_owned()), answer);
+    fn add_pending(&self, node: &str, id: &str, reply: oneshot::Sender<OpenResult>) {
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        pending.insert((node.to_owned(), id.to_owned()), reply);
     }
 
-    fn take(&self, node: &str, id: &str) -> Option<oneshot::Sender<Opened>> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.remove(&(node.to_owned(), id.to_owned()))
+    fn take_pending(&self, node: &str, id: &str) -> Option<oneshot::Sender<OpenResult>> {
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        pending.remove(&(node.to_owned(), id.to_owned()))
     }
 
     /// Registers the logs of a node and returns the log requests to its agent as the lines of a
     /// body. It ends when `stopping` becomes true.
     pub(crate) fn listen(self: Arc<Self>, node: &str, stopping: watch::Receiver<bool>) -> Body {
-        let (sender, wishes) = mpsc::channel(MAX_PENDING_LOG_REQUESTS);
-        let source: Arc<dyn LogSource> = Arc::new(RemoteLogs { relay: self.clone(), wishes: sender });
+        let (sender, requests) = mpsc::channel(MAX_PENDING_LOG_REQUESTS);
+        let source: Arc<dyn LogSource> = Arc::new(RemoteLogs { relay: self.clone(), requests: sender });
         self.registry.register(node, source.clone());
-        let connected = Connected { relay: self, node: node.to_owned(), source, wishes };
-        Body::stream(stream::unfold((connected, stopping), |(mut connected, mut stopping)| async move {
+        let agent = AgentConnection { relay: self, node: node.to_owned(), source, requests };
+        Body::stream(stream::unfold((agent, stopping), |(mut agent, mut stopping)| async move {
             let line = tokio::select! {
                 biased;
                 _ = stopping.wait_for(|stop| *stop) => return None,
-                line = connected.wishes.recv() => line?,
+                line = agent.requests.recv() => line?,
             };
-            Some((Ok(line), (connected, stopping)))
+            Some((Ok(line), (agent, stopping)))
         }))
     }
 
@@ -78,42 +78,42 @@ impl LogRelay {
     /// log.
     ///
     /// # Errors
-    /// If nobody waits for the response.
+    /// If the log request is not pending.
     pub(crate) async fn respond(&self, node: &str, id: &str, failed: bool, body: Body) -> Result<(), Failure> {
-        let answer = self.take(node, id).ok_or_else(Failure::no_such_path)?;
-        deliver(body, failed, answer).await
+        let reply = self.take_pending(node, id).ok_or_else(Failure::no_such_path)?;
+        forward_log(body, failed, reply).await
     }
 }
 
 /// Guard that removes a pending log request when its caller completes or is cancelled.
-struct Waiting<'a> {
+struct PendingGuard<'a> {
     relay: &'a LogRelay,
     node: &'a str,
     id: &'a str,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
-        self.relay.take(self.node, self.id);
+        self.relay.take_pending(self.node, self.id);
     }
 }
 
 /// Log source for one connected agent.
 struct RemoteLogs {
     relay: Arc<LogRelay>,
-    wishes: mpsc::Sender<Bytes>,
+    requests: mpsc::Sender<Bytes>,
 }
 
 #[async_trait::async_trait]
 impl LogSource for RemoteLogs {
     async fn logs(&self, node: &str, pod: &Key, query: LogQuery) -> Result<Box<dyn LogStream>, ApiError> {
-        let id = self.relay.next.fetch_add(1, Ordering::Relaxed).to_string();
-        let (answer, opened) = oneshot::channel();
-        self.relay.wait_for(node, &id, answer);
-        let _waiting = Waiting { relay: &self.relay, node, id: &id };
+        let id = self.relay.next_id.fetch_add(1, Ordering::Relaxed).to_string();
+        let (reply, opened) = oneshot::channel();
+        self.relay.add_pending(node, &id, reply);
+        let _guard = PendingGuard { relay: &self.relay, node, id: &id };
         let lost =
             || ApiError::Unavailable(format!("the agent of node {node} did not respond: its logs are unavailable"));
-        if self.wishes.try_send(encode_log_request(&id, pod, &query)).is_err() {
+        if self.requests.try_send(encode_log_request(&id, pod, &query)).is_err() {
             return Err(lost());
         }
         match tokio::time::timeout(RESPONSE_TIMEOUT, opened).await {
@@ -123,7 +123,7 @@ impl LogSource for RemoteLogs {
     }
 }
 
-struct RemoteLog(Pieces);
+struct RemoteLog(Chunks);
 
 #[async_trait::async_trait]
 impl LogStream for RemoteLog {
@@ -158,14 +158,14 @@ pub(crate) fn decode_log_request(line: &[u8]) -> Option<(String, Key, LogQuery)>
 }
 
 /// Guard that unregisters the agent when its request ends.
-struct Connected {
+struct AgentConnection {
     relay: Arc<LogRelay>,
     node: String,
     source: Arc<dyn LogSource>,
-    wishes: mpsc::Receiver<Bytes>,
+    requests: mpsc::Receiver<Bytes>,
 }
 
-impl Drop for Connected {
+impl Drop for AgentConnection {
     fn drop(&mut self) {
         self.relay.registry.unregister(&self.node, &self.source);
     }
@@ -173,7 +173,7 @@ impl Drop for Connected {
 
 /// Forwards an agent's response to the reader of the log, until the log ends or the reader
 /// disconnects.
-async fn deliver(mut body: Body, failed: bool, answer: oneshot::Sender<Opened>) -> Result<(), Failure> {
+async fn forward_log(mut body: Body, failed: bool, reply: oneshot::Sender<OpenResult>) -> Result<(), Failure> {
     if failed {
         let bytes = body.read().await?;
         let status: Value = serde_json::from_slice(&bytes).unwrap_or_default();
@@ -183,11 +183,11 @@ async fn deliver(mut body: Body, failed: bool, answer: oneshot::Sender<Opened>) 
             _ => ApiError::Unavailable(message),
         };
         // Sending fails only if the reader has disconnected.
-        let _unread = answer.send(Err(error));
+        let _unread = reply.send(Err(error));
         return Ok(());
     }
-    let (sender, pieces) = mpsc::channel(PIECES);
-    if answer.send(Ok(pieces)).is_err() {
+    let (sender, chunks) = mpsc::channel(MAX_BUFFERED_CHUNKS);
+    if reply.send(Ok(chunks)).is_err() {
         return Ok(());
     }
     loop {
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wish_is_read_as_it_was_written() {
+    fn log_requests_round_trip() {
         let query = LogQuery {
             pod: "u".into(),
             container: "c".into(),

@@ -10,7 +10,7 @@ use steersman_domain::ports::{Meter, Page};
 
 /// Maximum age of pushed metrics. Older ones are dropped, so that a lost node does not appear to be
 /// running unchanged.
-const FRESH: Duration = Duration::from_secs(60);
+const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// Latest metrics of each node, with their arrival time on the monotonic clock.
 #[derive(Default)]
@@ -18,17 +18,17 @@ pub(crate) struct NodeMetrics(Mutex<BTreeMap<Str, (Duration, MetricsSnapshot)>>)
 
 impl NodeMetrics {
     /// Replaces the metrics of a node.
-    pub(crate) fn put(&self, node: &str, record: MetricsSnapshot, now: Duration) {
+    pub(crate) fn put(&self, node: &str, snapshot: MetricsSnapshot, now: Duration) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, (at, _)| now.saturating_sub(*at) < FRESH);
-        all.insert(node.into(), (now, record.labelled("node", node)));
+        all.retain(|_, (at, _)| now.saturating_sub(*at) < MAX_AGE);
+        all.insert(node.into(), (now, snapshot.labelled("node", node)));
     }
 
     /// Writes all metrics that are not too old.
     pub(crate) fn read(&self, now: Duration, page: &mut dyn Page) {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for (_, record) in all.values().filter(|(at, _)| now.saturating_sub(*at) < FRESH) {
-            record.read(page);
+        for (_, snapshot) in all.values().filter(|(at, _)| now.saturating_sub(*at) < MAX_AGE) {
+            snapshot.read(page);
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::auth::access::Access;
 use crate::routing::path::PathParams;
 use crate::routing::requests::EndpointLabel;
-use crate::service::{Answer, Call};
+use crate::service::{Call, ResponseFuture};
 use crate::wire::body::Body;
 use http::Method;
 
@@ -26,7 +26,7 @@ pub(crate) struct Endpoint {
     /// Group, version, resource and subresource in the request metrics. Endpoints with the same
     /// label are counted together.
     pub(crate) label: EndpointLabel,
-    pub(crate) handler: for<'a> fn(Call<'a>, PathParams, Body) -> Answer<'a>,
+    pub(crate) handler: for<'a> fn(Call<'a>, PathParams, Body) -> ResponseFuture<'a>,
 }
 
 /// Returns whether `methods`, which may be [`ANY`], contain a method.

@@ -177,7 +177,9 @@ static ENDPOINTS: &[Endpoint] = &[
         methods: READ_AND_REPORT,
         access: Access::HANDLER,
         label: ["external.metrics.k8s.io", "v1beta1", "", ""],
-        handler: |call, path, body| Box::pin(async move { call.reported(&ReportedPath::external(&path), body).await }),
+        handler: |call, path, body| {
+            Box::pin(async move { call.reported_metric(&ReportedPath::external(&path), body).await })
+        },
     },
     Endpoint {
         paths: &[
@@ -188,7 +190,7 @@ static ENDPOINTS: &[Endpoint] = &[
         access: Access::HANDLER,
         label: ["external.metrics.k8s.io", "v1beta1", "", ""],
         handler: |call, path, body| {
-            Box::pin(async move { call.reported(&ReportedPath::custom("v1beta2", &path), body).await })
+            Box::pin(async move { call.reported_metric(&ReportedPath::custom("v1beta2", &path), body).await })
         },
     },
     Endpoint {
@@ -200,7 +202,7 @@ static ENDPOINTS: &[Endpoint] = &[
         access: Access::HANDLER,
         label: ["external.metrics.k8s.io", "v1beta1", "", ""],
         handler: |call, path, body| {
-            Box::pin(async move { call.reported(&ReportedPath::custom("v1beta1", &path), body).await })
+            Box::pin(async move { call.reported_metric(&ReportedPath::custom("v1beta1", &path), body).await })
         },
     },
     Endpoint {
@@ -298,14 +300,16 @@ static ENDPOINTS: &[Endpoint] = &[
         methods: POST,
         access: Access::NODE,
         label: ["steersman.io", "v1", "nodes", "messages"],
-        handler: |call, _, body| Box::pin(async move { call.link(body) }),
+        handler: |call, _, body| Box::pin(async move { call.message_link(body) }),
     },
     Endpoint {
         paths: &["/apis/steersman.io/v1/nodes/{node}/logs", "/apis/steersman.io/v1/nodes/{node}/logs/{id}"],
         methods: READ_AND_POST,
         access: Access::NODE,
         label: ["steersman.io", "v1", "nodes", "logs"],
-        handler: |call, path, body| Box::pin(async move { call.relay(path.get("node"), path.find("id"), body).await }),
+        handler: |call, path, body| {
+            Box::pin(async move { call.relay_logs(path.get("node"), path.find("id"), body).await })
+        },
     },
     Endpoint {
         paths: &["/k4s/{kind}/{name..}"],
@@ -316,14 +320,14 @@ static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-/// What a path leads to.
+/// Target of a path.
 pub(crate) enum Route {
     /// An object, a collection, or a subresource.
     Object(Address),
     Endpoint(&'static Endpoint, PathParams),
 }
 
-/// Returns what a path leads to, or `None` for unknown paths.
+/// Returns the target of a path, or `None` for unknown paths.
 pub(crate) fn route(path: &str) -> Option<Route> {
     let segments = segments(path)?;
     let segments: Vec<&str> = segments.iter().map(|segment| &**segment).collect();
@@ -349,8 +353,8 @@ fn may_use(user: &User, verb: &str, path: &str) -> bool {
     }
 }
 
-/// Returns the number of the counters for a label: that of the first endpoint with it.
-pub(crate) fn counter(label: EndpointLabel) -> usize {
+/// Returns the index of the counters for a label: that of the first endpoint with it.
+pub(crate) fn counter_index(label: EndpointLabel) -> usize {
     const { assert!(ENDPOINTS.len() < MAX_ENDPOINTS, "raise MAX_ENDPOINTS") };
     ENDPOINTS.iter().position(|endpoint| endpoint.label == label).unwrap_or_default()
 }

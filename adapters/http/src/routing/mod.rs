@@ -1,4 +1,4 @@
-//! What a path leads to: [`endpoints`] and [`subresources`] are the tables of all handlers,
+//! Request routing: [`endpoints`] and [`subresources`] are the tables of all handlers,
 //! [`route`] has the paths of objects, and [`requests`] counts requests by the labels in the tables.
 
 pub(crate) mod endpoint;

@@ -17,9 +17,9 @@ impl PathParams {
     /// Parses the segments of a path. Returns `None` if they do not match the pattern.
     pub(crate) fn parse(pattern: &'static str, segments: &[&str]) -> Option<Self> {
         let (mut params, mut segments) = (Vec::new(), segments.iter());
-        for wanted in pattern.trim_start_matches('/').split('/') {
-            let Some(name) = parameter(wanted) else {
-                segments.next().filter(|segment| **segment == wanted)?;
+        for expected in pattern.trim_start_matches('/').split('/') {
+            let Some(name) = parameter(expected) else {
+                segments.next().filter(|segment| **segment == expected)?;
                 continue;
             };
             if let Some(name) = name.strip_suffix("..") {
@@ -42,7 +42,7 @@ impl PathParams {
 
     /// Returns a parameter, or `None` if the path has none.
     pub(crate) fn find(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(own, _)| *own == name).map(|(_, value)| value.as_str())
+        self.0.iter().find(|(key, _)| *key == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns all parameters.
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_stand_for_segments() {
+    fn parameters_capture_segments() {
         for (pattern, path, expected) in [
             ("/version", "version", Some(&[][..])),
             ("/version", "version/x", None),

@@ -27,9 +27,9 @@ const SCOPES: [&str; 4] = ["resource", "namespace", "cluster", ""];
 const CODES: [u16; 23] =
     [101, 200, 201, 400, 401, 403, 404, 405, 406, 408, 409, 410, 412, 413, 415, 422, 429, 500, 501, 502, 503, 504, 507];
 
-/// Room for the counters of endpoints, the last for requests without a label of their own.
+/// Counter slots for endpoints, the last for requests without a label of their own.
 pub(crate) const MAX_ENDPOINTS: usize = 64;
-/// Room for the counters of subresources: the first for the object itself, the last for
+/// Counter slots for subresources: the first for the object itself, the last for
 /// subresources without a label of their own.
 pub(crate) const MAX_SUBRESOURCES: usize = 16;
 
@@ -39,7 +39,7 @@ pub(crate) type EndpointLabel = [&'static str; 4];
 /// Label of endpoints and paths that are not counted on their own.
 pub(crate) const OTHER: EndpointLabel = ["", "", "", "other"];
 
-/// Label of a subresource, with the number of its counters.
+/// Label of a subresource, with the index of its counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SubresourceLabel {
     pub(crate) counter: usize,
@@ -59,17 +59,17 @@ pub(crate) struct RequestLabels {
     row: usize,
     verb: usize,
     scope: usize,
-    below: SubresourceLabel,
+    subresource: SubresourceLabel,
     /// Group, version, and plural.
     names: [&'static str; 3],
 }
 
 /// Maximum number of representations of a kind.
-const WORDS: usize = 2;
+const MAX_REPRESENTATIONS: usize = 2;
 
 impl RequestLabels {
     /// Returns the labels of a request for an object or a collection.
-    pub(crate) fn object(address: &Address, method: &Method, watch: bool, below: SubresourceLabel) -> Self {
+    pub(crate) fn object(address: &Address, method: &Method, watch: bool, subresource: SubresourceLabel) -> Self {
         let named = address.name.is_some();
         let scope = match (named || method == Method::POST, &address.namespace) {
             (true, _) => 0,
@@ -79,23 +79,23 @@ impl RequestLabels {
         let alias = usize::from(address.representation() != Representation::Stored);
         let wire = address.wire;
         RequestLabels {
-            row: address.kind as usize * WORDS + alias,
+            row: address.kind as usize * MAX_REPRESENTATIONS + alias,
             verb: verb(method, named, watch),
             scope,
-            below,
+            subresource,
             names: [wire.group, wire.version, wire.plural],
         }
     }
 
-    /// Returns the labels of a request for an endpoint, whose counters have the number `counter`.
+    /// Returns the labels of a request for an endpoint, whose counters have the index `counter`.
     pub(crate) fn endpoint(counter: usize, label: EndpointLabel, method: &Method) -> Self {
         let [group, version, resource, name] = label;
         let counter = if label == OTHER { MAX_ENDPOINTS - 1 } else { counter };
         RequestLabels {
-            row: Kind::ALL.len() * WORDS + counter,
+            row: Kind::ALL.len() * MAX_REPRESENTATIONS + counter,
             verb: verb(method, true, false),
             scope: SCOPES.len() - 1,
-            below: SubresourceLabel { counter: 0, name },
+            subresource: SubresourceLabel { counter: 0, name },
             names: [group, version, resource],
         }
     }
@@ -123,7 +123,7 @@ fn verb(method: &Method, named: bool, watch: bool) -> usize {
 /// Counters of one index.
 struct Cell {
     subresource: &'static str,
-    took: Histogram,
+    latency: Histogram,
     /// Indexed as [`CODES`], with one more for all other codes.
     codes: [Counter; CODES.len() + 1],
     /// Open watches.
@@ -135,7 +135,7 @@ impl Cell {
     fn new(subresource: &'static str) -> Self {
         Cell {
             subresource,
-            took: Histogram::default(),
+            latency: Histogram::default(),
             codes: Default::default(),
             open: Gauge::default(),
             events: Counter::default(),
@@ -154,22 +154,22 @@ struct Row {
 /// Request counters of one service.
 pub(crate) struct Requests {
     rows: Box<[OnceLock<Row>]>,
-    reading: Gauge,
-    changing: Gauge,
+    read_only: Gauge,
+    mutating: Gauge,
 }
 
 impl Default for Requests {
     fn default() -> Self {
-        let rows = Kind::ALL.len() * WORDS + MAX_ENDPOINTS;
+        let rows = Kind::ALL.len() * MAX_REPRESENTATIONS + MAX_ENDPOINTS;
         let rows = std::iter::repeat_with(OnceLock::new).take(rows).collect();
-        Requests { rows, reading: Gauge::default(), changing: Gauge::default() }
+        Requests { rows, read_only: Gauge::default(), mutating: Gauge::default() }
     }
 }
 
 /// Guard that counts a request as in flight.
-pub(crate) struct UnderWay<'a>(&'a Gauge);
+pub(crate) struct InFlightGuard<'a>(&'a Gauge);
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
         self.0.dec();
     }
@@ -178,52 +178,52 @@ impl Drop for UnderWay<'_> {
 /// Guard that counts a watch as open until it is dropped.
 pub(crate) struct OpenWatch {
     requests: Arc<Requests>,
-    asked: RequestLabels,
+    labels: RequestLabels,
 }
 
 impl OpenWatch {
     /// Counts events sent to the watch.
-    pub(crate) fn sent(&self, events: u64) {
-        self.requests.cell(self.asked).events.add(events);
+    pub(crate) fn record_events(&self, events: u64) {
+        self.requests.cell(self.labels).events.add(events);
     }
 }
 
 impl Drop for OpenWatch {
     fn drop(&mut self) {
-        self.requests.cell(self.asked).open.dec();
+        self.requests.cell(self.labels).open.dec();
     }
 }
 
 impl Requests {
-    fn cell(&self, asked: RequestLabels) -> &Cell {
-        let row = self.rows[asked.row].get_or_init(|| Row {
-            names: asked.names,
+    fn cell(&self, labels: RequestLabels) -> &Cell {
+        let row = self.rows[labels.row].get_or_init(|| Row {
+            names: labels.names,
             cells: std::iter::repeat_with(OnceLock::new).take(COLUMNS).collect(),
         });
-        row.cells[(asked.verb * SCOPES.len() + asked.scope) * MAX_SUBRESOURCES + asked.below.counter]
-            .get_or_init(|| Box::new(Cell::new(asked.below.name)))
+        row.cells[(labels.verb * SCOPES.len() + labels.scope) * MAX_SUBRESOURCES + labels.subresource.counter]
+            .get_or_init(|| Box::new(Cell::new(labels.subresource.name)))
     }
 
     /// Counts the start of a request.
-    pub(crate) fn begins(&self, asked: RequestLabels) -> UnderWay<'_> {
-        let gauge = if asked.mutates() { &self.changing } else { &self.reading };
+    pub(crate) fn start_request(&self, labels: RequestLabels) -> InFlightGuard<'_> {
+        let gauge = if labels.mutates() { &self.mutating } else { &self.read_only };
         gauge.inc();
-        UnderWay(gauge)
+        InFlightGuard(gauge)
     }
 
     /// Counts a response when its headers are sent.
-    pub(crate) fn answered(&self, asked: RequestLabels, code: StatusCode, took: Duration) {
-        let cell = self.cell(asked);
-        cell.took.took(took);
-        let at = CODES.binary_search(&code.as_u16()).unwrap_or(CODES.len());
-        cell.codes[at].inc();
+    pub(crate) fn record_response(&self, labels: RequestLabels, code: StatusCode, latency: Duration) {
+        let cell = self.cell(labels);
+        cell.latency.took(latency);
+        let index = CODES.binary_search(&code.as_u16()).unwrap_or(CODES.len());
+        cell.codes[index].inc();
     }
 
     /// Counts the start of a watch.
-    pub(crate) fn watches(self: &Arc<Self>, address: &Address) -> OpenWatch {
-        let asked = RequestLabels::object(address, &Method::GET, true, SubresourceLabel::NONE);
-        self.cell(asked).open.inc();
-        OpenWatch { requests: Arc::clone(self), asked }
+    pub(crate) fn start_watch(self: &Arc<Self>, address: &Address) -> OpenWatch {
+        let labels = RequestLabels::object(address, &Method::GET, true, SubresourceLabel::NONE);
+        self.cell(labels).open.inc();
+        OpenWatch { requests: Arc::clone(self), labels }
     }
 
     /// Returns all cells that have been used, with their labels.
@@ -251,8 +251,8 @@ impl Meter for Requests {
     fn read(&self, page: &mut dyn Page) {
         page.family(&REQUESTS, &mut |series| {
             for (labels, cell) in self.cells() {
-                for (at, count) in cell.codes.iter().enumerate().filter(|(_, count)| count.get() > 0) {
-                    let code = CODES.get(at).map_or_else(|| "other".to_owned(), ToString::to_string);
+                for (index, count) in cell.codes.iter().enumerate().filter(|(_, count)| count.get() > 0) {
+                    let code = CODES.get(index).map_or_else(|| "other".to_owned(), ToString::to_string);
                     let labels = [&labels[..], &[("code", &*code)]].concat();
                     series.put(&labels, Value::Count(count.get()));
                 }
@@ -260,14 +260,14 @@ impl Meter for Requests {
         });
         page.family(&DURATION, &mut |series| {
             for (labels, cell) in self.cells() {
-                let spread: HistogramSnapshot = cell.took.spread();
-                if spread.count() > 0 {
-                    series.put(&labels, Value::Spread(&spread));
+                let snapshot: HistogramSnapshot = cell.latency.spread();
+                if snapshot.count() > 0 {
+                    series.put(&labels, Value::Spread(&snapshot));
                 }
             }
         });
         page.family(&IN_FLIGHT, &mut |series| {
-            for (kind, gauge) in [("readOnly", &self.reading), ("mutating", &self.changing)] {
+            for (kind, gauge) in [("readOnly", &self.read_only), ("mutating", &self.mutating)] {
                 series.put(&[("request_kind", kind)], Value::Count(gauge.get()));
             }
         });

@@ -14,9 +14,9 @@ pub(crate) enum Representation {
     /// The storage version.
     Stored,
     /// Events in `events.k8s.io/v1`.
-    NewEvents,
+    EventsV1,
     /// Autoscalers in `autoscaling/v1`.
-    Autoscaling1,
+    AutoscalingV1,
 }
 
 /// Address of an object or a collection.
@@ -28,7 +28,7 @@ pub(crate) struct Address {
     pub(crate) namespace: Option<Str>,
     pub(crate) name: Option<Str>,
     /// Subresource; empty for the object itself.
-    pub(crate) sub: String,
+    pub(crate) subresource: String,
 }
 
 impl Address {
@@ -38,33 +38,33 @@ impl Address {
     }
 
     /// Returns whether events are represented in `events.k8s.io/v1`.
-    pub(crate) fn new_events(&self) -> bool {
-        self.representation() == Representation::NewEvents
+    pub(crate) fn is_events_v1(&self) -> bool {
+        self.representation() == Representation::EventsV1
     }
 
     /// Returns the representation of the objects.
     pub(crate) fn representation(&self) -> Representation {
         match (self.wire.group, self.wire.version) {
-            ("events.k8s.io", _) => Representation::NewEvents,
-            ("autoscaling", "v1") => Representation::Autoscaling1,
+            ("events.k8s.io", _) => Representation::EventsV1,
+            ("autoscaling", "v1") => Representation::AutoscalingV1,
             _ => Representation::Stored,
         }
     }
 
     /// Returns the key of the addressed object, if the address names one.
     pub(crate) fn key(&self) -> Option<Key> {
-        self.name.is_some().then(|| self.about())
+        self.name.is_some().then(|| self.partial_key())
     }
 
     /// Returns the key of the addressed object, without a name for a collection.
-    pub(crate) fn about(&self) -> Key {
+    pub(crate) fn partial_key(&self) -> Key {
         let (namespace, name) = (self.namespace.clone().unwrap_or_default(), self.name.clone().unwrap_or_default());
         Key { kind: self.kind, namespace, name }
     }
 
     /// Returns the part of the object that an update of the address changes.
     pub(crate) fn part(&self) -> Part {
-        match self.sub.as_str() {
+        match self.subresource.as_str() {
             "status" => Part::Status,
             "finalize" => Part::Finalize,
             _ => Part::Main,
@@ -93,15 +93,15 @@ pub(crate) fn segments(path: &str) -> Option<Vec<Cow<'_, str>>> {
 /// Returns the object or collection with a path, if there is one.
 pub(crate) fn address(segments: &[&str]) -> Option<Address> {
     match segments {
-        ["api", "v1", rest @ ..] => below("", "v1", rest),
-        ["apis", group, version, rest @ ..] => below(group, version, rest),
+        ["api", "v1", rest @ ..] => address_in_group("", "v1", rest),
+        ["apis", group, version, rest @ ..] => address_in_group(group, version, rest),
         _ => None,
     }
 }
 
 /// Rewrites the deprecated watch paths of old clients: `/api/v1/watch/pods` becomes
 /// `/api/v1/pods?watch=true`.
-pub(crate) fn old_watch(uri: &Uri) -> Option<Uri> {
+pub(crate) fn rewrite_legacy_watch(uri: &Uri) -> Option<Uri> {
     let (root, rest) = uri.path().split_once("/watch/")?;
     let depth = root.split('/').count();
     if !(root == "/api/v1" || root.starts_with("/apis/") && depth == 4) {
@@ -111,7 +111,7 @@ pub(crate) fn old_watch(uri: &Uri) -> Option<Uri> {
     format!("{root}/{rest}?watch=true{query}").parse().ok()
 }
 
-fn below(group: &str, version: &str, rest: &[&str]) -> Option<Address> {
+fn address_in_group(group: &str, version: &str, rest: &[&str]) -> Option<Address> {
     let (namespace, rest) = match rest {
         // A namespace is itself an object: its third path segment is its own subresource.
         ["namespaces", _, "status" | "finalize"] | ["namespaces"] | ["namespaces", _] if group.is_empty() => {
@@ -123,19 +123,19 @@ fn below(group: &str, version: &str, rest: &[&str]) -> Option<Address> {
     if rest.iter().any(|part| part.is_empty()) {
         return None;
     }
-    let (plural, name, sub) = match rest {
+    let (plural, name, subresource) = match rest {
         [plural] => (plural, None, String::new()),
         [plural, name] => (plural, Some(Str::from(*name)), String::new()),
-        [plural, name, sub @ ..] => (plural, Some(Str::from(*name)), sub.join("/")),
+        [plural, name, subresource @ ..] => (plural, Some(Str::from(*name)), subresource.join("/")),
         [] => return None,
     };
     let (wire, kind) = resource(group, version, plural)?;
     // Only namespaced objects have a namespace in their address.
-    let fits = match (wire.namespaced, &namespace, &name) {
+    let scope_matches = match (wire.namespaced, &namespace, &name) {
         (true, None, Some(_)) | (false, Some(_), _) => false,
         (true, _, _) | (false, None, _) => true,
     };
-    fits.then_some(Address { wire, kind, namespace, name, sub })
+    scope_matches.then_some(Address { wire, kind, namespace, name, subresource })
 }
 
 #[cfg(test)]
@@ -145,11 +145,11 @@ mod tests {
     fn read(path: &str) -> Option<(Kind, Option<String>, Option<String>, String)> {
         let segments = segments(path)?;
         let a = address(&segments.iter().map(|segment| &**segment).collect::<Vec<_>>())?;
-        Some((a.kind, a.namespace.map(|n| n.to_string()), a.name.map(|n| n.to_string()), a.sub))
+        Some((a.kind, a.namespace.map(|n| n.to_string()), a.name.map(|n| n.to_string()), a.subresource))
     }
 
     #[test]
-    fn paths_lead_where_they_do_in_kubernetes() {
+    fn paths_route_as_in_kubernetes() {
         let some = |s: &str| Some(s.to_owned());
         for (path, expected) in [
             ("/api/v1/pods", Some((Kind::Pod, None, None, String::new()))),
@@ -172,8 +172,8 @@ mod tests {
     }
 
     #[test]
-    fn old_watches_are_watches() {
-        let new = |path: &str| old_watch(&path.parse().expect("a path")).map(|uri| uri.to_string());
+    fn legacy_watch_paths_are_rewritten() {
+        let new = |path: &str| rewrite_legacy_watch(&path.parse().expect("a path")).map(|uri| uri.to_string());
         assert_eq!(new("/api/v1/watch/pods").as_deref(), Some("/api/v1/pods?watch=true"));
         assert_eq!(
             new("/apis/apps/v1/watch/namespaces/d/deployments/a?resourceVersion=5").as_deref(),

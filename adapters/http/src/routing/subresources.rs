@@ -6,7 +6,7 @@
 use crate::routing::endpoint::{ANY, GET, POST, has_method};
 use crate::routing::requests::{MAX_SUBRESOURCES, SubresourceLabel};
 use crate::routing::route::Address;
-use crate::service::{Answer, Call};
+use crate::service::{Call, ResponseFuture};
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
 use http::{Method, Response};
@@ -16,10 +16,10 @@ pub(crate) struct Subresource {
     /// Path below the object, and label in the request metrics.
     name: &'static str,
     /// Objects that have it.
-    of: Owners,
+    owners: Owners,
     /// Methods that it has. All others get 405.
     methods: &'static [Method],
-    pub(crate) handler: for<'a> fn(Call<'a>, &'a Address, Body) -> Answer<'a>,
+    pub(crate) handler: for<'a> fn(Call<'a>, &'a Address, Body) -> ResponseFuture<'a>,
 }
 
 /// Objects that have a subresource.
@@ -35,61 +35,61 @@ enum Owners {
 static SUBRESOURCES: &[Subresource] = &[
     Subresource {
         name: "status",
-        of: Owners::Listed,
+        owners: Owners::Listed,
         methods: &[Method::GET, Method::HEAD, Method::PUT, Method::PATCH],
         handler: |call, address, body| Box::pin(part(call, address, body)),
     },
     Subresource {
         name: "finalize",
-        of: Owners::Listed,
+        owners: Owners::Listed,
         methods: &[Method::GET, Method::HEAD, Method::PUT],
         handler: |call, address, body| Box::pin(part(call, address, body)),
     },
     Subresource {
         name: "scale",
-        of: Owners::Listed,
+        owners: Owners::Listed,
         methods: ANY,
         handler: |call, address, body| Box::pin(call.scale(address, body)),
     },
     Subresource {
         name: "binding",
-        of: Owners::Listed,
+        owners: Owners::Listed,
         methods: POST,
         handler: |call, address, body| Box::pin(call.bind(address, body)),
     },
     Subresource {
         name: "eviction",
-        of: Owners::Listed,
+        owners: Owners::Listed,
         methods: POST,
         handler: |call, address, body| Box::pin(call.evict(address, body)),
     },
     Subresource {
         name: "log",
-        of: Owners::Listed,
+        owners: Owners::Listed,
         methods: GET,
         handler: |call, address, _| Box::pin(async move { call.log(address).await }),
     },
     Subresource {
         name: "explain",
-        of: Owners::All,
+        owners: Owners::All,
         methods: GET,
         handler: |call, address, _| Box::pin(call.explain(address)),
     },
     Subresource {
         name: "history",
-        of: Owners::All,
+        owners: Owners::All,
         methods: GET,
         handler: |call, address, _| Box::pin(async move { call.history(address).await }),
     },
     Subresource {
         name: "ask",
-        of: Owners::Workers,
+        owners: Owners::Workers,
         methods: POST,
         handler: |call, address, body| Box::pin(call.message(address, body)),
     },
     Subresource {
         name: "send",
-        of: Owners::Workers,
+        owners: Owners::Workers,
         methods: POST,
         handler: |call, address, body| Box::pin(call.message(address, body)),
     },
@@ -105,12 +105,12 @@ async fn part(call: Call<'_>, address: &Address, body: Body) -> Result<Response<
 }
 
 fn is_listed(address: &Address) -> bool {
-    address.wire.subresources.iter().any(|listed| listed.name == address.sub)
+    address.wire.subresources.iter().any(|listed| listed.name == address.subresource)
 }
 
 impl Subresource {
     fn belongs_to(&self, address: &Address) -> bool {
-        match self.of {
+        match self.owners {
             Owners::Listed => is_listed(address),
             Owners::All => true,
             Owners::Workers => matches!(address.wire.plural, "pods" | "services"),
@@ -123,9 +123,9 @@ impl Subresource {
 /// # Errors
 /// If the object does not have it, or not with this method.
 pub(crate) fn find(address: &Address, method: &Method) -> Result<&'static Subresource, Failure> {
-    let known = SUBRESOURCES.iter().find(|known| known.name == address.sub && known.belongs_to(address));
-    match known {
-        Some(known) if has_method(known.methods, method) => Ok(known),
+    let row = SUBRESOURCES.iter().find(|row| row.name == address.subresource && row.belongs_to(address));
+    match row {
+        Some(row) if has_method(row.methods, method) => Ok(row),
         _ if is_listed(address) => Err(Failure::method_not_allowed()),
         _ => Err(missing(address)),
     }
@@ -134,7 +134,7 @@ pub(crate) fn find(address: &Address, method: &Method) -> Result<&'static Subres
 /// Returns the error for a subresource that does not exist here, with an alternative if Kubernetes
 /// has it.
 fn missing(address: &Address) -> Failure {
-    match (address.wire.plural, address.sub.as_str()) {
+    match (address.wire.plural, address.subresource.as_str()) {
         ("pods", sub @ ("exec" | "attach" | "portforward")) => Failure::not_supported(format!(
             "pods/{sub} is not supported: this server opens no streams into pods; use `kubectl logs` to see \
                 the output of a container"
@@ -155,8 +155,8 @@ pub(crate) fn label(name: &str) -> SubresourceLabel {
     if name.is_empty() {
         return SubresourceLabel::NONE;
     }
-    let known = SUBRESOURCES.iter().zip(1..).find(|(known, _)| known.name == name);
-    known.map_or(SubresourceLabel::OTHER, |(known, counter)| SubresourceLabel { counter, name: known.name })
+    let row = SUBRESOURCES.iter().zip(1..).find(|(row, _)| row.name == name);
+    row.map_or(SubresourceLabel::OTHER, |(row, counter)| SubresourceLabel { counter, name: row.name })
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use super::keys::{TunnelKeys, server_name};
 use super::stream::TunnelStream;
-use super::{CONNECTION_WINDOW, POD, PROTOCOL, STREAM_WINDOW, TunnelTarget};
+use super::{CONNECTION_WINDOW, POD_HEADER, PROTOCOL_HEADER, STREAM_WINDOW, TunnelTarget};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use h2::{RecvStream, client};
@@ -17,13 +17,13 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// Timeout for connecting to another node.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time without an acknowledgement of sent data after which a connection counts as broken.
-const SILENCE: Duration = Duration::from_secs(10);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Idle time before the first keepalive probe, and interval between probes.
-const ASK_AFTER: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum bytes that are read of an error message.
-const REFUSAL: usize = 1024;
+const MAX_ERROR_BYTES: usize = 1024;
 
 /// Errors of opening a stream. No data was sent on it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,11 +46,11 @@ pub struct TunnelClient {
 /// Another node and the connection to it.
 #[derive(Debug, Default)]
 struct Node {
-    open: tokio::sync::Mutex<Option<Open>>,
+    open: tokio::sync::Mutex<Option<OpenConnection>>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenConnection {
     address: SocketAddr,
     sender: SendRequest<Bytes>,
 }
@@ -78,21 +78,21 @@ impl TunnelClient {
         *request.uri_mut() = target.address.to_string().parse().expect("address and port form a valid authority");
         let pod = HeaderValue::from_str(&target.pod)
             .map_err(|_| OpenFailure::Refused("the pod's UID is invalid in a header".into()))?;
-        request.headers_mut().insert(POD, pod);
-        request.headers_mut().insert(PROTOCOL, target.protocol());
+        request.headers_mut().insert(POD_HEADER, pod);
+        request.headers_mut().insert(PROTOCOL_HEADER, target.protocol());
         let (response, send) = sender.send_request(request, false).map_err(failed)?;
         let response = response.await.map_err(failed)?;
         let (head, receive) = response.into_parts();
         if head.status == StatusCode::OK {
             return Ok(TunnelStream::new(send, receive));
         }
-        Err(OpenFailure::Refused(words(receive, head.status).await))
+        Err(OpenFailure::Refused(read_error(receive, head.status).await))
     }
 
-    /// Removes nodes for which `is_there` returns false. Their connections close once their streams
+    /// Removes nodes for which `exists` returns false. Their connections close once their streams
     /// have ended.
-    pub fn retain(&self, mut is_there: impl FnMut(&str) -> bool) {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner).retain(|node, _| is_there(node));
+    pub fn retain(&self, mut exists: impl FnMut(&str) -> bool) {
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner).retain(|node, _| exists(node));
     }
 
     async fn sender(&self, node: &str, address: SocketAddr) -> Result<SendRequest<Bytes>, OpenFailure> {
@@ -101,33 +101,34 @@ impl TunnelClient {
             nodes.entry(node.to_owned()).or_default().clone()
         };
         let mut open = peer.open.lock().await;
-        if let Some(held) = open.as_ref().filter(|held| held.address == address)
-            && let Ok(sender) = held.sender.clone().ready().await
+        if let Some(current) = open.as_ref().filter(|current| current.address == address)
+            && let Ok(sender) = current.sender.clone().ready().await
         {
             return Ok(sender);
         }
         *open = None;
-        let connecting = tokio::time::timeout(CONNECT, connect(&self.keys, node, address)).await;
-        let late = || OpenFailure::Unreachable(format!("{address} did not respond within {} s", CONNECT.as_secs()));
-        let sender = connecting.unwrap_or_else(|_| Err(late()))?;
-        *open = Some(Open { address, sender: sender.clone() });
+        let connecting = tokio::time::timeout(CONNECT_TIMEOUT, connect(&self.keys, node, address)).await;
+        let timed_out =
+            || OpenFailure::Unreachable(format!("{address} did not respond within {} s", CONNECT_TIMEOUT.as_secs()));
+        let sender = connecting.unwrap_or_else(|_| Err(timed_out()))?;
+        *open = Some(OpenConnection { address, sender: sender.clone() });
         sender.ready().await.map_err(|e| OpenFailure::Unreachable(format!("{address} closed the connection: {e}")))
     }
 }
 
 async fn connect(keys: &TunnelKeys, node: &str, address: SocketAddr) -> Result<SendRequest<Bytes>, OpenFailure> {
-    let away = |e: &dyn std::fmt::Display| OpenFailure::Unreachable(format!("{address}: {e}"));
+    let fail = |e: &dyn std::fmt::Display| OpenFailure::Unreachable(format!("{address}: {e}"));
     let name = server_name(node).map_err(OpenFailure::Unreachable)?;
-    let stream = TcpStream::connect(address).await.map_err(|e| away(&e))?;
-    keep_alive(&stream).map_err(|e| away(&e))?;
+    let stream = TcpStream::connect(address).await.map_err(|e| fail(&e))?;
+    keep_alive(&stream).map_err(|e| fail(&e))?;
     let connector = TlsConnector::from(keys.configs().client);
-    let stream = connector.connect(name, stream).await.map_err(|e| away(&e))?;
+    let stream = connector.connect(name, stream).await.map_err(|e| fail(&e))?;
     let mut builder = client::Builder::new();
     builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW).enable_push(false);
-    let (sender, connection) = builder.handshake(stream).await.map_err(|e| away(&e))?;
+    let (sender, connection) = builder.handshake(stream).await.map_err(|e| fail(&e))?;
     tokio::spawn(async move {
         if let Err(error) = connection.await {
-            tracing::debug!(%error, %address, "a tunnel broke");
+            tracing::debug!(%error, %address, "tunnel connection lost");
         }
     });
     Ok(sender)
@@ -137,18 +138,24 @@ async fn connect(keys: &TunnelKeys, node: &str, address: SocketAddr) -> Result<S
 pub(super) fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = socket2::SockRef::from(stream);
-    socket.set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(ASK_AFTER).with_interval(ASK_AFTER))?;
-    socket.set_tcp_user_timeout(Some(SILENCE))
+    socket.set_tcp_keepalive(
+        &socket2::TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL),
+    )?;
+    socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))
 }
 
 /// Returns the error message of the remote side, or its status.
-async fn words(mut receive: RecvStream, status: StatusCode) -> String {
-    let mut said = Vec::new();
+async fn read_error(mut receive: RecvStream, status: StatusCode) -> String {
+    let mut message = Vec::new();
     while let Some(Ok(data)) = receive.data().await {
-        said.extend_from_slice(&data[..data.len().min(REFUSAL - said.len())]);
-        if said.len() == REFUSAL {
+        message.extend_from_slice(&data[..data.len().min(MAX_ERROR_BYTES - message.len())]);
+        if message.len() == MAX_ERROR_BYTES {
             break;
         }
     }
-    if said.is_empty() { format!("it answered {status}") } else { String::from_utf8_lossy(&said).into_owned() }
+    if message.is_empty() {
+        format!("the node responded with {status}")
+    } else {
+        String::from_utf8_lossy(&message).into_owned()
+    }
 }

@@ -53,7 +53,7 @@ impl TunnelKeys {
 }
 
 fn configs(roots: &Arc<RootCertStore>, identity: &Identity) -> Result<Configs, PkiError> {
-    let fail = |why: &dyn std::fmt::Display| PkiError::Invalid { what: "tunnel".into(), why: why.to_string() };
+    let fail = |reason: &dyn std::fmt::Display| PkiError::Invalid { what: "tunnel".into(), why: reason.to_string() };
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(identity.certificate.as_bytes()).collect();
     let chain = chain.map_err(|e| fail(&e))?;
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).map_err(|e| fail(&e))?;

@@ -22,9 +22,9 @@ use http::{HeaderMap, HeaderValue};
 use std::net::SocketAddrV4;
 
 /// Header with the UID of the pod.
-const POD: &str = "steersman-pod";
+const POD_HEADER: &str = "steersman-pod";
 /// Header with the protocol, `tcp` or `udp`.
-const PROTOCOL: &str = "steersman-protocol";
+const PROTOCOL_HEADER: &str = "steersman-protocol";
 
 /// Flow-control window of a stream and of a connection, in bytes. It limits what a node buffers for
 /// a slow pod.
@@ -33,7 +33,7 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 
 /// Maximum concurrent streams of a connection: more than the proxy's share of file descriptors
 /// allows.
-const STREAMS: u32 = 16_384;
+const MAX_STREAMS: u32 = 16_384;
 
 /// Target of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub struct TunnelTarget {
     pub pod: String,
     /// Address at which the pod listens on its node.
     pub address: SocketAddrV4,
-    /// Whether the stream carries datagrams, each with a two-byte length prefix.
+    /// True if the stream carries datagrams, each with a two-byte length prefix.
     pub datagrams: bool,
 }
 
@@ -52,11 +52,11 @@ impl TunnelTarget {
     }
 
     /// Parses the target in a request, or returns what is invalid.
-    fn read(authority: Option<&str>, headers: &HeaderMap) -> Result<Self, &'static str> {
+    fn parse(authority: Option<&str>, headers: &HeaderMap) -> Result<Self, &'static str> {
         let address =
             authority.and_then(|a| a.parse().ok()).ok_or("the authority must be the pod's IP address and port")?;
-        let pod = headers.get(POD).and_then(|v| v.to_str().ok()).ok_or("the pod's UID is missing")?.to_owned();
-        let datagrams = match headers.get(PROTOCOL).map(HeaderValue::as_bytes) {
+        let pod = headers.get(POD_HEADER).and_then(|v| v.to_str().ok()).ok_or("the pod's UID is missing")?.to_owned();
+        let datagrams = match headers.get(PROTOCOL_HEADER).map(HeaderValue::as_bytes) {
             Some(b"tcp") => false,
             Some(b"udp") => true,
             _ => return Err("the protocol must be tcp or udp"),

@@ -3,7 +3,7 @@
 
 use super::keys::TunnelKeys;
 use super::stream::TunnelStream;
-use super::{CONNECTION_WINDOW, STREAM_WINDOW, STREAMS, TunnelTarget};
+use super::{CONNECTION_WINDOW, MAX_STREAMS, STREAM_WINDOW, TunnelTarget};
 use crate::auth::pki::{self, Peer};
 use bytes::Bytes;
 use h2::RecvStream;
@@ -21,9 +21,9 @@ use tokio_rustls::TlsAcceptor;
 /// Maximum connected nodes, with one connection each.
 const MAX_CONNECTIONS: usize = 4096;
 /// Timeout for a TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before the next accept when the process has run out of file descriptors.
-const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Group of all nodes.
 const NODES: &str = "system:nodes";
 
@@ -53,16 +53,16 @@ impl Call {
     }
 
     /// Rejects the stream with a message.
-    pub fn refuse(self, why: &str) {
-        refuse(self.respond, StatusCode::SERVICE_UNAVAILABLE, why);
+    pub fn refuse(self, reason: &str) {
+        refuse(self.respond, StatusCode::SERVICE_UNAVAILABLE, reason);
     }
 }
 
-fn refuse(mut respond: SendResponse<Bytes>, status: StatusCode, why: &str) {
+fn refuse(mut respond: SendResponse<Bytes>, status: StatusCode, reason: &str) {
     let mut response = Response::new(());
     *response.status_mut() = status;
     if let Ok(mut send) = respond.send_response(response, false)
-        && let Err(error) = send.send_data(Bytes::copy_from_slice(why.as_bytes()), true)
+        && let Err(error) = send.send_data(Bytes::copy_from_slice(reason.as_bytes()), true)
     {
         tracing::debug!(%error, "the client disconnected before it was rejected");
     }
@@ -85,7 +85,7 @@ where
             Ok((stream, from)) => {
                 let (keys, handler) = (keys.clone(), handler.clone());
                 connections.spawn(async move {
-                    if let Err(error) = connection(stream, &keys, handler).await {
+                    if let Err(error) = serve_connection(stream, &keys, handler).await {
                         tracing::debug!(%error, %from, "tunnel closed with an error");
                     }
                     drop(permit);
@@ -93,40 +93,40 @@ where
             }
             Err(error) => {
                 tracing::warn!(%error, "accepting a tunnel failed");
-                tokio::time::sleep(ACCEPT_RETRY).await;
+                tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await;
             }
         }
     }
 }
 
-async fn connection<F, A>(stream: TcpStream, keys: &TunnelKeys, handler: F) -> Result<(), AnyError>
+async fn serve_connection<F, A>(stream: TcpStream, keys: &TunnelKeys, handler: F) -> Result<(), AnyError>
 where
     F: Fn(Call) -> A,
     A: Future<Output = ()> + Send + 'static,
 {
     super::client::keep_alive(&stream)?;
     let acceptor = TlsAcceptor::from(keys.configs().server);
-    let stream = tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await??;
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let peer = certificate.and_then(|c| pki::peer(c)).ok_or("the client certificate has no name")?;
-    check(&peer)?;
+    require_node(&peer)?;
     let mut builder = h2::server::Builder::new();
     builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
-    builder.max_concurrent_streams(STREAMS);
-    let mut connection = tokio::time::timeout(HANDSHAKE, builder.handshake::<_, Bytes>(stream)).await??;
+    builder.max_concurrent_streams(MAX_STREAMS);
+    let mut connection = tokio::time::timeout(HANDSHAKE_TIMEOUT, builder.handshake::<_, Bytes>(stream)).await??;
     // Dropped with this future, which ends all its streams.
     let mut calls = JoinSet::new();
     while let Some(accepted) = connection.accept().await {
         while calls.try_join_next().is_some() {}
         let (request, respond) = accepted?;
-        if let Some(call) = read(request, respond) {
+        if let Some(call) = parse_call(request, respond) {
             calls.spawn(handler(call));
         }
     }
     Ok(())
 }
 
-fn check(peer: &Peer) -> Result<(), AnyError> {
+fn require_node(peer: &Peer) -> Result<(), AnyError> {
     if peer.groups.iter().any(|group| group == NODES) {
         Ok(())
     } else {
@@ -134,15 +134,15 @@ fn check(peer: &Peer) -> Result<(), AnyError> {
     }
 }
 
-fn read(request: Request<RecvStream>, respond: SendResponse<Bytes>) -> Option<Call> {
+fn parse_call(request: Request<RecvStream>, respond: SendResponse<Bytes>) -> Option<Call> {
     if request.method() != Method::CONNECT {
         refuse(respond, StatusCode::METHOD_NOT_ALLOWED, "only CONNECT is supported");
         return None;
     }
-    match TunnelTarget::read(request.uri().authority().map(http::uri::Authority::as_str), request.headers()) {
+    match TunnelTarget::parse(request.uri().authority().map(http::uri::Authority::as_str), request.headers()) {
         Ok(target) => Some(Call { target, respond, receive: request.into_body() }),
-        Err(why) => {
-            refuse(respond, StatusCode::BAD_REQUEST, why);
+        Err(reason) => {
+            refuse(respond, StatusCode::BAD_REQUEST, reason);
             None
         }
     }

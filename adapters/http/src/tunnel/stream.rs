@@ -18,12 +18,12 @@ pub struct TunnelStream {
     send: SendStream<Bytes>,
     receive: RecvStream,
     unread: Bytes,
-    shut: bool,
+    is_shut_down: bool,
 }
 
 impl TunnelStream {
     pub(super) fn new(send: SendStream<Bytes>, receive: RecvStream) -> Self {
-        TunnelStream { send, receive, unread: Bytes::new(), shut: false }
+        TunnelStream { send, receive, unread: Bytes::new(), is_shut_down: false }
     }
 }
 
@@ -42,11 +42,11 @@ impl AsyncRead for TunnelStream {
                 Some(Err(error)) => return Poll::Ready(Err(io_error(error))),
             }
         }
-        let taken = this.unread.len().min(buffer.remaining());
-        buffer.put_slice(&this.unread[..taken]);
-        this.unread.advance(taken);
+        let len = this.unread.len().min(buffer.remaining());
+        buffer.put_slice(&this.unread[..len]);
+        this.unread.advance(len);
         // Returns flow-control capacity: the sender may send as much as was read.
-        this.receive.flow_control().release_capacity(taken).map_err(io_error)?;
+        this.receive.flow_control().release_capacity(len).map_err(io_error)?;
         Poll::Ready(Ok(()))
     }
 }
@@ -66,9 +66,9 @@ impl AsyncWrite for TunnelStream {
                 None => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
             }
         }
-        let taken = wanted.min(this.send.capacity());
-        this.send.send_data(Bytes::copy_from_slice(&data[..taken]), false).map_err(io_error)?;
-        Poll::Ready(Ok(taken))
+        let len = wanted.min(this.send.capacity());
+        this.send.send_data(Bytes::copy_from_slice(&data[..len]), false).map_err(io_error)?;
+        Poll::Ready(Ok(len))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -78,8 +78,8 @@ impl AsyncWrite for TunnelStream {
 
     fn poll_shutdown(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if !this.shut {
-            this.shut = true;
+        if !this.is_shut_down {
+            this.is_shut_down = true;
             this.send.send_data(Bytes::new(), true).map_err(io_error)?;
         }
         Poll::Ready(Ok(()))
@@ -88,7 +88,7 @@ impl AsyncWrite for TunnelStream {
 
 impl Drop for TunnelStream {
     fn drop(&mut self) {
-        if !self.shut {
+        if !self.is_shut_down {
             self.send.send_reset(Reason::CANCEL);
         }
     }

@@ -37,20 +37,20 @@ async fn serve(keys: Arc<TunnelKeys>) -> (SocketAddr, AbortHandle) {
         }
         "break" => {
             let mut stream = call.accept().expect("the client waits");
-            stream.read_u8().await.expect("the client asks");
+            stream.read_u8().await.expect("the client sends a byte");
             stream.write_all(b"half an ans").await.expect("the client reads");
             // The stream is dropped without shutdown.
         }
         other => {
-            let why = format!("no pod {other} here");
-            call.refuse(&why);
+            let reason = format!("no pod {other} here");
+            call.refuse(&reason);
         }
     });
     (address, tokio::spawn(serving).abort_handle())
 }
 
 #[tokio::test]
-async fn bytes_pass_whole_and_ends_are_told_from_breaks() {
+async fn bytes_arrive_intact_and_eof_differs_from_reset() {
     let authority = authority();
     let (address, _serving) = serve(node(&authority, "b")).await;
     let client = TunnelClient::new(node(&authority, "a"));
@@ -79,23 +79,23 @@ async fn bytes_pass_whole_and_ends_are_told_from_breaks() {
 }
 
 #[tokio::test]
-async fn only_nodes_of_the_cluster_are_heard_and_believed() {
+async fn both_ends_must_be_nodes_of_the_cluster() {
     let (ours, theirs) = (authority(), authority());
     let (address, _serving) = serve(node(&ours, "b")).await;
     let open = async |keys| TunnelClient::new(keys).open("b", address, &target("echo")).await.map(drop);
     open(node(&ours, "a")).await.expect("a node");
-    for (who, keys) in [
+    for (peer, keys) in [
         ("a node of another cluster", node(&theirs, "a")),
         ("an administrator", keys(&ours, &ours.client("admin", "system:masters").expect("issued"))),
     ] {
-        assert!(matches!(open(keys).await, Err(OpenFailure::Unreachable(_))), "{who} is let in");
+        assert!(matches!(open(keys).await, Err(OpenFailure::Unreachable(_))), "{peer} was accepted");
     }
     let wrong = TunnelClient::new(node(&ours, "a")).open("c", address, &target("echo")).await.expect_err("not c");
     assert!(matches!(wrong, OpenFailure::Unreachable(_)), "{wrong}");
 }
 
 #[tokio::test]
-async fn a_node_that_comes_back_is_connected_again() {
+async fn the_client_reconnects_to_a_restarted_node() {
     let authority = authority();
     let (address, serving) = serve(node(&authority, "b")).await;
     let client = TunnelClient::new(node(&authority, "a"));

@@ -5,7 +5,7 @@
 use serde_json::{Map, Value, json};
 
 /// Annotation, and the field of `spec` or `status` that it holds as JSON.
-const CARRIED: [(&str, &str, &str); 4] = [
+const ANNOTATED_FIELDS: [(&str, &str, &str); 4] = [
     ("autoscaling.alpha.kubernetes.io/metrics", "spec", "metrics"),
     ("autoscaling.alpha.kubernetes.io/behavior", "spec", "behavior"),
     ("autoscaling.alpha.kubernetes.io/current-metrics", "status", "currentMetrics"),
@@ -21,7 +21,7 @@ fn cpu_percent<'a>(metric: &'a Value, value_of: &str) -> Option<&'a Value> {
 }
 
 /// Returns whether a value holds more than the percentage that version 1 has a field for.
-fn says_more(value: &Value) -> bool {
+fn has_extra_fields(value: &Value) -> bool {
     value.as_object().is_some_and(|value| value.keys().any(|key| key != "type" && key != "averageUtilization"))
 }
 
@@ -35,13 +35,13 @@ pub(crate) fn to_v1(mut value: Value) -> Value {
         let Some(Value::Array(metrics)) = part.get_mut(list) else { continue };
         if let Some(at) = metrics.iter().position(|metric| cpu_percent(metric, target).is_some()) {
             let percent = cpu_percent(&metrics[at], target).cloned().unwrap_or_default();
-            if metrics.len() == 1 && !says_more(&metrics[at]["resource"][target]) {
+            if metrics.len() == 1 && !has_extra_fields(&metrics[at]["resource"][target]) {
                 part.remove(list);
             }
             part.insert(field.to_owned(), percent);
         }
     }
-    for (annotation, part, field) in CARRIED {
+    for (annotation, part, field) in ANNOTATED_FIELDS {
         let taken = value[part].as_object_mut().and_then(|part| part.remove(field));
         if let Some(taken) = taken.filter(|taken| !taken.is_null()) {
             value["metadata"]["annotations"][annotation] = json!(taken.to_string());
@@ -54,7 +54,7 @@ pub(crate) fn to_v1(mut value: Value) -> Value {
 /// Converts an `autoscaling/v1` autoscaler to the stored version. Annotations that are not valid
 /// JSON are kept.
 pub(crate) fn to_v2(mut value: Value) -> Value {
-    for (annotation, part, field) in CARRIED {
+    for (annotation, part, field) in ANNOTATED_FIELDS {
         let text = value["metadata"]["annotations"][annotation].as_str();
         let Some(content) = text.and_then(|text| serde_json::from_str::<Value>(text).ok()) else { continue };
         value[part][field] = content;
@@ -75,7 +75,7 @@ pub(crate) fn to_v2(mut value: Value) -> Value {
         let Some(percent) = map.remove(field).filter(|percent| !percent.is_null()) else { continue };
         set_percent(map, (list, target), percent);
     }
-    clean(&mut value);
+    remove_nulls(&mut value);
     value["apiVersion"] = json!("autoscaling/v2");
     value
 }
@@ -84,8 +84,8 @@ pub(crate) fn to_v2(mut value: Value) -> Value {
 fn set_percent(part: &mut Map<String, Value>, (list, target): (&str, &str), percent: Value) {
     let metrics = part.entry(list).or_insert_with(|| json!([]));
     let Some(metrics) = metrics.as_array_mut() else { return };
-    if let Some(known) = metrics.iter_mut().find(|metric| cpu_percent(metric, target).is_some()) {
-        known["resource"][target]["averageUtilization"] = percent;
+    if let Some(existing) = metrics.iter_mut().find(|metric| cpu_percent(metric, target).is_some()) {
+        existing["resource"][target]["averageUtilization"] = percent;
         return;
     }
     let mut value = json!({"averageUtilization": percent});
@@ -96,7 +96,7 @@ fn set_percent(part: &mut Map<String, Value>, (list, target): (&str, &str), perc
 }
 
 /// Removes the nulls that indexing missing fields leaves behind.
-fn clean(value: &mut Value) {
+fn remove_nulls(value: &mut Value) {
     if let Some(map) = value.as_object_mut() {
         map.retain(|_, v| !v.is_null());
         if let Some(metadata) = map.get_mut("metadata").and_then(Value::as_object_mut) {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_on_the_way_through_version_1() {
+    fn round_trip_through_v1_is_lossless() {
         let memory = json!({"type": "Resource", "resource": {"name": "memory", "target": {"type": "AverageValue", "averageValue": "64Mi"}}});
         for spec in [
             json!({"metrics": [cpu(50)]}),
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_version_1_says_counts() {
+    fn v1_fields_take_precedence() {
         let old = json!({"apiVersion": "autoscaling/v1", "metadata": {"name": "a"}, "spec": {"maxReplicas": 5,
             "targetCPUUtilizationPercentage": 70, "scaleTargetRef": {"kind": "Deployment", "name": "web"}}});
         assert_eq!(to_v2(old.clone())["spec"]["metrics"], json!([cpu(70)]));

@@ -24,7 +24,7 @@ pub(crate) enum BodyError {
     #[error("Request entity too large: limit is {0}")]
     TooLarge(usize),
     #[error("the request body did not arrive within {} s", .0.as_secs())]
-    Late(Duration),
+    Timeout(Duration),
     #[error("reading the request body failed: {0}")]
     Interrupted(BoxError),
 }
@@ -40,12 +40,12 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Approximate chunk size of lists: large enough to be cheap, small enough that a long list is
 /// never in memory twice.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Minimum size for compression, as in Kubernetes. Smaller responses are sent faster uncompressed.
-const LEAST_COMPRESSED: usize = 128 * 1024;
+const MIN_GZIP_BYTES: usize = 128 * 1024;
 /// Gzip compression level, from 1 to 9. Kubernetes uses the same.
-const LEVEL: u32 = 4;
+const GZIP_LEVEL: u32 = 4;
 
 /// Body of a request or response.
 #[derive(Default)]
@@ -68,7 +68,7 @@ enum Inner {
 }
 
 /// Returns the JSON of an object in its storage version, as clients receive it.
-pub(crate) fn served(stored: &Stored) -> Bytes {
+pub(crate) fn wire_json(stored: &Stored) -> Bytes {
     let info = stored.key.kind.info();
     stored.served(|json| complete(Gvk::new(info.group, info.version, info.kind), json))
 }
@@ -121,29 +121,29 @@ impl Body {
             Inner::Whole(bytes) => (bytes, None),
             Inner::Objects(mut objects) => {
                 let mut first = BytesMut::new();
-                while first.len() < LEAST_COMPRESSED
-                    && let Some(piece) = objects.piece()
+                while first.len() < MIN_GZIP_BYTES
+                    && let Some(chunk) = objects.next_chunk()
                 {
-                    first.extend_from_slice(&piece);
+                    first.extend_from_slice(&chunk);
                 }
                 (first.freeze(), Some(objects))
             }
             other => return Compressed::No(Body(other)),
         };
-        if first.len() < LEAST_COMPRESSED {
+        if first.len() < MIN_GZIP_BYTES {
             return Compressed::No(Body::whole(first));
         }
-        let mut encoder = Some(GzEncoder::new(Vec::new(), Compression::new(LEVEL)));
+        let mut encoder = Some(GzEncoder::new(Vec::new(), Compression::new(GZIP_LEVEL)));
         let mut next = Some(first);
-        let pieces = std::iter::from_fn(move || {
-            let taken = next.take().or_else(|| rest.as_mut().and_then(|objects| objects.piece()));
+        let chunks = std::iter::from_fn(move || {
+            let taken = next.take().or_else(|| rest.as_mut().and_then(|objects| objects.next_chunk()));
             Some(match (taken, encoder.as_mut()?) {
-                (Some(piece), writer) => writer.write_all(&piece).map(|()| std::mem::take(writer.get_mut())),
+                (Some(chunk), writer) => writer.write_all(&chunk).map(|()| std::mem::take(writer.get_mut())),
                 (None, _) => encoder.take()?.finish(),
             })
         });
-        let pieces = pieces.map(|piece| piece.map(Bytes::from).map_err(Into::into));
-        Compressed::Yes(Body::stream(futures_util::stream::iter(pieces)))
+        let chunks = chunks.map(|chunk| chunk.map(Bytes::from).map_err(Into::into));
+        Compressed::Yes(Body::stream(futures_util::stream::iter(chunks)))
     }
 
     /// Returns the whole body, or an error if it exceeds the limit for requests.
@@ -154,26 +154,26 @@ impl Body {
         if let Inner::Empty = &self.0 {
             return Ok(Bytes::new());
         }
-        let (mut whole, mut length) = (BytesMut::new(), 0);
-        match tokio::time::timeout(BODY_TIMEOUT, self.read_into(&mut whole, &mut length)).await {
+        let (mut buffer, mut length) = (BytesMut::new(), 0);
+        match tokio::time::timeout(BODY_TIMEOUT, self.read_into(&mut buffer, &mut length)).await {
             _ if length > MAX_BYTES => Err(BodyError::TooLarge(MAX_BYTES)),
-            Ok(Ok(())) => Ok(whole.freeze()),
+            Ok(Ok(())) => Ok(buffer.freeze()),
             Ok(Err(error)) => Err(BodyError::Interrupted(error)),
-            Err(_) => Err(BodyError::Late(BODY_TIMEOUT)),
+            Err(_) => Err(BodyError::Timeout(BODY_TIMEOUT)),
         }
     }
 
     /// Reads to the end, and discards the data of a body that is too large. An HTTP/1.1 client
     /// reads no response before it has sent the whole body: closing early would break the
     /// connection.
-    async fn read_into(mut self, whole: &mut BytesMut, length: &mut usize) -> Result<(), BoxError> {
+    async fn read_into(mut self, buffer: &mut BytesMut, length: &mut usize) -> Result<(), BoxError> {
         while let Some(frame) = self.frame().await {
-            let Ok(piece) = frame?.into_data() else { continue };
-            *length += piece.len();
+            let Ok(chunk) = frame?.into_data() else { continue };
+            *length += chunk.len();
             if *length <= MAX_BYTES {
-                whole.extend_from_slice(&piece);
+                buffer.extend_from_slice(&chunk);
             } else if *length <= MAX_DISCARDED_BYTES {
-                *whole = BytesMut::new();
+                *buffer = BytesMut::new();
             } else {
                 break;
             }
@@ -198,26 +198,26 @@ impl From<Incoming> for Body {
 }
 
 impl Objects {
-    fn piece(&mut self) -> Option<Bytes> {
+    fn next_chunk(&mut self) -> Option<Bytes> {
         if self.ended {
             return None;
         }
-        let mut piece = BytesMut::with_capacity(PIECE_BYTES + 4096);
+        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES + 4096);
         if let Some(head) = self.head.take() {
-            piece.extend_from_slice(&head);
+            chunk.extend_from_slice(&head);
         }
-        while piece.len() < PIECE_BYTES {
+        while chunk.len() < CHUNK_BYTES {
             let Some(stored) = self.items.next() else {
                 self.ended = true;
-                piece.extend_from_slice(b"]}");
+                chunk.extend_from_slice(b"]}");
                 break;
             };
             if !std::mem::take(&mut self.first) {
-                piece.extend_from_slice(b",");
+                chunk.extend_from_slice(b",");
             }
-            piece.extend_from_slice(&served(&stored));
+            chunk.extend_from_slice(&wire_json(&stored));
         }
-        Some(piece.freeze())
+        Some(chunk.freeze())
     }
 }
 
@@ -233,7 +233,7 @@ impl hyper::body::Body for Body {
                 self.0 = Inner::Empty;
                 Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(bytes))))
             }
-            Inner::Objects(objects) => Poll::Ready(objects.piece().map(|piece| Ok(Frame::data(piece)))),
+            Inner::Objects(objects) => Poll::Ready(objects.next_chunk().map(|chunk| Ok(Frame::data(chunk)))),
             Inner::Stream(stream) => stream.as_mut().poll_next(cx).map(|item| item.map(|r| r.map(Frame::data))),
             Inner::Incoming(incoming) => Pin::new(incoming).poll_frame(cx).map_err(Into::into),
         }

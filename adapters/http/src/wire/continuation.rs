@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_come_back_and_nonsense_is_refused() {
+    fn tokens_round_trip_and_invalid_ones_are_rejected() {
         let token = Continuation { at: Some(Revision(7)), after: Key::new(Kind::Pod, "d", "a") };
         assert_eq!(Continuation::decode(Kind::Pod, &token.encode()), Ok(token));
         for text in ["x", "e30", "%%%"] {

@@ -54,10 +54,10 @@ pub(crate) fn parse(media_type: &str, bytes: &Bytes) -> Result<(Value, Vec<Strin
         "application/yaml" | "application/x-yaml" | "text/yaml" => {
             let text = std::str::from_utf8(bytes)
                 .map_err(|e| Failure::bad_request(format!("the request body is not UTF-8: {e}")))?;
-            let (mut documents, doubled) = yaml_documents_and_doubled_keys(text)
+            let (mut documents, duplicate) = yaml_documents_and_doubled_keys(text)
                 .map_err(|e| Failure::bad_request(format!("the request body is not valid YAML: {e}")))?;
             match (documents.pop(), documents.is_empty()) {
-                (Some(value), true) => Ok((value, doubled.into_iter().map(|doubled| doubled.key).collect())),
+                (Some(value), true) => Ok((value, duplicate.into_iter().map(|duplicate| duplicate.key).collect())),
                 (None, _) => Err(Failure::bad_request("the request body is empty")),
                 (Some(_), false) => Err(Failure::bad_request(
                     "the request body holds several YAML documents: send one object per request",
@@ -94,9 +94,9 @@ impl Call<'_> {
             return Err(Failure::bad_request("the request has no body: send the object"));
         }
         let (mut value, duplicates) = parse(media_type(self.headers), &bytes)?;
-        name_kind(&mut value, gvk)?;
+        ensure_type_meta(&mut value, gvk)?;
         let problems = unite_problems(&bytes, check_fields(gvk, &value), duplicates);
-        self.judge_problems(gvk, problems, Vec::new())?;
+        self.enforce_field_validation(gvk, problems, Vec::new())?;
         Ok(value)
     }
 
@@ -108,7 +108,7 @@ impl Call<'_> {
         if carried.is_empty() {
             return;
         }
-        let known = match address.key() {
+        let existing = match address.key() {
             // The write itself reports a missing object.
             Some(key) => match self.api().get(&key).await {
                 Ok(stored) => carried_fields(address.gvk(), &self.renderer(address).value(&stored)),
@@ -116,37 +116,37 @@ impl Call<'_> {
             },
             None => Vec::new(),
         };
-        self.warn_of(carried.into_iter().filter(|path| !known.contains(path)));
+        self.warn_no_effect(carried.into_iter().filter(|path| !existing.contains(path)));
     }
 
     /// Returns the object of an address from this server's state. The write itself checks whether
     /// it exists.
-    pub(crate) async fn known(&self, address: &Address) -> Option<Arc<Stored>> {
+    pub(crate) async fn get_cached(&self, address: &Address) -> Option<Arc<Stored>> {
         self.api().known(&address.key()?).await.ok()
     }
 
     /// Warns about probable mistakes in a write that replaces `old`.
     pub(crate) fn warn_of_mistakes(&mut self, address: &Address, new: &Object, old: Option<&Stored>) {
-        if address.sub.is_empty() {
+        if address.subresource.is_empty() {
             let found = self.api().warnings(new, old.map(|old| &old.object));
             self.warnings.extend(found.into_iter().take(MAX_WARNINGS));
         }
     }
 
     /// Adds warnings about fields without effect.
-    pub(crate) fn warn_of(&mut self, paths: impl Iterator<Item = String>) {
-        let words = paths.take(MAX_WARNINGS).map(|path| format!("{path} is stored but has no effect in Steersman"));
-        self.warnings.extend(words);
+    pub(crate) fn warn_no_effect(&mut self, paths: impl Iterator<Item = String>) {
+        let messages = paths.take(MAX_WARNINGS).map(|path| format!("{path} is stored but has no effect in Steersman"));
+        self.warnings.extend(messages);
     }
 
     /// Rejects the request or adds warnings for problems, as `fieldValidation` requires.
-    pub(crate) fn judge_problems(
+    pub(crate) fn enforce_field_validation(
         &mut self,
         gvk: Gvk<'static>,
         problems: Vec<FieldProblem>,
         duplicates: Vec<String>,
     ) -> Result<(), Failure> {
-        let mut complaints: Vec<String> =
+        let mut messages: Vec<String> =
             duplicates.into_iter().map(|path| format!("duplicate field \"{path}\"")).collect();
         for problem in problems {
             match problem.kind {
@@ -156,25 +156,25 @@ impl Call<'_> {
                         gvk.kind, gvk.version, gvk.kind, problem.message
                     )));
                 }
-                ProblemKind::Unknown => complaints.push(problem.message),
+                ProblemKind::Unknown => messages.push(problem.message),
             }
         }
         match self.validation()? {
-            _ if complaints.is_empty() => Ok(()),
+            _ if messages.is_empty() => Ok(()),
             Validation::Strict => {
                 let mut failure = Failure::bad_request(format!(
                     "{} in version \"{}\" cannot be handled as a {}: strict decoding error: {}",
                     gvk.kind,
                     gvk.version,
                     gvk.kind,
-                    complaints.join(", ")
+                    messages.join(", ")
                 ));
                 let cause = |message: &String| json!({"reason": "FieldValueInvalid", "message": message});
-                failure.details = json!({"causes": complaints.iter().map(cause).collect::<Vec<_>>()});
+                failure.details = json!({"causes": messages.iter().map(cause).collect::<Vec<_>>()});
                 Err(failure)
             }
             Validation::Warn => {
-                self.warnings.extend(complaints.into_iter().take(MAX_WARNINGS));
+                self.warnings.extend(messages.into_iter().take(MAX_WARNINGS));
                 Ok(())
             }
             Validation::Ignore => Ok(()),
@@ -184,9 +184,9 @@ impl Call<'_> {
     /// Rejects values that the typed objects cannot hold or do not validate, unless they are
     /// already stored.
     fn check_values(&self, address: &Address, value: &Value, stored: Option<&Value>) -> Result<(), Failure> {
-        let known = stored.map(|stored| unsupported_values(address.gvk(), stored)).unwrap_or_default();
+        let existing = stored.map(|stored| unsupported_values(address.gvk(), stored)).unwrap_or_default();
         let mut errors = unsupported_values(address.gvk(), value);
-        errors.retain(|error| !known.contains(error));
+        errors.retain(|error| !existing.contains(error));
         let is_unconditional = value["metadata"]["resourceVersion"].as_str().is_none_or(str::is_empty);
         if address.kind == Kind::PodDisruptionBudget && *self.method == Method::PUT && is_unconditional {
             let detail = "must be specified for an update: send the object as it was read, with the change";
@@ -203,7 +203,7 @@ impl Call<'_> {
 
     /// Returns the typed object with defaults, and with the name and namespace of the address.
     /// Where it replaces `stored`, equivalent values keep their stored form.
-    pub(crate) fn object(
+    pub(crate) fn decode_object(
         &self,
         address: &Address,
         mut value: Value,
@@ -214,11 +214,11 @@ impl Call<'_> {
         match (address.representation(), &stored) {
             (Representation::Stored, Some(stored)) => apply_defaults_over(address.gvk(), stored, &mut value),
             (Representation::Stored, None) => apply_defaults(address.gvk(), &mut value),
-            (Representation::NewEvents, _) => {
+            (Representation::EventsV1, _) => {
                 apply_defaults(address.gvk(), &mut value);
                 value = events::to_core(value);
             }
-            (Representation::Autoscaling1, _) => {
+            (Representation::AutoscalingV1, _) => {
                 value = autoscaling::to_v2(value);
                 apply_defaults(Gvk { version: "v2", ..address.gvk() }, &mut value);
             }
@@ -258,20 +258,20 @@ impl Call<'_> {
 
 /// Sets `apiVersion` and `kind` if they are missing, and rejects a kind other than that of the
 /// path.
-fn name_kind(value: &mut Value, gvk: Gvk<'static>) -> Result<(), Failure> {
+fn ensure_type_meta(value: &mut Value, gvk: Gvk<'static>) -> Result<(), Failure> {
     let Value::Object(map) = value else {
         return Err(Failure::bad_request("the request body is not an object: send one with apiVersion and kind"));
     };
-    for (field, wanted) in [("apiVersion", gvk.api_version()), ("kind", gvk.kind.to_owned())] {
+    for (field, expected) in [("apiVersion", gvk.api_version()), ("kind", gvk.kind.to_owned())] {
         match map.get(field).and_then(Value::as_str).unwrap_or_default() {
             "" => {
-                map.insert(field.into(), wanted.into());
+                map.insert(field.into(), expected.into());
             }
-            given if given == wanted => {}
+            given if given == expected => {}
             given => {
-                let what = if field == "kind" { "kind" } else { "API version" };
+                let label = if field == "kind" { "kind" } else { "API version" };
                 return Err(Failure::bad_request(format!(
-                    "the {what} in the data ({given}) does not match the expected {what} ({wanted})"
+                    "the {label} in the data ({given}) does not match the expected {label} ({expected})"
                 )));
             }
         }

@@ -8,11 +8,11 @@ use serde_json::Value;
 use steersman_kubernetes::to_yaml;
 
 /// Encodes a response as the request's `headers` prefer.
-pub(crate) async fn encoded(headers: &HeaderMap, response: Response<Body>) -> Response<Body> {
+pub(crate) async fn encode_response(headers: &HeaderMap, response: Response<Body>) -> Response<Body> {
     let is_json = response.headers().get(header::CONTENT_TYPE).is_some_and(|v| v == "application/json");
     match is_json {
-        true if negotiate::is_yaml(headers) => yaml(response).await,
-        true if negotiate::takes_gzip(headers) && !response.headers().contains_key(header::ETAG) => gzip(response),
+        true if negotiate::prefers_yaml(headers) => yaml(response).await,
+        true if negotiate::accepts_gzip(headers) && !response.headers().contains_key(header::ETAG) => gzip(response),
         _ => response,
     }
 }

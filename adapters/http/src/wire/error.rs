@@ -66,11 +66,11 @@ impl Failure {
     }
 
     /// Returns an `Invalid` error for a request parameter instead of an object's field.
-    pub(crate) fn invalid_parameter(what: &str, message: impl Into<String>) -> Self {
+    pub(crate) fn invalid_parameter(name: &str, message: impl Into<String>) -> Self {
         let message = message.into();
         let mut failure =
-            Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", format!("{what} is invalid: {message}"));
-        failure.details = json!({"causes": [{"reason": "FieldValueInvalid", "message": message, "field": what}]});
+            Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", format!("{name} is invalid: {message}"));
+        failure.details = json!({"causes": [{"reason": "FieldValueInvalid", "message": message, "field": name}]});
         failure
     }
 
@@ -131,8 +131,8 @@ pub(crate) fn success(key: Option<(&Key, &str)>) -> Value {
 }
 
 /// Returns the details. `kind` is the plural if an address failed, and the kind if an object did.
-fn details(kind: Kind, word: &str, name: &str) -> Value {
-    let mut details = json!({"name": name, "kind": word});
+fn details(kind: Kind, kind_name: &str, name: &str) -> Value {
+    let mut details = json!({"name": name, "kind": kind_name});
     if !kind.info().group.is_empty() {
         details["group"] = json!(kind.info().group);
     }
@@ -144,7 +144,7 @@ impl From<BodyError> for Failure {
         let message = error.to_string();
         match error {
             BodyError::TooLarge(_) => Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "RequestEntityTooLarge", message),
-            BodyError::Late(_) => Failure::new(StatusCode::REQUEST_TIMEOUT, "Timeout", message),
+            BodyError::Timeout(_) => Failure::new(StatusCode::REQUEST_TIMEOUT, "Timeout", message),
             BodyError::Interrupted(_) => Failure::bad_request(message),
         }
     }
@@ -153,21 +153,21 @@ impl From<BodyError> for Failure {
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         let message = error.to_string();
-        let about = |key: &Key| details(key.kind, key.kind.info().plural, &key.name);
+        let details_of = |key: &Key| details(key.kind, key.kind.info().plural, &key.name);
         let with = |code, reason, message: String, details| Failure { details, ..Failure::new(code, reason, message) };
         match error {
-            ApiError::NotFound(key) => with(StatusCode::NOT_FOUND, "NotFound", message, about(&key)),
-            ApiError::AlreadyExists(key) => with(StatusCode::CONFLICT, "AlreadyExists", message, about(&key)),
-            ApiError::Conflict { key, .. } => with(StatusCode::CONFLICT, "Conflict", message, about(&key)),
-            ApiError::Forbidden { key, message: why } => {
-                let mut failure = with(StatusCode::FORBIDDEN, "Forbidden", message, about(&key));
-                if why.contains("being terminated") {
+            ApiError::NotFound(key) => with(StatusCode::NOT_FOUND, "NotFound", message, details_of(&key)),
+            ApiError::AlreadyExists(key) => with(StatusCode::CONFLICT, "AlreadyExists", message, details_of(&key)),
+            ApiError::Conflict { key, .. } => with(StatusCode::CONFLICT, "Conflict", message, details_of(&key)),
+            ApiError::Forbidden { key, message: cause } => {
+                let mut failure = with(StatusCode::FORBIDDEN, "Forbidden", message, details_of(&key));
+                if cause.contains("being terminated") {
                     failure.details["causes"] = json!([{"reason": "NamespaceTerminating",
                         "message": format!("namespace {} is being terminated", key.namespace), "field": "metadata.namespace"}]);
                 }
                 failure
             }
-            ApiError::QuotaExceeded { key, .. } => with(StatusCode::FORBIDDEN, "Forbidden", message, about(&key)),
+            ApiError::QuotaExceeded { key, .. } => with(StatusCode::FORBIDDEN, "Forbidden", message, details_of(&key)),
             ApiError::Invalid { key, errors } => {
                 let mut details = details(key.kind, key.kind.info().kind, &key.name);
                 let causes: Vec<Value> = errors
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn every_breach_is_a_cause() {
+    fn every_field_error_becomes_a_cause() {
         let error =
             FieldError::new(FieldErrorKind::Invalid, "spec.replicas", "must be greater than or equal to 0").value(-1);
         let status =

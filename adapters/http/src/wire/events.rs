@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 use steersman_domain::selector::FieldSelector;
 
 /// Pairs of field names, the stored one first.
-const WORDS: &[(&str, &str)] = &[
+const RENAMED_FIELDS: &[(&str, &str)] = &[
     ("involvedObject", "regarding"),
     ("message", "note"),
     ("reportingComponent", "reportingController"),
@@ -15,19 +15,19 @@ const WORDS: &[(&str, &str)] = &[
 ];
 
 /// Converts a stored event to `events.k8s.io/v1`.
-pub(crate) fn to_new(event: Value) -> Value {
-    rename(event, "events.k8s.io/v1", WORDS.iter().copied())
+pub(crate) fn to_events_v1(event: Value) -> Value {
+    rename(event, "events.k8s.io/v1", RENAMED_FIELDS.iter().copied())
 }
 
 /// Converts an `events.k8s.io/v1` event to the stored version.
 pub(crate) fn to_core(event: Value) -> Value {
-    rename(event, "v1", WORDS.iter().map(|(core, new)| (*new, *core)))
+    rename(event, "v1", RENAMED_FIELDS.iter().map(|(core, new)| (*new, *core)))
 }
 
-fn rename<'a>(event: Value, api_version: &str, words: impl Iterator<Item = (&'a str, &'a str)>) -> Value {
+fn rename<'a>(event: Value, api_version: &str, names: impl Iterator<Item = (&'a str, &'a str)>) -> Value {
     let Value::Object(mut map) = event else { return event };
     let mut renamed = Map::new();
-    for (from, to) in words {
+    for (from, to) in names {
         if let Some(value) = map.remove(from) {
             renamed.insert(to.to_owned(), value);
         }
@@ -40,7 +40,7 @@ fn rename<'a>(event: Value, api_version: &str, words: impl Iterator<Item = (&'a 
 /// Converts an `events.k8s.io/v1` field selector to the stored field names.
 pub(crate) fn selector(mut fields: FieldSelector) -> FieldSelector {
     for requirement in &mut fields.0 {
-        for (core, new) in WORDS {
+        for (core, new) in RENAMED_FIELDS {
             let rest = requirement.path.strip_prefix(new).filter(|r| r.is_empty() || r.starts_with('.'));
             if let Some(rest) = rest {
                 requirement.path = format!("{core}{rest}").into();
@@ -57,10 +57,10 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_event_keeps_its_meaning_in_both_vocabularies() {
+    fn events_round_trip_between_api_groups() {
         let core = json!({"apiVersion": "v1", "kind": "Event", "reason": "Started", "message": "it runs", "count": 2,
             "involvedObject": {"name": "a"}, "source": {"component": "c"}});
-        let new = to_new(core.clone());
+        let new = to_events_v1(core.clone());
         assert_eq!(
             new,
             json!({"apiVersion": "events.k8s.io/v1", "kind": "Event", "reason": "Started", "note": "it runs",

@@ -27,11 +27,11 @@ impl<'a> Query<'a> {
 
     /// Parses a boolean as Go does. Missing and empty values are false.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Failure> {
-        Ok(self.choice(name)?.unwrap_or(false))
+        Ok(self.optional_flag(name)?.unwrap_or(false))
     }
 
     /// Parses an optional boolean.
-    pub(crate) fn choice(&self, name: &str) -> Result<Option<bool>, Failure> {
+    pub(crate) fn optional_flag(&self, name: &str) -> Result<Option<bool>, Failure> {
         match self.get(name) {
             "" => Ok(None),
             "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(Some(true)),

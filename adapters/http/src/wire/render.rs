@@ -3,10 +3,10 @@
 
 use crate::routing::route::{Address, Representation};
 use crate::service::Call;
-use crate::wire::body::{Body, served};
+use crate::wire::body::{Body, wire_json};
 use crate::wire::continuation::Continuation;
 use crate::wire::error::{bytes_response, json_response};
-use crate::wire::negotiate::Form;
+use crate::wire::negotiate::Format;
 use crate::wire::{autoscaling, events};
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -19,25 +19,25 @@ use steersman_kubernetes::{Gvk, complete};
 /// Representation settings of one request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Renderer {
-    form: Form,
+    format: Format,
     include: IncludeObject,
     gvk: Gvk<'static>,
-    words: Representation,
+    representation: Representation,
     /// Unix time in seconds, for ages.
     pub(crate) now: i64,
-    /// Whether a stream has already sent the column definitions of its table.
-    columns_named: bool,
+    /// True if a stream has already sent the column definitions of its table.
+    columns_sent: bool,
 }
 
 impl Call<'_> {
     pub(crate) fn renderer(&self, address: &Address) -> Renderer {
         Renderer {
-            form: self.form,
+            format: self.format,
             include: IncludeObject::from_query(self.query.get("includeObject")),
             gvk: address.gvk(),
-            words: address.representation(),
+            representation: address.representation(),
             now: self.api().now().secs(),
-            columns_named: false,
+            columns_sent: false,
         }
     }
 }
@@ -46,55 +46,55 @@ impl Renderer {
     /// Returns the object as JSON in the version of the address.
     pub(crate) fn value(&self, stored: &Stored) -> Value {
         let read = |json: Bytes| serde_json::from_slice(&json).unwrap_or(Value::Null);
-        let converted = match self.words {
-            Representation::Stored => return read(served(stored)),
-            Representation::NewEvents => events::to_new(read(stored.json())),
-            Representation::Autoscaling1 => autoscaling::to_v1(read(stored.json())),
+        let converted = match self.representation {
+            Representation::Stored => return read(wire_json(stored)),
+            Representation::EventsV1 => events::to_events_v1(read(stored.json())),
+            Representation::AutoscalingV1 => autoscaling::to_v1(read(stored.json())),
         };
         // Each version has its own required fields.
         serde_json::from_slice(&complete(self.gvk, converted.to_string().as_bytes())).unwrap_or(converted)
     }
 
     /// Returns the object in the version from which tables are created.
-    fn printed(&self, stored: &Stored) -> Value {
-        match self.words {
-            Representation::Stored | Representation::Autoscaling1 => {
-                serde_json::from_slice(&served(stored)).unwrap_or(Value::Null)
+    fn table_input(&self, stored: &Stored) -> Value {
+        match self.representation {
+            Representation::Stored | Representation::AutoscalingV1 => {
+                serde_json::from_slice(&wire_json(stored)).unwrap_or(Value::Null)
             }
-            Representation::NewEvents => self.value(stored),
+            Representation::EventsV1 => self.value(stored),
         }
     }
 
-    /// Returns one object in the requested form.
+    /// Returns one object in the requested format.
     pub(crate) fn object(&self, stored: &Stored) -> Bytes {
-        match self.form {
-            Form::Json | Form::Aggregated(_) if self.words == Representation::Stored => served(stored),
-            Form::Json | Form::Aggregated(_) => self.value(stored).to_string().into(),
-            Form::Table(version) => {
-                let value = self.printed(stored);
+        match self.format {
+            Format::Json | Format::Aggregated(_) if self.representation == Representation::Stored => wire_json(stored),
+            Format::Json | Format::Aggregated(_) => self.value(stored).to_string().into(),
+            Format::Table(version) => {
+                let value = self.table_input(stored);
                 let mut table = self.table(std::slice::from_ref(&value), version);
                 table["metadata"]["resourceVersion"] = json!(stored.revision);
                 table.to_string().into()
             }
-            Form::Partial(version) => partial(&self.value(stored), version).to_string().into(),
+            Format::Partial(version) => partial(&self.value(stored), version).to_string().into(),
         }
     }
 
     /// Returns the next object of a stream. Only the first table has column definitions.
     pub(crate) fn next_object(&mut self, stored: &Stored) -> Bytes {
         let bytes = self.object(stored);
-        self.columns_named = true;
+        self.columns_sent = true;
         bytes
     }
 
     /// Returns a response with one object.
-    pub(crate) fn answer(&self, code: StatusCode, stored: &Stored) -> Response<Body> {
+    pub(crate) fn response(&self, code: StatusCode, stored: &Stored) -> Response<Body> {
         bytes_response(code, "application/json", self.object(stored))
     }
 
     fn table(&self, values: &[Value], version: &str) -> Value {
         let mut table = table::table(self.gvk, values, self.now, self.include);
-        if self.columns_named {
+        if self.columns_sent {
             table["columnDefinitions"] = Value::Null;
         }
         if version != "v1" {
@@ -109,7 +109,7 @@ impl Renderer {
         table
     }
 
-    /// Returns a list in the requested form.
+    /// Returns a list in the requested format.
     pub(crate) fn list(
         &self,
         items: Vec<Arc<Stored>>,
@@ -126,8 +126,8 @@ impl Renderer {
         }
         let kind = format!("{}List", self.gvk.kind);
         let api_version = self.gvk.api_version();
-        match self.form {
-            Form::Json | Form::Aggregated(_) if self.words == Representation::Stored => {
+        match self.format {
+            Format::Json | Format::Aggregated(_) if self.representation == Representation::Stored => {
                 let head = format!(
                     "{{\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\",\"metadata\":{metadata},\"items\":["
                 );
@@ -135,18 +135,18 @@ impl Renderer {
                 response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
                 response
             }
-            Form::Json | Form::Aggregated(_) => {
+            Format::Json | Format::Aggregated(_) => {
                 let items: Vec<Value> = items.iter().map(|s| self.value(s)).collect();
                 let list = json!({"kind": kind, "apiVersion": api_version, "metadata": metadata, "items": items});
                 json_response(StatusCode::OK, &list)
             }
-            Form::Table(version) => {
-                let values: Vec<Value> = items.iter().map(|s| self.printed(s)).collect();
+            Format::Table(version) => {
+                let values: Vec<Value> = items.iter().map(|s| self.table_input(s)).collect();
                 let mut table = self.table(&values, version);
                 table["metadata"] = metadata;
                 json_response(StatusCode::OK, &table)
             }
-            Form::Partial(version) => {
+            Format::Partial(version) => {
                 let items: Vec<Value> = items.iter().map(|s| partial(&self.value(s), version)).collect();
                 let list = json!({"kind": "PartialObjectMetadataList", "apiVersion": format!("meta.k8s.io/{version}"),
                     "metadata": metadata, "items": items});
@@ -161,15 +161,15 @@ impl Renderer {
         if initial_end {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
-        match self.form {
-            Form::Table(version) => {
+        match self.format {
+            Format::Table(version) => {
                 json!({"kind": "Table", "apiVersion": format!("meta.k8s.io/{version}"), "metadata": metadata,
                     "columnDefinitions": [], "rows": []})
             }
-            Form::Partial(version) => {
+            Format::Partial(version) => {
                 json!({"kind": "PartialObjectMetadata", "apiVersion": format!("meta.k8s.io/{version}"), "metadata": metadata})
             }
-            Form::Json | Form::Aggregated(_) => {
+            Format::Json | Format::Aggregated(_) => {
                 json!({"kind": self.gvk.kind, "apiVersion": self.gvk.api_version(), "metadata": metadata})
             }
         }

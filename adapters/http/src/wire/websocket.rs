@@ -35,43 +35,44 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Framing of a response as messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Messages {
+pub(crate) enum Framing {
     /// One text message per line: the events of a watch.
     Lines,
     /// One binary message per chunk.
-    Pieces,
+    Binary,
     /// One base64 text message per chunk.
     Base64,
 }
 
-impl Messages {
+impl Framing {
     /// Returns the framing for an address, or `None` if it is not served over WebSockets.
     pub(crate) fn of(address: &Address, watch: bool) -> Option<Self> {
-        match address.sub.as_str() {
-            "log" => Some(Messages::Pieces),
-            _ => watch.then_some(Messages::Lines),
+        match address.subresource.as_str() {
+            "log" => Some(Framing::Binary),
+            _ => watch.then_some(Framing::Lines),
         }
     }
 
     /// Each chunk of a watch consists of whole lines.
-    fn cut(self, piece: &Bytes) -> Result<Vec<Message>, Error> {
+    fn split(self, chunk: &Bytes) -> Result<Vec<Message>, Error> {
         let text = |bytes: Bytes| Utf8Bytes::try_from(bytes).map(Message::Text).map_err(|e| Error::Utf8(e.to_string()));
         match self {
-            Messages::Lines => piece.split_inclusive(|b| *b == b'\n').map(|l| text(piece.slice_ref(l))).collect(),
-            Messages::Pieces => Ok(vec![Message::Binary(piece.clone())]),
-            Messages::Base64 => Ok(vec![Message::text(BASE64_STANDARD.encode(piece))]),
+            Framing::Lines => chunk.split_inclusive(|b| *b == b'\n').map(|l| text(chunk.slice_ref(l))).collect(),
+            Framing::Binary => Ok(vec![Message::Binary(chunk.clone())]),
+            Framing::Base64 => Ok(vec![Message::text(BASE64_STANDARD.encode(chunk))]),
         }
     }
 }
 
 /// Returns the elements of a comma-separated header.
-fn words(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+fn header_tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     headers.get_all(name).iter().filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(',')).map(str::trim)
 }
 
 /// Returns the bearer token that a browser sends as a subprotocol.
 pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<String> {
-    let encoded = words(headers, header::SEC_WEBSOCKET_PROTOCOL).find_map(|word| word.strip_prefix(BEARER))?;
+    let encoded =
+        header_tokens(headers, header::SEC_WEBSOCKET_PROTOCOL).find_map(|token| token.strip_prefix(BEARER))?;
     String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()
 }
 
@@ -89,13 +90,15 @@ impl Handshake {
     /// Returns the WebSocket handshake of a request, or `None` if it has none or its connection
     /// cannot be upgraded.
     pub(crate) fn of(parts: &mut Parts) -> Option<Self> {
-        let has = |name, wanted: &str| words(&parts.headers, name).any(|word| word.eq_ignore_ascii_case(wanted));
+        let has =
+            |name, wanted: &str| header_tokens(&parts.headers, name).any(|token| token.eq_ignore_ascii_case(wanted));
         if !has(header::UPGRADE, "websocket") || !has(header::CONNECTION, "upgrade") {
             return None;
         }
         let key = parts.headers.get(header::SEC_WEBSOCKET_KEY)?.to_str().ok()?;
         let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, format!("{key}{GUID}").as_bytes());
-        let mut protocols = words(&parts.headers, header::SEC_WEBSOCKET_PROTOCOL).filter(|p| !p.starts_with(BEARER));
+        let mut protocols =
+            header_tokens(&parts.headers, header::SEC_WEBSOCKET_PROTOCOL).filter(|p| !p.starts_with(BEARER));
         Some(Handshake {
             accept: HeaderValue::from_str(&BASE64_STANDARD.encode(hash)).ok()?,
             protocol: protocols.next().and_then(|protocol| HeaderValue::from_str(protocol).ok()),
@@ -105,18 +108,18 @@ impl Handshake {
     }
 
     /// Switches protocols and sends a body as messages.
-    pub(crate) fn accept(self, messages: Messages, body: Body) -> Response<Body> {
+    pub(crate) fn accept(self, framing: Framing, body: Body) -> Response<Body> {
         let Handshake { connection, permit, accept, protocol } = self;
-        let messages = match &protocol {
-            Some(protocol) if messages == Messages::Pieces && protocol == BASE64 => Messages::Base64,
-            _ => messages,
+        let framing = match &protocol {
+            Some(protocol) if framing == Framing::Binary && protocol == BASE64 => Framing::Base64,
+            _ => framing,
         };
         tokio::spawn(async move {
             let _permit = permit;
             let sent = async {
                 let connection = TokioIo::new(connection.await.map_err(std::io::Error::other)?);
                 let config = WebSocketConfig::default().max_message_size(Some(MAX_MESSAGE_BYTES));
-                send(WebSocketStream::from_raw_socket(connection, Role::Server, Some(config)).await, messages, body)
+                send(WebSocketStream::from_raw_socket(connection, Role::Server, Some(config)).await, framing, body)
                     .await
             };
             if let Err(error) = sent.await {
@@ -137,13 +140,13 @@ impl Handshake {
 }
 
 /// Sends a body until it ends or the client closes the connection.
-async fn send<S>(mut socket: WebSocketStream<S>, messages: Messages, mut body: Body) -> Result<(), Error>
+async fn send<S>(mut socket: WebSocketStream<S>, framing: Framing, mut body: Body) -> Result<(), Error>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     loop {
-        let piece = tokio::select! {
-            piece = body.frame() => piece,
+        let chunk = tokio::select! {
+            chunk = body.frame() => chunk,
             // Reading also answers pings.
             received = socket.next() => match received {
                 Some(Ok(_)) => continue,
@@ -151,10 +154,10 @@ where
                 None => return Ok(()),
             },
         };
-        let Some(piece) = piece else { break };
-        let piece = piece.map_err(|error| Error::Io(std::io::Error::other(error)))?;
-        if let Ok(bytes) = piece.into_data() {
-            for message in messages.cut(&bytes)? {
+        let Some(chunk) = chunk else { break };
+        let chunk = chunk.map_err(|error| Error::Io(std::io::Error::other(error)))?;
+        if let Ok(bytes) = chunk.into_data() {
+            for message in framing.split(&bytes)? {
                 socket.feed(message).await?;
             }
             socket.flush().await?;

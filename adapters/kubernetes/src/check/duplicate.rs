@@ -24,7 +24,7 @@ pub struct DuplicateError {
 /// # Errors
 /// If the text is not JSON, or is nested deeper than 128 levels.
 pub fn duplicate_fields(json: &[u8]) -> Result<Vec<String>, DuplicateError> {
-    appearing(json, &BTreeSet::new())
+    scan_keys(json, &BTreeSet::new())
 }
 
 /// Merges problems with the `duplicates` of the same JSON text: each field once, in order of
@@ -32,43 +32,43 @@ pub fn duplicate_fields(json: &[u8]) -> Result<Vec<String>, DuplicateError> {
 #[must_use]
 pub fn unite_problems(json: &[u8], mut problems: Vec<FieldProblem>, duplicates: Vec<String>) -> Vec<FieldProblem> {
     let paths: BTreeSet<String> = problems.iter().map(|problem| problem.path.clone()).collect();
-    let order = if paths.is_empty() { duplicates } else { appearing(json, &paths).unwrap_or(duplicates) };
-    let mut united = Vec::with_capacity(problems.len() + order.len());
+    let order = if paths.is_empty() { duplicates } else { scan_keys(json, &paths).unwrap_or(duplicates) };
+    let mut merged = Vec::with_capacity(problems.len() + order.len());
     for path in order {
         match problems.iter().position(|problem| problem.path == path) {
-            Some(at) => united.push(problems.remove(at)),
+            Some(at) => merged.push(problems.remove(at)),
             None => {
                 let message = format!("duplicate field \"{path}\"");
-                united.push(FieldProblem { path, kind: ProblemKind::Unknown, message });
+                merged.push(FieldProblem { path, kind: ProblemKind::Unknown, message });
             }
         }
     }
-    united.append(&mut problems);
-    united
+    merged.append(&mut problems);
+    merged
 }
 
 /// Returns the paths of duplicate keys and of all `unknown` keys, in order of appearance and
 /// without repetition.
-fn appearing(json: &[u8], unknown: &BTreeSet<String>) -> Result<Vec<String>, DuplicateError> {
-    let mut found = Found { path: Path::default(), duplicates: Vec::new(), unknown };
+fn scan_keys(json: &[u8], unknown: &BTreeSet<String>) -> Result<Vec<String>, DuplicateError> {
+    let mut state = ScanState { path: Path::default(), duplicates: Vec::new(), unknown };
     let mut deserializer = serde_json::Deserializer::from_slice(json);
-    Walk(&mut found)
+    KeyVisitor(&mut state)
         .deserialize(&mut deserializer)
         .and_then(|()| deserializer.end())
         .map_err(|error| DuplicateError { line: error.line(), column: error.column(), message: error.to_string() })?;
-    Ok(found.duplicates)
+    Ok(state.duplicates)
 }
 
-struct Found<'u> {
+struct ScanState<'u> {
     path: Path,
     duplicates: Vec<String>,
     unknown: &'u BTreeSet<String>,
 }
 
 /// Visits one value. Only the keys of the enclosing objects are kept in memory.
-struct Walk<'a, 'u>(&'a mut Found<'u>);
+struct KeyVisitor<'a, 'u>(&'a mut ScanState<'u>);
 
-impl<'de> DeserializeSeed<'de> for Walk<'_, '_> {
+impl<'de> DeserializeSeed<'de> for KeyVisitor<'_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -76,7 +76,7 @@ impl<'de> DeserializeSeed<'de> for Walk<'_, '_> {
     }
 }
 
-impl<'de> Visitor<'de> for Walk<'_, '_> {
+impl<'de> Visitor<'de> for KeyVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -109,11 +109,12 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
         let unknown = self.0.unknown;
-        let Found { path, duplicates, .. } = self.0;
+        let ScanState { path, duplicates, .. } = self.0;
         for at in 0_usize.. {
             let more = path.with_index(at, |path| {
-                let mut inner = Found { path: std::mem::take(path), duplicates: std::mem::take(duplicates), unknown };
-                let more = list.next_element_seed(Walk(&mut inner));
+                let mut inner =
+                    ScanState { path: std::mem::take(path), duplicates: std::mem::take(duplicates), unknown };
+                let more = list.next_element_seed(KeyVisitor(&mut inner));
                 (*path, *duplicates) = (inner.path, inner.duplicates);
                 more
             })?;
@@ -126,7 +127,7 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let unknown = self.0.unknown;
-        let Found { path, duplicates, .. } = self.0;
+        let ScanState { path, duplicates, .. } = self.0;
         let mut keys: BTreeSet<String> = BTreeSet::new();
         while let Some(key) = map.next_key::<String>()? {
             path.with_field(&key, |path| {
@@ -135,8 +136,9 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
                 if is_wrong && !duplicates.contains(&name) && duplicates.len() < super::MAX_PROBLEMS {
                     duplicates.push(name);
                 }
-                let mut inner = Found { path: std::mem::take(path), duplicates: std::mem::take(duplicates), unknown };
-                let seen = map.next_value_seed(Walk(&mut inner));
+                let mut inner =
+                    ScanState { path: std::mem::take(path), duplicates: std::mem::take(duplicates), unknown };
+                let seen = map.next_value_seed(KeyVisitor(&mut inner));
                 (*path, *duplicates) = (inner.path, inner.duplicates);
                 seen
             })?;
@@ -157,13 +159,13 @@ mod tests {
     }
 
     #[test]
-    fn problems_stand_in_the_order_of_the_text() {
+    fn problems_are_in_source_order() {
         let text = br#"{"zzz": 1, "data": {}, "bogus": 1, "data": {}, "bogus": 2}"#;
         let unknown = |path: &str| FieldProblem { path: path.into(), kind: ProblemKind::Unknown, message: path.into() };
         let duplicates = duplicate_fields(text).expect("JSON");
-        let united = unite_problems(text, vec![unknown("bogus"), unknown("zzz")], duplicates.clone());
+        let merged = unite_problems(text, vec![unknown("bogus"), unknown("zzz")], duplicates.clone());
         let messages = |all: Vec<FieldProblem>| all.into_iter().map(|problem| problem.message).collect::<Vec<_>>();
-        assert_eq!(messages(united), ["zzz", "bogus", "duplicate field \"data\""]);
+        assert_eq!(messages(merged), ["zzz", "bogus", "duplicate field \"data\""]);
         assert_eq!(
             messages(unite_problems(b"a: 1", vec![unknown("a")], vec!["b".into()])),
             ["duplicate field \"b\"", "a"]
@@ -176,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_not_json_is_refused_with_its_place() {
+    fn invalid_json_is_rejected_with_its_position() {
         let error = duplicate_fields(b"{\n \"a\": }").expect_err("not JSON");
         assert_eq!((error.line, error.column), (2, 7));
         assert!(duplicate_fields(b"{} {}").is_err());

@@ -14,7 +14,9 @@ pub(super) fn expected(base: Base, value: &Value) -> Option<&'static str> {
         Base::Int32 => (value.as_i64().is_some_and(|n| i32::try_from(n).is_ok()), "a 32-bit integer"),
         Base::Int64 => (value.as_i64().is_some(), "a 64-bit integer"),
         Base::Bool => (value.is_boolean(), "true or false"),
-        Base::Bytes => (value.as_str().is_some_and(|t| STANDARD.decode(unwrapped(t).as_ref()).is_ok()), "base64"),
+        Base::Bytes => {
+            (value.as_str().is_some_and(|t| STANDARD.decode(strip_line_breaks(t).as_ref()).is_ok()), "base64")
+        }
         Base::Quantity => (is_quantity(value), "a quantity such as 100m, 2 or 1Gi"),
         Base::IntOrString => {
             let fits = value.is_string() || value.as_i64().is_some_and(|n| i32::try_from(n).is_ok());
@@ -27,7 +29,7 @@ pub(super) fn expected(base: Base, value: &Value) -> Option<&'static str> {
 }
 
 /// Returns base64 text without the line breaks that some tools add.
-pub(crate) fn unwrapped(text: &str) -> Cow<'_, str> {
+pub(crate) fn strip_line_breaks(text: &str) -> Cow<'_, str> {
     let is_break = |c: char| matches!(c, '\n' | '\r');
     if text.contains(is_break) { text.replace(is_break, "").into() } else { text.into() }
 }
@@ -87,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_types_are_strict() {
+    fn scalar_types_are_strict() {
         assert_eq!(expected(Base::Int32, &json!(2_147_483_647)), None);
         assert!(expected(Base::Int32, &json!(2_147_483_648_i64)).is_some());
         assert!(expected(Base::Int32, &json!(1.5)).is_some());
@@ -100,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn long_text_is_cut_between_characters() {
+    fn long_text_is_truncated_at_a_char_boundary() {
         assert_eq!(describe(&json!("ü".repeat(50))), format!("the text {:?}...", "ü".repeat(40)));
     }
 }

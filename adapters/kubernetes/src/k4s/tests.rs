@@ -57,7 +57,7 @@ fn a_service_selects_by_name() {
 }
 
 #[test]
-fn other_documents_are_left_to_others() {
+fn other_documents_are_not_recognized() {
     for other in [
         json!({"apiVersion": "v1", "kind": "Service", "spec": {"selector": "a"}}),
         json!({"kind": "Service", "spec": {"selector": {"app": "a"}}}),
@@ -70,7 +70,7 @@ fn other_documents_are_left_to_others() {
 }
 
 #[test]
-fn mistakes_name_the_field() {
+fn errors_name_the_field() {
     let named = |kind: &str, spec: Value| json!({"kind": kind, "metadata": {"name": "a"}, "spec": spec});
     for (value, expected) in [
         (json!({"kind": "Container", "spec": {}}), "metadata.name is missing"),

@@ -28,15 +28,14 @@ pub(super) fn scalars() -> Map<String, Value> {
 }
 
 /// Returns the definition of a type.
-pub(super) fn definition(known: &Type, dialect: Dialect) -> Value {
-    let properties: Map<String, Value> =
-        known.fields.iter().map(|f| (f.name.to_owned(), property(f, dialect))).collect();
-    let mut definition = json!({"type": "object", "description": known.docs, "properties": properties});
-    let required: Vec<&str> = known.fields.iter().filter(|f| f.required).map(|f| f.name).collect();
+pub(super) fn definition(ty: &Type, dialect: Dialect) -> Value {
+    let properties: Map<String, Value> = ty.fields.iter().map(|f| (f.name.to_owned(), property(f, dialect))).collect();
+    let mut definition = json!({"type": "object", "description": ty.docs, "properties": properties});
+    let required: Vec<&str> = ty.fields.iter().filter(|f| f.required).map(|f| f.name).collect();
     if !required.is_empty() {
         definition["required"] = json!(required);
     }
-    let kinds = kinds_of(known);
+    let kinds = kinds_of(ty);
     if !kinds.is_empty() {
         definition["x-kubernetes-group-version-kind"] = Value::Array(kinds);
     }
@@ -44,9 +43,9 @@ pub(super) fn definition(known: &Type, dialect: Dialect) -> Value {
 }
 
 /// Returns the kinds that have this type. Delete options belong to every group.
-fn kinds_of(known: &Type) -> Vec<Value> {
+fn kinds_of(ty: &Type) -> Vec<Value> {
     let gvk = |group: &str, version: &str, kind: &str| json!({"group": group, "version": version, "kind": kind});
-    match known.name {
+    match ty.name {
         "meta.v1.Status" => vec![gvk("", "v1", "Status")],
         "meta.v1.DeleteOptions" => {
             let mut groups: Vec<Value> = KINDS
@@ -105,8 +104,8 @@ fn property(field: &Field, dialect: Dialect) -> Value {
         Shape::Map => json!({"type": "object", "additionalProperties": value(field.base, dialect)}),
     };
     if !field.values.is_empty() {
-        let one = if field.shape == Shape::One { &mut property } else { &mut property["items"] };
-        one["enum"] = json!(field.values);
+        let element = if field.shape == Shape::One { &mut property } else { &mut property["items"] };
+        element["enum"] = json!(field.values);
     }
     describe(&mut property, field.docs);
     if let Some(default) = field.default.as_ref().filter(|d| !d.is_object()) {

@@ -83,21 +83,21 @@ fn operation(writer: &mut Writer, operation: &Value) {
 
 /// Encodes a `ParametersItem`, which contains a body parameter or one of the four other kinds.
 fn parameter(writer: &mut Writer, parameter: &Value) {
-    let place = text(parameter, "in");
-    writer.message(1, |item| match place {
+    let location = text(parameter, "in");
+    writer.message(1, |item| match location {
         "body" => item.message(1, |w| {
             w.text(1, text(parameter, "description"));
             w.text(2, text(parameter, "name"));
-            w.text(3, place);
+            w.text(3, location);
             w.flag(4, flag(parameter, "required"));
             w.message(5, |w| schema(w, &parameter["schema"]));
         }),
         _ => item.message(2, |other| {
             // Query parameters have an additional field before the type, which allows empty values.
-            let (number, type_number) = if place == "query" { (3, 6) } else { (4, 5) };
+            let (number, type_number) = if location == "query" { (3, 6) } else { (4, 5) };
             other.message(number, |w| {
                 w.flag(1, flag(parameter, "required"));
-                w.text(2, place);
+                w.text(2, location);
                 w.text(3, text(parameter, "description"));
                 w.text(4, text(parameter, "name"));
                 w.text(type_number, text(parameter, "type"));
@@ -125,8 +125,8 @@ fn schema(writer: &mut Writer, value: &Value) {
     for name in elements(value, "required").filter_map(Value::as_str) {
         writer.text(19, name);
     }
-    for known in elements(value, "enum") {
-        writer.message(20, |any| any.text(2, &known.to_string()));
+    for variant in elements(value, "enum") {
+        writer.message(20, |any| any.text(2, &variant.to_string()));
     }
     if let Some(inner) = value.get("additionalProperties") {
         writer.message(21, |item| item.message(1, |w| schema(w, inner)));

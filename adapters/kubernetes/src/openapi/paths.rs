@@ -63,7 +63,7 @@ struct Operation<'a> {
     /// Full type name of the request body; empty if there is none.
     body: String,
     /// Full type name of the response; empty for text.
-    answer: String,
+    response: String,
 }
 
 /// Returns the paths of these kinds.
@@ -81,8 +81,8 @@ pub(super) fn paths(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> {
             continue;
         }
         if kind.namespaced {
-            let everywhere = format!("{root}/{}", kind.plural);
-            all.insert(everywhere.clone(), path_item(&everywhere, &[list(kind)], dialect));
+            let all_namespaces = format!("{root}/{}", kind.plural);
+            all.insert(all_namespaces.clone(), path_item(&all_namespaces, &[list(kind)], dialect));
         }
         let mut operations = vec![list(kind), create(kind)];
         if kind.verbs().contains(&"deletecollection") {
@@ -93,7 +93,8 @@ pub(super) fn paths(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> {
         all.insert(item.clone(), path_item(&item, &operations, dialect));
         for subresource in kind.subresources {
             let path = format!("{item}/{}", subresource.name);
-            let operations: Vec<Operation<'_>> = subresource.verbs.iter().map(|v| below(subresource, v)).collect();
+            let operations: Vec<Operation<'_>> =
+                subresource.verbs.iter().map(|v| subresource_operation(subresource, v)).collect();
             all.insert(path.clone(), path_item(&path, &operations, dialect));
         }
     }
@@ -115,13 +116,13 @@ fn gvk(kind: &Kind) -> Gvk<'static> {
 
 fn list(kind: &Kind) -> Operation<'static> {
     let item = full_name(kind.type_name);
-    let answer = format!("{item}List");
-    Operation { method: "get", action: "list", kind: gvk(kind), query: LIST, body: String::new(), answer }
+    let response = format!("{item}List");
+    Operation { method: "get", action: "list", kind: gvk(kind), query: LIST, body: String::new(), response }
 }
 
 fn create(kind: &Kind) -> Operation<'static> {
     let name = full_name(kind.type_name);
-    Operation { method: "post", action: "post", kind: gvk(kind), query: WRITE, body: name.clone(), answer: name }
+    Operation { method: "post", action: "post", kind: gvk(kind), query: WRITE, body: name.clone(), response: name }
 }
 
 /// Returns an operation on one object or a collection.
@@ -129,44 +130,44 @@ fn operation(kind: &Kind, action: &'static str) -> Operation<'static> {
     let name = full_name(kind.type_name);
     let status = full_name("meta.v1.Status");
     let options = full_name("meta.v1.DeleteOptions");
-    let (method, query, body, answer) = match action {
+    let (method, query, body, response) = match action {
         "put" => ("put", WRITE, name.clone(), name),
         "patch" => ("patch", WRITE, String::new(), name),
         "delete" => ("delete", DELETE, options, status),
         "deletecollection" => ("delete", LIST, options, status),
         _ => ("get", READ, String::new(), name),
     };
-    Operation { method, action, kind: gvk(kind), query, body, answer }
+    Operation { method, action, kind: gvk(kind), query, body, response }
 }
 
 /// Returns an operation on a subresource for its discovery verb.
-fn below(subresource: &Subresource, verb: &str) -> Operation<'static> {
+fn subresource_operation(subresource: &Subresource, verb: &str) -> Operation<'static> {
     let kind = Gvk::new(subresource.group, subresource.version, subresource.kind);
     let name = body_kind(subresource).map(|k| full_name(k.type_name)).unwrap_or_default();
     let body = name.clone();
     match (subresource.name, verb) {
         ("log", _) => {
-            Operation { method: "get", action: "get", kind, query: LOG, body: String::new(), answer: String::new() }
+            Operation { method: "get", action: "get", kind, query: LOG, body: String::new(), response: String::new() }
         }
-        (_, "create") => Operation { method: "post", action: "post", kind, query: WRITE, body, answer: name },
-        (_, "update") => Operation { method: "put", action: "put", kind, query: WRITE, body, answer: name },
+        (_, "create") => Operation { method: "post", action: "post", kind, query: WRITE, body, response: name },
+        (_, "update") => Operation { method: "put", action: "put", kind, query: WRITE, body, response: name },
         (_, "patch") => {
-            Operation { method: "patch", action: "patch", kind, query: WRITE, body: String::new(), answer: name }
+            Operation { method: "patch", action: "patch", kind, query: WRITE, body: String::new(), response: name }
         }
-        _ => Operation { method: "get", action: "get", kind, query: READ, body: String::new(), answer: name },
+        _ => Operation { method: "get", action: "get", kind, query: READ, body: String::new(), response: name },
     }
 }
 
 fn path_item(path: &str, operations: &[Operation<'_>], dialect: Dialect) -> Value {
     let mut item = Map::new();
     for operation in operations {
-        item.insert(operation.method.to_owned(), written(operation, path, dialect));
+        item.insert(operation.method.to_owned(), operation_json(operation, path, dialect));
     }
     let mut parameters = Vec::new();
     for name in ["name", "namespace"].iter().filter(|n| path.contains(&format!("{{{n}}}"))) {
         let mut parameter =
             json!({"name": name, "in": "path", "required": true, "description": format!("{name} of the object.")});
-        typed(&mut parameter, "string", dialect);
+        set_type(&mut parameter, "string", dialect);
         parameters.push(parameter);
     }
     if !parameters.is_empty() {
@@ -175,19 +176,19 @@ fn path_item(path: &str, operations: &[Operation<'_>], dialect: Dialect) -> Valu
     Value::Object(item)
 }
 
-fn typed(parameter: &mut Value, kind: &str, dialect: Dialect) {
+fn set_type(parameter: &mut Value, kind: &str, dialect: Dialect) {
     match dialect {
         Dialect::V2 => parameter["type"] = kind.into(),
         Dialect::V3 => parameter["schema"] = json!({"type": kind}),
     }
 }
 
-fn written(operation: &Operation<'_>, path: &str, dialect: Dialect) -> Value {
+fn operation_json(operation: &Operation<'_>, path: &str, dialect: Dialect) -> Value {
     let kind = operation.kind;
     let mut parameters: Vec<Value> = Vec::new();
     for (name, type_name, docs) in operation.query {
         let mut parameter = json!({"name": name, "in": "query", "description": docs});
-        typed(&mut parameter, type_name, dialect);
+        set_type(&mut parameter, type_name, dialect);
         parameters.push(parameter);
     }
     let is_patch = operation.method == "patch";
@@ -197,11 +198,11 @@ fn written(operation: &Operation<'_>, path: &str, dialect: Dialect) -> Value {
         (false, false) => Some(json!({"$ref": dialect.reference(&operation.body)})),
         (false, true) => None,
     };
-    let answer = match operation.answer.as_str() {
+    let response = match operation.response.as_str() {
         "" => json!({"type": "string"}),
         name => json!({"$ref": dialect.reference(name)}),
     };
-    let mut written = json!({
+    let mut value = json!({
         "operationId": operation_id(operation, path),
         "tags": [kind.api_version().replace('/', "_")],
         "x-kubernetes-action": operation.action,
@@ -212,31 +213,31 @@ fn written(operation: &Operation<'_>, path: &str, dialect: Dialect) -> Value {
             if let Some(schema) = body {
                 let required = operation.method != "delete";
                 parameters.push(json!({"name": "body", "in": "body", "required": required, "schema": schema}));
-                written["consumes"] = json!(media);
+                value["consumes"] = json!(media);
             }
-            written["produces"] = json!(["application/json"]);
-            written["responses"] = json!({"200": {"description": "OK", "schema": answer}});
+            value["produces"] = json!(["application/json"]);
+            value["responses"] = json!({"200": {"description": "OK", "schema": response}});
         }
         Dialect::V3 => {
             if let Some(schema) = body {
                 let content: Map<String, Value> =
                     media.iter().map(|m| ((*m).to_owned(), json!({"schema": schema}))).collect();
-                written["requestBody"] = json!({"required": operation.method != "delete", "content": content});
+                value["requestBody"] = json!({"required": operation.method != "delete", "content": content});
             }
-            let content = json!({"application/json": {"schema": answer}});
-            written["responses"] = json!({"200": {"description": "OK", "content": content}});
+            let content = json!({"application/json": {"schema": response}});
+            value["responses"] = json!({"200": {"description": "OK", "content": content}});
         }
     }
-    written["parameters"] = Value::Array(parameters);
-    written
+    value["parameters"] = Value::Array(parameters);
+    value
 }
 
 /// Returns a unique ID such as `patch_apps_v1_namespaces_deployments_scale`.
 fn operation_id(operation: &Operation<'_>, path: &str) -> String {
     let parts = path.split('/').filter(|p| !p.is_empty() && !p.starts_with('{') && *p != "apis");
     let parts = parts.map(|p| p.replace(['.', '-'], "_")).collect::<Vec<_>>().join("_");
-    let one = if path.ends_with("{name}") || path.contains("{name}/") { "_one" } else { "" };
-    format!("{}_{parts}{one}", operation.action)
+    let suffix = if path.ends_with("{name}") || path.contains("{name}/") { "_one" } else { "" };
+    format!("{}_{parts}{suffix}", operation.action)
 }
 
 #[cfg(test)]

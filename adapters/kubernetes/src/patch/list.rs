@@ -14,21 +14,21 @@ use serde_json::{Map, Value};
 #[must_use]
 pub fn pair_elements(new: &[&Value], old: &[Value], field: &Field, order: Option<&[Value]>) -> Vec<Option<usize>> {
     let ListMerge::By(key) = field.merge else { return vec![None; new.len()] };
-    let mut free = vec![true; old.len()];
+    let mut unpaired = vec![true; old.len()];
     let mut pairs = vec![None; new.len()];
-    for (one, pair) in new.iter().zip(&mut pairs) {
-        *pair = (0..old.len()).find(|at| free[*at] && agree(one, &old[*at], key, field));
-        pair.iter().for_each(|at| free[*at] = false);
+    for (element, pair) in new.iter().zip(&mut pairs) {
+        *pair = (0..old.len()).find(|at| unpaired[*at] && keys_match(element, &old[*at], key, field));
+        pair.iter().for_each(|at| unpaired[*at] = false);
     }
-    for (one, pair) in new.iter().zip(&mut pairs).filter(|(_, pair)| pair.is_none()) {
-        let is_namesake = |other: &&Value| other.get(key) == one.get(key);
-        let before = old.iter().filter(is_namesake).count();
+    for (element, pair) in new.iter().zip(&mut pairs).filter(|(_, pair)| pair.is_none()) {
+        let same_key = |other: &&Value| other.get(key) == element.get(key);
+        let before = old.iter().filter(same_key).count();
         let is_new = match order {
-            Some(order) => order.iter().filter(is_namesake).count() > before,
-            None => before > 1 || new.iter().copied().filter(is_namesake).count() > 1,
+            Some(order) => order.iter().filter(same_key).count() > before,
+            None => before > 1 || new.iter().copied().filter(same_key).count() > 1,
         };
-        if !is_new && let Some(at) = (0..old.len()).rfind(|at| free[*at] && is_namesake(&&old[*at])) {
-            free[at] = false;
+        if !is_new && let Some(at) = (0..old.len()).rfind(|at| unpaired[*at] && same_key(&&old[*at])) {
+            unpaired[at] = false;
             *pair = Some(at);
         }
     }
@@ -36,16 +36,16 @@ pub fn pair_elements(new: &[&Value], old: &[Value], field: &Field, order: Option
 }
 
 /// Returns whether two elements agree in all keys of their list. A missing key has its default.
-fn agree(one: &Value, other: &Value, merge_key: &str, field: &Field) -> bool {
+fn keys_match(element: &Value, other: &Value, merge_key: &str, field: &Field) -> bool {
     let default = |key: &str| match field.base {
         Base::Object(id) => schema().get(id).field(key).and_then(|field| field.default.as_ref()),
         _ => None,
     };
     let same = |key: &str| {
         let value = |of: &'_ Value| of.get(key).or_else(|| default(key)).cloned();
-        value(one) == value(other)
+        value(element) == value(other)
     };
-    one.get(merge_key) == other.get(merge_key) && field.keys.iter().all(|key| same(key))
+    element.get(merge_key) == other.get(merge_key) && field.keys.iter().all(|key| same(key))
 }
 
 /// Merges a list of objects by the merge key of its field. Elements in the patch follow the patch's
@@ -55,38 +55,38 @@ pub(super) fn merge_by_key(
     old: Vec<Value>,
     patch: &[Value],
     (key, field): (&str, &Field),
-    (order, known): (Option<&[Value]>, TypeInfo),
+    (order, info): (Option<&[Value]>, TypeInfo),
     path: &mut Path,
 ) -> Result<Vec<Value>, PatchError> {
     let directive = |v: &Value, wanted: &str| v.get(DIRECTIVE).is_some_and(|d| d == wanted);
     let replaces = |v: &Value| directive(v, "replace") && v.get(key).is_none();
     for (at, element) in patch.iter().enumerate().filter(|(_, element)| !replaces(element)) {
-        let wrong = match element {
+        let problem = match element {
             Value::Object(element) if element.get(key).is_some_and(|v| !v.is_null()) => continue,
             Value::Object(_) => format!("the merge key {key:?} is missing"),
             _ => format!("expected an object with the merge key {key:?}"),
         };
-        return Err(path.with_index(at, |path| malformed(path, format_args!("{wrong}"))));
+        return Err(path.with_index(at, |path| malformed(path, format_args!("{problem}"))));
     }
     let mut list = if patch.iter().any(replaces) { Vec::new() } else { old.clone() };
     let named = patch.iter().enumerate().filter(|(_, v)| !replaces(v));
-    let (gone, kept): (Vec<_>, Vec<_>) = named.partition(|(_, v)| directive(v, "delete"));
-    let elements: Vec<&Value> = kept.iter().map(|(_, element)| *element).collect();
+    let (deletions, updates): (Vec<_>, Vec<_>) = named.partition(|(_, v)| directive(v, "delete"));
+    let elements: Vec<&Value> = updates.iter().map(|(_, element)| *element).collect();
     let pairs = pair_elements(&elements, &list, field, order);
-    for ((at, element), pair) in kept.iter().zip(&pairs) {
+    for ((at, element), pair) in updates.iter().zip(&pairs) {
         let Value::Object(element) = element else { continue };
         let base = pair.and_then(|at| list[at].as_object()).cloned().unwrap_or_default();
-        let merged = path.with_index(*at, |path| merge_map(base, element, known, path)).map(Value::Object)?;
+        let merged = path.with_index(*at, |path| merge_map(base, element, info, path)).map(Value::Object)?;
         match pair {
             Some(at) => list[*at] = merged,
             None => list.push(merged),
         }
     }
-    for (_, element) in gone {
+    for (_, element) in deletions {
         delete(&mut list, element, (key, field), order);
     }
-    let order: Vec<Value> = elements.iter().map(|element| named_by(key, &element[key])).collect();
-    Ok(weave(list, &order, &old, Some(key)))
+    let order: Vec<Value> = elements.iter().map(|element| key_object(key, &element[key])).collect();
+    Ok(interleave(list, &order, &old, Some(key)))
 }
 
 /// Deletes the elements that match all keys of a deletion. If it has only the merge key, and the
@@ -94,20 +94,20 @@ pub(super) fn merge_by_key(
 fn delete(list: &mut Vec<Value>, element: &Value, (key, field): (&str, &Field), order: Option<&[Value]>) {
     let others = field.keys.iter().filter(|other| **other != key);
     let named: Vec<&&str> = others.filter(|other| element.get(**other).is_some()).collect();
-    let is_namesake = |other: &Value| other.get(key) == element.get(key);
-    let staying = match order {
-        Some(order) if named.is_empty() => order.iter().filter(|v| is_namesake(v)).count(),
+    let same_key = |other: &Value| other.get(key) == element.get(key);
+    let retained = match order {
+        Some(order) if named.is_empty() => order.iter().filter(|v| same_key(v)).count(),
         _ => 0,
     };
     let mut seen = 0;
     list.retain(|other| {
-        let fits = is_namesake(other) && named.iter().all(|name| other.get(**name) == element.get(**name));
-        seen += usize::from(fits);
-        !fits || seen <= staying
+        let matches = same_key(other) && named.iter().all(|name| other.get(**name) == element.get(**name));
+        seen += usize::from(matches);
+        !matches || seen <= retained
     });
 }
 
-fn named_by(key: &str, name: &Value) -> Value {
+fn key_object(key: &str, name: &Value) -> Value {
     Value::Object(Map::from_iter([(key.to_owned(), name.clone())]))
 }
 
@@ -119,19 +119,19 @@ pub(super) fn merge_union(old: Vec<Value>, patch: &[Value]) -> Vec<Value> {
             list.push(value.clone());
         }
     }
-    weave(list, patch, &old, None)
+    interleave(list, patch, &old, None)
 }
 
 /// Orders a list by `$setElementOrder`. Unnamed elements keep their position before the next named
 /// one.
 pub(super) fn order_by(list: Vec<Value>, order: &[Value], key: Option<&str>) -> Vec<Value> {
     let before = list.clone();
-    weave(list, order, &before, key)
+    interleave(list, order, &before, key)
 }
 
 /// Merges two sequences: elements in `order`, in that order, and all others in their old order. An
 /// unnamed element comes first only if it preceded the next named one in the old list.
-fn weave(list: Vec<Value>, order: &[Value], old: &[Value], key: Option<&str>) -> Vec<Value> {
+fn interleave(list: Vec<Value>, order: &[Value], old: &[Value], key: Option<&str>) -> Vec<Value> {
     let same = |a: &Value, b: &Value| match key {
         Some(key) => a.get(key).is_some() && a.get(key) == b.get(key),
         None => a == b,
@@ -139,18 +139,18 @@ fn weave(list: Vec<Value>, order: &[Value], old: &[Value], key: Option<&str>) ->
     let rank = |value: &Value| order.iter().position(|o| same(o, value));
     let (mut named, others): (Vec<Value>, Vec<Value>) = list.into_iter().partition(|v| rank(v).is_some());
     named.sort_by_key(|v| rank(v));
-    let place = |value: &Value| old.iter().position(|o| same(o, value));
-    let mut woven = Vec::with_capacity(named.len() + others.len());
+    let old_index = |value: &Value| old.iter().position(|o| same(o, value));
+    let mut merged = Vec::with_capacity(named.len() + others.len());
     let mut others = others.into_iter().peekable();
     for next in named {
         while let Some(other) = others.peek() {
-            match (place(other), place(&next)) {
-                (Some(left), Some(right)) if left < right => woven.extend(others.next()),
+            match (old_index(other), old_index(&next)) {
+                (Some(left), Some(right)) if left < right => merged.extend(others.next()),
                 _ => break,
             }
         }
-        woven.push(next);
+        merged.push(next);
     }
-    woven.extend(others);
-    woven
+    merged.extend(others);
+    merged
 }

@@ -30,7 +30,7 @@ pub fn json_patch(original: &Value, patch: &Value) -> Result<Value, PatchError> 
     let mut copied = 0;
     for (at, operation) in list.iter().enumerate() {
         let operation =
-            Operation::read(operation).map_err(|why| PatchError::Malformed(format!("operation {at}: {why}")))?;
+            Operation::parse(operation).map_err(|reason| PatchError::Malformed(format!("operation {at}: {reason}")))?;
         if operation.name == "copy" {
             let size = |from| get(&result, from).map_or(0, |value| value.to_string().len());
             copied += operation.from.map_or(0, size);
@@ -38,9 +38,9 @@ pub fn json_patch(original: &Value, patch: &Value) -> Result<Value, PatchError> 
                 return Err(PatchError::TooLarge(format!("its copies exceed {MAX_COPIED_BYTES} bytes")));
             }
         }
-        operation.apply(&mut result).map_err(|why| {
+        operation.apply(&mut result).map_err(|reason| {
             let path = operation.path.unwrap_or_default();
-            PatchError::Inapplicable(format!("operation {at} ({} {path}): {why}", operation.name))
+            PatchError::Inapplicable(format!("operation {at} ({} {path}): {reason}", operation.name))
         })?;
     }
     Ok(result)
@@ -54,7 +54,7 @@ struct Operation<'a> {
 }
 
 impl<'a> Operation<'a> {
-    fn read(operation: &'a Value) -> Result<Self, String> {
+    fn parse(operation: &'a Value) -> Result<Self, String> {
         let Value::Object(fields) = operation else { return Err("it is not an object".to_owned()) };
         let text = |field: &str| match fields.get(field) {
             None | Some(Value::Null) => Ok(None),
@@ -90,7 +90,7 @@ impl<'a> Operation<'a> {
             }
             "test" => {
                 let found = if path.is_empty() { &*document } else { get(document, path)? };
-                if found == self.value { Ok(()) } else { Err(format!("the value is {}", short(found))) }
+                if found == self.value { Ok(()) } else { Err(format!("the value is {}", truncate(found))) }
             }
             other => Err(format!("unknown operation {other:?}")),
         }
@@ -98,7 +98,7 @@ impl<'a> Operation<'a> {
 }
 
 /// Returns a shortened value for messages.
-fn short(value: &Value) -> String {
+fn truncate(value: &Value) -> String {
     const MAX_CHARS: usize = 80;
     let text = value.to_string();
     match text.char_indices().nth(MAX_CHARS) {
@@ -114,28 +114,28 @@ fn split(path: &str) -> Result<(impl Iterator<Item = String>, String), String> {
     Ok((parents.split('/').skip(1).map(decode), decode(name)))
 }
 
-const MISSING: &str = "the parent of the path does not exist";
+const MISSING_PARENT: &str = "the parent of the path does not exist";
 
 /// Returns the position for an index in a path, in a list of this length.
 fn index(name: &str, length: usize) -> Result<usize, String> {
-    let wrong = || format!("the list has no index {name:?}");
-    let index: i64 = name.parse().map_err(|_| wrong())?;
-    let index = if index < 0 { i64::try_from(length).map_err(|_| wrong())? + index } else { index };
-    usize::try_from(index).ok().filter(|index| *index < length).ok_or_else(wrong)
+    let invalid = || format!("the list has no index {name:?}");
+    let index: i64 = name.parse().map_err(|_| invalid())?;
+    let index = if index < 0 { i64::try_from(length).map_err(|_| invalid())? + index } else { index };
+    usize::try_from(index).ok().filter(|index| *index < length).ok_or_else(invalid)
 }
 
-fn child<'a>(holder: &'a Value, name: &str) -> Result<&'a Value, String> {
-    match holder {
+fn child<'a>(parent: &'a Value, name: &str) -> Result<&'a Value, String> {
+    match parent {
         Value::Object(map) => Ok(map.get(name).unwrap_or(&NULL)),
         Value::Array(list) => Ok(&list[index(name, list.len())?]),
-        _ => Err(MISSING.to_owned()),
+        _ => Err(MISSING_PARENT.to_owned()),
     }
 }
 
 fn get<'a>(document: &'a Value, path: &str) -> Result<&'a Value, String> {
     let (mut parents, name) = split(path)?;
-    let holder = parents.try_fold(document, |holder, name| child(holder, &name))?;
-    child(holder, &name)
+    let parent = parents.try_fold(document, |parent, name| child(parent, &name))?;
+    child(parent, &name)
 }
 
 /// Parent of the value at a path.
@@ -144,28 +144,28 @@ enum Parent<'a> {
     List(&'a mut Vec<Value>),
 }
 
-fn holder<'a>(document: &'a mut Value, path: &str) -> Result<(Parent<'a>, String), String> {
+fn parent_mut<'a>(document: &'a mut Value, path: &str) -> Result<(Parent<'a>, String), String> {
     let (parents, name) = split(path)?;
-    let mut at = document;
+    let mut current = document;
     for name in parents {
-        at = match at {
-            Value::Object(map) => map.get_mut(&name).ok_or(MISSING)?,
+        current = match current {
+            Value::Object(map) => map.get_mut(&name).ok_or(MISSING_PARENT)?,
             Value::Array(list) => {
                 let index = index(&name, list.len())?;
                 &mut list[index]
             }
-            _ => return Err(MISSING.to_owned()),
+            _ => return Err(MISSING_PARENT.to_owned()),
         };
     }
-    match at {
+    match current {
         Value::Object(map) => Ok((Parent::Map(map), name)),
         Value::Array(list) => Ok((Parent::List(list), name)),
-        _ => Err(MISSING.to_owned()),
+        _ => Err(MISSING_PARENT.to_owned()),
     }
 }
 
 fn add(document: &mut Value, path: &str, value: Value) -> Result<(), String> {
-    match holder(document, path)? {
+    match parent_mut(document, path)? {
         (Parent::Map(map), name) => drop(map.insert(name, value)),
         (Parent::List(list), name) if name == "-" => list.push(value),
         (Parent::List(list), name) => list.insert(index(&name, list.len() + 1)?, value),
@@ -174,7 +174,7 @@ fn add(document: &mut Value, path: &str, value: Value) -> Result<(), String> {
 }
 
 fn replace(document: &mut Value, path: &str, value: Value) -> Result<(), String> {
-    match holder(document, path)? {
+    match parent_mut(document, path)? {
         (Parent::Map(map), name) => drop(map.insert(name, value)),
         (Parent::List(list), name) => {
             let index = index(&name, list.len())?;
@@ -185,7 +185,7 @@ fn replace(document: &mut Value, path: &str, value: Value) -> Result<(), String>
 }
 
 fn remove(document: &mut Value, path: &str) -> Result<Value, String> {
-    match holder(document, path)? {
+    match parent_mut(document, path)? {
         (Parent::Map(map), name) => map.remove(&name).ok_or_else(|| "there is no value to remove".to_owned()),
         (Parent::List(list), name) => Ok(list.remove(index(&name, list.len())?)),
     }
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_is_named() {
+    fn errors_name_the_failed_operation() {
         let original = json!({"a": 1});
         let failed = json_patch(&original, &json!([{"op": "test", "path": "/a", "value": 2}]));
         let message = failed.expect_err("the test does not hold").to_string();
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_cannot_multiply_the_object() {
+    fn copied_bytes_are_limited() {
         let original = json!({"a": {"text": "x".repeat(1000)}});
         let operations: Vec<Value> =
             (0..40).map(|n| json!({"op": "copy", "from": "/a", "path": format!("/a/{n}")})).collect();

@@ -53,25 +53,25 @@ pub(super) enum TypeInfo {
     Type(TypeId),
     /// A map whose values all have this type.
     MapOf(Base),
-    Nothing,
+    Unknown,
 }
 
 impl TypeInfo {
     fn field(self, name: &str) -> Option<&'static Field> {
         match self {
             Self::Type(id) => schema().get(id).field(name),
-            Self::MapOf(_) | Self::Nothing => None,
+            Self::MapOf(_) | Self::Unknown => None,
         }
     }
 
     /// Returns the type information for a field.
-    fn inside(self, name: &str) -> Self {
-        let of = |base: Base| if let Base::Object(id) = base { Self::Type(id) } else { Self::Nothing };
+    fn child(self, name: &str) -> Self {
+        let of = |base: Base| if let Base::Object(id) = base { Self::Type(id) } else { Self::Unknown };
         match (self, self.field(name)) {
             (_, Some(field)) if field.shape == Shape::Map => Self::MapOf(field.base),
             (_, Some(field)) => of(field.base),
             (Self::MapOf(base), None) => of(base),
-            (_, None) => Self::Nothing,
+            (_, None) => Self::Unknown,
         }
     }
 }
@@ -80,7 +80,7 @@ impl TypeInfo {
 pub(super) fn merge_map(
     mut original: Map<String, Value>,
     patch: &Map<String, Value>,
-    known: TypeInfo,
+    info: TypeInfo,
     path: &mut Path,
 ) -> Result<Map<String, Value>, PatchError> {
     match patch.get(DIRECTIVE).map(|d| d.as_str().unwrap_or_default()) {
@@ -95,13 +95,13 @@ pub(super) fn merge_map(
     retain_keys(&mut original, patch, path)?;
     for (name, value) in patch.iter().filter(|(name, _)| !name.starts_with('$')) {
         let order = patch.get(&format!("{ELEMENT_ORDER}{name}")).and_then(Value::as_array).map(Vec::as_slice);
-        path.with_field(name, |path| merge_field(&mut original, (name, value), order, known, path))?;
+        path.with_field(name, |path| merge_field(&mut original, (name, value), order, info, path))?;
     }
     for (name, value) in patch {
         if let Some(field) = name.strip_prefix(DELETE_FROM) {
             path.with_field(name, |path| delete_from(&mut original, field, value, path))?;
         } else if let Some(field) = name.strip_prefix(ELEMENT_ORDER) {
-            let key = match known.field(field).map(|f| f.merge) {
+            let key = match info.field(field).map(|f| f.merge) {
                 Some(ListMerge::By(key)) => Some(key),
                 _ => None,
             };
@@ -113,9 +113,9 @@ pub(super) fn merge_map(
     Ok(original)
 }
 
-pub(super) fn malformed(path: &Path, what: std::fmt::Arguments<'_>) -> PatchError {
+pub(super) fn malformed(path: &Path, message: std::fmt::Arguments<'_>) -> PatchError {
     let path = path.to_string();
-    PatchError::Malformed(if path.is_empty() { what.to_string() } else { format!("{path}: {what}") })
+    PatchError::Malformed(if path.is_empty() { message.to_string() } else { format!("{path}: {message}") })
 }
 
 /// Applies `$retainKeys`, which removes all fields that it does not list. It must list all fields
@@ -137,7 +137,7 @@ fn merge_field(
     original: &mut Map<String, Value>,
     (name, patch): (&str, &Value),
     order: Option<&[Value]>,
-    known: TypeInfo,
+    info: TypeInfo,
     path: &mut Path,
 ) -> Result<(), PatchError> {
     match patch {
@@ -150,39 +150,39 @@ fn merge_field(
                 _ => Map::new(),
             };
             let deleted = patch.get(DIRECTIVE).is_some_and(|d| d == "delete");
-            let merged = merge_map(old, patch, known.inside(name), path)?;
+            let merged = merge_map(old, patch, info.child(name), path)?;
             // A deleted object is removed. One that became empty is kept.
             if !deleted {
                 original.insert(name.to_owned(), Value::Object(merged));
             }
         }
         Value::Array(patch) => {
-            let field = known.field(name);
+            let field = info.field(name);
             let merge = field.map_or(ListMerge::Replace, |f| f.merge);
             let old = match (merge, original.remove(name)) {
                 (ListMerge::By(_) | ListMerge::Union, Some(Value::Array(old))) => old,
                 _ => Vec::new(),
             };
             if merge != ListMerge::Replace {
-                bounded(old.len() + patch.len(), path)?;
+                check_length(old.len() + patch.len(), path)?;
             }
             let list = match (merge, field) {
                 (ListMerge::By(key), Some(field)) => {
-                    merge_by_key(old, patch, (key, field), (order, known.inside(name)), path)?
+                    merge_by_key(old, patch, (key, field), (order, info.child(name)), path)?
                 }
                 (ListMerge::Union, _) => merge_union(old, patch),
                 (ListMerge::By(_) | ListMerge::Replace, _) => without_directives(patch),
             };
             original.insert(name.to_owned(), Value::Array(list));
         }
-        plain => {
-            original.insert(name.to_owned(), plain.clone());
+        scalar => {
+            original.insert(name.to_owned(), scalar.clone());
         }
     }
     Ok(())
 }
 
-fn bounded(elements: usize, path: &Path) -> Result<(), PatchError> {
+fn check_length(elements: usize, path: &Path) -> Result<(), PatchError> {
     if elements > MAX_ELEMENTS {
         return Err(PatchError::TooLarge(format!("{path}: {elements} elements to merge, maximum {MAX_ELEMENTS}")));
     }
@@ -194,13 +194,13 @@ fn without_directives(patch: &[Value]) -> Vec<Value> {
     patch.iter().filter(|v| v.get(DIRECTIVE).is_none()).cloned().collect()
 }
 
-fn delete_from(original: &mut Map<String, Value>, field: &str, gone: &Value, path: &Path) -> Result<(), PatchError> {
-    let Value::Array(gone) = gone else {
+fn delete_from(original: &mut Map<String, Value>, field: &str, values: &Value, path: &Path) -> Result<(), PatchError> {
+    let Value::Array(values) = values else {
         return Err(malformed(path, format_args!("expected the list of values to delete")));
     };
     if let Some(Value::Array(list)) = original.get_mut(field) {
-        bounded(list.len() + gone.len(), path)?;
-        list.retain(|value| !gone.contains(value));
+        check_length(list.len() + values.len(), path)?;
+        list.retain(|value| !values.contains(value));
     }
     Ok(())
 }
@@ -216,7 +216,7 @@ fn set_order(
         return Err(malformed(path, format_args!("expected the list of elements in order")));
     };
     if let Some(Value::Array(list)) = original.get_mut(field) {
-        bounded(list.len() + order.len(), path)?;
+        check_length(list.len() + order.len(), path)?;
         let old = std::mem::take(list);
         *list = order_by(old, order, key);
     }

@@ -37,18 +37,18 @@ impl Decoder {
             return Err(self.invalid("nested too deeply"));
         }
         self.depth += 1;
-        let known = schema().get(id);
+        let ty = schema().get(id);
         let mut reader = Reader::new(bytes);
         while let Some((number, value)) = reader.next().map_err(|problem| self.invalid(problem))? {
-            let Ok(at) = known.wire.binary_search_by_key(&number, |(n, _)| *n) else { continue };
-            match (known.wire[at].1, value) {
+            let Ok(at) = ty.wire.binary_search_by_key(&number, |(n, _)| *n) else { continue };
+            match (ty.wire[at].1, value) {
                 (Wire::Inline(inner), WireValue::Bytes(bytes)) => self.message(inner, bytes, map)?,
                 (Wire::Inline(_), _) => return Err(self.invalid("an inlined field is not a message")),
                 (Wire::Field(field), value) => {
-                    let field = &known.fields[usize::from(field)];
-                    let outside = self.path.enter(field.name);
+                    let field = &ty.fields[usize::from(field)];
+                    let parent_len = self.path.enter(field.name);
                     self.field(field, value, map)?;
-                    self.path.leave(outside);
+                    self.path.leave(parent_len);
                 }
             }
         }
@@ -70,7 +70,7 @@ impl Decoder {
                         self.message(id, bytes, inner)?;
                     }
                 }
-                (base, value) => match self.plain(base, value)? {
+                (base, value) => match self.scalar(base, value)? {
                     Some(value) if field.required || field.pointer || !is_zero(&value) => {
                         map.insert(field.name.to_owned(), value);
                     }
@@ -110,10 +110,10 @@ impl Decoder {
             (Base::Int32 | Base::Int64 | Base::Bool, WireValue::Bytes(bytes)) => {
                 let mut reader = Reader::new(bytes);
                 while let Some(number) = reader.next_packed().map_err(|problem| self.invalid(problem))? {
-                    list.extend(self.plain(base, WireValue::Varint(number))?);
+                    list.extend(self.scalar(base, WireValue::Varint(number))?);
                 }
             }
-            (base, value) => list.push(self.plain(base, value)?.unwrap_or(Value::Null)),
+            (base, value) => list.push(self.scalar(base, value)?.unwrap_or(Value::Null)),
         }
         Ok(())
     }
@@ -129,19 +129,19 @@ impl Decoder {
         while let Some((number, value)) = reader.next().map_err(|problem| self.invalid(problem))? {
             match (number, value) {
                 (1, WireValue::Bytes(bytes)) => key = self.text(bytes)?.to_owned(),
-                (2, value) => found = self.plain(base, value)?,
+                (2, value) => found = self.scalar(base, value)?,
                 _ => {}
             }
         }
         let value = match found {
             Some(value) => value,
-            None => self.plain(base, WireValue::Bytes(&[]))?.unwrap_or_default(),
+            None => self.scalar(base, WireValue::Bytes(&[]))?.unwrap_or_default(),
         };
         Ok((key, value))
     }
 
     /// Decodes a scalar. Returns `None` for an unset time.
-    fn plain(&self, base: Base, value: WireValue<'_>) -> Result<Option<Value>, ProtobufError> {
+    fn scalar(&self, base: Base, value: WireValue<'_>) -> Result<Option<Value>, ProtobufError> {
         Ok(match (base, value) {
             (Base::String, WireValue::Bytes(bytes)) => Some(Value::from(self.text(bytes)?)),
             (Base::Bytes, WireValue::Bytes(bytes)) => Some(Value::from(STANDARD.encode(bytes))),

@@ -229,7 +229,7 @@ fn bad_bodies_are_refused() {
 }
 
 #[test]
-fn a_body_cut_short_is_refused_or_smaller() {
+fn a_truncated_body_is_rejected_or_decodes_partially() {
     let whole = include_bytes!("testdata/deployment.pb");
     let full = decode(whole).expect("decodes");
     // The last four bytes are two empty fields of the envelope.
@@ -240,7 +240,7 @@ fn a_body_cut_short_is_refused_or_smaller() {
 
 proptest::proptest! {
     #[test]
-    fn no_bytes_make_it_panic(mut bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..200), kind in 0..4) {
+    fn arbitrary_bytes_never_panic(mut bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..200), kind in 0..4) {
         let name = ["Pod", "Service", "Event", "ConfigMap"][kind as usize];
         let _ = decode(&body("v1", name, |w| w.raw(&bytes)));
         bytes.splice(0..0, MAGIC.iter().copied());

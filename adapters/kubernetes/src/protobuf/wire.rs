@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn fields_round_trip() {
         let mut writer = Writer::default();
         writer.text(1, "hi");
         writer.text(2, "");

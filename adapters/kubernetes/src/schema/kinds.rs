@@ -20,7 +20,7 @@ pub struct Kind {
     pub short_names: &'static [&'static str],
     /// Categories in kubectl, such as `all`.
     pub categories: &'static [&'static str],
-    /// Whether the resource is namespaced.
+    /// True if the resource is namespaced.
     pub namespaced: bool,
     /// Name of the type in the field table.
     pub type_name: &'static str,

@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Source texts of the table.
-pub(super) struct Texts {
+pub(super) struct Sources {
     pub(super) types: &'static str,
     pub(super) defaults: &'static str,
     pub(super) neutral: &'static str,
@@ -20,9 +20,9 @@ pub(super) struct Texts {
 ///
 /// # Errors
 /// The invalid line or type.
-pub(super) fn load(texts: &Texts) -> Result<Schema, String> {
-    let mut types = read_types(texts.types)?;
-    relax(&mut types);
+pub(super) fn load(sources: &Sources) -> Result<Schema, String> {
+    let mut types = read_types(sources.types)?;
+    make_reference_name_optional(&mut types);
     flatten(&mut types);
     add_type_meta(&mut types);
     for parsed in &mut types {
@@ -32,28 +32,28 @@ pub(super) fn load(texts: &Texts) -> Result<Schema, String> {
         parsed.wire = wire.chain(parsed.inlined.iter().map(|(tag, id)| (*tag, Wire::Inline(*id)))).collect();
         parsed.wire.sort_by_key(|(tag, _)| *tag);
     }
-    let finish = |p: Parsed| Type {
+    let finish = |p: TypeBuilder| Type {
         name: p.name,
         docs: p.docs,
         fields: p.fields.into_iter().map(|f| f.field).collect(),
         wire: p.wire,
     };
     let mut schema = Schema { types: types.into_iter().map(finish).collect() };
-    for (type_name, field, value) in rows(texts.defaults, '\t') {
+    for (type_name, field, value) in rows(sources.defaults, '\t') {
         find(&mut schema, type_name, field)?.default = Some(json(type_name, field, value)?);
     }
-    for (type_name, field, value) in rows(texts.neutral, '\t') {
+    for (type_name, field, value) in rows(sources.neutral, '\t') {
         find(&mut schema, type_name, field)?.neutral = Some(json(type_name, field, value)?);
     }
-    for (type_name, field, values) in rows(texts.values, '\t') {
-        let wrong = |e| format!("values of {type_name}.{field}: {e}");
-        find(&mut schema, type_name, field)?.values = serde_json::from_str(values).map_err(wrong)?;
+    for (type_name, field, values) in rows(sources.values, '\t') {
+        let invalid = |e| format!("values of {type_name}.{field}: {e}");
+        find(&mut schema, type_name, field)?.values = serde_json::from_str(values).map_err(invalid)?;
     }
     let marks: [(_, fn(&mut Field)); 4] = [
-        (texts.acted, |field| field.acted = true),
-        (texts.quiet, |field| field.quiet = true),
-        (texts.pointers, |field| field.pointer = true),
-        (texts.always, |field| field.always = true),
+        (sources.acted, |field| field.acted = true),
+        (sources.quiet, |field| field.quiet = true),
+        (sources.pointers, |field| field.pointer = true),
+        (sources.always, |field| field.always = true),
     ];
     for (text, set) in marks {
         for (type_name, names) in lines(text).filter_map(|l| l.split_once(' ')) {
@@ -66,17 +66,17 @@ pub(super) fn load(texts: &Texts) -> Result<Schema, String> {
 }
 
 /// A type under construction.
-struct Parsed {
+struct TypeBuilder {
     name: &'static str,
     docs: &'static str,
-    fields: Vec<Numbered>,
+    fields: Vec<TaggedField>,
     inlined: Vec<(u32, TypeId)>,
     wire: Vec<(u32, Wire)>,
 }
 
 /// A field with its protobuf number; 0 if it is inlined from another message.
 #[derive(Clone)]
-struct Numbered {
+struct TaggedField {
     tag: u32,
     field: Field,
 }
@@ -85,9 +85,9 @@ fn lines(text: &'static str) -> impl Iterator<Item = &'static str> {
     text.lines().filter(|l| !l.is_empty() && !l.starts_with('#'))
 }
 
-fn rows(text: &'static str, by: char) -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+fn rows(text: &'static str, separator: char) -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
     lines(text).filter_map(move |l| {
-        let mut parts = l.splitn(3, by);
+        let mut parts = l.splitn(3, separator);
         Some((parts.next()?, parts.next()?, parts.next()?))
     })
 }
@@ -96,7 +96,7 @@ fn json(type_name: &str, field: &str, text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(|e| format!("value of {type_name}.{field}: {e}"))
 }
 
-fn read_types(text: &'static str) -> Result<Vec<Parsed>, String> {
+fn read_types(text: &'static str) -> Result<Vec<TypeBuilder>, String> {
     let mut ids = BTreeMap::new();
     for name in lines(text).filter_map(|l| l.strip_prefix("T\t")?.split('\t').next()) {
         let id = u16::try_from(ids.len()).map_err(|_| "too many types".to_owned())?;
@@ -106,22 +106,22 @@ fn read_types(text: &'static str) -> Result<Vec<Parsed>, String> {
     for (at, id) in ids.values_mut().enumerate() {
         *id = u16::try_from(at).unwrap_or(u16::MAX);
     }
-    let mut all: Vec<Parsed> = Vec::with_capacity(ids.len());
+    let mut all: Vec<TypeBuilder> = Vec::with_capacity(ids.len());
     for line in lines(text) {
         let parts: Vec<&'static str> = line.split('\t').collect();
         match parts.as_slice() {
             ["T", name, docs] => {
-                all.push(Parsed { name, docs, fields: Vec::new(), inlined: Vec::new(), wire: Vec::new() });
+                all.push(TypeBuilder { name, docs, fields: Vec::new(), inlined: Vec::new(), wire: Vec::new() });
             }
             ["F", name, tag, kind, flags, docs] => {
                 let parsed = all.last_mut().ok_or("field without a type")?;
                 let tag: u32 = tag.parse().map_err(|_| format!("field number in {line:?}"))?;
-                let (shape, word) = split_shape(kind);
-                let base = base(word, &ids).ok_or_else(|| format!("unknown type in {line:?}"))?;
+                let (shape, base_name) = split_shape(kind);
+                let base = base(base_name, &ids).ok_or_else(|| format!("unknown type in {line:?}"))?;
                 match (*name, base) {
                     ("-", Base::Object(id)) => parsed.inlined.push((tag, id)),
                     ("-", _) => return Err(format!("only messages can be inlined: {line:?}")),
-                    _ => parsed.fields.push(Numbered { tag, field: field(name, base, shape, flags, docs) }),
+                    _ => parsed.fields.push(TaggedField { tag, field: field(name, base, shape, flags, docs) }),
                 }
             }
             _ => return Err(format!("cannot read {line:?}")),
@@ -133,14 +133,14 @@ fn read_types(text: &'static str) -> Result<Vec<Parsed>, String> {
 
 fn split_shape(kind: &'static str) -> (Shape, &'static str) {
     match (kind.strip_prefix('['), kind.strip_prefix('{')) {
-        (Some(word), _) => (Shape::List(ListKind::Atomic), word),
-        (_, Some(word)) => (Shape::Map, word),
+        (Some(base_name), _) => (Shape::List(ListKind::Atomic), base_name),
+        (_, Some(base_name)) => (Shape::Map, base_name),
         _ => (Shape::One, kind),
     }
 }
 
-fn base(word: &str, ids: &BTreeMap<&str, u16>) -> Option<Base> {
-    Some(match word {
+fn base(base_name: &str, ids: &BTreeMap<&str, u16>) -> Option<Base> {
+    Some(match base_name {
         "string" => Base::String,
         "int32" => Base::Int32,
         "int64" => Base::Int64,
@@ -192,37 +192,37 @@ fn field(name: &'static str, base: Base, shape: Shape, flags: &'static str, docs
 
 /// Corrects the one field that the bindings mark as required only because its default is the empty
 /// string.
-fn relax(types: &mut [Parsed]) {
-    let references = types.iter_mut().filter(|of| of.name == "core.v1.LocalObjectReference");
-    for field in references.flat_map(|of| &mut of.fields) {
+fn make_reference_name_optional(types: &mut [TypeBuilder]) {
+    let references = types.iter_mut().filter(|ty| ty.name == "core.v1.LocalObjectReference");
+    for field in references.flat_map(|ty| &mut ty.fields) {
         (field.field.required, field.field.always) = (false, false);
     }
 }
 
 /// Adds the fields of inlined messages to their parent types.
-fn flatten(types: &mut [Parsed]) {
-    let fields: Vec<Vec<Numbered>> = types.iter().map(|t| t.fields.clone()).collect();
+fn flatten(types: &mut [TypeBuilder]) {
+    let fields: Vec<Vec<TaggedField>> = types.iter().map(|t| t.fields.clone()).collect();
     for parsed in types.iter_mut() {
         for (_, id) in &parsed.inlined {
             for inner in &fields[usize::from(id.0)] {
-                parsed.fields.push(Numbered { tag: 0, field: inner.field.clone() });
+                parsed.fields.push(TaggedField { tag: 0, field: inner.field.clone() });
             }
         }
     }
 }
 
 /// Adds `apiVersion` and `kind` to top-level types. In protobuf they are in the envelope.
-fn add_type_meta(types: &mut [Parsed]) {
+fn add_type_meta(types: &mut [TypeBuilder]) {
     const API_VERSION: &str = "The versioned schema of this representation of an object.";
     const KIND: &str = "The REST resource that this object represents, in CamelCase.";
     for parsed in types.iter_mut() {
-        let alone = KINDS.iter().any(|k| k.type_name == parsed.name)
+        let is_top_level = KINDS.iter().any(|k| k.type_name == parsed.name)
             || matches!(parsed.name, "meta.v1.DeleteOptions" | "meta.v1.Status");
-        if alone {
+        if is_top_level {
             for (name, docs) in [("apiVersion", API_VERSION), ("kind", KIND)] {
                 let mut field = field(name, Base::String, Shape::One, "-", docs);
                 field.acted = true;
-                parsed.fields.push(Numbered { tag: 0, field });
+                parsed.fields.push(TaggedField { tag: 0, field });
             }
         }
     }
@@ -250,8 +250,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fact_about_an_unknown_field_is_refused() {
-        let texts = Texts {
+    fn a_row_for_an_unknown_field_is_rejected() {
+        let sources = Sources {
             types: "T\tcore.v1.Thing\tA thing.\nF\tname\t1\tstring\t-\tIts name.\n",
             defaults: "core.v1.Thing\tnmae\t\"x\"\n",
             neutral: "",
@@ -261,14 +261,14 @@ mod tests {
             pointers: "",
             always: "",
         };
-        assert_eq!(load(&texts).err().as_deref(), Some("core.v1.Thing has no field nmae"));
+        assert_eq!(load(&sources).err().as_deref(), Some("core.v1.Thing has no field nmae"));
     }
 
     #[test]
     fn a_reference_to_an_unknown_type_is_refused() {
         let types = "T\ta\tb\nF\tname\t1\tnowhere\t-\tx\n";
-        let texts =
-            Texts { types, defaults: "", neutral: "", values: "", acted: "", quiet: "", pointers: "", always: "" };
-        assert!(load(&texts).err().is_some_and(|e| e.contains("unknown type")));
+        let sources =
+            Sources { types, defaults: "", neutral: "", values: "", acted: "", quiet: "", pointers: "", always: "" };
+        assert!(load(&sources).err().is_some_and(|e| e.contains("unknown type")));
     }
 }

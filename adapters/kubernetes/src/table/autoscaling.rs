@@ -19,12 +19,12 @@ pub(super) const AUTOSCALER: Printer = Printer {
     cells: |autoscaler, now| {
         let (spec, status) = (&autoscaler["spec"], &autoscaler["status"]);
         let target = &spec["scaleTargetRef"];
-        let least = spec["minReplicas"].as_i64().map_or_else(|| "<unset>".into(), Value::from);
+        let min = spec["minReplicas"].as_i64().map_or_else(|| "<unset>".into(), Value::from);
         vec![
             name(autoscaler),
             format!("{}/{}", text(target, "kind"), text(target, "name")).into(),
             targets(spec, status).into(),
-            least,
+            min,
             number(spec, "maxReplicas").into(),
             number(status, "currentReplicas").into(),
             age(autoscaler, now),
@@ -50,49 +50,49 @@ fn target(metric: &Value, status: &Value) -> String {
     let field = match kind {
         "Resource" => "resource",
         "ContainerResource" => "containerResource",
-        "Pods" => return reported(metric, status, "pods"),
-        "Object" => return reported(metric, status, "object"),
-        "External" => return reported(metric, status, "external"),
+        "Pods" => return custom_target(metric, status, "pods"),
+        "Object" => return custom_target(metric, status, "object"),
+        "External" => return custom_target(metric, status, "external"),
         other => return format!("<unknown> ({other})"),
     };
-    let wanted = &metric[field];
+    let source = &metric[field];
     let same = |current: &&Value| {
         let current = &current[field];
-        current["name"] == wanted["name"] && current["container"] == wanted["container"]
+        current["name"] == source["name"] && current["container"] == source["container"]
     };
     let current = elements(status, "currentMetrics").iter().find(same).map(|current| &current[field]["current"]);
-    let by_value = !wanted["target"]["averageValue"].is_null();
-    let shown = |value: &Value| match by_value {
+    let by_value = !source["target"]["averageValue"].is_null();
+    let display = |value: &Value| match by_value {
         true => value["averageValue"].as_str().map(str::to_owned),
         false => value["averageUtilization"].as_i64().map(|percent| format!("{percent}%")),
     };
     let unknown = || "<unknown>".to_owned();
-    let place = match text(wanted, "container") {
+    let prefix = match text(source, "container") {
         "" => String::new(),
         container => format!("{container}/"),
     };
     format!(
-        "{place}{}: {}/{}",
-        text(wanted, "name"),
-        current.and_then(shown).unwrap_or_else(unknown),
-        shown(&wanted["target"]).unwrap_or_else(unknown)
+        "{prefix}{}: {}/{}",
+        text(source, "name"),
+        current.and_then(display).unwrap_or_else(unknown),
+        display(&source["target"]).unwrap_or_else(unknown)
     )
 }
 
 /// Returns another metric: `requests: 12/10`, `queue: 7/5 (avg)`.
-fn reported(metric: &Value, status: &Value, field: &str) -> String {
-    let wanted = &metric[field];
+fn custom_target(metric: &Value, status: &Value, field: &str) -> String {
+    let source = &metric[field];
     let same = |current: &&Value| {
         let current = &current[field];
-        current["metric"] == wanted["metric"] && current["describedObject"] == wanted["describedObject"]
+        current["metric"] == source["metric"] && current["describedObject"] == source["describedObject"]
     };
     let current = elements(status, "currentMetrics").iter().find(same).map(|current| &current[field]["current"]);
-    let (value, average) = match wanted["target"]["averageValue"].is_null() {
+    let (value, average) = match source["target"]["averageValue"].is_null() {
         true => ("value", ""),
         false => ("averageValue", " (avg)"),
     };
     let current = current.and_then(|current| current[value].as_str()).unwrap_or("<unknown>");
-    format!("{}: {current}/{}{average}", text(&wanted["metric"], "name"), text(&wanted["target"], value))
+    format!("{}: {current}/{}{average}", text(&source["metric"], "name"), text(&source["target"], value))
 }
 
 #[cfg(test)]
@@ -106,13 +106,13 @@ mod tests {
         let memory = json!({"type": "ContainerResource",
             "containerResource": {"name": "memory", "container": "web", "target": {"averageValue": "64Mi"}}});
         let status = json!({"currentMetrics": [{"type": "Resource", "resource": {"name": "cpu", "current": {"averageUtilization": 12}}}]});
-        let shown = |metrics: Value| targets(&json!({"metrics": metrics}), &status);
-        assert_eq!(shown(json!([cpu, memory])), "cpu: 12%/80%, web/memory: <unknown>/64Mi");
-        assert_eq!(shown(json!([cpu, cpu, cpu, cpu])), "cpu: 12%/80%, cpu: 12%/80%, 2 more...");
-        assert_eq!(shown(json!([])), "<none>");
+        let display = |metrics: Value| targets(&json!({"metrics": metrics}), &status);
+        assert_eq!(display(json!([cpu, memory])), "cpu: 12%/80%, web/memory: <unknown>/64Mi");
+        assert_eq!(display(json!([cpu, cpu, cpu, cpu])), "cpu: 12%/80%, cpu: 12%/80%, 2 more...");
+        assert_eq!(display(json!([])), "<none>");
         let queue =
             json!({"type": "External", "external": {"metric": {"name": "queue"}, "target": {"averageValue": "5"}}});
-        assert_eq!(shown(json!([queue])), "queue: <unknown>/5 (avg)");
+        assert_eq!(display(json!([queue])), "queue: <unknown>/5 (avg)");
         let current =
             json!({"type": "External", "external": {"metric": {"name": "queue"}, "current": {"averageValue": "7"}}});
         let status = json!({"currentMetrics": [current]});

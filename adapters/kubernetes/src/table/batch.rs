@@ -83,7 +83,7 @@ fn state(job: &Value) -> &'static str {
 fn completions(job: &Value) -> String {
     let (spec, succeeded) = (&job["spec"], number(&job["status"], "succeeded"));
     match (spec["completions"].as_i64(), spec["parallelism"].as_i64().unwrap_or(0)) {
-        (Some(wanted), _) => format!("{succeeded}/{wanted}"),
+        (Some(desired), _) => format!("{succeeded}/{desired}"),
         (None, parallelism) if parallelism > 1 => format!("{succeeded}/1 of {parallelism}"),
         (None, _) => format!("{succeeded}/1"),
     }

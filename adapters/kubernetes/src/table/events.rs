@@ -20,7 +20,7 @@ const COLUMNS: &[Column] = &[
 pub(super) const CORE: Printer = Printer {
     columns: COLUMNS,
     cells: |event, now| {
-        let names = Names {
+        let names = FieldNames {
             object: "involvedObject",
             message: "message",
             source: "source",
@@ -36,7 +36,7 @@ pub(super) const CORE: Printer = Printer {
 pub(super) const EVENTS: Printer = Printer {
     columns: COLUMNS,
     cells: |event, now| {
-        let names = Names {
+        let names = FieldNames {
             object: "regarding",
             message: "note",
             source: "deprecatedSource",
@@ -50,7 +50,7 @@ pub(super) const EVENTS: Printer = Printer {
 };
 
 /// Field names in an API group.
-struct Names {
+struct FieldNames {
     object: &'static str,
     message: &'static str,
     source: &'static str,
@@ -60,10 +60,10 @@ struct Names {
     controller: &'static str,
 }
 
-fn cells(event: &Value, now: i64, names: &Names) -> Vec<Value> {
-    let known = |time: &Value| unix_seconds(time).is_some();
-    let first = if known(&event[names.first]) { &event[names.first] } else { &event["eventTime"] };
-    let mut last = if known(&event[names.last]) { &event[names.last] } else { first };
+fn cells(event: &Value, now: i64, names: &FieldNames) -> Vec<Value> {
+    let is_set = |time: &Value| unix_seconds(time).is_some();
+    let first = if is_set(&event[names.first]) { &event[names.first] } else { &event["eventTime"] };
+    let mut last = if is_set(&event[names.last]) { &event[names.last] } else { first };
     // In `events.k8s.io`, an event that occurred once has no count.
     let mut count = number(event, names.count).max(1);
     if event["series"].is_object() {
@@ -90,7 +90,7 @@ fn cells(event: &Value, now: i64, names: &Names) -> Vec<Value> {
     ]
 }
 
-fn source(event: &Value, names: &Names) -> String {
+fn source(event: &Value, names: &FieldNames) -> String {
     let old = &event[names.source];
     let (component, host) = match text(old, "component") {
         "" => (text(event, names.controller), text(event, "reportingInstance")),

@@ -43,10 +43,10 @@ fn state(node: &Value) -> String {
     };
     let cordoned = if node["spec"]["unschedulable"] == true { ",SchedulingDisabled" } else { "" };
     // Lifecycle state of a node with a provisioner, unless it is healthy.
-    let life =
+    let lifecycle =
         elements(&node["status"], "conditions").iter().find(|c| c["type"] == "Healthy" && c["status"] == "False");
-    let life = life.map(|life| format!(",{}", text(life, "reason"))).unwrap_or_default();
-    format!("{ready}{life}{cordoned}")
+    let lifecycle = lifecycle.map(|lifecycle| format!(",{}", text(lifecycle, "reason"))).unwrap_or_default();
+    format!("{ready}{lifecycle}{cordoned}")
 }
 
 fn roles(node: &Value) -> String {

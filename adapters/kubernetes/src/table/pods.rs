@@ -53,8 +53,8 @@ fn readiness_gates(pod: &Value) -> String {
         return NONE.to_owned();
     }
     let conditions = elements(&pod["status"], "conditions");
-    let open = gates.iter().filter(|g| condition(conditions, text(g, "conditionType")) == Some(true)).count();
-    format!("{open}/{}", gates.len())
+    let satisfied = gates.iter().filter(|g| condition(conditions, text(g, "conditionType")) == Some(true)).count();
+    format!("{satisfied}/{}", gates.len())
 }
 
 /// Values of the columns Ready, Status and Restarts.
@@ -83,9 +83,9 @@ impl State {
         if conditions.iter().any(|c| text(c, "type") == "PodScheduled" && text(c, "reason") == "SchedulingGated") {
             "SchedulingGated".clone_into(&mut state.reason);
         }
-        let initializing = state.look_at_init(pod);
+        let initializing = state.scan_init_containers(pod);
         if !initializing || condition(conditions, "Initialized") == Some(true) {
-            state.look_at_containers(pod);
+            state.scan_containers(pod);
         }
         let deleted = !pod["metadata"]["deletionTimestamp"].is_null();
         if deleted && text(status, "reason") == "NodeLost" {
@@ -96,17 +96,17 @@ impl State {
         state
     }
 
-    fn count(&mut self, container: &Value) {
+    fn add_restarts(&mut self, container: &Value) {
         self.restarts += number(container, "restartCount");
         let finished = unix_seconds(&container["lastState"]["terminated"]["finishedAt"]);
         self.last_restart = self.last_restart.max(finished);
     }
 
     /// Returns whether an init container is still blocking the pod, and sets the reason.
-    fn look_at_init(&mut self, pod: &Value) -> bool {
+    fn scan_init_containers(&mut self, pod: &Value) -> bool {
         let init = elements(&pod["spec"], "initContainers");
         for (at, container) in elements(&pod["status"], "initContainerStatuses").iter().enumerate() {
-            self.count(container);
+            self.add_restarts(container);
             let sidecar = init.iter().any(|c| c["name"] == container["name"] && is_sidecar(c));
             let (terminated, waiting) = (&container["state"]["terminated"], &container["state"]["waiting"]);
             if terminated.is_object() && number(terminated, "exitCode") == 0 {
@@ -117,7 +117,7 @@ impl State {
                 continue;
             }
             self.reason = if terminated.is_object() {
-                format!("Init:{}", ended(terminated))
+                format!("Init:{}", termination_reason(terminated))
             } else if !matches!(text(waiting, "reason"), "" | "PodInitializing") {
                 format!("Init:{}", text(waiting, "reason"))
             } else {
@@ -129,22 +129,22 @@ impl State {
     }
 
     /// After initialization, only the restarts of regular containers and sidecars count.
-    fn look_at_containers(&mut self, pod: &Value) {
+    fn scan_containers(&mut self, pod: &Value) {
         (self.restarts, self.last_restart) = (0, None);
         let init = elements(&pod["spec"], "initContainers");
         for container in elements(&pod["status"], "initContainerStatuses") {
             if init.iter().any(|c| c["name"] == container["name"] && is_sidecar(c)) {
-                self.count(container);
+                self.add_restarts(container);
             }
         }
         let mut running = false;
         for container in elements(&pod["status"], "containerStatuses").iter().rev() {
-            self.count(container);
+            self.add_restarts(container);
             let (terminated, waiting) = (&container["state"]["terminated"], &container["state"]["waiting"]);
             if !text(waiting, "reason").is_empty() {
                 text(waiting, "reason").clone_into(&mut self.reason);
             } else if terminated.is_object() {
-                self.reason = ended(terminated);
+                self.reason = termination_reason(terminated);
             } else if container["ready"] == true && container["state"]["running"].is_object() {
                 running = true;
                 self.ready += 1;
@@ -164,7 +164,7 @@ fn is_sidecar(container: &Value) -> bool {
 }
 
 /// Returns the reason, else the signal, else the exit code of a terminated container.
-fn ended(terminated: &Value) -> String {
+fn termination_reason(terminated: &Value) -> String {
     match (text(terminated, "reason"), number(terminated, "signal")) {
         ("", 0) => format!("ExitCode:{}", number(terminated, "exitCode")),
         ("", signal) => format!("Signal:{signal}"),

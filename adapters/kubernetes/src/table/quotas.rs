@@ -27,10 +27,10 @@ fn used(quota: &Value) -> (String, String) {
     let text = |value: &Value| value.as_str().unwrap_or("0").to_owned();
     let hard = status["hard"].as_object().into_iter().flatten();
     let (limits, others): (Vec<_>, Vec<_>) = hard.partition(|(name, _)| name.starts_with("limits."));
-    let told = |list: Vec<(&String, &Value)>| {
+    let join = |list: Vec<(&String, &Value)>| {
         let each =
             list.into_iter().map(|(name, hard)| format!("{name}: {}/{}", text(&status["used"][name]), text(hard)));
         each.collect::<Vec<_>>().join(", ")
     };
-    (told(limits), told(others))
+    (join(limits), join(others))
 }

@@ -59,13 +59,13 @@ pub(super) const CLAIM: Printer = Printer {
         let (spec, status) = (&claim["spec"], &claim["status"]);
         // Capacity and access modes are shown only for bound claims.
         let volume = text(spec, "volumeName");
-        let has = if volume.is_empty() { &Value::Null } else { status };
+        let bound = if volume.is_empty() { &Value::Null } else { status };
         vec![
             name(claim),
             phase(claim).into(),
             volume.into(),
-            text(&has["capacity"], "storage").into(),
-            access_modes(has).into(),
+            text(&bound["capacity"], "storage").into(),
+            access_modes(bound).into(),
             text(spec, "storageClassName").into(),
             age(claim, now),
             text_or(spec, "volumeMode", UNSET).into(),
@@ -104,8 +104,8 @@ fn phase(object: &Value) -> &str {
 }
 
 /// Returns the access modes in kubectl's abbreviations, without duplicates.
-fn access_modes(of: &Value) -> String {
-    let all = elements(of, "accessModes");
+fn access_modes(value: &Value) -> String {
+    let all = elements(value, "accessModes");
     let short =
         [("ReadWriteOnce", "RWO"), ("ReadOnlyMany", "ROX"), ("ReadWriteMany", "RWX"), ("ReadWriteOncePod", "RWOP")];
     let present = short.iter().filter(|(mode, _)| all.iter().any(|m| m == mode));

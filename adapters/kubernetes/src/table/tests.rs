@@ -43,7 +43,7 @@ fn a_crashing_pod_counts_its_restarts() {
 }
 
 #[test]
-fn ended_pods() {
+fn terminated_pods() {
     let spec = json!({"containers": [{"name": "a"}]});
     let ended = |terminated: Value| json!({"phase": "Failed", "containerStatuses": [{"name": "a", "state": {"terminated": terminated}}]});
     check_pod(pod(spec.clone(), ended(json!({"reason": "Completed"}))), ["0/1", "Completed", "0"]);
@@ -64,7 +64,7 @@ fn a_pod_with_one_container_done_is_not_complete() {
 }
 
 #[test]
-fn pods_that_initialise() {
+fn initializing_pods() {
     let spec = json!({"initContainers": [{"name": "i"}, {"name": "j"}], "containers": [{"name": "a"}]});
     let status = |statuses: Value| {
         json!({"phase": "Pending", "initContainerStatuses": statuses,
@@ -93,7 +93,7 @@ fn sidecars_count_among_the_containers() {
 }
 
 #[test]
-fn pods_that_wait_or_go() {
+fn pending_and_terminating_pods() {
     let spec = json!({"containers": [{"name": "a"}]});
     check_pod(pod(spec.clone(), json!({"phase": "Pending"})), ["0/1", "Pending", "0"]);
     let gated = json!({"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False", "reason": "SchedulingGated"}]});
@@ -233,7 +233,7 @@ fn volumes_claims_and_classes() {
 }
 
 #[test]
-fn a_table_carries_what_was_asked_for() {
+fn rows_follow_include_object() {
     let gvk = Gvk::new("", "v1", "Namespace");
     let object = json!({"metadata": {"name": "x"}, "status": {}});
     let row = |include| table(gvk, [&object], NOW, include)["rows"][0].clone();
@@ -247,7 +247,7 @@ fn a_table_carries_what_was_asked_for() {
 }
 
 #[test]
-fn objects_of_the_wrong_shape_do_no_harm() {
+fn malformed_objects_do_not_panic() {
     for kind in KINDS {
         let gvk = Gvk::new(kind.group, kind.version, kind.kind);
         for object in [

@@ -70,8 +70,8 @@ pub(super) const SCALE: Printer = Printer {
         AGE,
     ],
     cells: |scale, now| {
-        let (wanted, current) = (number(&scale["spec"], "replicas"), number(&scale["status"], "replicas"));
-        vec![name(scale), wanted.into(), current.into(), age(scale, now)]
+        let (desired, current) = (number(&scale["spec"], "replicas"), number(&scale["status"], "replicas"));
+        vec![name(scale), desired.into(), current.into(), age(scale, now)]
     },
 };
 

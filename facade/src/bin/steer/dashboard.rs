@@ -117,11 +117,11 @@ pub(crate) fn open(
     let scheme = if is_plain { "http" } else { "https" };
     let origin = format!("{scheme}://{}", SocketAddr::new(host, address.port()));
     let sessions = match cluster.data_dir() {
-        Some(folder) => Sessions::kept_in(folder.join("dashboard-sessions.json")),
+        Some(folder) => Sessions::with_file(folder.join("dashboard-sessions.json")),
         None => Sessions::default(),
     };
     let sessions = Arc::new(sessions);
-    let files = std::env::var_os(FILES).map_or(Files::Embedded, |folder| Files::Folder(folder.into()));
+    let files = std::env::var_os(FILES).map_or(Files::Embedded, |folder| Files::Dir(folder.into()));
     let site = Site::new(cluster.http(), sessions.clone(), files, (address.port(), !is_plain));
     let tls = match is_plain {
         true => None,

@@ -14,27 +14,27 @@ const USER: HeaderName = HeaderName::from_static("impersonate-user");
 const GROUP: HeaderName = HeaderName::from_static("impersonate-group");
 const UID: HeaderName = HeaderName::from_static("impersonate-uid");
 /// Header prefix. The rest of the header name is the key.
-const EXTRA: &str = "impersonate-extra-";
+const EXTRA_PREFIX: &str = "impersonate-extra-";
 
-const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
+const SERVICE_ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 const SERVICE_ACCOUNTS: &str = "system:serviceaccounts";
 
 impl ApiService {
     /// Returns the effective identity of a request: its user, or the user that it impersonates.
     pub(crate) async fn identity(&self, user: User, headers: &HeaderMap) -> Result<Identity, Failure> {
-        let Some(wanted) = Wanted::of(headers)? else { return Ok(user.into()) };
-        for what in wanted.attributes() {
-            if let Decision::Denied(why) = self.decide(&user, &what).await? {
-                return Err(user.refusal(&what, &why));
+        let Some(target) = Impersonation::from_headers(headers)? else { return Ok(user.into()) };
+        for attrs in target.attributes() {
+            if let Decision::Denied(reason) = self.decide(&user, &attrs).await? {
+                return Err(user.forbidden(&attrs, &reason));
             }
         }
-        Ok(wanted.identity())
+        Ok(target.identity())
     }
 }
 
 /// The identity that the impersonation headers request.
 #[derive(Debug, Default)]
-struct Wanted {
+struct Impersonation {
     user: String,
     groups: Vec<String>,
     uid: String,
@@ -46,23 +46,23 @@ fn text(value: &HeaderValue) -> Result<String, Failure> {
         .map_err(|_| Failure::bad_request("impersonation headers must be UTF-8"))
 }
 
-impl Wanted {
+impl Impersonation {
     /// Parses the impersonation headers. Returns `None` if there are none.
-    fn of(headers: &HeaderMap) -> Result<Option<Self>, Failure> {
+    fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, Failure> {
         let one = |name| headers.get(name).map_or(Ok(String::new()), text);
-        let mut wanted = Wanted { user: one(USER)?, uid: one(UID)?, ..Wanted::default() };
-        wanted.groups = headers.get_all(GROUP).iter().map(text).collect::<Result<_, _>>()?;
+        let mut target = Impersonation { user: one(USER)?, uid: one(UID)?, ..Impersonation::default() };
+        target.groups = headers.get_all(GROUP).iter().map(text).collect::<Result<_, _>>()?;
         for (name, value) in headers {
-            if let Some(key) = name.as_str().strip_prefix(EXTRA) {
+            if let Some(key) = name.as_str().strip_prefix(EXTRA_PREFIX) {
                 // Malformed escapes are kept unchanged.
                 let key = percent_decode_str(key).decode_utf8().map_or_else(|_| key.to_owned(), Into::into);
-                wanted.extra.entry(key).or_default().push(text(value)?);
+                target.extra.entry(key).or_default().push(text(value)?);
             }
         }
-        if !wanted.user.is_empty() {
-            return Ok(Some(wanted));
+        if !target.user.is_empty() {
+            return Ok(Some(target));
         }
-        if wanted.groups.is_empty() && wanted.uid.is_empty() && wanted.extra.is_empty() {
+        if target.groups.is_empty() && target.uid.is_empty() && target.extra.is_empty() {
             return Ok(None);
         }
         Err(Failure::bad_request("impersonating groups, uid or extra fields requires a user: set Impersonate-User"))
@@ -70,25 +70,25 @@ impl Wanted {
 
     /// Returns namespace and name if the user is a service account.
     fn service_account(&self) -> Option<(&str, &str)> {
-        let (namespace, name) = self.user.strip_prefix(SERVICE_ACCOUNT)?.split_once(':')?;
+        let (namespace, name) = self.user.strip_prefix(SERVICE_ACCOUNT_PREFIX)?.split_once(':')?;
         (!namespace.is_empty() && !name.is_empty() && !name.contains(':')).then_some((namespace, name))
     }
 
     /// Returns all accesses that impersonation needs.
     fn attributes(&self) -> Vec<Attributes<'_>> {
-        let what = Attributes { verb: "impersonate", ..Attributes::default() };
-        let known = Attributes { group: "authentication.k8s.io", ..what.clone() };
+        let attrs = Attributes { verb: "impersonate", ..Attributes::default() };
+        let authn = Attributes { group: "authentication.k8s.io", ..attrs.clone() };
         let mut all = vec![match self.service_account() {
-            Some((namespace, name)) => Attributes { resource: "serviceaccounts", namespace, name, ..what.clone() },
-            None => Attributes { resource: "users", name: &self.user, ..what.clone() },
+            Some((namespace, name)) => Attributes { resource: "serviceaccounts", namespace, name, ..attrs.clone() },
+            None => Attributes { resource: "users", name: &self.user, ..attrs.clone() },
         }];
-        all.extend(self.groups.iter().map(|name| Attributes { resource: "groups", name, ..what.clone() }));
+        all.extend(self.groups.iter().map(|name| Attributes { resource: "groups", name, ..attrs.clone() }));
         for (key, values) in &self.extra {
-            let extra = |name| Attributes { resource: "userextras", sub: key, name, ..known.clone() };
+            let extra = |name| Attributes { resource: "userextras", subresource: key, name, ..authn.clone() };
             all.extend(values.iter().map(|value| extra(value)));
         }
         if !self.uid.is_empty() {
-            all.push(Attributes { resource: "uids", name: &self.uid, ..known });
+            all.push(Attributes { resource: "uids", name: &self.uid, ..authn });
         }
         all
     }
@@ -119,11 +119,11 @@ mod tests {
         for (name, value) in headers {
             map.append(*name, value.parse().expect("a value"));
         }
-        Wanted::of(&map).expect("a user is named").map(Wanted::identity)
+        Impersonation::from_headers(&map).expect("a user is named").map(Impersonation::identity)
     }
 
     #[test]
-    fn groups_follow_the_sort_of_the_user() {
+    fn implicit_groups_depend_on_the_user_type() {
         for (headers, groups) in [
             (&[("impersonate-user", "ann")][..], &["system:authenticated"][..]),
             (
@@ -140,7 +140,7 @@ mod tests {
                 &["dev", "system:authenticated"],
             ),
         ] {
-            let found = identity(headers).expect("somebody is impersonated").user;
+            let found = identity(headers).expect("a user is impersonated").user;
             assert_eq!(*found.groups, *groups, "{headers:?}");
         }
         assert_eq!(identity(&[]), None);

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use steersman_domain::recovery::{INSTANCE, RECOVERY};
 use steersman_domain::{DIRECTORY, Key, Kind, Node, Object, PersistentVolume, Service, VOLUME_NODE};
 
-const HEARTBEATS: &str = "kube-node-lease";
+const LEASE_NAMESPACE: &str = "kube-node-lease";
 /// Condition in which a node's proxy reports whether it could bind the ports of a service.
 const PORTS_BOUND: &str = "PortsBound";
 /// Label prefix reserved for administrators, so that a node cannot attract pods by labelling
 /// itself.
-const RESTRICTED: &str = "node-restriction.kubernetes.io";
+const RESTRICTED_PREFIX: &str = "node-restriction.kubernetes.io";
 /// Labels under Kubernetes' own prefixes that an agent may set.
 const AGENT_LABELS: &[&str] = &[
     "kubernetes.io/hostname",
@@ -41,45 +41,47 @@ pub(super) enum Verdict {
     IfVolume(Key),
 }
 
-fn denied(why: impl Into<String>) -> Verdict {
-    Verdict::Denied(why.into())
+fn denied(reason: impl Into<String>) -> Verdict {
+    Verdict::Denied(reason.into())
 }
 
 /// Applies the static rules to a request by the agent of `node`.
-pub(super) fn judge(node: &str, what: &Attributes<'_>) -> Verdict {
-    let reads = matches!(what.verb, "get" | "list" | "watch");
-    let own = what.name == node;
-    match what.kind() {
-        Some(Kind::Pod) => pods(node, what),
+pub(super) fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
+    let is_read = matches!(attrs.verb, "get" | "list" | "watch");
+    let is_self = attrs.name == node;
+    match attrs.kind() {
+        Some(Kind::Pod) => authorize_pod(node, attrs),
         Some(Kind::Secret | Kind::ConfigMap | Kind::ServiceAccount | Kind::PersistentVolumeClaim) => {
-            referenced(what, reads)
+            authorize_referenced(attrs, is_read)
         }
-        Some(Kind::PersistentVolume) => volumes(node, what, reads),
-        Some(Kind::Node) => match what.verb {
-            _ if reads => Verdict::Allowed,
-            "create" if what.name.is_empty() || own => Verdict::Allowed,
-            "update" | "patch" if own => Verdict::Allowed,
+        Some(Kind::PersistentVolume) => authorize_volume(node, attrs, is_read),
+        Some(Kind::Node) => match attrs.verb {
+            _ if is_read => Verdict::Allowed,
+            "create" if attrs.name.is_empty() || is_self => Verdict::Allowed,
+            "update" | "patch" if is_self => Verdict::Allowed,
             "create" | "update" | "patch" => denied(format!("a node may write only its own object, nodes/{node}")),
             _ => denied("only an administrator may delete nodes"),
         },
         Some(Kind::Lease) => {
-            let kept = match what.verb {
-                "create" => what.name.is_empty() || own,
-                "get" | "update" | "patch" | "delete" => own,
+            let allowed = match attrs.verb {
+                "create" => attrs.name.is_empty() || is_self,
+                "get" | "update" | "patch" | "delete" => is_self,
                 _ => false,
             };
-            if kept && what.namespace == HEARTBEATS {
+            if allowed && attrs.namespace == LEASE_NAMESPACE {
                 Verdict::Allowed
             } else {
-                denied(format!("a node may write only its own lease, {node} in the namespace {HEARTBEATS}"))
+                denied(format!("a node may write only its own lease, {node} in the namespace {LEASE_NAMESPACE}"))
             }
         }
-        Some(Kind::Event) if matches!(what.verb, "create" | "update" | "patch") => Verdict::Allowed,
-        Some(Kind::Service | Kind::EndpointSlice | Kind::RuntimeClass) if reads && what.sub.is_empty() => {
+        Some(Kind::Event) if matches!(attrs.verb, "create" | "update" | "patch") => Verdict::Allowed,
+        Some(Kind::Service | Kind::EndpointSlice | Kind::RuntimeClass) if is_read && attrs.subresource.is_empty() => {
             Verdict::Allowed
         }
         // A node's proxy reports ports that it cannot bind.
-        Some(Kind::Service) if what.sub == "status" && matches!(what.verb, "update" | "patch") => Verdict::Allowed,
+        Some(Kind::Service) if attrs.subresource == "status" && matches!(attrs.verb, "update" | "patch") => {
+            Verdict::Allowed
+        }
         Some(
             Kind::Service
             | Kind::EndpointSlice
@@ -108,13 +110,13 @@ pub(super) fn judge(node: &str, what: &Attributes<'_>) -> Verdict {
     }
 }
 
-fn pods(node: &str, what: &Attributes<'_>) -> Verdict {
-    match (what.verb, what.sub) {
-        ("list" | "watch", "") if what.selects("spec.nodeName") == Some(node) => Verdict::Allowed,
+fn authorize_pod(node: &str, attrs: &Attributes<'_>) -> Verdict {
+    match (attrs.verb, attrs.subresource) {
+        ("list" | "watch", "") if attrs.required_field("spec.nodeName") == Some(node) => Verdict::Allowed,
         ("list" | "watch", "") => {
             denied(format!("a node may read only its own pods: select them with fieldSelector=spec.nodeName={node}"))
         }
-        ("get" | "delete", "") | ("get" | "update" | "patch", "status") => match what.object(Kind::Pod) {
+        ("get" | "delete", "") | ("get" | "update" | "patch", "status") => match attrs.object(Kind::Pod) {
             Some(key) => Verdict::IfBound(key),
             None => denied("a node may access only pods that are bound to it: name one"),
         },
@@ -122,14 +124,16 @@ fn pods(node: &str, what: &Attributes<'_>) -> Verdict {
     }
 }
 
-fn volumes(node: &str, what: &Attributes<'_>, reads: bool) -> Verdict {
-    let own = format!("{VOLUME_NODE}={node}");
-    match what.object(Kind::PersistentVolume) {
-        Some(key) if what.sub.is_empty() && (reads || matches!(what.verb, "update" | "patch")) => {
+fn authorize_volume(node: &str, attrs: &Attributes<'_>, is_read: bool) -> Verdict {
+    let selector = format!("{VOLUME_NODE}={node}");
+    match attrs.object(Kind::PersistentVolume) {
+        Some(key) if attrs.subresource.is_empty() && (is_read || matches!(attrs.verb, "update" | "patch")) => {
             Verdict::IfVolume(key)
         }
-        None if reads && what.labels(VOLUME_NODE) == Some(node) => Verdict::Allowed,
-        None if reads => denied(format!("a node may read only its own volumes: select them with labelSelector={own}")),
+        None if is_read && attrs.required_label(VOLUME_NODE) == Some(node) => Verdict::Allowed,
+        None if is_read => {
+            denied(format!("a node may read only its own volumes: select them with labelSelector={selector}"))
+        }
         Some(_) | None => denied(
             "a node agent may only read volumes and report the directories that it creates for \
             them",
@@ -137,32 +141,32 @@ fn volumes(node: &str, what: &Attributes<'_>, reads: bool) -> Verdict {
     }
 }
 
-fn referenced(what: &Attributes<'_>, reads: bool) -> Verdict {
-    let Some(kind) = what.kind().filter(|_| reads && what.sub.is_empty()) else {
+fn authorize_referenced(attrs: &Attributes<'_>, is_read: bool) -> Verdict {
+    let Some(kind) = attrs.kind().filter(|_| is_read && attrs.subresource.is_empty()) else {
         return denied("a node agent may only read objects that its pods refer to");
     };
-    match what.object(kind) {
+    match attrs.object(kind) {
         Some(key) => Verdict::IfReferenced(key),
         None => denied(format!(
             "a node may read only the {} that its pods refer to, one by one: name one, in a list or watch with \
                 fieldSelector=metadata.name=NAME",
-            what.resource
+            attrs.resource
         )),
     }
 }
 
 /// Returns whether an agent may set or change a label of its node.
-fn free_label(label: &str) -> bool {
+fn is_agent_label(label: &str) -> bool {
     let prefix = label.split_once('/').map_or("", |(prefix, _)| prefix);
     let within = |domain: &str| prefix == domain || prefix.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
-    if within(RESTRICTED) {
+    if within(RESTRICTED_PREFIX) {
         return false;
     }
     let kubernetes = within("kubernetes.io") || within("k8s.io");
     !kubernetes || AGENT_LABELS.contains(&label) || AGENT_PREFIXES.iter().any(|p| within(p))
 }
 
-fn labels_that_differ(new: &Object, old: Option<&Object>) -> BTreeSet<String> {
+fn changed_labels(new: &Object, old: Option<&Object>) -> BTreeSet<String> {
     let all = |object: &Object| -> BTreeSet<(String, String)> {
         object.meta().labels.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect()
     };
@@ -175,14 +179,14 @@ fn labels_that_differ(new: &Object, old: Option<&Object>) -> BTreeSet<String> {
 /// # Errors
 /// The reason why the write is forbidden.
 pub(super) fn check_write(node: &str, new: &Object, old: Option<&Object>) -> Result<(), String> {
-    let named = new.meta().name.as_str();
+    let name = new.meta().name.as_str();
     match (new, old) {
-        (Object::Node(_) | Object::Lease(_), None) if named != node => {
+        (Object::Node(_) | Object::Lease(_), None) if name != node => {
             Err(format!("a node may create only its own objects, named {node}"))
         }
         (Object::Node(new_node), _) => {
             let forbidden: Vec<String> =
-                labels_that_differ(new, old).into_iter().filter(|label| !free_label(label)).collect();
+                changed_labels(new, old).into_iter().filter(|label| !is_agent_label(label)).collect();
             if !forbidden.is_empty() {
                 return Err(format!(
                     "node {node} may not change these of its labels: {}; an administrator can, with `kubectl label \
@@ -195,11 +199,11 @@ pub(super) fn check_write(node: &str, new: &Object, old: Option<&Object>) -> Res
                 _ => Ok(()),
             }
         }
-        (Object::Service(new), Some(Object::Service(old))) if !only_ports_told(new, old) => {
+        (Object::Service(new), Some(Object::Service(old))) if !only_ports_bound_changed(new, old) => {
             Err(format!("node {node} may change only the condition {PORTS_BOUND} in the status of a service"))
         }
         (Object::PersistentVolume(new), Some(Object::PersistentVolume(old)))
-            if !only_directory_told(node, new, old) =>
+            if !only_finalizer_changed(node, new, old) =>
         {
             Err(format!(
                 "node {node} may change only the finalizer {DIRECTORY} of a volume, and only of its own volumes"
@@ -213,7 +217,7 @@ pub(super) fn check_write(node: &str, new: &Object, old: Option<&Object>) -> Res
 }
 
 /// Returns whether two versions of a service differ only in the reported port condition.
-fn only_ports_told(new: &Service, old: &Service) -> bool {
+fn only_ports_bound_changed(new: &Service, old: &Service) -> bool {
     let others = |service: &Service| {
         let mut status = service.status.clone();
         status.conditions.retain(|condition| condition.kind != PORTS_BOUND);
@@ -224,7 +228,7 @@ fn only_ports_told(new: &Service, old: &Service) -> bool {
 
 /// Returns whether two versions of a volume differ only in the finalizer for the directory that the
 /// node created.
-fn only_directory_told(node: &str, new: &PersistentVolume, old: &PersistentVolume) -> bool {
+fn only_finalizer_changed(node: &str, new: &PersistentVolume, old: &PersistentVolume) -> bool {
     let others = |volume: &PersistentVolume| {
         let mut volume = volume.clone();
         volume.metadata.finalizers.retain(|finalizer| finalizer != DIRECTORY);
@@ -239,8 +243,8 @@ fn check_node_update(node: &str, new: &Node, old: &Node) -> Result<(), String> {
             "node {node} may not change its taints; an administrator can, with `kubectl taint node {node} …`"
         ));
     }
-    let kept_up = |node: &Node| [RECOVERY, INSTANCE].map(|name| node.metadata.annotations.get(name).cloned());
-    if kept_up(new) != kept_up(old) {
+    let recovery = |node: &Node| [RECOVERY, INSTANCE].map(|name| node.metadata.annotations.get(name).cloned());
+    if recovery(new) != recovery(old) {
         return Err(format!("node {node} may not change whether it is restarted: its provisioner sets that"));
     }
     if new.metadata.owner_references != old.metadata.owner_references {
@@ -255,7 +259,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn labels_of_operators_are_not_free() {
+    fn agents_cannot_set_reserved_labels() {
         for (label, expected) in [
             ("zone", true),
             ("example.com/rack", true),
@@ -268,25 +272,26 @@ mod tests {
             ("k8s.io/x", false),
             ("notkubernetes.io/x", true),
         ] {
-            assert_eq!(free_label(label), expected, "{label}");
+            assert_eq!(is_agent_label(label), expected, "{label}");
         }
     }
 
     #[test]
-    fn a_node_tells_of_ports_and_nothing_else_of_services() {
+    fn a_node_may_change_only_the_ports_bound_condition_of_a_service() {
         let service = |status: Value| {
             let value = json!({"metadata": {"name": "web"}, "status": status});
             Object::from_value(Kind::Service, value).expect("a service")
         };
-        let (told, plain) = (json!({"conditions": [{"type": "PortsBound", "status": "False"}]}), service(json!({})));
-        assert_eq!(check_write("n1", &service(told), Some(&plain)), Ok(()));
+        let (reported, plain) =
+            (json!({"conditions": [{"type": "PortsBound", "status": "False"}]}), service(json!({})));
+        assert_eq!(check_write("n1", &service(reported), Some(&plain)), Ok(()));
         let taken = json!({"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}});
         let error = check_write("n1", &service(taken), Some(&plain)).expect_err("draws traffic");
         assert!(error.contains("PortsBound"), "{error}");
     }
 
     #[test]
-    fn a_node_tells_of_its_directories_and_nothing_else_of_volumes() {
+    fn a_node_may_change_only_the_directory_finalizer_of_its_volumes() {
         let volume = |node: &str, finalizers: &[&str], policy: &str| {
             let meta = json!({"name": "v", "finalizers": finalizers, "labels": {VOLUME_NODE: node},
                 "annotations": {"pv.kubernetes.io/provisioned-by": "steersman.io/local"}});
@@ -297,7 +302,7 @@ mod tests {
         assert_eq!(check_write("n1", &made, Some(&plain)), Ok(()));
         assert_eq!(check_write("n1", &plain, Some(&made)), Ok(()));
         assert!(check_write("n1", &volume("n1", &["x/y"], "Delete"), Some(&plain)).is_err(), "it decides about data");
-        assert!(check_write("n1", &volume("n1", &[], "Retain"), Some(&plain)).is_err(), "it lets go what others hold");
+        assert!(check_write("n1", &volume("n1", &[], "Retain"), Some(&plain)).is_err(), "it removes another finalizer");
         assert!(check_write("n2", &made, Some(&plain)).is_err(), "it is another node's");
     }
 
@@ -307,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_cannot_make_itself_more_attractive() {
+    fn a_node_cannot_change_its_taints_or_reserved_labels() {
         let taint = json!([{"key": "gpu", "effect": "NoSchedule"}]);
         let secure = json!({"node-restriction.kubernetes.io/secure": "yes"});
         let (plain, tainted) = (node(json!({"a": "b"}), json!([])), node(json!({"a": "b"}), taint.clone()));

@@ -29,7 +29,7 @@ fn every_row_has_a_path_a_label_and_an_access_rule() {
 }
 
 #[test]
-fn every_path_leads_to_its_own_row() {
+fn every_path_routes_to_its_row() {
     for (endpoint, pattern) in patterns() {
         let path = example(pattern);
         let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
@@ -51,7 +51,7 @@ fn endpoints_with_the_same_label_share_their_counters() {
         for other in ENDPOINTS {
             assert_eq!(
                 one.label == other.label,
-                counter(one.label) == counter(other.label),
+                counter_index(one.label) == counter_index(other.label),
                 "{:?} {:?}",
                 one.paths,
                 other.paths
@@ -61,7 +61,7 @@ fn endpoints_with_the_same_label_share_their_counters() {
 }
 
 #[test]
-fn paths_of_the_cluster_are_not_those_of_objects() {
+fn endpoint_paths_do_not_route_to_objects() {
     for (path, expected) in [
         ("/readyz/ping", Some("/healthz")),
         ("/metrics", Some("/metrics")),
@@ -80,7 +80,7 @@ fn paths_of_the_cluster_are_not_those_of_objects() {
 }
 
 #[test]
-fn users_may_use_what_the_rows_say() {
+fn access_follows_the_endpoint_table() {
     let node = User::new("system:node:n1", &["system:nodes"]);
     for (user, verb, path, expected) in [
         (&User::viewer("ann"), "get", "/version", true),

@@ -4,12 +4,12 @@ use super::*;
 use crate::routing::endpoints::{Route, route};
 use steersman_domain::meter::MetricsSnapshot;
 
-fn asked(method: &Method, path: &str, watch: bool) -> RequestLabels {
+fn request_labels(method: &Method, path: &str, watch: bool) -> RequestLabels {
     crate::dispatch::labels(route(path).as_ref(), method, watch)
 }
 
 /// Returns the metrics of a family as `NAME{labels} value`.
-fn told(requests: &Requests, family: &str) -> Vec<String> {
+fn samples(requests: &Requests, family: &str) -> Vec<String> {
     struct Lines<'a>(&'a str, Vec<String>);
     impl Page for Lines<'_> {
         fn family(&mut self, family: &Family<'_>, series: &mut dyn FnMut(&mut dyn steersman_domain::ports::Series)) {
@@ -30,7 +30,7 @@ fn told(requests: &Requests, family: &str) -> Vec<String> {
 }
 
 #[test]
-fn requests_are_told_in_the_words_of_kubernetes() {
+fn request_metrics_use_the_labels_of_kubernetes() {
     let requests = Requests::default();
     for (method, path, watch, code, expected) in [
         (Method::GET, "/api/v1/namespaces/d/pods/a", false, 200, "GET  v1 pods  resource 200 Count(1)"),
@@ -69,30 +69,30 @@ fn requests_are_told_in_the_words_of_kubernetes() {
             "DELETECOLLECTION  v1 pods  namespace other Count(1)",
         ),
     ] {
-        let asked = asked(&method, path, watch);
+        let request_labels = request_labels(&method, path, watch);
         let code = StatusCode::from_u16(code).expect("a code");
-        requests.answered(asked, code, Duration::from_millis(1));
-        let told = told(&requests, "apiserver_request");
-        assert!(told.iter().any(|line| line == expected), "{path}: {told:#?}");
+        requests.record_response(request_labels, code, Duration::from_millis(1));
+        let samples = samples(&requests, "apiserver_request");
+        assert!(samples.iter().any(|line| line == expected), "{path}: {samples:#?}");
     }
     assert!(MetricsSnapshot::of([&requests as &dyn Meter]).is_well_named());
 }
 
 #[test]
-fn what_is_under_way_is_counted_while_it_is() {
+fn gauges_track_requests_in_flight_and_open_watches() {
     let requests = Arc::new(Requests::default());
-    let reading = requests.begins(asked(&Method::GET, "/api/v1/pods", false));
-    let changing = requests.begins(asked(&Method::POST, "/api/v1/namespaces/d/pods", false));
-    assert_eq!(told(&requests, IN_FLIGHT.name), ["readOnly Count(1)", "mutating Count(1)"]);
-    drop((reading, changing));
-    assert_eq!(told(&requests, IN_FLIGHT.name), ["readOnly Count(0)", "mutating Count(0)"]);
+    let read_only = requests.start_request(request_labels(&Method::GET, "/api/v1/pods", false));
+    let mutating = requests.start_request(request_labels(&Method::POST, "/api/v1/namespaces/d/pods", false));
+    assert_eq!(samples(&requests, IN_FLIGHT.name), ["readOnly Count(1)", "mutating Count(1)"]);
+    drop((read_only, mutating));
+    assert_eq!(samples(&requests, IN_FLIGHT.name), ["readOnly Count(0)", "mutating Count(0)"]);
     let Some(Route::Object(address)) = route("/api/v1/pods") else { panic!("objects") };
-    let watch = requests.watches(&address);
-    watch.sent(3);
-    assert_eq!(told(&requests, WATCHES.name), ["WATCH  v1 pods  cluster Count(1)"]);
+    let watch = requests.start_watch(&address);
+    watch.record_events(3);
+    assert_eq!(samples(&requests, WATCHES.name), ["WATCH  v1 pods  cluster Count(1)"]);
     drop(watch);
-    assert_eq!(told(&requests, WATCHES.name), ["WATCH  v1 pods  cluster Count(0)"]);
-    assert_eq!(told(&requests, EVENTS.name), [" v1 pods Count(3)"]);
+    assert_eq!(samples(&requests, WATCHES.name), ["WATCH  v1 pods  cluster Count(0)"]);
+    assert_eq!(samples(&requests, EVENTS.name), [" v1 pods Count(3)"]);
 }
 
 #[test]

@@ -10,9 +10,9 @@ fn check(gvk: Gvk<'_>, original: Value, patch: Value, expect: Value) {
 }
 
 #[track_caller]
-fn refused(original: Value, patch: Value, words: &str) {
+fn assert_rejected(original: Value, patch: Value, expected: &str) {
     let error = strategic_merge(POD, &original, &patch).expect_err("refused").to_string();
-    assert!(error.contains(words), "{error}");
+    assert!(error.contains(expected), "{error}");
 }
 
 fn pod(containers: Value) -> Value {
@@ -51,7 +51,7 @@ fn env_ports_and_mounts_have_their_own_keys() {
 }
 
 #[test]
-fn new_elements_stand_before_those_the_patch_does_not_name() {
+fn new_elements_precede_unpatched_ones() {
     check(
         POD,
         pod(json!([{"name": "a"}, {"name": "b"}])),
@@ -111,7 +111,7 @@ fn retained_keys_drop_the_others() {
         json!({"spec": {"volumes": [{"name": "v", "secret": {"secretName": "s"}, "$retainKeys": ["name", "secret"]}]}}),
         json!({"spec": {"volumes": [{"name": "v", "secret": {"secretName": "s"}}]}}),
     );
-    refused(
+    assert_rejected(
         json!({}),
         json!({"spec": {"volumes": [{"name": "v", "secret": {}, "$retainKeys": ["name"]}]}}),
         r#"$retainKeys does not list "secret""#,
@@ -119,7 +119,7 @@ fn retained_keys_drop_the_others() {
 }
 
 #[test]
-fn primitive_lists_unite_and_lose_values() {
+fn primitive_lists_support_union_and_deletion() {
     check(
         POD,
         json!({"metadata": {"finalizers": ["a", "b"]}}),
@@ -183,13 +183,17 @@ fn a_value_of_another_type_is_replaced() {
 }
 
 #[test]
-fn patches_that_cannot_be_read_say_where() {
-    refused(json!({}), pod(json!([{"image": "x"}])), r#"spec.containers[0]: the merge key "name" is missing"#);
-    refused(json!({}), pod(json!(["x"])), r#"spec.containers[0]: expected an object with the merge key "name""#);
-    refused(json!({}), json!({"spec": {"$patch": "destroy"}}), "spec: $patch must be merge, replace or delete");
-    refused(json!({}), json!({"spec": {"$jump": 1}}), "spec: unknown directive $jump");
-    refused(json!({}), json!({"spec": {"$retainKeys": "x"}}), "$retainKeys must be a list");
-    refused(json!({}), json!(7), "must be an object");
+fn malformed_patches_report_the_path() {
+    assert_rejected(json!({}), pod(json!([{"image": "x"}])), r#"spec.containers[0]: the merge key "name" is missing"#);
+    assert_rejected(
+        json!({}),
+        pod(json!(["x"])),
+        r#"spec.containers[0]: expected an object with the merge key "name""#,
+    );
+    assert_rejected(json!({}), json!({"spec": {"$patch": "destroy"}}), "spec: $patch must be merge, replace or delete");
+    assert_rejected(json!({}), json!({"spec": {"$jump": 1}}), "spec: unknown directive $jump");
+    assert_rejected(json!({}), json!({"spec": {"$retainKeys": "x"}}), "$retainKeys must be a list");
+    assert_rejected(json!({}), json!(7), "must be an object");
 }
 
 #[test]
@@ -215,7 +219,7 @@ fn service(ports: Value) -> Value {
 }
 
 #[test]
-fn ports_of_one_number_and_two_protocols_are_two() {
+fn ports_that_differ_only_in_protocol_are_distinct() {
     let (tcp, udp) = (json!({"port": 53, "protocol": "TCP", "nodePort": 1}), json!({"port": 53, "protocol": "UDP"}));
     let both = service(json!([tcp, udp]));
     // Applies the whole manifest repeatedly.
@@ -242,7 +246,7 @@ fn ports_of_one_number_and_two_protocols_are_two() {
 }
 
 #[test]
-fn elements_that_are_alike_in_every_key_stay_apart() {
+fn elements_with_identical_keys_are_not_merged() {
     let twice = json!([{"name": "a", "env": [{"name": "X", "value": "1"}, {"name": "X", "value": "2"}]}]);
     check(POD, pod(twice.clone()), pod(twice.clone()), pod(twice));
     let aliases =

@@ -6,23 +6,23 @@ use steersman_http::Body;
 
 /// A request that is rejected before it reaches the API.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct Rejection {
     pub(crate) code: StatusCode,
     pub(crate) message: String,
 }
 
-impl Refusal {
+impl Rejection {
     pub(crate) fn new(code: StatusCode, message: impl Into<String>) -> Self {
-        Refusal { code, message: message.into() }
+        Rejection { code, message: message.into() }
     }
 
-    pub(crate) fn method() -> Self {
-        Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed for this path")
+    pub(crate) fn method_not_allowed() -> Self {
+        Rejection::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed for this path")
     }
 
     pub(crate) fn signed_out() -> Self {
         let message = "not signed in, or the session has expired: run `steer dashboard` for a sign-in link";
-        Refusal::new(StatusCode::UNAUTHORIZED, message)
+        Rejection::new(StatusCode::UNAUTHORIZED, message)
     }
 
     pub(crate) fn response(&self) -> Response<Body> {
