@@ -19,18 +19,18 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(3600);
 #[derive(Clone)]
 pub(crate) struct CertificateExpiries {
     clock: Arc<dyn Clock>,
-    ends: Arc<Mutex<BTreeMap<&'static str, Time>>>,
+    expiries: Arc<Mutex<BTreeMap<&'static str, Time>>>,
 }
 
 impl CertificateExpiries {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        CertificateExpiries { clock, ends: Arc::default() }
+        CertificateExpiries { clock, expiries: Arc::default() }
     }
 
     /// Records the expiry time of a certificate (PEM).
     pub(crate) fn put(&self, name: &'static str, certificate: &str) {
         if let Some((_, end)) = validity(certificate) {
-            self.ends.lock().unwrap_or_else(PoisonError::into_inner).insert(name, end);
+            self.expiries.lock().unwrap_or_else(PoisonError::into_inner).insert(name, end);
         }
     }
 }
@@ -42,11 +42,11 @@ impl Meter for CertificateExpiries {
             "Seconds until the certificate expires; negative once it has expired.",
         );
         let now = self.clock.now();
-        let ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let expiries = self.expiries.lock().unwrap_or_else(PoisonError::into_inner).clone();
         page.family(&TTL, &mut |series| {
-            for (name, end) in &ends {
-                let left = (end.micros() - now.micros()) / 1_000_000;
-                series.put(&[("certificate", name)], Value::Amount(left as f64));
+            for (name, end) in &expiries {
+                let ttl = (end.micros() - now.micros()) / 1_000_000;
+                series.put(&[("certificate", name)], Value::Amount(ttl as f64));
             }
         });
     }
@@ -77,8 +77,8 @@ struct Entry {
     name: &'static str,
     valid: (Time, Time),
     /// Earliest time of the next attempt, after a failed one.
-    retry: Time,
-    shown: Box<dyn CertificateEndpoint>,
+    retry_at: Time,
+    endpoint: Box<dyn CertificateEndpoint>,
 }
 
 impl Entry {
@@ -108,35 +108,35 @@ impl Certificates {
     }
 
     /// Exports the expiry time of a certificate that is not renewed here.
-    pub(crate) fn note(&self, name: &'static str, certificate: &str) {
+    pub(crate) fn export_expiry(&self, name: &'static str, certificate: &str) {
         self.expiries.put(name, certificate);
     }
 
     /// Adds an endpoint whose certificate is to be renewed; `certificate` is the current one.
-    pub(crate) fn add(&mut self, name: &'static str, certificate: &str, shown: impl CertificateEndpoint + 'static) {
+    pub(crate) fn add(&mut self, name: &'static str, certificate: &str, endpoint: impl CertificateEndpoint + 'static) {
         let Some(valid) = validity(certificate) else { return };
         self.expiries.put(name, certificate);
-        self.entries.push(Entry { name, valid, retry: valid.0, shown: Box::new(shown) });
+        self.entries.push(Entry { name, valid, retry_at: valid.0, endpoint: Box::new(endpoint) });
     }
 
     /// Renews all certificates that are due.
     fn renew(&mut self) {
         let now = self.clock.now();
         for entry in &mut self.entries {
-            let is_wanted = entry.is_due(now) || now >= entry.retry && entry.shown.is_outdated();
+            let needs_renewal = entry.is_due(now) || now >= entry.retry_at && entry.endpoint.is_outdated();
             // A clock that was set back must not extend the delay.
-            let is_waiting = now < entry.retry && entry.retry.since(now) <= RETRY_INTERVAL;
-            if !is_wanted || is_waiting {
+            let is_waiting = now < entry.retry_at && entry.retry_at.since(now) <= RETRY_INTERVAL;
+            if !needs_renewal || is_waiting {
                 continue;
             }
-            match entry.shown.renew() {
+            match entry.endpoint.renew() {
                 Ok(certificate) => {
                     entry.valid = validity(&certificate).unwrap_or(entry.valid);
                     self.expiries.put(entry.name, &certificate);
                     tracing::info!(certificate = entry.name, until = %entry.valid.1, "certificate renewed");
                 }
                 Err(error) => {
-                    entry.retry = now.after(RETRY_INTERVAL);
+                    entry.retry_at = now.after(RETRY_INTERVAL);
                     tracing::warn!(certificate = entry.name, ends = %entry.valid.1, %error, "certificate renewal failed");
                 }
             }
@@ -144,7 +144,7 @@ impl Certificates {
     }
 
     /// Renews each certificate when it is due. Never returns.
-    pub(crate) async fn keep(mut self) {
+    pub(crate) async fn run(mut self) {
         loop {
             self.clock.sleep(CHECK_INTERVAL).await;
             self.renew();
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_are_renewed_at_two_thirds_of_their_life_and_tried_again_after_an_hour() {
+    fn renewal_is_due_at_two_thirds_of_the_lifetime_and_retried_after_an_hour() {
         let clock = Arc::new(ManualClock::default());
         let authority = Authority::generate().expect("made").with_clock(clock.clone());
         let first = authority.server(&["a"], &[]).expect("issued").certificate;
@@ -193,9 +193,9 @@ mod tests {
             (*renewed.lock().expect("no panic"), days)
         };
         assert_eq!(after(243 * DAY).0, 0);
-        let (times, left) = after(DAY);
+        let (times, ttl) = after(DAY);
         assert_eq!(times, 1);
-        assert!(left.contains(&format!("{}", 365 * DAY)), "{left}");
+        assert!(ttl.contains(&format!("{}", 365 * DAY)), "{ttl}");
         *fails.lock().expect("no panic") = true;
         assert_eq!((after(300 * DAY).0, after(3599).0, after(1).0), (2, 2, 3));
         *fails.lock().expect("no panic") = false;

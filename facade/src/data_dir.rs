@@ -60,7 +60,7 @@ fn holder_of(lock: &mut File) -> Option<u32> {
 }
 
 /// Returns whether a process has exited or is exiting, while the kernel still frees its resources.
-fn is_ending(pid: u32) -> bool {
+fn is_exiting(pid: u32) -> bool {
     /// `PF_EXITING` in the flags of `/proc/PID/stat`.
     const PF_EXITING: u32 = 0x4;
     /// Bit of SIGKILL in a signal mask.
@@ -97,15 +97,15 @@ impl DataDir {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let mut lock = options.open(path.join("lock")).map_err(io_error)?;
-        let begun = Instant::now();
+        let started = Instant::now();
         while let Err(error) = lock.try_lock() {
             let pid = match error {
                 TryLockError::WouldBlock => holder_of(&mut lock),
                 TryLockError::Error(source) => return Err(io_error(source)),
             };
             // A killed process releases the lock only after the kernel has freed all of its memory.
-            let patience = if pid.is_none_or(is_ending) { EXIT_TIMEOUT } else { LOCK_TIMEOUT };
-            if begun.elapsed() > patience {
+            let timeout = if pid.is_none_or(is_exiting) { EXIT_TIMEOUT } else { LOCK_TIMEOUT };
+            if started.elapsed() > timeout {
                 return Err(DataDirError::InUse { path, pid });
             }
             std::thread::sleep(RETRY_INTERVAL);
@@ -129,7 +129,7 @@ impl DataDir {
     ///
     /// # Errors
     /// When the directory cannot be written.
-    pub(crate) fn prefer(&self, service: Ipv4Addr) -> Result<(), DataDirError> {
+    pub(crate) fn prefer_block_of(&self, service: Ipv4Addr) -> Result<(), DataDirError> {
         let file = self.path.join("addresses");
         let [net, second, third, _] = service.octets();
         let block = (u16::from(second.saturating_sub(64)) << 8 | u16::from(third)) / 16;
@@ -151,22 +151,22 @@ impl DataDir {
         // Pods outlive a crash of their cluster, and keep its block reserved until it is back.
         let pods = steersman_runtime::claimed_addresses()
             .map_err(|source| DataDirError::Io { path: PathBuf::from("/proc/net/unix"), source })?;
-        let others = |block: u16| before != Some(block) && pods.iter().any(|ip| block_of(*ip) == Some(block));
-        let (block, held) = (0..MAX_CLUSTERS)
+        let is_taken = |block: u16| before != Some(block) && pods.iter().any(|ip| block_of(*ip) == Some(block));
+        let (block, reservation) = (0..MAX_CLUSTERS)
             .map(|n| (first + n) % MAX_CLUSTERS)
-            .filter(|block| !others(*block))
-            .find_map(|block| Some((block, hold(block)?)))
+            .filter(|block| !is_taken(*block))
+            .find_map(|block| Some((block, reserve(block)?)))
             .ok_or(DataDirError::NoAddresses)?;
         if before != Some(block) {
             fs::write(&file, format!("{block}\n"))
                 .map_err(|source| DataDirError::Io { path: self.path.clone(), source })?;
         }
-        Ok(Addresses { block, _held: held })
+        Ok(Addresses { block, _reservation: reservation })
     }
 }
 
 /// Reserves a block by an abstract socket name, which the kernel frees whenever the process ends.
-fn hold(block: u16) -> Option<UnixListener> {
+fn reserve(block: u16) -> Option<UnixListener> {
     let name = SocketAddr::from_abstract_name(format!("steersman-addresses-{block}")).ok()?;
     UnixListener::bind_addr(&name).ok()
 }
@@ -183,7 +183,7 @@ fn block_of(pod: Ipv4Addr) -> Option<u16> {
 #[derive(Debug)]
 pub(crate) struct Addresses {
     block: u16,
-    _held: UnixListener,
+    _reservation: UnixListener,
 }
 
 impl Addresses {
@@ -201,18 +201,18 @@ impl Addresses {
     /// Returns the range for functions on the node with this index, as first address and count: a
     /// /23 of 127.80.0.0/12.
     pub(crate) fn functions(&self, node: u16) -> (Ipv4Addr, u32) {
-        const EACH: u32 = 512;
+        const SIZE: u32 = 512;
         let index = u32::from(self.block) * u32::from(MAX_LOCAL_NODES) + u32::from(node.min(MAX_LOCAL_NODES - 1));
-        let first = u32::from(Ipv4Addr::new(127, 80, 0, 0)) + index * EACH;
-        (Ipv4Addr::from(first + 1), EACH - 2)
+        let first = u32::from(Ipv4Addr::new(127, 80, 0, 0)) + index * SIZE;
+        (Ipv4Addr::from(first + 1), SIZE - 2)
     }
 
     /// Returns the range of local stand-in addresses for pods on other hosts, as first address and
     /// count: a /17 of 127.96.0.0/11. DNS names of those pods resolve to them.
-    pub(crate) fn far(&self) -> (Ipv4Addr, u32) {
-        const EACH: u32 = 1 << 15;
-        let first = u32::from(Ipv4Addr::new(127, 96, 0, 0)) + u32::from(self.block) * EACH;
-        (Ipv4Addr::from(first + 1), EACH - 2)
+    pub(crate) fn remote_range(&self) -> (Ipv4Addr, u32) {
+        const SIZE: u32 = 1 << 15;
+        let first = u32::from(Ipv4Addr::new(127, 96, 0, 0)) + u32::from(self.block) * SIZE;
+        (Ipv4Addr::from(first + 1), SIZE - 2)
     }
 
     /// Returns the first address of the /24 for the pods of the node with this index, or `None`
@@ -228,25 +228,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_is_held_by_one() {
+    fn a_directory_is_locked_exclusively() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("data");
-        let held = DataDir::open(&path).expect("free");
+        let reservation = DataDir::open(&path).expect("free");
         assert_eq!(fs::metadata(&path).expect("made").permissions().mode() & 0o777, 0o700);
         let error = DataDir::open(&path).expect_err("in use").to_string();
         assert!(error.contains(&format!("in use by another process (pid {})", std::process::id())), "{error}");
-        drop(held);
+        drop(reservation);
         DataDir::open(&path).expect("free again");
     }
 
     #[test]
-    fn a_process_that_was_killed_is_about_to_end() {
+    fn a_killed_process_counts_as_exiting() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().expect("it starts");
-        assert!(!is_ending(std::process::id()) && !is_ending(child.id()));
+        assert!(!is_exiting(std::process::id()) && !is_exiting(child.id()));
         child.kill().expect("it runs");
-        assert!(is_ending(child.id()), "nobody has waited for it yet");
+        assert!(is_exiting(child.id()), "it is not reaped yet");
         child.wait().expect("it was killed");
-        assert!(is_ending(child.id()), "there is none of this number");
+        assert!(is_exiting(child.id()), "there is none of this number");
     }
 
     #[test]
@@ -264,15 +264,15 @@ mod tests {
     }
 
     #[test]
-    fn services_that_are_brought_along_keep_their_addresses() {
+    fn restored_services_keep_their_addresses() {
         let moved = || {
             let dir = tempfile::tempdir().expect("a directory");
             let first = DataDir::open(&dir.path().join("a")).expect("free").addresses().expect("free");
             let (before, service) = (first.services(), Ipv4Addr::from(u32::from(first.services()) + 700));
             drop(first);
             let second = DataDir::open(&dir.path().join("b")).expect("free");
-            second.prefer(Ipv4Addr::new(10, 96, 0, 1)).expect("it says nothing");
-            second.prefer(service).expect("writable");
+            second.prefer_block_of(Ipv4Addr::new(10, 96, 0, 1)).expect("it says nothing");
+            second.prefer_block_of(service).expect("writable");
             second.addresses().expect("free").services() == before
         };
         // Another cluster on this host may reserve blocks in between.
@@ -282,17 +282,17 @@ mod tests {
     #[test]
     fn blocks_stay_within_their_ranges() {
         for block in [0, MAX_CLUSTERS - 1] {
-            let held = UnixListener::bind_addr(
+            let reservation = UnixListener::bind_addr(
                 &SocketAddr::from_abstract_name(format!("steersman-test-{}-{block}", std::process::id()))
                     .expect("a name"),
             )
             .expect("free");
-            let addresses = Addresses { block, _held: held };
+            let addresses = Addresses { block, _reservation: reservation };
             assert!((64..72).contains(&addresses.services().octets()[1]));
             let last = addresses.pods(MAX_LOCAL_NODES - 1).expect("within");
             assert!((72..80).contains(&last.octets()[1]), "{last}");
             assert_eq!(block_of(last), Some(block));
-            let (far, count) = addresses.far();
+            let (far, count) = addresses.remote_range();
             let last = Ipv4Addr::from(u32::from(far) + count - 1);
             assert!(far.octets()[1] >= 96 && last.octets()[1] <= 127 && last.is_loopback(), "{far} {last}");
             assert_eq!(block_of(addresses.services()), None);

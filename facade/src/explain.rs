@@ -15,7 +15,7 @@ use steersman_driver::scheduler::{Record, Records, SchedulerCore};
 /// Explains pods from the scheduler's records, and all other objects from those of the controllers.
 pub(crate) struct RecordExplainer {
     pub(crate) records: Records,
-    pub(crate) whys: ReasonLog,
+    pub(crate) reasons: ReasonLog,
     /// Description of each score, by name.
     pub(crate) legend: BTreeMap<Str, Str>,
     /// The scheduler and the default runtime, for the dry run of pods that do not exist.
@@ -50,39 +50,40 @@ impl Entropy for DryRunClock {
 impl Explainer for RecordExplainer {
     fn explain(&self, key: &Key) -> Option<Explanation> {
         if key.kind == Kind::Pod {
-            let placed = self.records.get(key).map(|record| explanation(&record, &self.legend));
-            let healed = self.whys.get(key);
-            return match placed {
-                Some(placed) => {
-                    let mut history = [placed.history, reconciled(&healed).history].concat();
+            let scheduled = self.records.get(key).map(|record| explanation(&record, &self.legend));
+            let healed = self.reasons.get(key);
+            return match scheduled {
+                Some(scheduled) => {
+                    let mut history = [scheduled.history, explain_reasons(&healed).history].concat();
                     history.sort_by_key(|event| event.time);
-                    Some(Explanation { history, ..placed })
+                    Some(Explanation { history, ..scheduled })
                 }
-                None => (!healed.is_empty()).then(|| reconciled(&healed)),
+                None => (!healed.is_empty()).then(|| explain_reasons(&healed)),
             };
         }
-        let whys = self.whys.get(key);
+        let reasons = self.reasons.get(key);
         // Pods that rebalancing moved away from a node.
         let moved = self.records.get(key).map(|record| record.history).unwrap_or_default();
-        if whys.is_empty() && moved.is_empty() {
+        if reasons.is_empty() && moved.is_empty() {
             return None;
         }
-        let mut told = reconciled(&whys);
-        if whys.is_empty() {
-            told.summary = moved.back().map(|(_, why)| why.clone()).unwrap_or_default();
+        let mut result = explain_reasons(&reasons);
+        if reasons.is_empty() {
+            result.summary = moved.back().map(|(_, reason)| reason.clone()).unwrap_or_default();
         }
-        let moved = moved.into_iter().map(|(time, why)| ExplainedEvent { time, what: "Rebalanced".into(), why });
-        told.history.extend(moved);
-        told.history.sort_by_key(|event| event.time);
-        Some(told)
+        let moved =
+            moved.into_iter().map(|(time, reason)| ExplainedEvent { time, what: "Rebalanced".into(), why: reason });
+        result.history.extend(moved);
+        result.history.sort_by_key(|event| event.time);
+        Some(result)
     }
 
-    fn foresee(&self, pods: &[Arc<Pod>], among: &[Arc<Stored>], now: Time) -> Option<Vec<PredictedPlacement>> {
+    fn foresee(&self, pods: &[Arc<Pod>], objects: &[Arc<Stored>], now: Time) -> Option<Vec<PredictedPlacement>> {
         let Scheduling { scheduler, profiles } = self.scheduling.clone();
         let context = SchedulingContext::new(profiles, &self.default_runtime);
-        let (records, standing) = (Records::default(), Arc::new(DryRunClock(now)));
-        let mut core = SchedulerCore::new(scheduler, context, records.clone(), standing.clone(), standing);
-        among.iter().for_each(|stored| core.put(stored));
+        let (records, clock) = (Records::default(), Arc::new(DryRunClock(now)));
+        let mut core = SchedulerCore::new(scheduler, context, records.clone(), clock.clone(), clock);
+        objects.iter().for_each(|stored| core.put(stored));
         let decide = |pod: &Arc<Pod>| {
             let key = pod.key();
             core.put(&Stored::new(key.clone(), pod.metadata.resource_version, Object::Pod(pod.clone())));
@@ -100,18 +101,18 @@ impl Explainer for RecordExplainer {
 }
 
 /// Returns the latest reasons of each controller.
-fn reconciled(whys: &[Reasons]) -> Explanation {
-    let last = whys.iter().max_by_key(|why| why.since);
-    let history = whys.iter().flat_map(|why| {
-        why.reasons.iter().map(|reason| ExplainedEvent {
-            time: why.since,
-            what: why.controller.into(),
+fn explain_reasons(reasons: &[Reasons]) -> Explanation {
+    let last = reasons.iter().max_by_key(|entry| entry.since);
+    let history = reasons.iter().flat_map(|entry| {
+        entry.reasons.iter().map(|reason| ExplainedEvent {
+            time: entry.since,
+            what: entry.controller.into(),
             why: reason.clone(),
         })
     });
     Explanation {
         phase: "Reconciled".into(),
-        summary: last.map(|why| why.reasons.join("; ")).unwrap_or_default(),
+        summary: last.map(|entry| entry.reasons.join("; ")).unwrap_or_default(),
         history: history.collect(),
         ..Explanation::default()
     }
@@ -121,18 +122,21 @@ fn explanation(record: &Record, legend: &BTreeMap<Str, Str>) -> Explanation {
     let nodes = record.verdicts.list().into_iter().map(|verdict| ExplainedNode {
         node: verdict.node.clone(),
         feasible: verdict.rejected.is_none(),
-        reason: verdict.rejected.as_ref().map(|(filter, why)| format!("{filter}: {why}")).unwrap_or_default(),
+        reason: verdict.rejected.as_ref().map(|(filter, reason)| format!("{filter}: {reason}")).unwrap_or_default(),
         scores: verdict.scores.iter().map(|(name, score)| (Str::new_static(name), score)).collect(),
         total: verdict.total,
     });
     let nodes: Vec<ExplainedNode> = nodes.collect();
     let scored = |name: &Str| nodes.iter().any(|node| node.scores.contains_key(name));
-    let scores =
-        legend.iter().filter(|(name, _)| scored(name)).map(|(name, what)| (name.clone(), what.clone())).collect();
-    let history = record.decisions().map(|(time, outcome, why)| ExplainedEvent {
+    let scores = legend
+        .iter()
+        .filter(|(name, _)| scored(name))
+        .map(|(name, description)| (name.clone(), description.clone()))
+        .collect();
+    let history = record.decisions().map(|(time, outcome, reason)| ExplainedEvent {
         time,
         what: outcome.as_str().into(),
-        why: why.to_owned(),
+        why: reason.to_owned(),
     });
     Explanation {
         phase: record.phase().as_str().into(),

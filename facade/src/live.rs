@@ -59,18 +59,18 @@ const BATCH_SIZE: usize = 64;
 
 thread_local! {
     /// The unused values. Each is used once.
-    static LEFT: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
+    static POOL: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
 }
 
 impl Entropy for OsEntropy {
     fn random(&self) -> u64 {
-        LEFT.with_borrow_mut(|left| {
-            left.pop().unwrap_or_else(|| {
+        POOL.with_borrow_mut(|pool| {
+            pool.pop().unwrap_or_else(|| {
                 let mut bytes = [[0; 8]; BATCH_SIZE];
-                let drawn = getrandom::fill(bytes.as_flattened_mut());
-                drawn.expect("the random number generator of the operating system is available after boot");
+                let filled = getrandom::fill(bytes.as_flattened_mut());
+                filled.expect("the random number generator of the operating system is available after boot");
                 let [first, rest @ ..] = bytes;
-                left.extend(rest.map(u64::from_ne_bytes));
+                pool.extend(rest.map(u64::from_ne_bytes));
                 u64::from_ne_bytes(first)
             })
         })
@@ -108,7 +108,7 @@ mod tests {
     use steersman_domain::testing;
 
     #[tokio::test]
-    async fn time_chance_and_tasks_conform() {
+    async fn clock_entropy_and_spawner_conform() {
         let clock = SystemClock::new();
         testing::clock::conformance(&clock, |_| {}).await;
         testing::randomness::conformance(&OsEntropy);

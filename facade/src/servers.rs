@@ -3,7 +3,7 @@
 
 mod conditions;
 
-pub(crate) use conditions::Conditions;
+pub(crate) use conditions::HealthMonitor;
 
 use crate::cluster::core::Core;
 use std::convert::Infallible;
@@ -26,21 +26,21 @@ const LEASE: &str = "steersman";
 /// Delay before reconnecting to the leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The current leader.
-struct Leader(Arc<Peers>);
+/// Forwards heartbeats to the current leader.
+struct HeartbeatForwarder(Arc<Peers>);
 
 #[async_trait::async_trait]
-impl LeaseObserver for Leader {
+impl LeaseObserver for HeartbeatForwarder {
     async fn on_renewal(&self, lease: &Arc<Stored>) -> Result<(), StoreError> {
-        let away = |error: ApiError| {
+        let unavailable = |error: ApiError| {
             StoreError::Unavailable(format!(
                 "cannot forward the heartbeat to the leader: \
             {error}"
             ))
         };
-        let Some(leader) = self.0.leader().map_err(away)? else { return Ok(()) };
+        let Some(leader) = self.0.leader().map_err(unavailable)? else { return Ok(()) };
         let options = WriteOptions { field_manager: "node-agent".into(), ..WriteOptions::default() };
-        leader.update(lease.object.clone(), Part::Main, &options).await.map(drop).map_err(away)
+        leader.update(lease.object.clone(), Part::Main, &options).await.map(drop).map_err(unavailable)
     }
 }
 
@@ -64,7 +64,7 @@ impl Servers {
             _ => None,
         };
         let heartbeats = match &peers {
-            Some(peers) => Heartbeats::with_observer(objects, Arc::new(Leader(peers.clone()))),
+            Some(peers) => Heartbeats::with_observer(objects, Arc::new(HeartbeatForwarder(peers.clone()))),
             None => Heartbeats::new(objects),
         };
         Ok(Servers { heartbeats: Arc::new(heartbeats), peers })
@@ -72,22 +72,22 @@ impl Servers {
 
     /// Receives heartbeats from the leader while another server leads. Runs until the task is
     /// dropped.
-    pub(crate) fn listen(self, core: &Core) -> Task {
+    pub(crate) fn sync_heartbeats(self, core: &Core) -> Task {
         let (consensus, client, clock) = (core.consensus.clone(), core.client(), core.clock.clone());
-        let signs = core.settings.signs.clone();
+        let tracker = core.settings.signs.clone();
         Box::pin(async move {
             let Some(peers) = &self.peers else { return };
             loop {
-                let known = consensus.leadership();
+                let leadership = consensus.leadership();
                 let ended = async {
                     match peers.leader() {
                         Ok(Some(leader)) => {
-                            let ended = follow(&leader, &self.heartbeats, (&signs, &*clock)).await;
+                            let ended = watch_heartbeats(&leader, &self.heartbeats, (&tracker, &*clock)).await;
                             ended.map(|never| match never {})
                         }
                         Ok(None) => {
-                            let _listening = signs.listen(&*clock);
-                            announce(&client, &known, clock.now()).await?;
+                            let _listening = tracker.listen(&*clock);
+                            write_leader_lease(&client, &leadership, clock.now()).await?;
                             std::future::pending().await
                         }
                         Err(_) => Ok(()),
@@ -95,22 +95,22 @@ impl Servers {
                 };
                 tokio::select! {
                     biased;
-                    _ = consensus.changed(&known) => continue,
+                    _ = consensus.changed(&leadership) => continue,
                     ended = ended => if let Err(error) = ended {
                         tracing::debug!(%error, "connection to the leader lost, reconnecting");
                         clock.sleep(RETRY_INTERVAL).await;
                         continue;
                     }
                 }
-                consensus.changed(&known).await;
+                consensus.changed(&leadership).await;
             }
         })
     }
 }
 
 /// Writes the Lease that identifies the leader to Kubernetes tools.
-async fn announce(client: &Arc<dyn Client>, known: &Leadership, now: Time) -> Result<(), ApiError> {
-    let client = Fenced::new(client.clone(), known.term);
+async fn write_leader_lease(client: &Arc<dyn Client>, leadership: &Leadership, now: Time) -> Result<(), ApiError> {
+    let client = Fenced::new(client.clone(), leadership.term);
     let key = Key::new(Kind::Lease, "kube-system", LEASE);
     let old = match client.get(&key).await {
         Ok(stored) => stored.typed::<Lease>().cloned(),
@@ -119,9 +119,9 @@ async fn announce(client: &Arc<dyn Client>, known: &Leadership, now: Time) -> Re
     };
     let mut lease = old.as_deref().cloned().unwrap_or_default();
     (lease.metadata.namespace, lease.metadata.name) = (key.namespace, key.name);
-    lease.spec.holder_identity = known.leader.as_ref().map(|leader| leader.name.clone()).unwrap_or_default();
+    lease.spec.holder_identity = leadership.leader.as_ref().map(|leader| leader.name.clone()).unwrap_or_default();
     lease.spec.acquire_time = Some(MicroTime(now));
-    lease.spec.lease_transitions = i32::try_from(known.term).ok();
+    lease.spec.lease_transitions = i32::try_from(leadership.term).ok();
     let (lease, options) = (Lease::into_object(Arc::new(lease)), WriteOptions::default());
     match old {
         Some(_) => client.update(lease, Part::Main, &options).await.map(drop),
@@ -134,34 +134,36 @@ pub(crate) struct LeaderMeter(pub(crate) Arc<dyn Consensus>);
 
 impl Meter for LeaderMeter {
     fn read(&self, page: &mut dyn Page) {
-        const LEADS: Family<'_> =
+        const IS_LEADER: Family<'_> =
             Family::gauge("leader_election_master_status", "1 if this server is the leader, else 0.");
         const TERM: Family<'_> = Family::gauge("steersman_leader_term", "The current term of this server.");
-        let known = self.0.leadership();
-        page.family(&LEADS, &mut |series| series.put(&[("name", "steersman")], Value::Count(known.is_self.into())));
-        page.family(&TERM, &mut |series| series.put(&[], Value::Count(known.term)));
+        let leadership = self.0.leadership();
+        page.family(&IS_LEADER, &mut |series| {
+            series.put(&[("name", "steersman")], Value::Count(leadership.is_self.into()))
+        });
+        page.family(&TERM, &mut |series| series.put(&[], Value::Count(leadership.term)));
     }
 }
 
-async fn follow(
+async fn watch_heartbeats(
     leader: &RemoteClient,
     heartbeats: &Heartbeats,
-    (signs, clock): (&HeartbeatTracker, &dyn Clock),
+    (tracker, clock): (&HeartbeatTracker, &dyn Clock),
 ) -> Result<Infallible, ApiError> {
-    let hear = |stored: &Arc<Stored>| {
+    let record = |stored: &Arc<Stored>| {
         heartbeats.apply_renewal(stored);
-        stored.typed::<Lease>().into_iter().for_each(|lease| signs.hear(lease, clock.monotonic()));
+        stored.typed::<Lease>().into_iter().for_each(|lease| tracker.hear(lease, clock.monotonic()));
     };
     let selection = Selection { scope: Scope::namespaced(Kind::Lease, LEASE_NAMESPACE), ..Selection::default() };
     let page = leader.list(&selection).await?;
-    let _listening = signs.listen(clock);
-    page.items.iter().for_each(hear);
+    let _listening = tracker.listen(clock);
+    page.items.iter().for_each(record);
     let mut watch = leader.watch(&selection, page.revision).await?;
     loop {
         for change in watch.next().await? {
             match &change {
-                Change::Put { after, .. } => hear(after),
-                Change::Delete { last, .. } => signs.forget(&last.key.name),
+                Change::Put { after, .. } => record(after),
+                Change::Delete { last, .. } => tracker.forget(&last.key.name),
             }
         }
     }

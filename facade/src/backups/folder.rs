@@ -13,9 +13,9 @@ use steersman_domain::{MicroTime, Time};
 use steersman_store::write_whole;
 
 /// File extension of backups.
-const ENDING: &str = ".state.gz";
+const EXTENSION: &str = ".state.gz";
 /// First bytes of every gzip file.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// A backup file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,13 +58,13 @@ impl BackupFolder {
     /// When the directory or the file cannot be written.
     pub fn save(&self, series: &str, time: Time, mut state: SavedState) -> io::Result<Backup> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
-        let series = file_name(series);
-        let path = self.0.join(format!("{series}-{}{ENDING}", stamp(time)));
+        let series = sanitize(series);
+        let path = self.0.join(format!("{series}-{}{EXTENSION}", timestamp(time)));
         let size = write_whole(&path, |file| {
             // The fastest level already shrinks JSON to about a tenth.
-            let mut packed = GzEncoder::new(&mut *file, Compression::fast());
-            state.try_for_each(|piece| packed.write_all(&piece))?;
-            packed.finish()?;
+            let mut encoder = GzEncoder::new(&mut *file, Compression::fast());
+            state.try_for_each(|chunk| encoder.write_all(&chunk))?;
+            encoder.finish()?;
             Ok(file.metadata()?.len())
         })?;
         Ok(Backup { path, series, time, size })
@@ -83,7 +83,7 @@ impl BackupFolder {
         for entry in entries {
             let entry = entry?;
             let name = entry.file_name();
-            if let Some((series, time)) = name.to_str().and_then(parts) {
+            if let Some((series, time)) = name.to_str().and_then(parse_name) {
                 let size = entry.metadata()?.len();
                 all.push(Backup { path: entry.path(), series: series.to_owned(), time, size });
             }
@@ -97,7 +97,7 @@ impl BackupFolder {
     /// # Errors
     /// When the directory cannot be read, or a file cannot be removed.
     pub fn prune(&self, series: &str, retention: usize) -> io::Result<Vec<Backup>> {
-        let series = file_name(series);
+        let series = sanitize(series);
         let mut old: Vec<Backup> = self.list()?.into_iter().filter(|backup| backup.series == series).collect();
         old.truncate(old.len().saturating_sub(retention));
         old.iter().try_for_each(|backup| fs::remove_file(&backup.path))?;
@@ -111,7 +111,7 @@ impl BackupFolder {
     pub fn read(path: &Path) -> io::Result<String> {
         let bytes = fs::read(path)?;
         let mut text = String::new();
-        match bytes.starts_with(&GZIP) {
+        match bytes.starts_with(&GZIP_MAGIC) {
             true => GzDecoder::new(&bytes[..]).read_to_string(&mut text)?,
             false => (&bytes[..]).read_to_string(&mut text)?,
         };
@@ -120,19 +120,19 @@ impl BackupFolder {
 }
 
 /// Replaces characters that are inconvenient in file names, such as the colon of HOST:PORT.
-pub(super) fn file_name(text: &str) -> String {
+pub(super) fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_ascii_alphanumeric() || matches!(c, '.' | '_') { c } else { '-' }).collect()
 }
 
 /// Formats a time for file names, in milliseconds.
-fn stamp(time: Time) -> String {
+fn timestamp(time: Time) -> String {
     let text = MicroTime(time).to_string().replace(['-', ':'], "");
     format!("{}Z", text.get(..19).unwrap_or(&text))
 }
 
 /// Splits a file name into series and time.
-fn parts(name: &str) -> Option<(&str, Time)> {
-    let (series, stamp) = name.strip_suffix(ENDING)?.rsplit_once('-')?;
+fn parse_name(name: &str) -> Option<(&str, Time)> {
+    let (series, stamp) = name.strip_suffix(EXTENSION)?.rsplit_once('-')?;
     let part = |from: usize, to: usize| stamp.get(from..to);
     let date = format!("{}-{}-{}", part(0, 4)?, part(4, 6)?, part(6, 8)?);
     let time = format!("{}:{}:{}", part(9, 11)?, part(11, 13)?, stamp.get(13..)?);
@@ -144,39 +144,39 @@ mod tests {
     use super::*;
 
     fn state(text: &'static str) -> SavedState {
-        let piece: <SavedState as Iterator>::Item = text.into();
-        Box::new(std::iter::once(piece))
+        let chunk: <SavedState as Iterator>::Item = text.into();
+        Box::new(std::iter::once(chunk))
     }
 
     #[test]
     fn backups_are_listed_by_age_and_pruned_by_series() {
         let home = tempfile::tempdir().expect("a folder");
-        let folder = BackupFolder::new(home.path().join("deep/backups"));
-        assert_eq!(folder.list().expect("none yet"), []);
+        let dir = BackupFolder::new(home.path().join("deep/backups"));
+        assert_eq!(dir.list().expect("none yet"), []);
         let at = |seconds: i64| Time::from_secs(1_700_000_000 + seconds);
-        let other = folder.save("on-demand-a:6443", at(0), state("0")).expect("written");
-        let all = [3, 1, 2].map(|second| folder.save("scheduled-a:6443", at(second), state("x")).expect("written"));
+        let other = dir.save("on-demand-a:6443", at(0), state("0")).expect("written");
+        let all = [3, 1, 2].map(|second| dir.save("scheduled-a:6443", at(second), state("x")).expect("written"));
         assert_eq!(other.name(), "on-demand-a-6443-20231114T221320.000Z.state.gz");
-        fs::write(folder.path().join("notes.txt"), "mine").expect("written");
+        fs::write(dir.path().join("notes.txt"), "mine").expect("written");
         let [third, first, second] = all;
-        assert_eq!(folder.list().expect("there"), [other.clone(), first.clone(), second.clone(), third.clone()]);
-        assert_eq!(folder.prune("scheduled-a:6443", 1).expect("removed"), [first, second]);
-        assert_eq!(folder.prune("scheduled-a", 0).expect("none of them"), []);
-        assert_eq!(folder.list().expect("there"), [other, third]);
-        assert!(folder.path().join("notes.txt").exists());
+        assert_eq!(dir.list().expect("there"), [other.clone(), first.clone(), second.clone(), third.clone()]);
+        assert_eq!(dir.prune("scheduled-a:6443", 1).expect("removed"), [first, second]);
+        assert_eq!(dir.prune("scheduled-a", 0).expect("none of them"), []);
+        assert_eq!(dir.list().expect("there"), [other, third]);
+        assert!(dir.path().join("notes.txt").exists());
     }
 
     #[test]
     fn a_backup_is_read_compressed_or_not() {
         let home = tempfile::tempdir().expect("a folder");
-        let folder = BackupFolder::new(home.path());
-        let backup = folder.save("a", Time::from_secs(9), state("some text")).expect("written");
+        let dir = BackupFolder::new(home.path());
+        let backup = dir.save("a", Time::from_secs(9), state("some text")).expect("written");
         assert_eq!(BackupFolder::read(&backup.path).expect("legible"), "some text");
         let plain = home.path().join("plain.state");
         fs::write(&plain, "some text").expect("written");
         assert_eq!(BackupFolder::read(&plain).expect("legible"), "some text");
-        let packed = fs::read(&backup.path).expect("there");
-        fs::write(&backup.path, &packed[..packed.len() / 2]).expect("written");
+        let encoder = fs::read(&backup.path).expect("there");
+        fs::write(&backup.path, &encoder[..encoder.len() / 2]).expect("written");
         assert!(BackupFolder::read(&backup.path).is_err(), "one that is cut off is no text");
     }
 }

@@ -57,8 +57,8 @@ impl Backups {
 
     /// Sets the directory, which servers may share. Default: `backups` in the data directory.
     #[must_use]
-    pub fn folder(mut self, folder: impl Into<PathBuf>) -> Self {
-        self.folder = Some(folder.into());
+    pub fn folder(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.folder = Some(dir.into());
         self
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct BackupMeter {
 }
 
 impl BackupMeter {
-    fn note(&self, backup: &Backup) {
+    fn record(&self, backup: &Backup) {
         self.last.store(backup.time.secs(), Ordering::Relaxed);
         self.size.store(backup.size, Ordering::Relaxed);
     }
@@ -54,10 +54,10 @@ impl Meter for BackupMeter {
 
 /// Writes scheduled backups.
 pub(crate) struct BackupTask {
-    folder: BackupFolder,
+    dir: BackupFolder,
     series: String,
     options: Backups,
-    keeper: Arc<dyn ClusterAdmin>,
+    admin: Arc<dyn ClusterAdmin>,
     clock: Arc<dyn Clock>,
     meter: Arc<BackupMeter>,
 }
@@ -66,17 +66,17 @@ impl BackupTask {
     /// Returns the task of a server.
     pub(crate) fn new(
         options: Backups,
-        (folder, server): (BackupFolder, &str),
-        (keeper, clock): (Arc<dyn ClusterAdmin>, Arc<dyn Clock>),
+        (dir, server): (BackupFolder, &str),
+        (admin, clock): (Arc<dyn ClusterAdmin>, Arc<dyn Clock>),
     ) -> Self {
         let series = format!("scheduled-{server}");
         let meter = Arc::<BackupMeter>::default();
         // A restart keeps the metrics. If the directory is unreadable, the next backup reports it.
-        let before = folder.list().unwrap_or_default();
-        if let Some(last) = before.iter().rfind(|backup| backup.series == super::folder::file_name(&series)) {
-            meter.note(last);
+        let before = dir.list().unwrap_or_default();
+        if let Some(last) = before.iter().rfind(|backup| backup.series == super::folder::sanitize(&series)) {
+            meter.record(last);
         }
-        BackupTask { folder, series, options, keeper, clock, meter }
+        BackupTask { dir, series, options, admin, clock, meter }
     }
 
     pub(crate) fn meter(&self) -> Arc<dyn Meter> {
@@ -87,37 +87,37 @@ impl BackupTask {
     pub(crate) async fn run(self) {
         let schedule = self.options.schedule.starting(self.clock.now());
         let mut last = self.clock.now();
-        while let Some(wait) = wait(&schedule, &mut last, self.clock.now()) {
+        while let Some(wait) = next_delay(&schedule, &mut last, self.clock.now()) {
             if wait > Duration::ZERO {
                 self.clock.sleep(wait.min(MAX_SLEEP)).await;
                 continue;
             }
-            if let Err(error) = self.once().await {
+            if let Err(error) = self.back_up().await {
                 self.meter.failures.fetch_add(1, Ordering::Relaxed);
                 tracing::error!(
                     "backup to {} failed: {error}; it is retried on schedule, or now with `steer backup save`",
-                    self.folder.path().display()
+                    self.dir.path().display()
                 );
             }
             last = self.clock.now();
         }
     }
 
-    async fn once(&self) -> Result<(), BackupError> {
-        let state = self.keeper.save(SavedSecrets::Encrypted).await?;
-        let (folder, series, time) = (self.folder.clone(), self.series.clone(), self.clock.now());
+    async fn back_up(&self) -> Result<(), BackupError> {
+        let state = self.admin.save(SavedSecrets::Encrypted).await?;
+        let (dir, series, time) = (self.dir.clone(), self.series.clone(), self.clock.now());
         let retention = self.options.retention;
         let backup = blocking(move || {
-            let backup = folder.save(&series, time, state)?;
-            folder.prune(&series, retention).map(|_| backup)
+            let backup = dir.save(&series, time, state)?;
+            dir.prune(&series, retention).map(|_| backup)
         });
-        self.meter.note(&backup.await?);
+        self.meter.record(&backup.await?);
         Ok(())
     }
 }
 
 /// Returns the time until the next backup after `last`. A clock that was set back resets `last`.
-fn wait(schedule: &Cron, last: &mut Time, now: Time) -> Option<Duration> {
+fn next_delay(schedule: &Cron, last: &mut Time, now: Time) -> Option<Duration> {
     *last = (*last).min(now);
     Some(schedule.next(*last, &TimeZone::UTC)?.since(now))
 }
@@ -139,12 +139,12 @@ mod tests {
 
     /// A cluster with a fixed state, which may be unavailable.
     #[derive(Debug, Default)]
-    struct Fixed {
+    struct FakeAdmin {
         is_away: AtomicBool,
     }
 
     #[async_trait::async_trait]
-    impl ClusterAdmin for Fixed {
+    impl ClusterAdmin for FakeAdmin {
         async fn save(&self, _: SavedSecrets) -> Result<SavedState, ClusterAdminError> {
             match self.is_away.load(Ordering::Relaxed) {
                 true => Err(ClusterAdminError::Unavailable("the store is away".into())),
@@ -169,26 +169,26 @@ mod tests {
     }
 
     #[test]
-    fn backups_are_written_when_they_are_due_and_the_oldest_go() {
+    fn backups_are_written_when_due_and_the_oldest_are_pruned() {
         let home = tempfile::tempdir().expect("a folder");
-        let folder = BackupFolder::new(home.path());
-        let cluster = Arc::new(Fixed::default());
+        let dir = BackupFolder::new(home.path());
+        let cluster = Arc::new(FakeAdmin::default());
         let mut executor = Executor::new(Order::Arrival);
         let clock = executor.clock().clone();
         let begin = clock.now();
         let options = Backups::at("0 */12 * * *").expect("a line").retention(3);
         let ports = || (cluster.clone() as Arc<dyn ClusterAdmin>, Arc::new(clock.clone()) as Arc<dyn Clock>);
-        let keeping = BackupTask::new(options.clone(), (folder.clone(), "a:6443"), ports());
+        let keeping = BackupTask::new(options.clone(), (dir.clone(), "a:6443"), ports());
         let meter = keeping.meter.clone();
         let days = |count: u64| Duration::from_secs(count * 86_400);
         let life = async {
             let work = keeping.run();
             let observed = async {
                 clock.sleep(days(3)).await;
-                let written = folder.list().expect("legible");
+                let written = dir.list().expect("legible");
                 cluster.is_away.store(true, Ordering::Relaxed);
                 clock.sleep(days(1)).await;
-                (written, folder.list().expect("legible"))
+                (written, dir.list().expect("legible"))
             };
             tokio::select! {
                 biased;
@@ -206,16 +206,16 @@ mod tests {
             (meter.failures.load(Ordering::Relaxed), meter.last.load(Ordering::Relaxed)),
             (2, written[2].time.secs())
         );
-        let again = BackupTask::new(options, (folder, "a:6443"), ports());
+        let again = BackupTask::new(options, (dir, "a:6443"), ports());
         assert_eq!(again.meter.last.load(Ordering::Relaxed), written[2].time.secs(), "a restart forgets nothing");
     }
 
     #[test]
-    fn a_clock_that_is_put_back_delays_nothing() {
+    fn setting_the_clock_back_does_not_delay_backups() {
         let hourly = Cron::parse("@hourly").expect("a line");
         let mut last = Time::from_secs(1_700_000_000);
         let year_before = Time::from_secs(1_700_000_000 - 365 * 86_400);
-        let next = wait(&hourly, &mut last, year_before).expect("it comes");
+        let next = next_delay(&hourly, &mut last, year_before).expect("it comes");
         assert!(next <= Duration::from_secs(3600), "{next:?}");
     }
 }

@@ -2,8 +2,8 @@
 //! verify its certificate.
 
 use super::ApiEndpoint;
+use super::addresses::advertised_url;
 use super::core::Core;
-use super::reach::outward_url;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 use steersman_application::controllers::cluster::api_access::ApiAccess;
@@ -12,14 +12,14 @@ use steersman_domain::ports::{Member, Task};
 use steersman_http::auth::pki::Authority;
 
 /// Interval between lookups of the server addresses.
-const INTERVAL: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The API endpoint of this server.
 #[derive(Clone, Debug)]
-pub(super) struct Access {
+pub(super) struct EndpointPublisher {
     certificate: Str,
     /// URL of this server.
-    own: Str,
+    local_url: Str,
     cluster_ip: Ipv4Addr,
 }
 
@@ -28,31 +28,31 @@ fn address(url: &str) -> Option<SocketAddrV4> {
     url.strip_prefix("https://")?.parse().ok()
 }
 
-impl Access {
+impl EndpointPublisher {
     /// Publishes this server's endpoint at once, since controllers may start before other servers
     /// are known.
-    pub(super) fn new(door: &ApiEndpoint, authority: &Authority, core: &Core) -> Self {
-        let own = outward_url(door.front.address, door.host).into();
+    pub(super) fn new(endpoint: &ApiEndpoint, authority: &Authority, core: &Core) -> Self {
+        let local_url = advertised_url(endpoint.listener.address, endpoint.host).into();
         let cluster_ip = core.config.service_cidr.of_api();
-        let access = Access { certificate: authority.certificate().into(), own, cluster_ip };
-        core.settings.api.put(access.among(&[]));
+        let access = EndpointPublisher { certificate: authority.certificate().into(), local_url, cluster_ip };
+        core.settings.api.put(access.endpoints(&[]));
         access
     }
 
     /// Returns the endpoints of this server and of `others`.
-    fn among(&self, others: &[Member]) -> ApiAccess {
-        let urls = others.iter().map(|other| &other.address).chain([&self.own]);
+    fn endpoints(&self, others: &[Member]) -> ApiAccess {
+        let urls = others.iter().map(|other| &other.address).chain([&self.local_url]);
         let servers = urls.filter_map(|url| address(url)).collect();
         ApiAccess { certificate: self.certificate.clone(), servers, cluster_ip: Some(self.cluster_ip) }
     }
 
     /// Keeps the published endpoints in line with the current set of servers.
-    pub(super) fn keep(self, core: &Core) -> Task {
-        let (consensus, clock, board) = (core.consensus.clone(), core.clock.clone(), core.settings.api.clone());
+    pub(super) fn run(self, core: &Core) -> Task {
+        let (consensus, clock, published) = (core.consensus.clone(), core.clock.clone(), core.settings.api.clone());
         Box::pin(async move {
             loop {
-                board.put(self.among(&consensus.members().await));
-                clock.sleep(INTERVAL).await;
+                published.put(self.endpoints(&consensus.members().await));
+                clock.sleep(POLL_INTERVAL).await;
             }
         })
     }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_known_by_their_urls() {
+    fn server_addresses_are_parsed_from_urls() {
         assert_eq!(address("https://10.0.0.1:6443"), Some(SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, 1), 6443)));
         assert_eq!((address("https://[::1]:6443"), address("")), (None, None));
     }

@@ -30,43 +30,43 @@ pub(super) struct StoreAdmin {
         allow(dead_code, reason = "only a database can be shared")
     )]
     peers: Option<Arc<Peers>>,
-    now: Mutex<CurrentStore>,
+    current: Mutex<CurrentStore>,
 }
 
 /// The current store.
 struct CurrentStore {
-    own: ConcreteStore,
+    backend: ConcreteStore,
     keys: Option<KeyRing>,
     /// The configuration that opens this store, or `None` if other servers may use it too.
     #[cfg(any(feature = "sqlite", feature = "postgres"))]
-    place: Option<ClusterBuilder>,
+    options: Option<ClusterBuilder>,
 }
 
 impl std::fmt::Debug for StoreAdmin {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Kept").finish_non_exhaustive()
+        f.debug_struct("StoreAdmin").finish_non_exhaustive()
     }
 }
 
 impl StoreAdmin {
     #[cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(unused_variables))]
     pub(super) fn new(objects: &OpenStore, options: &ClusterBuilder) -> Self {
-        let now = CurrentStore {
-            own: objects.own.clone(),
+        let current = CurrentStore {
+            backend: objects.backend.clone(),
             keys: objects.keys.clone(),
             #[cfg(any(feature = "sqlite", feature = "postgres"))]
-            place: (objects.group.is_none() || objects.membership.is_some()).then(|| options.clone()),
+            options: (objects.group.is_none() || objects.membership.is_some()).then(|| options.clone()),
         };
-        StoreAdmin { store: objects.store.clone(), peers: None, now: now.into() }
+        StoreAdmin { store: objects.store.clone(), peers: None, current: current.into() }
     }
 
     /// Sets the other servers of the same store.
-    pub(super) fn among(self, peers: Option<Arc<Peers>>) -> Self {
+    pub(super) fn with_peers(self, peers: Option<Arc<Peers>>) -> Self {
         StoreAdmin { peers, ..self }
     }
 
     async fn keys(&self) -> Option<KeyRing> {
-        self.now.lock().await.keys.clone()
+        self.current.lock().await.keys.clone()
     }
 }
 
@@ -79,8 +79,8 @@ impl StoreAdmin {
         self.store.fresh().await.map_err(|error| unavailable(&error))?;
         let key = keys.next().map_err(|error| unavailable(&error))?;
         keys.learn(&key).map_err(|error| unavailable(&error))?;
-        let given = peers.give_key(&key).await;
-        given.map_err(|error| {
+        let sent = peers.give_key(&key).await;
+        sent.map_err(|error| {
             ClusterAdminError::Unavailable(format!(
                 "{error}; nothing was re-encrypted. Retry when that server is back, or 15 seconds after it was stopped"
             ))
@@ -92,8 +92,8 @@ impl StoreAdmin {
 impl CurrentStore {
     /// Moves the objects to another store while the cluster runs.
     async fn move_store(&mut self, storage: Storage) -> Result<(), ClusterAdminError> {
-        let refused = |why: &str| Err(ClusterAdminError::Refused(why.into()));
-        let Some(place) = &self.place else {
+        let refused = |reason: &str| Err(ClusterAdminError::Refused(reason.into()));
+        let Some(options) = &self.options else {
             return refused("this store can have several servers: stop them all, then move it with --store set to it");
         };
         match &storage {
@@ -105,25 +105,25 @@ impl CurrentStore {
                 return refused("a running server can move to sqlite:PATH, with an absolute path, and to postgres://…");
             }
         }
-        let (left, to) = (store_files::note(place), place.clone().storage(storage.clone()));
-        let there = to.clone();
-        let note = move || store_files::mark_moved(left, &there);
-        match self.own.clone() {
+        let (marker, to) = (store_files::marker_path(options), options.clone().storage(storage.clone()));
+        let target = to.clone();
+        let mark_moved = move || store_files::mark_moved(marker, &target);
+        match self.backend.clone() {
             ConcreteStore::Sql(store) => {
                 let moved = match &storage {
                     #[cfg(feature = "sqlite")]
-                    Storage::Sqlite(path) => store.move_to_sqlite(path, note).await,
+                    Storage::Sqlite(path) => store.move_to_sqlite(path, mark_moved).await,
                     #[cfg(feature = "postgres")]
-                    Storage::Postgres(url) => store.move_to_postgres(url, note).await,
+                    Storage::Postgres(url) => store.move_to_postgres(url, mark_moved).await,
                     _ => return refused("the objects cannot be moved to this store"),
                 };
                 moved.map_err(|error| unavailable(&error))?;
             }
             #[cfg(feature = "raft")]
-            ConcreteStore::Raft(group, succession) => {
+            ConcreteStore::Raft(group, store) => {
                 // A server that joins now would get the old store and none of the later changes.
                 group.reject_joins(true);
-                let moved = Box::pin(self.follow((&*group, &succession), &to, note)).await;
+                let moved = Box::pin(self.replace_raft_store((&*group, &store), &to, mark_moved)).await;
                 group.reject_joins(moved.is_ok());
                 moved?;
             }
@@ -134,17 +134,17 @@ impl CurrentStore {
                 );
             }
         }
-        self.place = Some(to);
+        self.options = Some(to);
         Ok(())
     }
 
     /// Replaces the store of a server that is the only member of its Raft cluster.
     #[cfg(feature = "raft")]
-    async fn follow(
+    async fn replace_raft_store(
         &mut self,
-        (group, succession): (&Group, &ReplaceableStore),
+        (group, store): (&Group, &ReplaceableStore),
         to: &ClusterBuilder,
-        note: impl FnOnce() -> std::io::Result<()> + Send,
+        mark_moved: impl FnOnce() -> std::io::Result<()> + Send,
     ) -> Result<(), ClusterAdminError> {
         if group.member().peers().len() > 1 {
             return Err(ClusterAdminError::Refused(
@@ -154,20 +154,20 @@ impl CurrentStore {
             ));
         }
         let next = async {
-            let beginning = group.member().view().initial_state();
+            let initial = group.member().view().initial_state();
             let mut objects =
-                storage::open_alone(to, None, Some(beginning)).await.map_err(|error| unavailable(&error))?;
-            if let Err(error) = note() {
-                objects.lease.end().await;
+                storage::open_local(to, None, Some(initial)).await.map_err(|error| unavailable(&error))?;
+            if let Err(error) = mark_moved() {
+                objects.lease.release().await;
                 return Err(ClusterAdminError::Unavailable(format!(
                     "the old store cannot be marked as moved ({error}), so this cluster keeps using it; delete what \
                         was written to the new one"
                 )));
             }
-            (self.own, self.keys) = (objects.own, objects.keys);
+            (self.backend, self.keys) = (objects.backend, objects.keys);
             Ok(((objects.store, objects.meter), objects.lease))
         };
-        succession.follow(next).await?;
+        store.replace(next).await?;
         // Watches resume in the new store.
         group.member().view().close();
         Ok(())
@@ -184,19 +184,19 @@ impl ClusterAdmin for StoreAdmin {
         let page = self.store.list(ListQuery::default()).await.map_err(|error| unavailable(&error))?;
         let time = self.store.time_of(page.revision).await.map_err(|error| unavailable(&error))?;
         let keys = self.keys().await.filter(|_| secrets == SavedSecrets::Encrypted);
-        let legible = keys.is_none() && page.items.iter().any(|stored| stored.key.kind == Kind::Secret);
-        if legible && secrets == SavedSecrets::Encrypted {
-            let why = "this cluster persists nothing and has no encryption keys: save its Secrets in plain text";
-            return Err(ClusterAdminError::Refused(why.into()));
+        let has_plaintext = keys.is_none() && page.items.iter().any(|stored| stored.key.kind == Kind::Secret);
+        if has_plaintext && secrets == SavedSecrets::Encrypted {
+            let reason = "this cluster persists nothing and has no encryption keys: save its Secrets in plain text";
+            return Err(ClusterAdminError::Refused(reason.into()));
         }
         let text = StateText::new(page, time, keys).map_err(|error| unavailable(&error))?;
         Ok(Box::new(text))
     }
 
-    async fn move_to(&self, place: &str) -> Result<(), ClusterAdminError> {
-        let storage = place.parse::<Storage>().map_err(|error| ClusterAdminError::Refused(error.to_string()))?;
+    async fn move_to(&self, target: &str) -> Result<(), ClusterAdminError> {
+        let storage = target.parse::<Storage>().map_err(|error| ClusterAdminError::Refused(error.to_string()))?;
         #[cfg(any(feature = "sqlite", feature = "postgres"))]
-        return Box::pin(self.now.lock().await.move_store(storage)).await;
+        return Box::pin(self.current.lock().await.move_store(storage)).await;
         #[cfg(not(any(feature = "sqlite", feature = "postgres")))]
         Err(ClusterAdminError::Refused(format!("this program is built without a database to move to: {storage:?}")))
     }
@@ -214,8 +214,8 @@ impl ClusterAdmin for StoreAdmin {
 
     async fn rotate_keys(&self) -> Result<(), ClusterAdminError> {
         // Waits until a running move is complete.
-        let now = self.now.lock().await;
-        let rotated: Result<(), StoreError> = match &now.own {
+        let current = self.current.lock().await;
+        let rotated: Result<(), StoreError> = match &current.backend {
             ConcreteStore::Host => {
                 return Err(ClusterAdminError::Refused(
                     "the store of the host program decides about encryption".into(),
@@ -224,7 +224,7 @@ impl ClusterAdmin for StoreAdmin {
             ConcreteStore::Memory(store) => store.rotate_keys(),
             #[cfg(any(feature = "sqlite", feature = "postgres"))]
             ConcreteStore::Sql(store) => {
-                self.distribute_key(now.keys.as_ref()).await?;
+                self.distribute_key(current.keys.as_ref()).await?;
                 store.rotate_keys().await
             }
             #[cfg(feature = "raft")]
@@ -234,7 +234,7 @@ impl ClusterAdmin for StoreAdmin {
     }
 }
 
-/// Returns the ClusterIP of one Service, which tells the address block of the former cluster.
+/// Returns the ClusterIP of one Service, which identifies the address block of the former cluster.
 pub(super) fn service_address(state: &StateFile, keys: &KeyRing) -> Option<Ipv4Addr> {
     let services = state.objects.iter().filter(|object| object.key.kind == Kind::Service);
     let mut addresses = services.filter_map(|service| {
@@ -251,18 +251,18 @@ impl ClusterBuilder {
     /// # Errors
     /// When the data directory or the store is in use, or cannot be read.
     pub async fn save_state(self, secrets: SavedSecrets) -> Result<SavedState, StartError> {
-        storage::must_exist(&self)?;
-        let home = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
-        let mut objects = storage::open_alone(&self, home.as_ref(), None).await?;
+        storage::ensure_exists(&self)?;
+        let data_dir = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
+        let mut objects = storage::open_local(&self, data_dir.as_ref(), None).await?;
         let saved = StoreAdmin::new(&objects, &self).save(secrets).await;
-        objects.lease.end().await;
+        objects.lease.release().await;
         Ok(saved?)
     }
 
     /// Restores saved objects into this cluster, which must be empty. Starts nothing.
     ///
     /// UIDs, owners and the order of revisions are preserved. The next start in the same data
-    /// directory adopts running pods; elsewhere it starts them anew. Encrypted Secrets need their
+    /// directory adopts running pods; elsewhere it restarts them. Encrypted Secrets need their
     /// key among the keys of this cluster.
     ///
     /// # Errors
@@ -271,15 +271,15 @@ impl ClusterBuilder {
         let keys = storage::keys(&self).ok_or(StartError::NoPlace)??;
         #[cfg(any(feature = "postgres", feature = "raft"))]
         let state = &super::shared_config::without_shared_config(state);
-        OldState::must_be_finished(&self)?;
-        let beginning = state.beginning(&keys)?;
+        OldState::ensure_finished(&self)?;
+        let initial = state.beginning(&keys)?;
         let services = service_address(state, &keys);
-        let home = self.data_dir.as_deref().map(|path| DataDirLease::open(path, services)).transpose()?;
-        let mut objects = storage::open_alone(&self, home.as_ref(), Some(beginning)).await?;
-        objects.lease.end().await;
+        let data_dir = self.data_dir.as_deref().map(|path| DataDirLease::open(path, services)).transpose()?;
+        let mut objects = storage::open_local(&self, data_dir.as_ref(), Some(initial)).await?;
+        objects.lease.release().await;
         // A marker of an earlier move does not apply to the restored objects.
-        match store_files::note(&self).filter(|note| note.exists()) {
-            Some(note) => std::fs::remove_file(note).map_err(StartError::Note),
+        match store_files::marker_path(&self).filter(|marker| marker.exists()) {
+            Some(marker) => std::fs::remove_file(marker).map_err(StartError::Note),
             None => Ok(()),
         }
     }
@@ -294,25 +294,25 @@ impl ClusterBuilder {
     /// When a server uses the store, or the new one has objects or cannot be written. Nothing has
     /// changed then.
     pub async fn move_state(self, to: Storage) -> Result<(), StartError> {
-        storage::must_exist(&self)?;
-        let home = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
+        storage::ensure_exists(&self)?;
+        let data_dir = self.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
         let name = "steer state move";
         let member = Member { name: name.into(), ..Member::default() };
-        let opener = Opener { member, clock: Arc::new(SystemClock::new()), doors: None };
+        let opener = Opener { member, clock: Arc::new(SystemClock::new()), router: None };
         // The files of a Raft member are only read. Starting it would contact the other servers.
         let mut objects = match storage::is_replicated(&self) {
-            true => storage::open_alone(&self, home.as_ref(), None).await?,
-            false => storage::open(&self, home.as_ref(), opener).await?,
+            true => storage::open_local(&self, data_dir.as_ref(), None).await?,
+            false => storage::open(&self, data_dir.as_ref(), opener).await?,
         };
-        let moved = self.copy_to(to, home.as_ref(), &objects, name).await;
-        objects.lease.end().await;
+        let moved = self.copy_to(to, data_dir.as_ref(), &objects, name).await;
+        objects.lease.release().await;
         moved
     }
 
     async fn copy_to(
         &self,
         to: Storage,
-        home: Option<&DataDirLease>,
+        data_dir: Option<&DataDirLease>,
         objects: &OpenStore,
         name: &str,
     ) -> Result<(), StartError> {
@@ -325,9 +325,9 @@ impl ClusterBuilder {
         if !others.is_empty() {
             return Err(StartError::Others(others.join(", ")));
         }
-        let beginning = objects.own.beginning().ok_or(StartError::NoPlace)?;
-        let (left, target) = (store_files::note(self), self.clone().storage(to));
-        storage::open_alone(&target, home, Some(beginning)).await?.lease.end().await;
-        store_files::mark_moved(left, &target).map_err(StartError::Note)
+        let initial = objects.backend.initial_state().ok_or(StartError::NoPlace)?;
+        let (marker, target) = (store_files::marker_path(self), self.clone().storage(to));
+        storage::open_local(&target, data_dir, Some(initial)).await?.lease.release().await;
+        store_files::mark_moved(marker, &target).map_err(StartError::Note)
     }
 }

@@ -56,7 +56,7 @@ pub struct ClusterBuilder {
     #[cfg(feature = "raft")]
     pub(super) join: Option<(String, Option<JoinToken>)>,
     #[cfg(feature = "raft")]
-    pub(crate) wires: Option<crate::replication::Partitions>,
+    pub(crate) partitions: Option<crate::replication::Partitions>,
 }
 
 impl ClusterBuilder {
@@ -97,7 +97,7 @@ impl ClusterBuilder {
             #[cfg(feature = "raft")]
             join: None,
             #[cfg(feature = "raft")]
-            wires: None,
+            partitions: None,
         }
     }
 
@@ -247,7 +247,7 @@ impl ClusterBuilder {
     }
 
     /// Returns the runtime of pods without `runtimeClassName`.
-    pub(super) fn runtime_of_pods(&self) -> Str {
+    pub(super) fn pod_runtime(&self) -> Str {
         let default = match (&self.data_dir, self.simulated_nodes) {
             (Some(_), _) => "container",
             (None, 0) => "task",

@@ -43,7 +43,7 @@ pub(crate) struct Core {
     pub(crate) meters: Meters,
     scheduling: Scheduling,
     records: Records,
-    whys: ReasonLog,
+    reasons: ReasonLog,
     controller_meter: Arc<ControllerMeter>,
     scheduler_meter: Arc<SchedulerMeter>,
 }
@@ -56,10 +56,10 @@ impl Core {
         let ports =
             ApiPorts { store: store.clone(), clock: clock.clone(), entropy: entropy.clone(), logs: logs.clone() };
         let api = Arc::new(Api::new(ports, config.clone()));
-        let (records, whys) = (Records::default(), ReasonLog::default());
+        let (records, reasons) = (Records::default(), ReasonLog::default());
         api.set_explainer(Arc::new(RecordExplainer {
             records: records.clone(),
-            whys: whys.clone(),
+            reasons: reasons.clone(),
             legend: scheduling.legend(),
             scheduling: scheduling.clone(),
             default_runtime: config.default_runtime.clone(),
@@ -83,7 +83,7 @@ impl Core {
             meters,
             scheduling,
             records,
-            whys,
+            reasons,
             controller_meter,
             scheduler_meter,
         }
@@ -96,7 +96,7 @@ impl Core {
 
     /// Returns the tasks that the leader runs for one term: the controllers, the scheduler and the
     /// compaction of the store.
-    pub(crate) fn leading(self: Arc<Self>) -> Leading {
+    pub(crate) fn leader_tasks(self: Arc<Self>) -> Leading {
         Box::new(move |term| {
             let client: Arc<dyn Client> = Arc::new(Fenced::new(self.client(), term));
             vec![
@@ -108,15 +108,15 @@ impl Core {
     }
 
     /// Runs these tasks whenever this server is the leader.
-    pub(crate) fn gate(self: &Arc<Self>, spawner: Arc<dyn Spawner>) -> Task {
+    pub(crate) fn run_when_leader(self: &Arc<Self>, spawner: Arc<dyn Spawner>) -> Task {
         let (consensus, store) = (self.consensus.clone(), self.store.clone());
         let gate = Gate { consensus, store, clock: self.clock.clone(), spawner };
-        Box::pin(gate.keep(self.clone().leading()))
+        Box::pin(gate.keep(self.clone().leader_tasks()))
     }
 
     /// Starts the controllers with empty caches.
     pub(crate) fn controllers(&self, client: Arc<dyn Client>) -> Task {
-        let host = ControllerHost::new(steersman_application::controllers::all(&self.settings), self.whys.clone());
+        let host = ControllerHost::new(steersman_application::controllers::all(&self.settings), self.reasons.clone());
         let host = host.counted_by(self.controller_meter.clone());
         Box::pin(controllers::run(host, client, self.clock.clone()))
     }

@@ -8,18 +8,18 @@ use std::path::Path;
 /// The data directory of a cluster, and its block of loopback addresses on the host.
 pub(super) struct DataDirLease {
     pub(super) addresses: Addresses,
-    pub(super) data_dir: DataDir,
+    pub(super) dir: DataDir,
 }
 
 impl DataDirLease {
     /// Locks a data directory. If it has no block of loopback addresses yet, it gets the one of
     /// `services` if that is free.
     pub(super) fn open(path: &Path, services: Option<Ipv4Addr>) -> Result<Self, StartError> {
-        let data_dir = DataDir::open(path)?;
+        let dir = DataDir::open(path)?;
         // Checked before anything in the directory changes.
         #[cfg(feature = "raft")]
         crate::replication::check_format(path)?;
-        Self::with_addresses(data_dir, services)
+        Self::with_addresses(dir, services)
     }
 
     /// Locks a data directory as [`DataDirLease::open`] does, whatever version wrote it.
@@ -27,10 +27,10 @@ impl DataDirLease {
         Self::with_addresses(DataDir::open(path)?, services)
     }
 
-    fn with_addresses(data_dir: DataDir, services: Option<Ipv4Addr>) -> Result<Self, StartError> {
+    fn with_addresses(dir: DataDir, services: Option<Ipv4Addr>) -> Result<Self, StartError> {
         if let Some(address) = services {
-            data_dir.prefer(address)?;
+            dir.prefer_block_of(address)?;
         }
-        Ok(DataDirLease { addresses: data_dir.addresses()?, data_dir })
+        Ok(DataDirLease { addresses: dir.addresses()?, dir })
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Kubeconfig {
     /// URL of this server.
     server: String,
     path: Option<PathBuf>,
-    says: Mutex<KubeconfigContent>,
+    content: Mutex<KubeconfigContent>,
 }
 
 /// The parts of the file that change.
@@ -32,39 +32,39 @@ struct KubeconfigContent {
 impl Kubeconfig {
     /// Issues a client certificate, and writes the kubeconfig to `path` if there is one.
     pub(super) fn new(authority: Arc<Authority>, server: String, path: Option<PathBuf>) -> Result<Self, PkiError> {
-        let says = Mutex::new(KubeconfigContent { admin: admin(&authority)?, others: Vec::new() });
-        let kubeconfig = Kubeconfig { authority, server, path, says };
-        kubeconfig.change(|_| {})?;
+        let content = Mutex::new(KubeconfigContent { admin: admin(&authority)?, others: Vec::new() });
+        let kubeconfig = Kubeconfig { authority, server, path, content };
+        kubeconfig.update(|_| {})?;
         Ok(kubeconfig)
     }
 
-    fn says(&self) -> KubeconfigContent {
-        self.says.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn content(&self) -> KubeconfigContent {
+        self.content.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the kubeconfig as YAML.
     pub(super) fn text(&self) -> String {
-        self.text_of(&self.says())
+        self.render(&self.content())
     }
 
-    fn text_of(&self, says: &KubeconfigContent) -> String {
-        self.authority.kubeconfig(&self.server, &says.others, &says.admin)
+    fn render(&self, content: &KubeconfigContent) -> String {
+        self.authority.kubeconfig(&self.server, &content.others, &content.admin)
     }
 
     /// Returns the client certificate of the administrator (PEM).
     pub(super) fn certificate(&self) -> String {
-        self.says().admin.certificate
+        self.content().admin.certificate
     }
 
     /// Applies a change, once the file has been written.
-    fn change(&self, change: impl FnOnce(&mut KubeconfigContent)) -> Result<(), PkiError> {
-        let mut says = self.says.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut new = says.clone();
+    fn update(&self, change: impl FnOnce(&mut KubeconfigContent)) -> Result<(), PkiError> {
+        let mut content = self.content.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut new = content.clone();
         change(&mut new);
         if let Some(path) = &self.path {
-            write_private(path, &self.text_of(&new))?;
+            write_private(path, &self.render(&new))?;
         }
-        *says = new;
+        *content = new;
         Ok(())
     }
 
@@ -72,21 +72,21 @@ impl Kubeconfig {
     pub(super) fn renew(&self) -> Result<String, PkiError> {
         let admin = admin(&self.authority)?;
         let certificate = admin.certificate.clone();
-        self.change(|says| says.admin = admin)?;
+        self.update(|content| content.admin = admin)?;
         Ok(certificate)
     }
 
     /// Rewrites the file whenever the set of servers changes.
-    pub(super) fn keep(self: Arc<Self>, core: &Core) -> Task {
+    pub(super) fn run(self: Arc<Self>, core: &Core) -> Task {
         let (consensus, clock) = (core.consensus.clone(), core.clock.clone());
         Box::pin(async move {
             loop {
-                let own = consensus.state().await.member;
+                let local_name = consensus.state().await.member;
                 let members = consensus.members().await.into_iter();
-                let others = members.filter(|other| other.name != own && !other.address.is_empty());
+                let others = members.filter(|other| other.name != local_name && !other.address.is_empty());
                 let others: Vec<Str> = others.map(|other| other.address).collect();
-                if others != self.says().others
-                    && let Err(error) = self.change(|says| says.others = others)
+                if others != self.content().others
+                    && let Err(error) = self.update(|content| content.others = others)
                 {
                     tracing::warn!(%error, "cannot update the servers in the kubeconfig");
                 }

@@ -4,45 +4,45 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 
-type End = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Cleanup = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Resources to release at shutdown, in this order, so that the next start finds the store free.
 #[derive(Default)]
-pub(super) struct Lease(Mutex<Vec<End>>);
+pub(super) struct StoreLease(Mutex<Vec<Cleanup>>);
 
-impl std::fmt::Debug for Lease {
+impl std::fmt::Debug for StoreLease {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Lease").finish_non_exhaustive()
     }
 }
 
-impl Lease {
+impl StoreLease {
     #[cfg(any(feature = "sqlite", feature = "postgres", feature = "raft"))]
-    pub(super) fn with(mut self, end: impl Future<Output = ()> + Send + 'static) -> Self {
-        self.ends().insert(0, Box::pin(end));
+    pub(super) fn with(mut self, cleanup: impl Future<Output = ()> + Send + 'static) -> Self {
+        self.cleanups().insert(0, Box::pin(cleanup));
         self
     }
 
-    fn ends(&mut self) -> &mut Vec<End> {
+    fn cleanups(&mut self) -> &mut Vec<Cleanup> {
         self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Releases the resources once all earlier writes are complete.
-    pub(super) async fn end(&mut self) {
-        for end in std::mem::take(self.ends()) {
-            end.await;
+    pub(super) async fn release(&mut self) {
+        for cleanup in std::mem::take(self.cleanups()) {
+            cleanup.await;
         }
     }
 }
 
-impl Drop for Lease {
+impl Drop for StoreLease {
     /// The host program may still hold a reference to the API of a dropped cluster.
     fn drop(&mut self) {
-        let ends = std::mem::take(self.ends());
-        if let (false, Ok(runtime)) = (ends.is_empty(), tokio::runtime::Handle::try_current()) {
+        let cleanups = std::mem::take(self.cleanups());
+        if let (false, Ok(runtime)) = (cleanups.is_empty(), tokio::runtime::Handle::try_current()) {
             runtime.spawn(async move {
-                for end in ends {
-                    end.await;
+                for cleanup in cleanups {
+                    cleanup.await;
                 }
             });
         }

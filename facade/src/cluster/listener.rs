@@ -18,7 +18,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The socket that serves the API and the other servers. Dropping it closes all connections.
 pub(super) struct ApiListener {
     pub(super) address: SocketAddr,
-    pub(super) doors: Arc<SniRouter<ApiService>>,
+    pub(super) router: Arc<SniRouter<ApiService>>,
     stop: watch::Sender<bool>,
     server: JoinHandle<()>,
 }
@@ -29,12 +29,12 @@ impl ApiListener {
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (stop, mut stopped) = watch::channel(false);
-        let doors = Arc::<SniRouter<ApiService>>::default();
-        let server = spawn(serve(listener, doors.clone(), async move {
+        let router = Arc::<SniRouter<ApiService>>::default();
+        let server = spawn(serve(listener, router.clone(), async move {
             // A closed channel means that the cluster was dropped.
             let _closed = stopped.wait_for(|stop| *stop).await;
         }));
-        Ok(ApiListener { address, doors, stop, server })
+        Ok(ApiListener { address, router, stop, server })
     }
 
     /// Stops accepting connections, and waits up to [`SHUTDOWN_TIMEOUT`] for open requests.

@@ -1,7 +1,7 @@
 //! A store that can be replaced while it is in use. Writes wait during the replacement, and watches
 //! resume in the new store at the same revision.
 
-use super::lease::Lease;
+use super::lease::StoreLease;
 use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
 use std::future::Future;
@@ -19,50 +19,50 @@ pub(super) struct ReplaceableStore(Arc<Inner>);
 pub(super) type MeteredStore = (Arc<dyn Store>, Option<Arc<dyn Meter>>);
 
 struct Inner {
-    now: RwLock<MeteredStore>,
+    current: RwLock<MeteredStore>,
     /// Read-locked by each write, write-locked by a replacement.
     gate: tokio::sync::RwLock<()>,
     /// Resources of the store that replaced the first one.
-    lease: Mutex<Option<Lease>>,
+    lease: Mutex<Option<StoreLease>>,
 }
 
 impl ReplaceableStore {
     pub(super) fn new(first: MeteredStore) -> Self {
-        let (now, gate, lease) = (RwLock::new(first), tokio::sync::RwLock::default(), Mutex::default());
-        ReplaceableStore(Arc::new(Inner { now, gate, lease }))
+        let (current, gate, lease) = (RwLock::new(first), tokio::sync::RwLock::default(), Mutex::default());
+        ReplaceableStore(Arc::new(Inner { current, gate, lease }))
     }
 
-    fn now(&self) -> Arc<dyn Store> {
-        self.0.now.read().0.clone()
+    fn current(&self) -> Arc<dyn Store> {
+        self.0.current.read().0.clone()
     }
 
     /// Replaces the store with the one that `next` opens. Writes wait until it is open.
     ///
     /// # Errors
     /// Those of `next`. The old store stays in use then.
-    pub(super) async fn follow<E>(
+    pub(super) async fn replace<E>(
         &self,
-        next: impl Future<Output = Result<(MeteredStore, Lease), E>> + Send,
+        next: impl Future<Output = Result<(MeteredStore, StoreLease), E>> + Send,
     ) -> Result<(), E> {
-        let _alone = self.0.gate.write().await;
+        let _exclusive = self.0.gate.write().await;
         let (store, lease) = next.await?;
         *self.0.lease.lock() = Some(lease);
-        *self.0.now.write() = store;
+        *self.0.current.write() = store;
         Ok(())
     }
 
     /// Releases the resources of the replacement.
-    pub(super) async fn end(&self) {
+    pub(super) async fn release(&self) {
         let lease = self.0.lease.lock().take();
         if let Some(mut lease) = lease {
-            lease.end().await;
+            lease.release().await;
         }
     }
 }
 
 impl Meter for ReplaceableStore {
     fn read(&self, page: &mut dyn Page) {
-        let meter = self.0.now.read().1.clone();
+        let meter = self.0.current.read().1.clone();
         if let Some(meter) = meter {
             meter.read(page);
         }
@@ -72,54 +72,54 @@ impl Meter for ReplaceableStore {
 #[async_trait]
 impl Store for ReplaceableStore {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
-        let _open = self.0.gate.read().await;
-        self.now().commit(txns).await
+        let _shared = self.0.gate.read().await;
+        self.current().commit(txns).await
     }
 
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError> {
-        self.now().get(key, at).await
+        self.current().get(key, at).await
     }
 
     async fn list(&self, query: ListQuery) -> Result<ListPage, StoreError> {
-        self.now().list(query).await
+        self.current().list(query).await
     }
 
     async fn watch(&self, scope: Scope, after: Revision) -> Result<Box<dyn WatchStream>, StoreError> {
-        let store = self.now();
+        let store = self.current();
         let changes = store.watch(scope.clone(), after).await?;
-        Ok(Box::new(Watch { succession: self.clone(), scope, store, changes }))
+        Ok(Box::new(Watch { replaceable: self.clone(), scope, store, changes }))
     }
 
     async fn fresh(&self) -> Result<bool, StoreError> {
-        self.now().fresh().await
+        self.current().fresh().await
     }
 
     async fn head(&self) -> Result<Head, StoreError> {
-        self.now().head().await
+        self.current().head().await
     }
 
     async fn compact(&self, before: Revision) -> Result<Revision, StoreError> {
-        let _open = self.0.gate.read().await;
-        self.now().compact(before).await
+        let _shared = self.0.gate.read().await;
+        self.current().compact(before).await
     }
 
     async fn revision_at(&self, time: Time) -> Result<Revision, StoreError> {
-        self.now().revision_at(time).await
+        self.current().revision_at(time).await
     }
 
     async fn time_of(&self, revision: Revision) -> Result<Time, StoreError> {
-        self.now().time_of(revision).await
+        self.current().time_of(revision).await
     }
 
     async fn set_term(&self, term: u64) -> Result<(), StoreError> {
-        let _open = self.0.gate.read().await;
-        self.now().set_term(term).await
+        let _shared = self.0.gate.read().await;
+        self.current().set_term(term).await
     }
 }
 
 /// A watch that resumes in the new store when the old one closes it.
 struct Watch {
-    succession: ReplaceableStore,
+    replaceable: ReplaceableStore,
     scope: Scope,
     store: Arc<dyn Store>,
     changes: Box<dyn WatchStream>,
@@ -130,7 +130,7 @@ impl WatchStream for Watch {
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
         loop {
             let next = self.changes.next().await;
-            let store = self.succession.now();
+            let store = self.replaceable.current();
             if next.is_ok() || Arc::ptr_eq(&store, &self.store) {
                 return next;
             }
@@ -162,15 +162,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn writers_wait_and_watchers_go_on() {
+    async fn writes_wait_and_watches_resume() {
         let first = Replica::default();
-        let succession = ReplaceableStore::new((Arc::new(first.view().clone()), None));
-        put(&succession, "a").await;
-        let mut watch = succession.watch(Scope::default(), Revision(0)).await.expect("retained");
+        let replaceable = ReplaceableStore::new((Arc::new(first.view().clone()), None));
+        put(&replaceable, "a").await;
+        let mut watch = replaceable.watch(Scope::default(), Revision(0)).await.expect("retained");
         assert_eq!(watch.next().await.expect("open").len(), 1);
 
-        let failed: Result<(), &str> = succession.follow(async { Err("there is no space") }).await;
-        assert_eq!((failed, put(&succession, "b").await), (Err("there is no space"), Revision(2)));
+        let failed: Result<(), &str> = replaceable.replace(async { Err("there is no space") }).await;
+        assert_eq!((failed, put(&replaceable, "b").await), (Err("there is no space"), Revision(2)));
 
         let followed = AtomicBool::new(false);
         let next = async {
@@ -178,14 +178,14 @@ mod tests {
             let beginning: InitialState = first.view().initial_state();
             followed.store(true, Ordering::Relaxed);
             let store: Arc<dyn Store> = Arc::new(Replica::from(beginning).view().clone());
-            Ok::<_, StoreError>(((store, None), Lease::default()))
+            Ok::<_, StoreError>(((store, None), StoreLease::default()))
         };
         let write = async {
-            let revision = put(&succession, "c").await;
+            let revision = put(&replaceable, "c").await;
             assert!(followed.load(Ordering::Relaxed), "it has waited");
             revision
         };
-        let (done, revision) = tokio::join!(biased; succession.follow(next), write);
+        let (done, revision) = tokio::join!(biased; replaceable.replace(next), write);
         done.expect("it has everything");
         first.view().close();
         assert_eq!(revision, Revision(3));

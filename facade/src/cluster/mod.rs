@@ -2,11 +2,12 @@
 //! them in order.
 
 mod access;
+mod addresses;
 mod backup;
 mod builder;
 pub(crate) mod core;
 mod data_dir_lease;
-mod door;
+mod endpoint;
 mod error;
 mod host_ports;
 mod kubeconfig;
@@ -16,14 +17,13 @@ mod listener;
 mod migration;
 mod nodes;
 mod old_state;
-mod place;
-mod reach;
 mod restore;
 #[cfg(any(feature = "postgres", feature = "raft"))]
 mod shared_config;
 mod simulated;
 mod start;
 mod storage;
+mod storage_kind;
 mod store_files;
 
 pub use builder::ClusterBuilder;
@@ -31,8 +31,8 @@ pub(crate) use core::{Core, CorePorts};
 use data_dir_lease::DataDirLease;
 pub use error::StartError;
 use listener::ApiListener;
-pub use place::{InvalidStorage, Storage};
 pub use restore::Restored;
+pub use storage_kind::{InvalidStorage, Storage};
 
 use crate::Handle;
 use crate::functions::{Functions, Registry};
@@ -68,7 +68,7 @@ pub struct Cluster {
     handle: Handle,
     api: Arc<Api>,
     consensus: Arc<dyn Consensus>,
-    keeper: Arc<dyn ClusterAdmin>,
+    admin: Arc<dyn ClusterAdmin>,
     membership: Option<Arc<dyn Membership>>,
     service: ApiService,
     functions: Functions,
@@ -76,20 +76,20 @@ pub struct Cluster {
     /// Names of the nodes of this process, without simulated ones.
     names: Vec<Str>,
     /// The provisioned nodes.
-    kept: ProvisionedNodes,
+    provisioned: ProvisionedNodes,
     stop_nodes: watch::Sender<Stop>,
     loops: Vec<JoinHandle<()>>,
-    path: Option<DataPath>,
-    door: Option<ApiEndpoint>,
+    data_path: Option<DataPath>,
+    endpoint: Option<ApiEndpoint>,
     authority: Option<Arc<Authority>>,
     // Released last.
-    storage: lease::Lease,
-    home: Option<DataDirLease>,
+    storage: lease::StoreLease,
+    data_dir: Option<DataDirLease>,
 }
 
 /// The endpoint of a cluster's API.
 struct ApiEndpoint {
-    front: ApiListener,
+    listener: ApiListener,
     /// IP address by which other hosts reach this one.
     host: IpAddr,
     kubeconfig: String,
@@ -128,7 +128,7 @@ impl Cluster {
 
     /// Returns the listen address of the API, if it listens.
     pub fn address(&self) -> Option<SocketAddr> {
-        self.door.as_ref().map(|door| door.front.address)
+        self.endpoint.as_ref().map(|endpoint| endpoint.listener.address)
     }
 
     /// Returns the IP addresses by which clients reach another socket of this process, the one for
@@ -137,8 +137,8 @@ impl Cluster {
         if !socket.ip().is_unspecified() {
             return vec![socket.ip()];
         }
-        let named = self.door.as_ref().map(|door| door.host).filter(|host| !host.is_loopback());
-        let mut all = vec![named.unwrap_or_else(|| reach::host_address(socket))];
+        let advertised = self.endpoint.as_ref().map(|endpoint| endpoint.host).filter(|host| !host.is_loopback());
+        let mut all = vec![advertised.unwrap_or_else(|| addresses::host_address(socket))];
         all.extend(crate::nodes::machine::addresses());
         all.push(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
         all
@@ -146,8 +146,8 @@ impl Cluster {
 
     /// Returns the URL of the API for other hosts, `https://HOST:PORT`, if it listens.
     pub fn url(&self) -> Option<String> {
-        let door = self.door.as_ref()?;
-        Some(reach::outward_url(door.front.address, door.host))
+        let endpoint = self.endpoint.as_ref()?;
+        Some(addresses::advertised_url(endpoint.listener.address, endpoint.host))
     }
 
     /// Returns the kubeconfig of an administrator as YAML, if the API listens.
@@ -155,18 +155,18 @@ impl Cluster {
     /// It holds a private key: treat it as a secret. Its certificate is valid for one year from the
     /// start of the cluster. The one in the file ([`Cluster::kubeconfig_path`]) is renewed.
     pub fn kubeconfig(&self) -> Option<&str> {
-        self.door.as_ref().map(|door| door.kubeconfig.as_str())
+        self.endpoint.as_ref().map(|endpoint| endpoint.kubeconfig.as_str())
     }
 
     /// Returns the path of the kubeconfig file, if there is one. Only the owner of the data
     /// directory can read it.
     pub fn kubeconfig_path(&self) -> Option<&Path> {
-        self.door.as_ref()?.kubeconfig_path.as_deref()
+        self.endpoint.as_ref()?.kubeconfig_path.as_deref()
     }
 
     /// Returns the data directory, if the cluster has one.
     pub fn data_dir(&self) -> Option<&Path> {
-        self.home.as_ref().map(|home| home.data_dir.path())
+        self.data_dir.as_ref().map(|data_dir| data_dir.dir.path())
     }
 
     /// Returns the HTTP API as a service without a socket. Mount it in a router of this process,
@@ -249,7 +249,7 @@ impl Cluster {
 
     /// Returns the port for backup, migration and key rotation. It works while the cluster runs.
     pub fn keeper(&self) -> &Arc<dyn ClusterAdmin> {
-        &self.keeper
+        &self.admin
     }
 
     pub(crate) fn node_names(&self) -> &[Str] {
@@ -280,24 +280,24 @@ impl Cluster {
     /// everything else ends at once.
     pub async fn stop(mut self) {
         self.stop_nodes.send_replace(Stop::StopPods);
-        self.end_provisioned_nodes().await;
-        self.end().await;
+        self.stop_all_nodes().await;
+        self.shutdown().await;
     }
 
-    /// Shuts down as [`Cluster::stop`] does, until `hurry` completes: then kills all remaining pods
+    /// Shuts down as [`Cluster::stop`] does, until `force` completes: then kills all remaining pods
     /// and ends the rest at once.
-    pub async fn stop_or_kill(mut self, hurry: impl Future<Output = ()>) {
+    pub async fn stop_or_kill(mut self, force: impl Future<Output = ()>) {
         self.stop_nodes.send_replace(Stop::StopPods);
-        let hurried = tokio::select! {
+        let forced = tokio::select! {
             biased;
-            () = self.end_provisioned_nodes() => false,
-            () = hurry => true,
+            () = self.stop_all_nodes() => false,
+            () = force => true,
         };
-        if !hurried {
-            return self.end().await;
+        if !forced {
+            return self.shutdown().await;
         }
         self.stop_nodes.send_replace(Stop::KillPods);
-        if tokio::time::timeout(KILL_TIMEOUT, self.end_provisioned_nodes()).await.is_err() {
+        if tokio::time::timeout(KILL_TIMEOUT, self.stop_all_nodes()).await.is_err() {
             tracing::warn!("some pods did not end; the next start adopts them");
         }
     }
@@ -306,9 +306,9 @@ impl Cluster {
     /// start adopts them.
     pub async fn leave(mut self) {
         self.stop_nodes.send_replace(Stop::LeavePods);
-        self.kept.abandon().await;
+        self.provisioned.leave_pods().await;
         wait_for_nodes(&mut self.nodes).await;
-        self.end().await;
+        self.shutdown().await;
     }
 
     /// Drops the cluster as a crash would, and waits until its store is free.
@@ -316,16 +316,16 @@ impl Cluster {
     pub(crate) async fn crash(mut self) {
         let mut storage = std::mem::take(&mut self.storage);
         drop(self);
-        storage.end().await;
+        storage.release().await;
     }
 
     /// Stops the provisioned nodes and waits for them. Cancel safe. A second call makes them kill
     /// their pods.
-    async fn end_provisioned_nodes(&mut self) {
-        tokio::join!(wait_for_nodes(&mut self.nodes), self.kept.stop());
+    async fn stop_all_nodes(&mut self) {
+        tokio::join!(wait_for_nodes(&mut self.nodes), self.provisioned.stop());
     }
 
-    async fn end(&mut self) {
+    async fn shutdown(&mut self) {
         if let Some(group) = &self.membership {
             // Before the shutdown, while the others still reach this server: they need its vote.
             group.resign().await;
@@ -334,13 +334,13 @@ impl Cluster {
             task.abort();
         }
         self.service.stop();
-        if let Some(door) = &mut self.door {
-            door.front.close().await;
+        if let Some(endpoint) = &mut self.endpoint {
+            endpoint.listener.close().await;
         }
-        if let Some(path) = &self.path {
-            path.shutdown().await;
+        if let Some(data_path) = &self.data_path {
+            data_path.shutdown().await;
         }
-        self.storage.end().await;
+        self.storage.release().await;
     }
 }
 

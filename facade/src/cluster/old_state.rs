@@ -1,14 +1,14 @@
 //! Moves the files of a store aside while a restore replaces them.
 //!
-//! A note beside the store records the phase. While it exists no server starts, and the next restore
+//! A marker file records the phase. While it exists no server starts, and the next restore
 //! continues from there:
 //!
 //! 1. `moving`: the files here are the old state; some may be aside already.
 //! 2. `loading`: the old state is aside; the files here are an incomplete new state.
 //!
-//! The note is removed when the new state is complete.
+//! The marker is removed when the new state is complete.
 
-use super::store_files::{FILE, JOURNAL};
+use super::store_files::{JOURNAL, SQLITE_FILE};
 use super::{ClusterBuilder, StartError, Storage};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 use steersman_domain::Time;
 use steersman_store::write_whole;
 
-/// File name of the note.
-const NOTE: &str = "restore.unfinished";
+/// File name of the marker.
+const MARKER: &str = "restore.unfinished";
 /// Name prefix of directories with old states, followed by the time.
-const FORMER: &str = "before-restore-";
+const OLD_STATE_PREFIX: &str = "before-restore-";
 
 /// Phase of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,50 +31,52 @@ enum Phase {
 /// Files of a store that a restore replaces.
 #[derive(Debug)]
 pub(super) struct OldState {
-    folder: PathBuf,
+    dir: PathBuf,
     files: Vec<String>,
     former: PathBuf,
 }
 
 /// Returns the directory of a store and its possible file names; `None` if it has no files.
 fn files(options: &ClusterBuilder) -> Option<(PathBuf, Vec<String>)> {
-    let database = |name: &str| ["", "-wal", "-shm", ".moved"].map(|end| format!("{name}{end}"));
+    let database = |name: &str| ["", "-wal", "-shm", ".moved"].map(|suffix| format!("{name}{suffix}"));
     match (&options.storage, &options.data_dir) {
         #[cfg(feature = "sqlite")]
         (Storage::Sqlite(path), _) => {
             let name = path.file_name()?.to_string_lossy();
-            let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-            Some((folder.to_owned(), database(&name).into()))
+            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            Some((dir.to_owned(), database(&name).into()))
         }
         #[cfg(feature = "postgres")]
         (Storage::Postgres(_), _) => None,
         (Storage::Memory, _) | (_, None) => None,
         // `peers` has the CA of the servers. With a new one, servers that still have the old state
         // cannot replicate it to the restored server.
-        (_, Some(folder)) => {
+        (_, Some(dir)) => {
             let group = ["raft", "raft.new", "raft.moved", "member.json", "peers", JOURNAL].map(str::to_owned);
-            Some((folder.clone(), group.into_iter().chain(database(FILE)).collect()))
+            Some((dir.clone(), group.into_iter().chain(database(SQLITE_FILE)).collect()))
         }
     }
 }
 
-fn note(folder: &Path) -> io::Result<Option<(Phase, PathBuf)>> {
-    let text = match fs::read_to_string(folder.join(NOTE)) {
+fn read_marker(dir: &Path) -> io::Result<Option<(Phase, PathBuf)>> {
+    let text = match fs::read_to_string(dir.join(MARKER)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         text => text?,
     };
     match text.trim_end().split_once(' ') {
-        Some(("moving", former)) if former.starts_with(FORMER) => Ok(Some((Phase::Moving, folder.join(former)))),
-        Some(("loading", former)) if former.starts_with(FORMER) => Ok(Some((Phase::Loading, folder.join(former)))),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("{NOTE} has no valid content"))),
+        Some(("moving", former)) if former.starts_with(OLD_STATE_PREFIX) => Ok(Some((Phase::Moving, dir.join(former)))),
+        Some(("loading", former)) if former.starts_with(OLD_STATE_PREFIX) => {
+            Ok(Some((Phase::Loading, dir.join(former))))
+        }
+        _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("{MARKER} has no valid content"))),
     }
 }
 
 /// Returns an unused directory name for an old state.
-fn free_name(folder: &Path, now: Time) -> PathBuf {
-    let name = format!("{FORMER}{}", now.to_string().replace(['-', ':'], ""));
+fn free_name(dir: &Path, now: Time) -> PathBuf {
+    let name = format!("{OLD_STATE_PREFIX}{}", now.to_string().replace(['-', ':'], ""));
     let names = std::iter::once(name.clone()).chain((2..).map(|number: u32| format!("{name}-{number}")));
-    let mut free = names.map(|name| folder.join(name)).skip_while(|path| path.exists());
+    let mut free = names.map(|name| dir.join(name)).skip_while(|path| path.exists());
     free.next().expect("the range is unbounded")
 }
 
@@ -88,12 +90,12 @@ fn remove(path: &Path) -> io::Result<()> {
 
 impl OldState {
     /// Returns an error if a restore was interrupted.
-    pub(super) fn must_be_finished(options: &ClusterBuilder) -> Result<(), StartError> {
-        let Some((folder, _)) = files(options).filter(|_| options.store.is_none()) else { return Ok(()) };
-        match note(&folder) {
+    pub(super) fn ensure_finished(options: &ClusterBuilder) -> Result<(), StartError> {
+        let Some((dir, _)) = files(options).filter(|_| options.store.is_none()) else { return Ok(()) };
+        match read_marker(&dir) {
             Ok(None) => Ok(()),
-            Ok(Some((_, former))) => Err(StartError::Unfinished { folder, former }),
-            Err(source) => Err(StartError::Aside { folder, source }),
+            Ok(Some((_, former))) => Err(StartError::Unfinished { folder: dir, former }),
+            Err(source) => Err(StartError::Aside { folder: dir, source }),
         }
     }
 
@@ -101,76 +103,76 @@ impl OldState {
     /// exclusive access to the store.
     ///
     /// # Errors
-    /// When a file cannot be moved. Then all files are moved back, or the note stays.
-    pub(super) fn take(options: &ClusterBuilder, now: Time) -> Result<Option<Self>, StartError> {
-        let Some((folder, files)) = files(options) else { return Ok(None) };
-        let taken = Self::take_from(&folder, files, now);
-        taken.map(Some).map_err(|source| StartError::Aside { folder, source })
+    /// When a file cannot be moved. Then all files are moved back, or the marker stays.
+    pub(super) fn move_aside(options: &ClusterBuilder, now: Time) -> Result<Option<Self>, StartError> {
+        let Some((dir, files)) = files(options) else { return Ok(None) };
+        let moved = Self::move_aside_in(&dir, files, now);
+        moved.map(Some).map_err(|source| StartError::Aside { folder: dir, source })
     }
 
-    fn take_from(folder: &Path, files: Vec<String>, now: Time) -> io::Result<Self> {
-        let (phase, former) = note(folder)?.unwrap_or_else(|| (Phase::Moving, free_name(folder, now)));
-        let aside = OldState { folder: folder.to_owned(), files, former };
+    fn move_aside_in(dir: &Path, files: Vec<String>, now: Time) -> io::Result<Self> {
+        let (phase, former) = read_marker(dir)?.unwrap_or_else(|| (Phase::Moving, free_name(dir, now)));
+        let old = OldState { dir: dir.to_owned(), files, former };
         match phase {
-            Phase::Loading => aside.discard()?,
+            Phase::Loading => old.discard()?,
             Phase::Moving => {
-                aside.note(Phase::Moving)?;
-                fs::create_dir_all(&aside.former)?;
-                if let Err(error) = aside.shift(&aside.folder, &aside.former) {
-                    aside.give_back()?;
+                old.write_marker(Phase::Moving)?;
+                fs::create_dir_all(&old.former)?;
+                if let Err(error) = old.move_files(&old.dir, &old.former) {
+                    old.move_back()?;
                     return Err(error);
                 }
-                aside.note(Phase::Loading)?;
+                old.write_marker(Phase::Loading)?;
             }
         }
-        Ok(aside)
+        Ok(old)
     }
 
-    fn note(&self, phase: Phase) -> io::Result<()> {
+    fn write_marker(&self, phase: Phase) -> io::Result<()> {
         let phase = if phase == Phase::Loading { "loading" } else { "moving" };
         let former = self.former.file_name().unwrap_or_default().to_string_lossy();
-        write_whole(&self.folder.join(NOTE), |file| writeln!(file, "{phase} {former}"))
+        write_whole(&self.dir.join(MARKER), |file| writeln!(file, "{phase} {former}"))
     }
 
     /// Moves the existing files from one directory to the other and syncs both.
-    fn shift(&self, from: &Path, to: &Path) -> io::Result<()> {
+    fn move_files(&self, from: &Path, to: &Path) -> io::Result<()> {
         for name in &self.files {
             if fs::symlink_metadata(from.join(name)).is_ok() {
                 fs::rename(from.join(name), to.join(name))?;
             }
         }
-        [to, from].into_iter().try_for_each(|folder| File::open(folder)?.sync_all())
+        [to, from].into_iter().try_for_each(|dir| File::open(dir)?.sync_all())
     }
 
     /// Removes an incomplete new state.
     fn discard(&self) -> io::Result<()> {
-        self.files.iter().try_for_each(|name| remove(&self.folder.join(name)))
+        self.files.iter().try_for_each(|name| remove(&self.dir.join(name)))
     }
 
-    fn give_back(&self) -> io::Result<()> {
-        self.shift(&self.former, &self.folder)?;
+    fn move_back(&self) -> io::Result<()> {
+        self.move_files(&self.former, &self.dir)?;
         fs::remove_dir(&self.former)?;
-        remove(&self.folder.join(NOTE))
+        remove(&self.dir.join(MARKER))
     }
 
     /// Moves the old state back after a failed restore.
     ///
     /// # Errors
-    /// When a file cannot be moved. The note stays then.
+    /// When a file cannot be moved. The marker stays then.
     pub(super) fn undo(self) -> Result<(), StartError> {
-        let undone = self.discard().and_then(|()| self.note(Phase::Moving)).and_then(|()| self.give_back());
-        undone.map_err(|source| StartError::Aside { folder: self.folder, source })
+        let undone = self.discard().and_then(|()| self.write_marker(Phase::Moving)).and_then(|()| self.move_back());
+        undone.map_err(|source| StartError::Aside { folder: self.dir, source })
     }
 
     /// Completes the restore. Returns the directory with the old state, if there was one.
     ///
     /// # Errors
-    /// When the note cannot be removed.
+    /// When the marker cannot be removed.
     pub(super) fn finish(self) -> Result<Option<PathBuf>, StartError> {
         // Succeeds only for an empty directory.
         let is_empty = fs::remove_dir(&self.former).is_ok();
-        let finished = remove(&self.folder.join(NOTE)).and_then(|()| File::open(&self.folder)?.sync_all());
-        finished.map_err(|source| StartError::Aside { folder: self.folder, source })?;
+        let finished = remove(&self.dir.join(MARKER)).and_then(|()| File::open(&self.dir)?.sync_all());
+        finished.map_err(|source| StartError::Aside { folder: self.dir, source })?;
         Ok((!is_empty).then_some(self.former))
     }
 }
@@ -181,17 +183,17 @@ mod tests {
 
     const NOW: Time = Time::from_secs(1_700_000_000);
 
-    fn take(folder: &Path) -> io::Result<OldState> {
-        OldState::take_from(folder, ["a", "b", "c"].map(str::to_owned).into(), NOW)
+    fn take(dir: &Path) -> io::Result<OldState> {
+        OldState::move_aside_in(dir, ["a", "b", "c"].map(str::to_owned).into(), NOW)
     }
 
-    fn put(folder: &Path, names: &[&str], text: &str) {
-        names.iter().for_each(|name| fs::write(folder.join(name), text).expect("written"));
+    fn put(dir: &Path, names: &[&str], text: &str) {
+        names.iter().for_each(|name| fs::write(dir.join(name), text).expect("written"));
     }
 
     /// Returns names and contents of the files in a directory.
-    fn files_in(folder: &Path) -> Vec<(String, String)> {
-        let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("legible").path());
+    fn files_in(dir: &Path) -> Vec<(String, String)> {
+        let entries = fs::read_dir(dir).expect("a folder").map(|entry| entry.expect("legible").path());
         let files = entries.filter(|path| path.is_file());
         let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let mut all: Vec<_> = files.map(|path| (name(&path), fs::read_to_string(&path).expect("text"))).collect();
@@ -207,9 +209,9 @@ mod tests {
     fn the_former_state_is_kept_and_other_files_stay() {
         let home = tempfile::tempdir().expect("a folder");
         put(home.path(), &["a", "b", "other"], "old");
-        let aside = take(home.path()).expect("moved");
+        let old = take(home.path()).expect("moved");
         put(home.path(), &["a", "c"], "new");
-        let former = aside.finish().expect("done").expect("there was one");
+        let former = old.finish().expect("done").expect("there was one");
         assert!(former.ends_with("before-restore-20231114T221320Z"));
         assert_eq!(files_in(&former), pairs(&["a", "b"], "old"));
         assert_eq!(files_in(home.path()), [pairs(&["a", "c"], "new"), pairs(&["other"], "old")].concat());
@@ -224,21 +226,21 @@ mod tests {
     fn a_restore_that_fails_has_changed_nothing() {
         let home = tempfile::tempdir().expect("a folder");
         put(home.path(), &["a", "b"], "old");
-        let aside = take(home.path()).expect("moved");
+        let old = take(home.path()).expect("moved");
         put(home.path(), &["a", "c"], "half");
-        aside.undo().expect("given back");
+        old.undo().expect("given back");
         assert_eq!(files_in(home.path()), pairs(&["a", "b"], "old"));
         assert_eq!(fs::read_dir(home.path()).expect("a folder").count(), 2, "the folder aside is gone");
     }
 
     /// Simulates a crash after each step.
     #[test]
-    fn a_restore_goes_on_after_a_crash_at_any_step() {
-        let former = format!("{FORMER}20231114T221320Z");
+    fn a_restore_resumes_after_a_crash_at_any_step() {
+        let former = format!("{OLD_STATE_PREFIX}20231114T221320Z");
         let crashes: [&dyn Fn(&Path); 4] = [
-            // The note was written, and one file was moved.
+            // The marker was written, and one file was moved.
             &|home| {
-                put(home, &[NOTE], &format!("moving {former}\n"));
+                put(home, &[MARKER], &format!("moving {former}\n"));
                 fs::create_dir(home.join(&former)).expect("made");
                 fs::rename(home.join("a"), home.join(&former).join("a")).expect("moved");
             },
@@ -251,8 +253,8 @@ mod tests {
             },
             // A failed restore was giving the former state back.
             &|home| {
-                let aside = take(home).expect("moved");
-                aside.note(Phase::Moving).expect("written");
+                let old = take(home).expect("moved");
+                old.write_marker(Phase::Moving).expect("written");
                 fs::rename(home.join(&former).join("b"), home.join("b")).expect("moved");
             },
         ];
@@ -261,14 +263,14 @@ mod tests {
             put(home.path(), &["a", "b"], "old");
             crash(home.path());
             let options = ClusterBuilder::new().data_dir(home.path());
-            let refused = OldState::must_be_finished(&options).expect_err("no server starts").to_string();
+            let refused = OldState::ensure_finished(&options).expect_err("no server starts").to_string();
             assert!(refused.contains("run `steer backup restore` again") && refused.contains(&former), "{refused}");
-            let aside = take(home.path()).expect("it goes on");
-            assert_eq!(files_in(home.path()).len(), 1, "the note alone");
+            let old = take(home.path()).expect("it goes on");
+            assert_eq!(files_in(home.path()).len(), 1, "the marker alone");
             put(home.path(), &["a"], "new");
-            let kept = aside.finish().expect("done").expect("there was a state");
+            let kept = old.finish().expect("done").expect("there was a state");
             assert_eq!((files_in(&kept), files_in(home.path())), (pairs(&["a", "b"], "old"), pairs(&["a"], "new")));
-            OldState::must_be_finished(&options).expect("a server can start");
+            OldState::ensure_finished(&options).expect("a server can start");
         }
     }
 }

@@ -31,39 +31,40 @@ impl ClusterBuilder {
         let keys = storage::keys(&self).ok_or(StartError::NoPlace)??;
         #[cfg(any(feature = "postgres", feature = "raft"))]
         let state = &super::shared_config::without_shared_config(state);
-        let beginning = state.beginning(&keys)?;
+        let initial = state.beginning(&keys)?;
         if self.store.is_some() || matches!(self.storage, Storage::Memory) {
             return Err(StartError::NoPlace);
         }
         let services = service_address(state, &keys);
-        let home = self.data_dir.as_deref().map(|path| DataDirLease::open_any_version(path, services)).transpose()?;
+        let data_dir =
+            self.data_dir.as_deref().map(|path| DataDirLease::open_any_version(path, services)).transpose()?;
         #[cfg(feature = "postgres")]
         if let Storage::Postgres(url) = &self.storage {
-            let aside = format!("steersman_before_{}", now.to_string().replace(['-', ':'], "").to_lowercase());
-            let former = steersman_store::SqlStore::replace_postgres(url, (keys, &beginning), &aside).await?;
-            return Ok(Restored { former: former.then(|| format!("schema {aside}")), others: Vec::new() });
+            let old = format!("steersman_before_{}", now.to_string().replace(['-', ':'], "").to_lowercase());
+            let former = steersman_store::SqlStore::replace_postgres(url, (keys, &initial), &old).await?;
+            return Ok(Restored { former: former.then(|| format!("schema {old}")), others: Vec::new() });
         }
         #[cfg(feature = "sqlite")]
         if let Storage::Sqlite(path) = &self.storage {
             steersman_store::SqlStore::sqlite_is_free(path).await?;
         }
-        let others = self.others(&keys).await;
-        let Some(aside) = OldState::take(&self, now)? else { return Err(StartError::NoPlace) };
-        if let Err(error) = self.begin_with(home.as_ref(), beginning).await {
-            aside.undo()?;
+        let others = self.other_servers(&keys).await;
+        let Some(old) = OldState::move_aside(&self, now)? else { return Err(StartError::NoPlace) };
+        if let Err(error) = self.initialize(data_dir.as_ref(), initial).await {
+            old.undo()?;
             return Err(error);
         }
-        let former = aside.finish()?.map(|folder| folder.display().to_string());
+        let former = old.finish()?.map(|dir| dir.display().to_string());
         Ok(Restored { former, others })
     }
 
-    async fn begin_with(&self, home: Option<&DataDirLease>, beginning: InitialState) -> Result<(), StartError> {
-        storage::open_alone(self, home, Some(beginning)).await?.lease.end().await;
+    async fn initialize(&self, data_dir: Option<&DataDirLease>, initial: InitialState) -> Result<(), StartError> {
+        storage::open_local(self, data_dir, Some(initial)).await?.lease.release().await;
         Ok(())
     }
 
-    /// Returns the names of the other servers that replicate the store, as far as its files tell.
-    async fn others(&self, keys: &KeyRing) -> Vec<String> {
+    /// Returns the names of the other servers that replicate the store, according to its files.
+    async fn other_servers(&self, keys: &KeyRing) -> Vec<String> {
         #[cfg(feature = "raft")]
         if let Some(path) =
             self.data_dir.as_deref().filter(|path| storage::is_replicated(self) && replication::has_files(path))

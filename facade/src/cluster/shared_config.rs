@@ -25,42 +25,43 @@ const AUTHORITY: &str = "ca.crt";
 /// When this server has a different certificate authority.
 pub(super) async fn load_or_create(
     (store, clock, entropy): (&dyn Store, &dyn Clock, &dyn Entropy),
-    (home, authority): (&DataDirLease, &Authority),
-    (own, is_alone): (ServiceCidr, bool),
+    (data_dir, authority): (&DataDirLease, &Authority),
+    (cidr, is_single): (ServiceCidr, bool),
 ) -> Result<ServiceCidr, StartError> {
     let key = key();
     store.fresh().await.map_err(ApiError::from)?;
-    let found = store.get(&key, None).await.map_err(ApiError::from)?;
-    let strange =
-        found.as_ref().is_some_and(|found| is_alone && fingerprint(&read(found, AUTHORITY)) != authority.fingerprint());
-    if found.is_none() || strange {
-        let mut map = found
+    let stored = store.get(&key, None).await.map_err(ApiError::from)?;
+    let is_foreign = stored
+        .as_ref()
+        .is_some_and(|stored| is_single && fingerprint(&read(stored, AUTHORITY)) != authority.fingerprint());
+    if stored.is_none() || is_foreign {
+        let mut map = stored
             .as_ref()
-            .and_then(|found| found.typed::<ConfigMap>())
+            .and_then(|stored| stored.typed::<ConfigMap>())
             .map(|map| ConfigMap::clone(map))
             .unwrap_or_default();
-        if found.is_none() {
+        if stored.is_none() {
             (map.metadata.namespace, map.metadata.name) = (NAMESPACE.into(), NAME.into());
             (map.metadata.uid, map.metadata.creation_timestamp) = (entropy.uid(), Some(clock.now().truncated()));
         }
-        map.data = [(AUTHORITY, authority.certificate().into()), (CIDR, own.to_string().into())].into_iter().collect();
+        map.data = [(AUTHORITY, authority.certificate().into()), (CIDR, cidr.to_string().into())].into_iter().collect();
         let map = ConfigMap::into_object(Arc::new(map));
-        let write = match found {
+        let write = match stored {
             None => Txn::create(key.clone(), map, clock.now()),
-            Some(found) => Txn::replace(key.clone(), found.revision, map, clock.now()),
+            Some(stored) => Txn::replace(key.clone(), stored.revision, map, clock.now()),
         };
         match store.commit(vec![write]).await.map_err(ApiError::from)?.pop() {
-            Some(Ok(_)) => return Ok(own),
+            Some(Ok(_)) => return Ok(cidr),
             // Another server wrote them first.
             Some(Err(Rejected::Exists(_))) => {}
             other => return Err(ApiError::Unavailable(format!("unexpected response from the store: {other:?}")).into()),
         }
     }
-    let found = store.get(&key, None).await.map_err(ApiError::from)?.ok_or(ApiError::NotFound(key))?;
-    if fingerprint(&read(&found, AUTHORITY)) != authority.fingerprint() {
-        return Err(StartError::OtherAuthority(home.data_dir.path().to_owned()));
+    let stored = store.get(&key, None).await.map_err(ApiError::from)?.ok_or(ApiError::NotFound(key))?;
+    if fingerprint(&read(&stored, AUTHORITY)) != authority.fingerprint() {
+        return Err(StartError::OtherAuthority(data_dir.dir.path().to_owned()));
     }
-    Ok(ServiceCidr::parse(&read(&found, CIDR))?)
+    Ok(ServiceCidr::parse(&read(&stored, CIDR))?)
 }
 
 fn key() -> Key {
@@ -75,7 +76,7 @@ pub(super) fn without_shared_config(state: &StateFile) -> StateFile {
     state
 }
 
-fn read(found: &Stored, name: &str) -> String {
-    let map = found.typed::<ConfigMap>();
+fn read(stored: &Stored, name: &str) -> String {
+    let map = stored.typed::<ConfigMap>();
     map.and_then(|map| map.data.get(name)).map(ToString::to_string).unwrap_or_default()
 }

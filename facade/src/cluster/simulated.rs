@@ -26,10 +26,10 @@ impl ClusterBuilder {
             () if !matches!(self.storage, Storage::DataDir | Storage::Memory) => Some("a database"),
             () => None,
         };
-        let builder = Simulation::builder().seed(seed).default_runtime(&self.runtime_of_pods());
+        let builder = Simulation::builder().seed(seed).default_runtime(&self.pod_runtime());
         let builder = if self.declared.is_empty() {
-            let kept = self.provisioned.as_ref().map_or(0, |(nodes, _)| *nodes);
-            let nodes = if self.simulated_nodes > 0 { self.simulated_nodes } else { self.nodes + kept };
+            let provisioned = self.provisioned.as_ref().map_or(0, |(nodes, _)| *nodes);
+            let nodes = if self.simulated_nodes > 0 { self.simulated_nodes } else { self.nodes + provisioned };
             builder.nodes(nodes.into(), simulated_size())
         } else {
             self.declared.into_iter().fold(builder, SimulationBuilder::machine)

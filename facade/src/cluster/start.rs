@@ -2,13 +2,13 @@
 
 #[cfg(feature = "postgres")]
 use super::Storage;
-use super::access::Access;
+use super::access::EndpointPublisher;
+use super::addresses::{advertised_url, host_address};
 use super::backup::StoreAdmin;
 use super::core::{Core, CorePorts};
-use super::door::open;
+use super::endpoint::open;
 use super::kubeconfig::Kubeconfig;
 use super::nodes::{node_names, start_nodes};
-use super::reach::{host_address, outward_url};
 #[cfg(any(feature = "postgres", feature = "raft"))]
 use super::shared_config;
 #[cfg(any(feature = "postgres", feature = "raft"))]
@@ -24,7 +24,7 @@ use crate::nodes::machine;
 use crate::nodes::provisioned::ProvisionedNodes;
 #[cfg(feature = "raft")]
 use crate::replication::{self, promote_learners};
-use crate::servers::{Conditions, LeaderMeter, Servers};
+use crate::servers::{HealthMonitor, LeaderMeter, Servers};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
@@ -53,79 +53,81 @@ impl ClusterBuilder {
 }
 
 async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
-    let home = options.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
-    let front = front(options.listen).await?;
-    let own = member(&options, front.as_ref());
-    let server = own.name.clone();
+    let data_dir = options.data_dir.as_deref().map(|path| DataDirLease::open(path, None)).transpose()?;
+    let socket = bind_api(options.listen).await?;
+    let local = member(&options, socket.as_ref());
+    let server = local.name.clone();
     #[cfg(feature = "raft")]
     if let Some((server, token)) = &options.join {
-        let home = home.as_ref().ok_or(StartError::NoPlace)?;
-        replication::join(home.data_dir.path(), (server, token.as_ref()), &own.name).await?;
+        let data_dir = data_dir.as_ref().ok_or(StartError::NoPlace)?;
+        replication::join(data_dir.dir.path(), (server, token.as_ref()), &local.name).await?;
     }
-    let authority = authority(&options, home.as_ref())?;
-    let clock = options.clock.clone().map_or_else(|| Arc::new(SystemClock::new()) as Arc<dyn Clock>, |own| own.0);
+    let authority = authority(&options, data_dir.as_ref())?;
+    let clock = options.clock.clone().map_or_else(|| Arc::new(SystemClock::new()) as Arc<dyn Clock>, |local| local.0);
     let authority = authority.map(|authority| Arc::new(authority.with_clock(clock.clone())));
     let mut certificates = Certificates::new(clock.clone());
-    let opener = Opener { member: own, clock: clock.clone(), doors: front.as_ref().map(|front| front.doors.clone()) };
-    let objects = storage::open(&options, home.as_ref(), opener).await?;
-    let kept = StoreAdmin::new(&objects, &options);
-    let OpenStore { store, meter, lease: storage, group, membership, own, .. } = objects;
+    let opener =
+        Opener { member: local, clock: clock.clone(), router: socket.as_ref().map(|socket| socket.router.clone()) };
+    let objects = storage::open(&options, data_dir.as_ref(), opener).await?;
+    let store_admin = StoreAdmin::new(&objects, &options);
+    let OpenStore { store, meter, lease: storage, group, membership, backend: local, .. } = objects;
     let servers = Servers::new(store, group.clone(), authority.as_deref())?;
-    schedule_renewals(&mut certificates, (&servers, authority.as_ref()), &own)?;
-    let keeper: Arc<dyn ClusterAdmin> = Arc::new(kept.among(servers.peers.clone()));
-    let consensus = consensus(group, &options, home.as_ref(), (&*servers.heartbeats, &clock)).await?;
+    schedule_renewals(&mut certificates, (&servers, authority.as_ref()), &local)?;
+    let admin: Arc<dyn ClusterAdmin> = Arc::new(store_admin.with_peers(servers.peers.clone()));
+    let consensus = consensus(group, &options, data_dir.as_ref(), (&*servers.heartbeats, &clock)).await?;
     let ports = (servers.heartbeats.clone() as Arc<dyn Store>, clock, consensus);
-    let core = core(&options, (home.as_ref(), authority.as_deref()), ports).await?;
+    let core = core(&options, (data_dir.as_ref(), authority.as_deref()), ports).await?;
     meter.into_iter().chain([certificates.meter()]).for_each(|meter| core.meters.add(meter));
-    create_initial_objects(&core, home.is_some()).await?;
+    create_initial_objects(&core, data_dir.is_some()).await?;
     let functions = functions(&options, &core);
     let config = ServiceConfig {
         relay: Some(Arc::new(LogRelay::new(core.logs.clone()))),
         authority: authority.clone(),
         peers: servers.peers.clone(),
-        keeper: Some(keeper.clone()),
+        keeper: Some(admin.clone()),
         // Other servers join through the API.
-        membership: membership.clone().filter(|_| front.is_some()),
+        membership: membership.clone().filter(|_| socket.is_some()),
         meters: core.meters.clone(),
         tokens: options.tokens.clone(),
-        ..functions.served()
+        ..functions.service_config()
     };
     let service = ApiService::new(core.api.clone(), config);
-    let opened = front.zip(authority.as_ref());
-    let opened = opened.map(|(front, authority)| {
-        open((&options, &core), home.as_ref(), (&service, authority), front, &mut certificates)
+    let opened = socket.zip(authority.as_ref());
+    let opened = opened.map(|(socket, authority)| {
+        open((&options, &core), data_dir.as_ref(), (&service, authority), socket, &mut certificates)
     });
-    let (door, kubeconfig) = opened.transpose()?.unzip();
-    let access = door.as_ref().zip(authority.as_deref()).map(|(door, authority)| Access::new(door, authority, &core));
+    let (api, kubeconfig) = opened.transpose()?.unzip();
+    let access =
+        api.as_ref().zip(authority.as_deref()).map(|(api, authority)| EndpointPublisher::new(api, authority, &core));
     let handle = Handle::new(core.client(), core.clock.clone(), Some(functions.board.clone()));
     let mut cluster = Cluster {
         handle,
         api: core.api.clone(),
         consensus: core.consensus.clone(),
-        keeper,
+        admin,
         membership: membership.clone(),
         service,
         nodes: Vec::new(),
-        names: node_names(&options, home.as_ref()).0,
-        kept: ProvisionedNodes::default(),
+        names: node_names(&options, data_dir.as_ref()).0,
+        provisioned: ProvisionedNodes::default(),
         stop_nodes: watch::Sender::new(Stop::Run),
-        loops: loops(&core, &functions, (servers, membership), kubeconfig),
-        path: None,
+        loops: spawn_loops(&core, &functions, (servers, membership), kubeconfig),
+        data_path: None,
         functions,
-        door,
+        endpoint: api,
         authority,
         storage,
-        home,
+        data_dir,
     };
     watch_servers(&mut cluster, &core);
     start_nodes(&mut cluster, &core, &options, &mut certificates).await?;
-    cluster.loops.push(spawn(certificates.keep()));
-    cluster.loops.extend(access.map(|access| spawn(access.keep(&core))));
-    keep_backups(cluster, &core, (&options, &server))
+    cluster.loops.push(spawn(certificates.run()));
+    cluster.loops.extend(access.map(|access| spawn(access.run(&core))));
+    start_backups(cluster, &core, (&options, &server))
 }
 
 /// Binds the listener of the API, if it is to be served.
-async fn front(address: Option<SocketAddr>) -> Result<Option<ApiListener>, StartError> {
+async fn bind_api(address: Option<SocketAddr>) -> Result<Option<ApiListener>, StartError> {
     match address {
         Some(address) => Ok(Some(ApiListener::open(address).await?)),
         None => Ok(None),
@@ -135,35 +137,36 @@ async fn front(address: Option<SocketAddr>) -> Result<Option<ApiListener>, Start
 /// Reports the state of the servers in the log and in `/readyz`.
 fn watch_servers(cluster: &mut Cluster, core: &Core) {
     let (service, membership) = (cluster.service.clone(), cluster.membership.clone());
-    let conditions = Conditions { consensus: core.consensus.clone(), membership, clock: core.clock.clone(), service };
+    let conditions =
+        HealthMonitor { consensus: core.consensus.clone(), membership, clock: core.clock.clone(), service };
     cluster.loops.push(spawn(conditions.watch()));
 }
 
 /// Starts scheduled backups, if configured.
-fn keep_backups(
+fn start_backups(
     mut cluster: Cluster,
     core: &Core,
     (options, server): (&ClusterBuilder, &str),
 ) -> Result<Cluster, StartError> {
     let Some(backups) = options.backups.clone() else { return Ok(cluster) };
-    let folder = match (&backups.folder, &cluster.home) {
-        (Some(folder), _) => folder.clone(),
-        (None, Some(home)) => home.data_dir.path().join(Backups::FOLDER),
+    let dir = match (&backups.folder, &cluster.data_dir) {
+        (Some(dir), _) => dir.clone(),
+        (None, Some(data_dir)) => data_dir.dir.path().join(Backups::FOLDER),
         (None, None) => return Err(StartError::NoPlace),
     };
-    let ports = (cluster.keeper.clone(), core.clock.clone());
-    let keeping = BackupTask::new(backups, (BackupFolder::new(folder), server), ports);
-    core.meters.add(keeping.meter());
-    cluster.loops.push(spawn(keeping.run()));
+    let ports = (cluster.admin.clone(), core.clock.clone());
+    let task = BackupTask::new(backups, (BackupFolder::new(dir), server), ports);
+    core.meters.add(task.meter());
+    cluster.loops.push(spawn(task.run()));
     Ok(cluster)
 }
 
 /// Creates the initial objects, and registers the metrics of this process.
-async fn create_initial_objects(core: &Core, has_home: bool) -> Result<(), StartError> {
+async fn create_initial_objects(core: &Core, has_data_dir: bool) -> Result<(), StartError> {
     core.meters.add(Arc::new(LeaderMeter(core.consensus.clone())));
     core.meters.add(Arc::new(OwnProcess::new(env!("CARGO_PKG_VERSION"))));
     core.api.bootstrap().await?;
-    if has_home {
+    if has_data_dir {
         core.api.offer_names().await?;
         core.api.offer_directories().await?;
     }
@@ -174,10 +177,10 @@ async fn create_initial_objects(core: &Core, has_home: bool) -> Result<(), Start
 fn schedule_renewals(
     certificates: &mut Certificates,
     (servers, authority): (&Servers, Option<&Arc<Authority>>),
-    own: &storage::ConcreteStore,
+    backend: &storage::ConcreteStore,
 ) -> Result<(), StartError> {
     if let Some(authority) = authority {
-        certificates.note("authority", authority.certificate());
+        certificates.export_expiry("authority", authority.certificate());
     }
     if let (Some(authority), Some(peers)) = (authority.cloned(), servers.peers.clone()) {
         let first = peers.renew_certificate(&authority)?;
@@ -185,29 +188,29 @@ fn schedule_renewals(
         certificates.add("server", &first, renew);
     }
     #[cfg(feature = "raft")]
-    if let storage::ConcreteStore::Raft(group, _) = own {
+    if let storage::ConcreteStore::Raft(group, _) = backend {
         let group = group.clone();
         let first = group.renew_certificate()?;
         certificates.add("member", &first, move || group.renew_certificate().map_err(|error| error.to_string()));
     }
     #[cfg(not(feature = "raft"))]
-    let _no_group = own;
+    let _no_group = backend;
     Ok(())
 }
 
 /// Returns the functions of the host program.
 fn functions(options: &ClusterBuilder, core: &Core) -> Functions {
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
-    let ground = (core.clock.clone(), core.entropy.clone(), spawner as Arc<dyn Spawner>);
-    let functions = Functions::new(options.functions.clone(), core.client(), ground);
+    let ports = (core.clock.clone(), core.entropy.clone(), spawner as Arc<dyn Spawner>);
+    let functions = Functions::new(options.functions.clone(), core.client(), ports);
     core.meters.add(Arc::new(functions.board.clone()));
     functions
 }
 
 /// Returns the certificate authority, or `None` for a cluster that neither listens nor persists.
-fn authority(options: &ClusterBuilder, home: Option<&DataDirLease>) -> Result<Option<Authority>, StartError> {
-    let authority = match home {
-        Some(home) => Authority::open(home.data_dir.path())?,
+fn authority(options: &ClusterBuilder, data_dir: Option<&DataDirLease>) -> Result<Option<Authority>, StartError> {
+    let authority = match data_dir {
+        Some(data_dir) => Authority::open(data_dir.dir.path())?,
         None if options.listen.is_some() => Authority::generate()?,
         None => return Ok(None),
     };
@@ -216,24 +219,25 @@ fn authority(options: &ClusterBuilder, home: Option<&DataDirLease>) -> Result<Op
 
 async fn core(
     options: &ClusterBuilder,
-    (home, authority): (Option<&DataDirLease>, Option<&Authority>),
+    (data_dir, authority): (Option<&DataDirLease>, Option<&Authority>),
     (store, clock, consensus): (Arc<dyn Store>, Arc<dyn Clock>, Arc<dyn Consensus>),
 ) -> Result<Arc<Core>, StartError> {
     let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
-    let service_cidr = match (home, authority) {
+    let service_cidr = match (data_dir, authority) {
         #[cfg(any(feature = "postgres", feature = "raft"))]
-        (Some(home), Some(authority)) if is_shared(options) => {
-            let own = ServiceCidr::new(home.addresses.services(), 20)?;
+        (Some(data_dir), Some(authority)) if is_shared(options) => {
+            let cidr = ServiceCidr::new(data_dir.addresses.services(), 20)?;
             // The database may have further servers that are stopped.
-            let is_alone = is_replicated(options) && consensus.members().await.len() == 1;
-            shared_config::load_or_create((&*store, &*clock, &*entropy), (home, authority), (own, is_alone)).await?
+            let is_single = is_replicated(options) && consensus.members().await.len() == 1;
+            shared_config::load_or_create((&*store, &*clock, &*entropy), (data_dir, authority), (cidr, is_single))
+                .await?
         }
-        (Some(home), _) => ServiceCidr::new(home.addresses.services(), 20)?,
+        (Some(data_dir), _) => ServiceCidr::new(data_dir.addresses.services(), 20)?,
         // No proxy serves these addresses. The range is the Kubernetes default.
         (None, _) => ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12)?,
     };
-    let patience = options.healing.patience();
-    let config = ApiConfig { default_runtime: options.runtime_of_pods(), service_cidr, patience };
+    let timeouts = options.healing.eviction_timeouts();
+    let config = ApiConfig { default_runtime: options.pod_runtime(), service_cidr, patience: timeouts };
     let ports = CorePorts { store, clock, entropy, consensus };
     let mut core = Core::new(ports, config, options.scheduling.clone());
     core.api.set_not_ready_toleration(options.healing.not_ready_toleration());
@@ -262,16 +266,17 @@ fn is_shared(options: &ClusterBuilder) -> bool {
 
 /// Returns the name of this server in the cluster. It includes the port, since several servers can
 /// run on one machine.
-fn member(options: &ClusterBuilder, front: Option<&ApiListener>) -> Member {
-    let address = front.map(|front| front.address);
+fn member(options: &ClusterBuilder, listener: Option<&ApiListener>) -> Member {
+    let address = listener.map(|listener| listener.address);
     let hostname = machine::hostname();
     let name = match (&options.member, address) {
         (Some(name), _) => name.clone(),
         (None, Some(address)) => format!("{hostname}:{}", address.port()).into(),
         (None, None) => hostname.into(),
     };
-    let outward = |address: SocketAddr| outward_url(address, options.address.unwrap_or_else(|| host_address(address)));
-    Member { name, address: address.map(outward).unwrap_or_default().into() }
+    let advertised =
+        |address: SocketAddr| advertised_url(address, options.address.unwrap_or_else(|| host_address(address)));
+    Member { name, address: address.map(advertised).unwrap_or_default().into() }
 }
 
 /// Returns the leader election. A server without others is a group of one, and its term is higher
@@ -279,15 +284,15 @@ fn member(options: &ClusterBuilder, front: Option<&ApiListener>) -> Member {
 async fn consensus(
     group: Option<Arc<dyn Consensus>>,
     options: &ClusterBuilder,
-    home: Option<&DataDirLease>,
+    data_dir: Option<&DataDirLease>,
     (store, clock): (&dyn Store, &Arc<dyn Clock>),
 ) -> Result<Arc<dyn Consensus>, StartError> {
     if let Some(group) = group {
         return Ok(group);
     }
     let member = options.member.clone().unwrap_or_else(|| machine::hostname().into());
-    let group = match home {
-        Some(home) => SingleMemberGroup::open(&home.data_dir.path().join("consensus"), &member, clock.clone())?,
+    let group = match data_dir {
+        Some(data_dir) => SingleMemberGroup::open(&data_dir.dir.path().join("consensus"), &member, clock.clone())?,
         None => SingleMemberGroup::new(&member, clock.clone()),
     };
     group.start_term_after(term_of(store, &**clock).await.map_err(ApiError::from)?)?;
@@ -295,7 +300,7 @@ async fn consensus(
 }
 
 /// Starts the tasks of the leader, the routes to functions, and the watch on the other servers.
-fn loops(
+fn spawn_loops(
     core: &Arc<Core>,
     functions: &Functions,
     (servers, membership): (Servers, Option<Arc<dyn Membership>>),
@@ -303,10 +308,10 @@ fn loops(
 ) -> Vec<JoinHandle<()>> {
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
     // Without other servers the file never changes.
-    let kubeconfig = kubeconfig.filter(|_| servers.peers.is_some()).map(|kubeconfig| kubeconfig.keep(core));
-    let listening = servers.listen(core);
+    let kubeconfig = kubeconfig.filter(|_| servers.peers.is_some()).map(|kubeconfig| kubeconfig.run(core));
+    let listening = servers.sync_heartbeats(core);
     let usage: Task = Box::pin(usage_history::keep(core.api.used().clone(), core.client(), core.clock.clone()));
-    let tasks = [core.gate(spawner), functions.route(), listening, usage].into_iter().chain(kubeconfig);
+    let tasks = [core.run_when_leader(spawner), functions.route(), listening, usage].into_iter().chain(kubeconfig);
     let mut loops: Vec<_> = tasks.map(tokio::spawn).collect();
     // Only servers of a Raft cluster have votes.
     #[cfg(feature = "raft")]
@@ -320,6 +325,6 @@ fn loops(
         }));
     }
     #[cfg(not(feature = "raft"))]
-    drop((membership, &mut loops));
+    drop((membership, &mut spawn_loops));
     loops
 }

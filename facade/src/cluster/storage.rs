@@ -1,14 +1,14 @@
 //! Opens the store of a cluster.
 
 use super::host_ports::HostStore;
-use super::lease::Lease;
+use super::lease::StoreLease;
 #[cfg(feature = "raft")]
 use super::migration::ReplaceableStore;
 use super::old_state::OldState;
-use super::place::Storage;
+use super::storage_kind::Storage;
 #[cfg(feature = "raft")]
-use super::store_files::beside;
-use super::store_files::{FILE, JOURNAL, note};
+use super::store_files::marker_beside;
+use super::store_files::{JOURNAL, SQLITE_FILE, marker_path};
 use super::{ClusterBuilder, DataDirLease, StartError};
 #[cfg(feature = "raft")]
 use crate::replication::{self, Group};
@@ -44,7 +44,7 @@ pub(super) enum ConcreteStore {
 impl ConcreteStore {
     /// Returns the content of the store, from which another store can start. `None` for a store of
     /// the host program.
-    pub(super) fn beginning(&self) -> Option<InitialState> {
+    pub(super) fn initial_state(&self) -> Option<InitialState> {
         match self {
             ConcreteStore::Host => None,
             ConcreteStore::Memory(store) => Some(store.initial_state()),
@@ -60,8 +60,8 @@ impl ConcreteStore {
 pub(super) struct OpenStore {
     pub(super) store: Arc<dyn Store>,
     pub(super) meter: Option<Arc<dyn Meter>>,
-    pub(super) lease: Lease,
-    pub(super) own: ConcreteStore,
+    pub(super) lease: StoreLease,
+    pub(super) backend: ConcreteStore,
     /// Keys that encrypt Secrets in the store and in saved states.
     pub(super) keys: Option<KeyRing>,
     /// Leader election among the servers of the store. `None` if there can be no others.
@@ -82,17 +82,17 @@ pub(super) struct Opener {
     pub(super) member: Member,
     pub(super) clock: Arc<dyn Clock>,
     /// Router for connections from other servers.
-    pub(super) doors: Option<Arc<SniRouter<ApiService>>>,
+    pub(super) router: Option<Arc<SniRouter<ApiService>>>,
 }
 
 fn memory(store: MemoryStore, keys: Option<KeyRing>) -> OpenStore {
-    let own = ConcreteStore::Memory(store.clone());
+    let backend = ConcreteStore::Memory(store.clone());
     let store = Arc::new(store);
     OpenStore {
         meter: Some(store.clone()),
         store,
-        lease: Lease::default(),
-        own,
+        lease: StoreLease::default(),
+        backend,
         keys,
         group: None,
         membership: None,
@@ -104,7 +104,7 @@ fn memory(store: MemoryStore, keys: Option<KeyRing>) -> OpenStore {
 /// directory, else the one beside the SQLite file.
 pub(super) fn keys(options: &ClusterBuilder) -> Option<Result<KeyRing, StartError>> {
     let path = match (&options.encryption_keys, &options.data_dir, &options.storage) {
-        (Some(named), _, _) => named.clone(),
+        (Some(file), _, _) => file.clone(),
         (None, Some(data_dir), _) => data_dir.join(KeyRing::FILE),
         #[cfg(feature = "sqlite")]
         (None, None, Storage::Sqlite(file)) => file.with_file_name(KeyRing::FILE),
@@ -114,50 +114,50 @@ pub(super) fn keys(options: &ClusterBuilder) -> Option<Result<KeyRing, StartErro
 }
 
 /// Rejects a store that does not exist, which opening it would create.
-pub(super) fn must_exist(options: &ClusterBuilder) -> Result<(), StartError> {
-    OldState::must_be_finished(options)?;
-    let (place, files) = match (&options.storage, &options.data_dir) {
+pub(super) fn ensure_exists(options: &ClusterBuilder) -> Result<(), StartError> {
+    OldState::ensure_finished(options)?;
+    let (location, files) = match (&options.storage, &options.data_dir) {
         #[cfg(feature = "raft")]
         (Storage::DataDir | Storage::Raft, Some(path)) if replication::has_files(path) => return Ok(()),
         #[cfg(feature = "raft")]
-        (Storage::Raft, Some(path)) => (path, vec![path.join(FILE), path.join(JOURNAL)]),
+        (Storage::Raft, Some(path)) => (path, vec![path.join(SQLITE_FILE), path.join(JOURNAL)]),
         #[cfg(feature = "raft")]
         (Storage::Raft, None) => return Err(StartError::NoPlace),
-        (Storage::DataDir, Some(path)) => (path, vec![path.join(FILE), path.join(JOURNAL)]),
+        (Storage::DataDir, Some(path)) => (path, vec![path.join(SQLITE_FILE), path.join(JOURNAL)]),
         (Storage::DataDir, None) | (Storage::Memory, _) => return Err(StartError::NoPlace),
         #[cfg(feature = "sqlite")]
         (Storage::Sqlite(path), _) => (path, vec![path.clone()]),
         #[cfg(feature = "postgres")]
         (Storage::Postgres(_), _) => return Ok(()),
     };
-    if files.iter().any(|file| file.exists()) { Ok(()) } else { Err(StartError::Absent(place.clone())) }
+    if files.iter().any(|file| file.exists()) { Ok(()) } else { Err(StartError::Absent(location.clone())) }
 }
 
 /// Opens the configured store, and joins the other servers that use it.
 pub(super) async fn open(
     options: &ClusterBuilder,
-    home: Option<&DataDirLease>,
+    data_dir: Option<&DataDirLease>,
     opener: Opener,
 ) -> Result<OpenStore, StartError> {
-    OldState::must_be_finished(options)?;
-    if let Some(place) = note(options).and_then(|note| std::fs::read_to_string(note).ok()) {
-        return Err(StartError::Moved(place));
+    OldState::ensure_finished(options)?;
+    if let Some(location) = marker_path(options).and_then(|marker| std::fs::read_to_string(marker).ok()) {
+        return Err(StartError::Moved(location));
     }
     #[cfg(feature = "raft")]
-    if let (true, Some(home)) = (is_replicated(options), home) {
-        return replicated(options, home, opener).await;
+    if let (true, Some(data_dir)) = (is_replicated(options), data_dir) {
+        return open_replicated(options, data_dir, opener).await;
     }
     #[cfg_attr(not(feature = "postgres"), allow(unused_mut))]
-    let mut objects = open_alone(options, home, None).await?;
+    let mut objects = open_local(options, data_dir, None).await?;
     #[cfg(feature = "postgres")]
-    if let (Storage::Postgres(url), ConcreteStore::Sql(_)) = (&options.storage, &objects.own) {
+    if let (Storage::Postgres(url), ConcreteStore::Sql(_)) = (&options.storage, &objects.backend) {
         let group = Arc::new(DatabaseGroup::join(url, opener.member, opener.clock).await?);
         let leaving = group.clone();
         objects.lease = std::mem::take(&mut objects.lease).with(async move { leaving.leave().await });
         objects.group = Some(group);
     }
     #[cfg(not(feature = "postgres"))]
-    let _alone = opener;
+    let _unused = opener;
     Ok(objects)
 }
 
@@ -178,67 +178,71 @@ pub(super) fn is_replicated(options: &ClusterBuilder) -> bool {
 
 /// Reads the files of a Raft member without starting it.
 #[cfg(feature = "raft")]
-async fn read_replica(path: &Path, keys: &KeyRing, beginning: Option<InitialState>) -> Result<OpenStore, StartError> {
-    if let Some(beginning) = beginning {
+async fn read_replica(path: &Path, keys: &KeyRing, initial: Option<InitialState>) -> Result<OpenStore, StartError> {
+    if let Some(initial) = initial {
         if replication::has_files(path) {
             return Err(JournalError::Occupied { path: path.join("raft") }.into());
         }
-        let term = beginning.term();
-        replication::bootstrap_from(path, (keys, &Member::default()), (beginning, term)).await?;
+        let term = initial.term();
+        replication::bootstrap_from(path, (keys, &Member::default()), (initial, term)).await?;
     }
-    let (beginning, others) = replication::read(path, keys).await?;
-    let store = Replica::from(beginning).view().clone();
+    let (initial, others) = replication::read(path, keys).await?;
+    let store = Replica::from(initial).view().clone();
     Ok(OpenStore { others, ..memory(store, Some(keys.clone())) })
 }
 
 /// Opens the store that this server replicates with others. Objects of a former SQLite store in the
 /// data directory are imported; the file itself stays unchanged.
 #[cfg(feature = "raft")]
-async fn replicated(options: &ClusterBuilder, home: &DataDirLease, opener: Opener) -> Result<OpenStore, StartError> {
-    let path = home.data_dir.path();
+async fn open_replicated(
+    options: &ClusterBuilder,
+    data_dir: &DataDirLease,
+    opener: Opener,
+) -> Result<OpenStore, StartError> {
+    let path = data_dir.dir.path();
     let keys = keys(options).expect("there is a data directory")?;
-    let before = async || {
-        if ![FILE, JOURNAL].iter().any(|file| path.join(file).exists()) {
+    let import = async || {
+        if ![SQLITE_FILE, JOURNAL].iter().any(|file| path.join(file).exists()) {
             return Ok(None);
         }
         let former = options.clone().storage(Storage::DataDir);
-        let mut objects = open_alone(&former, Some(home), None).await?;
-        let beginning = objects.own.beginning().ok_or(StartError::NoPlace)?;
-        objects.lease.end().await;
+        let mut objects = open_local(&former, Some(data_dir), None).await?;
+        let initial = objects.backend.initial_state().ok_or(StartError::NoPlace)?;
+        objects.lease.release().await;
         let consensus = path.join("consensus");
-        let led = if consensus.exists() {
+        let last_term = if consensus.exists() {
             SingleMemberGroup::open(&consensus, &opener.member.name, opener.clock.clone())?.state().await.term
         } else {
             0
         };
-        let term = beginning.term().max(led);
-        Ok(Some((beginning, term)))
+        let term = initial.term().max(last_term);
+        Ok(Some((initial, term)))
     };
-    let ground = replication::GroupConfig {
+    let config = replication::GroupConfig {
         path,
         keys: keys.clone(),
         local: opener.member.clone(),
         clock: opener.clock.clone(),
-        router: opener.doors.clone(),
-        partitions: options.wires.clone(),
+        router: opener.router.clone(),
+        partitions: options.partitions.clone(),
     };
-    let group = Arc::new(replication::open(ground, before).await?);
-    let left = beside(path.join(FILE));
-    if path.join(FILE).exists() && !left.exists() {
-        std::fs::write(left, "raft").map_err(StartError::Note)?;
+    let group = Arc::new(replication::open(config, import).await?);
+    let marker = marker_beside(path.join(SQLITE_FILE));
+    if path.join(SQLITE_FILE).exists() && !marker.exists() {
+        std::fs::write(marker, "raft").map_err(StartError::Note)?;
     }
     let member = Arc::new(group.member().clone());
     let store = ReplaceableStore::new((member.clone(), Some(Arc::new(member.view().clone()))));
     let (closing, ending) = (group.clone(), store.clone());
     let end = async move {
         closing.close().await;
-        ending.end().await;
+        ending.release().await;
     };
     Ok(OpenStore {
         meter: Some(Arc::new(store.clone())),
         store: Arc::new(store.clone()),
-        lease: Lease::default().with(end),
-        own: ConcreteStore::Raft(group.clone(), store),
+        lease: StoreLease::default().with(end),
+        backend: ConcreteStore::Raft(group.clone(), store),
         keys: Some(keys),
         group: Some(member),
         membership: Some(group),
@@ -246,23 +250,23 @@ async fn replicated(options: &ClusterBuilder, home: &DataDirLease, opener: Opene
     })
 }
 
-/// Opens the store without joining other servers. With a `beginning`, the store must be empty and
+/// Opens the store without joining other servers. With `initial`, the store must be empty and
 /// starts with that content.
-pub(super) async fn open_alone(
+pub(super) async fn open_local(
     options: &ClusterBuilder,
-    home: Option<&DataDirLease>,
-    beginning: Option<InitialState>,
+    data_dir: Option<&DataDirLease>,
+    initial: Option<InitialState>,
 ) -> Result<OpenStore, StartError> {
     if let Some(HostStore(store)) = &options.store {
-        if beginning.is_some() {
+        if initial.is_some() {
             return Err(StartError::NoPlace);
         }
-        let (lease, own) = (Lease::default(), ConcreteStore::Host);
+        let (lease, backend) = (StoreLease::default(), ConcreteStore::Host);
         return Ok(OpenStore {
             store: store.clone(),
             meter: None,
             lease,
-            own,
+            backend,
             keys: None,
             group: None,
             membership: None,
@@ -271,34 +275,34 @@ pub(super) async fn open_alone(
     }
     let keys = keys(options).transpose()?;
     #[cfg(feature = "raft")]
-    if let (true, Some(home), Some(keys)) = (is_replicated(options), home, &keys) {
-        return read_replica(home.data_dir.path(), keys, beginning).await;
+    if let (true, Some(data_dir), Some(keys)) = (is_replicated(options), data_dir, &keys) {
+        return read_replica(data_dir.dir.path(), keys, initial).await;
     }
-    match (&options.storage, home) {
-        (Storage::DataDir, Some(home)) => {
-            let path = home.data_dir.path();
+    match (&options.storage, data_dir) {
+        (Storage::DataDir, Some(data_dir)) => {
+            let path = data_dir.dir.path();
             let keys = keys.expect("there is a data directory");
-            in_data_dir((path.join(FILE), path.join(JOURNAL)), keys, beginning).await
+            in_data_dir((path.join(SQLITE_FILE), path.join(JOURNAL)), keys, initial).await
         }
-        (Storage::Memory, _) | (Storage::DataDir, None) if beginning.is_some() => Err(StartError::NoPlace),
+        (Storage::Memory, _) | (Storage::DataDir, None) if initial.is_some() => Err(StartError::NoPlace),
         (Storage::Memory, _) | (Storage::DataDir, None) => Ok(memory(MemoryStore::new(), keys)),
         #[cfg(feature = "raft")]
         (Storage::Raft, _) => Err(StartError::NoPlace),
         #[cfg(feature = "sqlite")]
         (Storage::Sqlite(path), _) => {
             let keys = keys.expect("the keys are beside the file");
-            let store = match beginning {
+            let store = match initial {
                 None => SqlStore::sqlite_with(path, keys.clone()).await?,
-                Some(beginning) => SqlStore::sqlite_from(path, keys.clone(), &beginning).await?,
+                Some(initial) => SqlStore::sqlite_from(path, keys.clone(), &initial).await?,
             };
             Ok(database(store, keys))
         }
         #[cfg(feature = "postgres")]
         (Storage::Postgres(url), _) => {
             let keys = keys.ok_or(StartError::NeedsKeys)?;
-            let store = match beginning {
+            let store = match initial {
                 None => SqlStore::postgres(url, keys.clone()).await?,
-                Some(beginning) => SqlStore::postgres_from(url, keys.clone(), &beginning).await?,
+                Some(initial) => SqlStore::postgres_from(url, keys.clone(), &initial).await?,
             };
             Ok(database(store, keys))
         }
@@ -307,14 +311,14 @@ pub(super) async fn open_alone(
 
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 fn database(store: SqlStore, keys: KeyRing) -> OpenStore {
-    let (own, closing) = (ConcreteStore::Sql(store.clone()), store.clone());
-    let lease = Lease::default().with(async move { closing.close().await });
+    let (backend, closing) = (ConcreteStore::Sql(store.clone()), store.clone());
+    let lease = StoreLease::default().with(async move { closing.close().await });
     let store = Arc::new(store);
     OpenStore {
         meter: Some(store.clone()),
         store,
         lease,
-        own,
+        backend,
         keys: Some(keys),
         group: None,
         membership: None,
@@ -326,13 +330,13 @@ fn database(store: SqlStore, keys: KeyRing) -> OpenStore {
 async fn in_data_dir(
     (file, journal): (PathBuf, PathBuf),
     keys: KeyRing,
-    beginning: Option<InitialState>,
+    initial: Option<InitialState>,
 ) -> Result<OpenStore, StartError> {
-    if let Some(beginning) = beginning {
+    if let Some(initial) = initial {
         if journal.exists() {
             return Err(JournalError::Occupied { path: journal }.into());
         }
-        return Ok(database(SqlStore::sqlite_from(&file, keys.clone(), &beginning).await?, keys));
+        return Ok(database(SqlStore::sqlite_from(&file, keys.clone(), &initial).await?, keys));
     }
     let store = SqlStore::sqlite_after(&file, &journal, keys.clone()).await?;
     if journal.exists() {

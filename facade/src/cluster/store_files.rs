@@ -6,39 +6,39 @@ use crate::replication;
 use std::path::PathBuf;
 
 /// Name of the SQLite file in the data directory.
-pub(super) const FILE: &str = "objects.db";
+pub(super) const SQLITE_FILE: &str = "objects.db";
 /// Name of the journal in the data directory.
 pub(super) const JOURNAL: &str = "journal";
 
 /// Returns the path of the marker that says where the objects were moved, so that no server keeps
 /// using the old ones.
-pub(super) fn note(options: &ClusterBuilder) -> Option<PathBuf> {
-    let what = match (&options.storage, &options.data_dir) {
+pub(super) fn marker_path(options: &ClusterBuilder) -> Option<PathBuf> {
+    let store = match (&options.storage, &options.data_dir) {
         #[cfg(feature = "raft")]
         (Storage::DataDir | Storage::Raft, Some(path)) if replication::has_files(path) => path.join("raft"),
         #[cfg(feature = "raft")]
-        (Storage::Raft, Some(path)) => path.join(FILE),
-        (Storage::DataDir, Some(path)) => path.join(FILE),
+        (Storage::Raft, Some(path)) => path.join(SQLITE_FILE),
+        (Storage::DataDir, Some(path)) => path.join(SQLITE_FILE),
         #[cfg(feature = "sqlite")]
         (Storage::Sqlite(path), _) => path.clone(),
         _ => return None,
     };
-    Some(beside(what))
+    Some(marker_beside(store))
 }
 
 /// Returns the path of the marker beside a store.
-pub(super) fn beside(file: PathBuf) -> PathBuf {
+pub(super) fn marker_beside(file: PathBuf) -> PathBuf {
     let mut name = file.into_os_string();
     name.push(".moved");
     name.into()
 }
 
-/// Writes the marker at `left`, the path that [`note`] returned before the move.
-pub(super) fn mark_moved(left: Option<PathBuf>, to: &ClusterBuilder) -> std::io::Result<()> {
-    if let Some(note) = note(to).filter(|note| note.exists()) {
-        std::fs::remove_file(note)?;
+/// Writes the marker at `old_marker`, the path that [`marker_path`] returned before the move.
+pub(super) fn mark_moved(old_marker: Option<PathBuf>, to: &ClusterBuilder) -> std::io::Result<()> {
+    if let Some(marker) = marker_path(to).filter(|marker| marker.exists()) {
+        std::fs::remove_file(marker)?;
     }
-    let place = match &to.storage {
+    let location = match &to.storage {
         Storage::DataDir => "the data directory".to_owned(),
         #[cfg(feature = "raft")]
         Storage::Raft => "raft".to_owned(),
@@ -52,5 +52,5 @@ pub(super) fn mark_moved(left: Option<PathBuf>, to: &ClusterBuilder) -> std::io:
             url.split_once("//").map_or("", |(_, rest)| rest.rsplit('@').next().unwrap_or(rest))
         ),
     };
-    left.map_or(Ok(()), |left| std::fs::write(left, place))
+    old_marker.map_or(Ok(()), |old_marker| std::fs::write(old_marker, location))
 }

@@ -26,7 +26,7 @@ pub struct AsyncOrchestrator {
     pub(super) images: Images,
     consensus: Arc<dyn Consensus>,
     /// Locked while the pods of a deployment change, so that the number of replicas stays right.
-    pub(super) members: Arc<Mutex<()>>,
+    pub(super) replicas_lock: Arc<Mutex<()>>,
 }
 
 impl std::fmt::Debug for AsyncOrchestrator {
@@ -50,7 +50,12 @@ impl From<&SimulatedCluster> for AsyncOrchestrator {
 impl AsyncOrchestrator {
     fn new(handle: &Handle, functions: &Registry, consensus: &Arc<dyn Consensus>) -> Self {
         let images = Images::new(functions.clone());
-        AsyncOrchestrator { handle: handle.clone(), images, consensus: consensus.clone(), members: Arc::default() }
+        AsyncOrchestrator {
+            handle: handle.clone(),
+            images,
+            consensus: consensus.clone(),
+            replicas_lock: Arc::default(),
+        }
     }
 
     /// Returns the handle of the cluster, for new code.
@@ -75,9 +80,9 @@ impl AsyncOrchestrator {
 
     /// See [`KubernetesOrchestrator::get_node_status`](super::KubernetesOrchestrator::get_node_status).
     pub async fn get_node_status(&self, node_id: &str) -> Option<Node> {
-        let world = log_error(self.handle.world().await)?;
-        let node = world.get::<steersman_domain::Node>("", node_id)?;
-        Some(objects::node(&world, node))
+        let snapshot = log_error(self.handle.world().await)?;
+        let node = snapshot.get::<steersman_domain::Node>("", node_id)?;
+        Some(objects::node(&snapshot, node))
     }
 
     /// See [`KubernetesOrchestrator::get_raft_state`](super::KubernetesOrchestrator::get_raft_state).
@@ -107,28 +112,28 @@ impl AsyncOrchestrator {
     /// See [`KubernetesOrchestrator::get_healing_events`](super::KubernetesOrchestrator::get_healing_events).
     pub async fn get_healing_events(&self, limit: usize) -> Vec<SelfHealingEvent> {
         let Some(events) = log_error(self.handle.healing_events(limit).await) else { return Vec::new() };
-        let Some(world) = log_error(self.handle.world().await) else { return Vec::new() };
-        events.into_iter().map(|event| healing_event(&world, event)).collect()
+        let Some(snapshot) = log_error(self.handle.world().await) else { return Vec::new() };
+        events.into_iter().map(|event| healing_event(&snapshot, event)).collect()
     }
 
     /// See [`KubernetesOrchestrator::get_cluster_stats`](super::KubernetesOrchestrator::get_cluster_stats).
     pub async fn get_cluster_stats(&self) -> ClusterStats {
-        let world = log_error(self.handle.world().await).unwrap_or_default();
+        let snapshot = log_error(self.handle.world().await).unwrap_or_default();
         let events = log_error(self.handle.healing_events(MAX_HEALING_EVENTS).await).unwrap_or_default();
         let group = self.consensus.state().await;
         let (mut capacity, mut requested) = (Resources::default(), Resources::default());
-        for node in world.all::<steersman_domain::Node>() {
+        for node in snapshot.all::<steersman_domain::Node>() {
             capacity.add(&Resources::of_list(&node.status.capacity));
-            requested.add(&objects::requested(&world, &node.metadata.name));
+            requested.add(&objects::requested(&snapshot, &node.metadata.name));
         }
         let percent = |part: i64, whole: i64| if whole > 0 { part as f64 / whole as f64 * 100.0 } else { 0.0 };
         let pods =
-            |phase: PodPhase| world.all::<steersman_domain::Pod>().filter(|pod| pod.status.phase == phase).count();
+            |phase: PodPhase| snapshot.all::<steersman_domain::Pod>().filter(|pod| pod.status.phase == phase).count();
         let ready = |node: &&Arc<steersman_domain::Node>| objects::state(node) == NodeState::Ready;
         ClusterStats {
-            total_nodes: world.all::<steersman_domain::Node>().count(),
-            ready_nodes: world.all::<steersman_domain::Node>().filter(ready).count(),
-            total_pods: world.all::<steersman_domain::Pod>().count(),
+            total_nodes: snapshot.all::<steersman_domain::Node>().count(),
+            ready_nodes: snapshot.all::<steersman_domain::Node>().filter(ready).count(),
+            total_pods: snapshot.all::<steersman_domain::Pod>().count(),
             running_pods: pods(PodPhase::Running),
             failed_pods: pods(PodPhase::Failed),
             cpu_utilization: percent(requested.cpu_milli, capacity.cpu_milli),
@@ -141,14 +146,14 @@ impl AsyncOrchestrator {
 }
 
 /// Logs an error and returns `None`, since this interface has no errors.
-pub(super) fn log_error<T, E: std::fmt::Display>(answer: Result<T, E>) -> Option<T> {
-    answer.map_err(|error| tracing::warn!(%error, "request failed; returning nothing")).ok()
+pub(super) fn log_error<T, E: std::fmt::Display>(result: Result<T, E>) -> Option<T> {
+    result.map_err(|error| tracing::warn!(%error, "request failed; returning nothing")).ok()
 }
 
-fn healing_event(world: &Snapshot, event: HealingEvent) -> SelfHealingEvent {
+fn healing_event(snapshot: &Snapshot, event: HealingEvent) -> SelfHealingEvent {
     // A deleted pod is identified by the name of its object.
     let (namespace, name) = event.pod_id.split_once('/').unwrap_or(("", &event.pod_id));
-    let pod = world.get::<steersman_domain::Pod>(namespace, name);
+    let pod = snapshot.get::<steersman_domain::Pod>(namespace, name);
     SelfHealingEvent {
         event_id: event.event_id.to_string(),
         timestamp: MicroTime(event.timestamp),

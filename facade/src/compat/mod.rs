@@ -41,7 +41,7 @@
 //! [`Program`] for what an image runs.
 
 mod asynchronous;
-mod ground;
+mod driver;
 mod model;
 mod objects;
 mod program;
@@ -60,7 +60,7 @@ pub use schedule::NotScheduled;
 use crate::functions::Registry;
 use crate::simulation::SimulatedNode;
 use crate::{Cluster, ClusterBuilder, Handle, WaitError};
-use ground::{ClusterDriver, Live, Simulated};
+use driver::{ClusterDriver, Live, Simulated};
 use serde::Serialize;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -116,7 +116,7 @@ pub fn founding_nodes() -> [SimulatedNode; 3] {
 /// Dropping it stops everything.
 pub struct KubernetesOrchestrator {
     orchestrator: AsyncOrchestrator,
-    ground: ClusterDriver,
+    driver: ClusterDriver,
 }
 
 impl std::fmt::Debug for KubernetesOrchestrator {
@@ -163,8 +163,8 @@ impl KubernetesOrchestrator {
     /// # Errors
     /// When the cluster cannot start.
     pub fn start(node_id: &str, cluster: ClusterBuilder) -> Result<Self, StartError> {
-        let (orchestrator, live) = Live::start(founded(node_id, cluster))?;
-        Ok(KubernetesOrchestrator { orchestrator, ground: ClusterDriver::Live(live) })
+        let (orchestrator, live) = Live::start(with_compat_defaults(node_id, cluster))?;
+        Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Live(live) })
     }
 
     /// Starts a cluster in virtual time, as a deterministic function of `seed`, for tests of
@@ -186,8 +186,8 @@ impl KubernetesOrchestrator {
     /// # Errors
     /// When the configuration needs the machine; see [`ClusterBuilder::simulated_time`].
     pub fn simulated(node_id: &str, cluster: ClusterBuilder, seed: u64) -> Result<Self, StartError> {
-        let (orchestrator, simulated) = Simulated::start(founded(node_id, cluster).simulated_time(seed))?;
-        Ok(KubernetesOrchestrator { orchestrator, ground: ClusterDriver::Simulated(simulated) })
+        let (orchestrator, simulated) = Simulated::start(with_compat_defaults(node_id, cluster).simulated_time(seed))?;
+        Ok(KubernetesOrchestrator { orchestrator, driver: ClusterDriver::Simulated(simulated) })
     }
 
     /// Returns the same interface as futures. It can outlive the orchestrator: it still reads and
@@ -223,7 +223,7 @@ impl KubernetesOrchestrator {
     /// time, and the call returns at once.
     pub fn sleep(&self, duration: Duration) {
         let clock = self.handle().clock();
-        self.ground.call(async move { clock.sleep(duration).await });
+        self.driver.call(async move { clock.sleep(duration).await });
     }
 
     fn call<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
@@ -231,7 +231,7 @@ impl KubernetesOrchestrator {
         task: impl FnOnce(AsyncOrchestrator) -> F,
     ) -> Option<T> {
         // Boxed, since it moves through a channel and into a task.
-        self.ground.call(Box::pin(task(self.orchestrator.clone())))
+        self.driver.call(Box::pin(task(self.orchestrator.clone())))
     }
 
     /// Schedules a pod on the best node. Returns whether a node has room for it; the pod is then
@@ -256,8 +256,8 @@ impl KubernetesOrchestrator {
     /// # Errors
     /// When no node has room for it, or the API rejects it.
     pub fn try_schedule_pod(&self, pod: Pod) -> Result<Pod, NotScheduled> {
-        let answer = self.call(async move |k8s: AsyncOrchestrator| k8s.try_schedule_pod(pod).await);
-        answer.unwrap_or_else(|| {
+        let result = self.call(async move |k8s: AsyncOrchestrator| k8s.try_schedule_pod(pod).await);
+        result.unwrap_or_else(|| {
             Err(NotScheduled::NoNode(
                 "the cluster has ended, or the call came from one of its \
             own tasks"
@@ -296,8 +296,8 @@ impl KubernetesOrchestrator {
     /// # Errors
     /// When the configuration contradicts itself, or a number is out of range.
     pub fn configure_autoscaling(&self, config: AutoScalingConfig) -> Result<(), NotConfigured> {
-        let answer = self.call(async move |k8s: AsyncOrchestrator| k8s.configure_autoscaling(config).await);
-        answer.unwrap_or_else(|| Err(NotConfigured::ended()))
+        let result = self.call(async move |k8s: AsyncOrchestrator| k8s.configure_autoscaling(config).await);
+        result.unwrap_or_else(|| Err(NotConfigured::ended()))
     }
 
     /// Returns the current configurations, each with the time of its last scaling.
@@ -350,7 +350,7 @@ impl KubernetesOrchestrator {
 }
 
 /// Applies the defaults of the original service to settings that are not set.
-fn founded(node_id: &str, cluster: ClusterBuilder) -> ClusterBuilder {
+fn with_compat_defaults(node_id: &str, cluster: ClusterBuilder) -> ClusterBuilder {
     let cluster = cluster.member(node_id);
     if cluster.declares_nodes() {
         cluster

@@ -277,7 +277,7 @@ pub struct SelfHealingEvent {
     pub description: String,
     /// The action.
     pub action_taken: String,
-    /// Whether the action succeeded.
+    /// True if the action succeeded.
     pub success: bool,
     /// Further details.
     pub metadata: BTreeMap<String, String>,
@@ -315,7 +315,7 @@ mod tests {
     use serde_json::{Value, json};
 
     /// Serializes a value without its times, which differ from run to run.
-    fn written<T: Serialize>(value: &T) -> Value {
+    fn to_json<T: Serialize>(value: &T) -> Value {
         let mut value = serde_json::to_value(value).expect("JSON");
         if let Value::Object(fields) = &mut value {
             for time in ["created_at", "last_heartbeat", "last_heartbeat_time"] {
@@ -328,47 +328,47 @@ mod tests {
     }
 
     #[test]
-    fn fields_and_defaults_are_those_of_the_founding_service() {
+    fn fields_and_defaults_match_the_original_service() {
         let pod = json!({
             "pod_id": "", "name": "", "namespace": "", "node_id": "", "phase": "pending", "container_image": "",
             "replicas": 1, "cpu_request": 0.5, "memory_request": 512.0, "cpu_limit": 1.0, "memory_limit": 1024.0,
             "restart_count": 0, "labels": {}, "last_restart": null,
         });
-        assert_eq!(written(&Pod::default()), pod);
+        assert_eq!(to_json(&Pod::default()), pod);
         let node = json!({
             "node_id": "", "name": "", "state": "unknown", "cpu_capacity": 16.0, "memory_capacity": 64000.0,
             "cpu_allocatable": 15.0, "memory_allocatable": 60000.0, "cpu_used": 0.0, "memory_used": 0.0, "pods": [],
             "labels": {}, "taints": [],
         });
-        assert_eq!(written(&Node::default()), node);
+        assert_eq!(to_json(&Node::default()), node);
         let raft = json!({
             "node_id": "", "role": "follower", "term": 0, "voted_for": null, "commit_index": 0, "last_applied": 0,
             "log": [], "votes_received": [], "election_timeout": 5.0,
         });
-        assert_eq!(written(&RaftState::default()), raft);
+        assert_eq!(to_json(&RaftState::default()), raft);
         let config = json!({
             "config_id": "", "deployment_name": "", "namespace": "", "min_replicas": 2, "max_replicas": 10,
             "target_cpu_utilization": 70.0, "target_memory_utilization": 80.0, "scale_up_cooldown": 60,
             "scale_down_cooldown": 300, "last_scale_time": null,
         });
-        assert_eq!(written(&AutoScalingConfig::default()), config);
+        assert_eq!(to_json(&AutoScalingConfig::default()), config);
         let event = json!({
             "event_id": "", "timestamp": "1970-01-01T00:00:00.000000Z", "event_type": "", "pod_id": "", "node_id": "",
             "description": "", "action_taken": "", "success": false, "metadata": {},
         });
-        assert_eq!(written(&SelfHealingEvent::default()), event);
+        assert_eq!(to_json(&SelfHealingEvent::default()), event);
         let stats = json!({
             "total_nodes": 0, "ready_nodes": 0, "total_pods": 0, "running_pods": 0, "failed_pods": 0,
             "cpu_utilization": 0.0, "memory_utilization": 0.0, "raft_role": "follower", "raft_term": 0,
             "healing_events": 0,
         });
-        assert_eq!(written(&ClusterStats::default()), stats);
+        assert_eq!(to_json(&ClusterStats::default()), stats);
     }
 
     #[test]
-    fn words_are_those_of_the_founding_service() {
-        fn check<T: Serialize>(all: &[T], words: Value) {
-            assert_eq!(serde_json::to_value(all).expect("JSON"), words);
+    fn enum_values_match_the_original_service() {
+        fn check<T: Serialize>(all: &[T], names: Value) {
+            assert_eq!(serde_json::to_value(all).expect("JSON"), names);
         }
         use {ConsensusRole as Role, NodeState as State, PodPhase as Phase, ScalingDirection as Direction};
         check(

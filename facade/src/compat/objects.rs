@@ -102,21 +102,22 @@ pub(super) fn objects(pod: &Pod, program: Option<&Program>) -> Vec<steersman_dom
     let gang = (pod.replicas > 1).then(|| {
         [(Str::new_static(GANG), object_name(&pod.pod_id)), (GANG_SIZE.into(), pod.replicas.to_string().into())]
     });
-    let one = |number: u32| {
+    let replica = |number: u32| {
         let pod_id = if number == 1 { pod.pod_id.clone() } else { format!("{}-{number}", pod.pod_id) };
         let name = object_name(&pod_id);
-        let said = serde_json::to_string(&Pod { pod_id, ..pod.clone() }).expect("strings and numbers always serialize");
-        let own = [(Str::new_static(SPEC_ANNOTATION), Str::from(said)), (HEALING.into(), COMPAT.into())];
+        let original =
+            serde_json::to_string(&Pod { pod_id, ..pod.clone() }).expect("strings and numbers always serialize");
+        let annotations = [(Str::new_static(SPEC_ANNOTATION), Str::from(original)), (HEALING.into(), COMPAT.into())];
         let metadata = ObjectMeta {
             name,
             namespace: namespace(&pod.namespace),
             labels: labels.clone(),
-            annotations: own.into_iter().chain(gang.clone().into_iter().flatten()).collect(),
+            annotations: annotations.into_iter().chain(gang.clone().into_iter().flatten()).collect(),
             ..ObjectMeta::default()
         };
         steersman_domain::Pod { metadata, spec: spec.clone(), ..steersman_domain::Pod::default() }
     };
-    (1..=pod.replicas).map(one).collect()
+    (1..=pod.replicas).map(replica).collect()
 }
 
 /// Returns the original specification of an object, if it was scheduled by this interface.
@@ -126,8 +127,8 @@ pub(super) fn original_spec(object: &steersman_domain::Pod) -> Option<Pod> {
 
 /// Returns the ID of a pod. For pods from elsewhere it is the name of the object.
 pub(super) fn id_of(object: &steersman_domain::Pod) -> String {
-    let said = original_spec(object).map(|pod| pod.pod_id).filter(|id| object_name(id) == object.metadata.name);
-    said.unwrap_or_else(|| object.metadata.name.to_string())
+    let original = original_spec(object).map(|pod| pod.pod_id).filter(|id| object_name(id) == object.metadata.name);
+    original.unwrap_or_else(|| object.metadata.name.to_string())
 }
 
 fn texts(map: &Map<Str>) -> BTreeMap<String, String> {
@@ -194,8 +195,8 @@ pub(super) fn megabytes(amount: &Resources) -> f64 {
 /// Returns the state of a node. One that has failed, or is being restarted, is not ready whatever
 /// it reported last.
 pub(super) fn state(node: &steersman_domain::Node) -> NodeState {
-    let life = node.recovery().map(|recovery| recovery.state);
-    if matches!(life, Some(NodeLife::Failed | NodeLife::Recovering | NodeLife::PermanentlyFailed)) {
+    let recovery_state = node.recovery().map(|recovery| recovery.state);
+    if matches!(recovery_state, Some(NodeLife::Failed | NodeLife::Recovering | NodeLife::PermanentlyFailed)) {
         return NodeState::NotReady;
     }
     match condition(&node.status.conditions, "Ready").map(|ready| ready.status.as_str()) {
@@ -207,9 +208,9 @@ pub(super) fn state(node: &steersman_domain::Node) -> NodeState {
 }
 
 /// Returns the resources that the pods of a node request.
-pub(super) fn requested(world: &Snapshot, node: &str) -> Resources {
+pub(super) fn requested(snapshot: &Snapshot, node: &str) -> Resources {
     let mut sum = Resources::default();
-    world.pods_on(node).filter(|pod| counts(pod)).for_each(|pod| sum.add(&pod.requests()));
+    snapshot.pods_on(node).filter(|pod| counts(pod)).for_each(|pod| sum.add(&pod.requests()));
     sum
 }
 
@@ -219,13 +220,13 @@ fn taint(taint: &Taint) -> String {
 }
 
 /// Returns a node with its current state.
-pub(super) fn node(world: &Snapshot, object: &Arc<steersman_domain::Node>) -> Node {
+pub(super) fn node(snapshot: &Snapshot, object: &Arc<steersman_domain::Node>) -> Node {
     let id = &object.metadata.name;
     let hostname = object.status.addresses.iter().find(|address| address.kind == "Hostname");
     let (capacity, allocatable) =
         (Resources::of_list(&object.status.capacity), Resources::of_list(&object.status.allocatable));
-    let used = requested(world, id);
-    let renewed = world.get::<Lease>(LEASE_NAMESPACE, id).and_then(|lease| lease.spec.renew_time);
+    let used = requested(snapshot, id);
+    let renewed = snapshot.get::<Lease>(LEASE_NAMESPACE, id).and_then(|lease| lease.spec.renew_time);
     let created = || MicroTime(object.metadata.creation_timestamp.unwrap_or_default());
     Node {
         node_id: id.to_string(),
@@ -237,7 +238,7 @@ pub(super) fn node(world: &Snapshot, object: &Arc<steersman_domain::Node>) -> No
         memory_allocatable: megabytes(&allocatable),
         cpu_used: cores(&used),
         memory_used: megabytes(&used),
-        pods: world.pods_on(id).map(|pod| id_of(pod)).collect(),
+        pods: snapshot.pods_on(id).map(|pod| id_of(pod)).collect(),
         labels: texts(&object.metadata.labels),
         taints: object.spec.taints.iter().map(taint).collect(),
         last_heartbeat: renewed.unwrap_or_else(created),
@@ -249,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_text_is_the_name_of_an_object_and_different_ones_stay_different() {
+    fn object_names_are_valid_and_distinct_for_any_text() {
         assert_eq!(object_name("pod-123"), "pod-123");
         let texts = ["", "Pod_1", "pod_1", "pod 1", "ü", "x".repeat(200).as_str(), "-", "a/b"].map(str::to_owned);
         let names: std::collections::BTreeSet<Str> = texts.iter().map(|text| object_name(text)).collect();
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_comes_back_as_it_was_said() {
+    fn a_pod_round_trips() {
         let labels = [("app", "shop"), ("owner", "Jane Doe")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         let pod = Pod {
             pod_id: "Pod 1".into(),

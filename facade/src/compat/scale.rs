@@ -87,8 +87,8 @@ fn metric(name: &str, percent: f64) -> MetricSpec {
 /// Returns the HorizontalPodAutoscaler of a configuration.
 fn autoscaler(config: &AutoScalingConfig, kind: &str) -> HorizontalPodAutoscaler {
     let name = object_name(&config.deployment_name);
-    let said = AutoScalingConfig { last_scale_time: None, ..config.clone() };
-    let said = serde_json::to_string(&said).expect("strings and numbers always serialize");
+    let original = AutoScalingConfig { last_scale_time: None, ..config.clone() };
+    let original = serde_json::to_string(&original).expect("strings and numbers always serialize");
     let target = CrossReference {
         kind: kind.into(),
         name: name.clone(),
@@ -99,7 +99,7 @@ fn autoscaler(config: &AutoScalingConfig, kind: &str) -> HorizontalPodAutoscaler
         metadata: ObjectMeta {
             name,
             namespace: namespace(&config.namespace),
-            annotations: [(SPEC_ANNOTATION, Str::from(said)), (SCALING, COMPAT.into())].into_iter().collect(),
+            annotations: [(SPEC_ANNOTATION, Str::from(original)), (SCALING, COMPAT.into())].into_iter().collect(),
             ..ObjectMeta::default()
         },
         spec: HorizontalPodAutoscalerSpec {
@@ -119,20 +119,21 @@ fn autoscaler(config: &AutoScalingConfig, kind: &str) -> HorizontalPodAutoscaler
 
 /// Returns the configuration of an autoscaler, with the time of its last scaling.
 fn config_of(autoscaler: &HorizontalPodAutoscaler) -> Option<AutoScalingConfig> {
-    let said: AutoScalingConfig = serde_json::from_str(autoscaler.metadata.annotations.get(SPEC_ANNOTATION)?).ok()?;
-    Some(AutoScalingConfig { last_scale_time: autoscaler.status.last_scale_time.map(MicroTime), ..said })
+    let original: AutoScalingConfig =
+        serde_json::from_str(autoscaler.metadata.annotations.get(SPEC_ANNOTATION)?).ok()?;
+    Some(AutoScalingConfig { last_scale_time: autoscaler.status.last_scale_time.map(MicroTime), ..original })
 }
 
 /// Returns the ReplicaSet that counts the pods of a deployment, with one of them as template.
-fn set_of(pod: &Pod, deployment: &Str, replicas: i32) -> ReplicaSet {
+fn replica_set(pod: &Pod, deployment: &Str, replicas: i32) -> ReplicaSet {
     let labels = [(Str::new_static(DEPLOYMENT), deployment.clone())];
     // Its pods are identified by the names of their objects, and have one replica each.
-    let said = original_spec(pod).map(|pod| super::model::Pod { pod_id: String::new(), replicas: 1, ..pod });
-    let said = serde_json::to_string(&said.unwrap_or_default()).expect("strings and numbers always serialize");
+    let original = original_spec(pod).map(|pod| super::model::Pod { pod_id: String::new(), replicas: 1, ..pod });
+    let original = serde_json::to_string(&original.unwrap_or_default()).expect("strings and numbers always serialize");
     let template = PodTemplateSpec {
         metadata: ObjectMeta {
             labels: pod.metadata.labels.clone(),
-            annotations: [(SPEC_ANNOTATION, Str::from(said)), (HEALING, COMPAT.into())].into_iter().collect(),
+            annotations: [(SPEC_ANNOTATION, Str::from(original)), (HEALING, COMPAT.into())].into_iter().collect(),
             ..ObjectMeta::default()
         },
         spec: PodSpec {
@@ -168,22 +169,22 @@ impl AsyncOrchestrator {
         if config.deployment_name.is_empty() {
             return Err(NotConfigured::NoName);
         }
-        let _alone = self.members.lock().await;
+        let _guard = self.replicas_lock.lock().await;
         let (namespace, name) = (namespace(&config.namespace), object_name(&config.deployment_name));
-        self.namespace(&namespace).await?;
-        let is_new_style = self.handle.find::<Deployment>(&namespace, &name).await?.is_some();
-        let wanted = autoscaler(&config, if is_new_style { "Deployment" } else { "ReplicaSet" });
+        self.ensure_namespace(&namespace).await?;
+        let has_deployment = self.handle.find::<Deployment>(&namespace, &name).await?.is_some();
+        let desired = autoscaler(&config, if has_deployment { "Deployment" } else { "ReplicaSet" });
         let change = |old: &mut HorizontalPodAutoscaler| {
-            old.spec = wanted.spec.clone();
-            for (key, value) in wanted.metadata.annotations.iter() {
+            old.spec = desired.spec.clone();
+            for (key, value) in desired.metadata.annotations.iter() {
                 old.metadata.annotations.insert(key.clone(), value.clone());
             }
         };
-        match self.handle.create(wanted.clone()).await {
+        match self.handle.create(desired.clone()).await {
             Err(ApiError::AlreadyExists(_)) => self.handle.edit(&namespace, &name, change).await?,
             created => created?,
         };
-        if !is_new_style {
+        if !has_deployment {
             let query = Query::namespace(&namespace).label(&format!("{DEPLOYMENT}={name}"));
             let pods = self.handle.list::<Pod>(&query).await?;
             if let Some(newest) = pods.iter().max_by_key(|pod| pod.metadata.resource_version) {
@@ -194,10 +195,10 @@ impl AsyncOrchestrator {
         Ok(())
     }
 
-    /// Creates the ReplicaSet that counts the pods of a deployment, with at least `least` replicas.
+    /// Creates the ReplicaSet that counts the pods of a deployment, with at least `min` replicas.
     /// Does nothing if there is one already, or the deployment has no autoscaler. The caller must
-    /// hold `members`.
-    pub(super) async fn ensure_replica_set(&self, pod: &Pod, least: i32) -> Result<(), ApiError> {
+    /// hold `replicas_lock`.
+    pub(super) async fn ensure_replica_set(&self, pod: &Pod, min: i32) -> Result<(), ApiError> {
         let namespace = &pod.metadata.namespace;
         let Some(deployment) = pod.metadata.labels.get(DEPLOYMENT) else { return Ok(()) };
         let scaler = self.handle.find::<HorizontalPodAutoscaler>(namespace, deployment).await?;
@@ -213,7 +214,7 @@ impl AsyncOrchestrator {
         let query = Query::namespace(namespace).label(&format!("{DEPLOYMENT}={deployment}"));
         let pods = self.handle.list::<Pod>(&query).await?;
         let active = pods.iter().filter(|pod| pod.is_active()).count();
-        let set = set_of(pod, deployment, i32::try_from(active).unwrap_or(i32::MAX).max(least));
+        let set = replica_set(pod, deployment, i32::try_from(active).unwrap_or(i32::MAX).max(min));
         match self.handle.create(set).await {
             Ok(_) | Err(ApiError::AlreadyExists(_)) => Ok(()),
             Err(error) => Err(error),
@@ -234,26 +235,26 @@ impl AsyncOrchestrator {
 
     /// See [`KubernetesOrchestrator::check_autoscaling`](super::KubernetesOrchestrator::check_autoscaling).
     pub async fn check_autoscaling(&self) -> Vec<(String, ScalingDirection)> {
-        let mut done = Vec::new();
+        let mut results = Vec::new();
         for scaler in log_error(self.scalers().await).unwrap_or_default() {
-            let direction = log_error(self.look(&scaler).await).unwrap_or_default();
-            done.extend(config_of(&scaler).map(|config| (config.deployment_name, direction)));
+            let direction = log_error(self.evaluate(&scaler).await).unwrap_or_default();
+            results.extend(config_of(&scaler).map(|config| (config.deployment_name, direction)));
         }
-        done
+        results
     }
 
     /// Requests an evaluation of one deployment, and waits for the result.
-    async fn look(&self, scaler: &HorizontalPodAutoscaler) -> Result<ScalingDirection, WaitError> {
+    async fn evaluate(&self, scaler: &HorizontalPodAutoscaler) -> Result<ScalingDirection, WaitError> {
         let (namespace, name) = (&scaler.metadata.namespace, &scaler.metadata.name);
         let before = self.replicas(scaler).await?;
-        let ask = |scaler: &mut HorizontalPodAutoscaler| {
+        let request = |scaler: &mut HorizontalPodAutoscaler| {
             scaler.metadata.annotations.insert(LOOK_NOW, "".into());
         };
-        self.handle.edit(namespace, name, ask).await?;
-        let looked = |scaler: Option<&HorizontalPodAutoscaler>| {
+        self.handle.edit(namespace, name, request).await?;
+        let evaluated = |scaler: Option<&HorizontalPodAutoscaler>| {
             scaler.is_none_or(|scaler| !scaler.metadata.annotations.contains_key(LOOK_NOW))
         };
-        self.handle.wait_for((namespace, name), EVALUATION_TIMEOUT, looked).await?;
+        self.handle.wait_for((namespace, name), EVALUATION_TIMEOUT, evaluated).await?;
         Ok(match self.replicas(scaler).await?.cmp(&before) {
             std::cmp::Ordering::Greater => ScalingDirection::Up,
             std::cmp::Ordering::Less => ScalingDirection::Down,

@@ -39,8 +39,8 @@ type Object = Arc<steersman_domain::Pod>;
 
 /// Returns the reason why the scheduler found no node, if it reported one.
 fn unschedulable(pod: &steersman_domain::Pod) -> Option<&str> {
-    let said = condition(&pod.status.conditions, "PodScheduled")?;
-    (!said.is_true() && said.reason == "Unschedulable").then_some(said.message.as_str())
+    let scheduled = condition(&pod.status.conditions, "PodScheduled")?;
+    (!scheduled.is_true() && scheduled.reason == "Unschedulable").then_some(scheduled.message.as_str())
 }
 
 impl AsyncOrchestrator {
@@ -58,27 +58,27 @@ impl AsyncOrchestrator {
         }
         let objects = objects::objects(&pod, self.images.find(&pod.container_image).as_ref());
         let key = (objects[0].metadata.namespace.clone(), objects[0].metadata.name.clone());
-        if let Some(there) = self.find(&pod.pod_id).await? {
-            let said = |pod: &steersman_domain::Pod| pod.metadata.annotations.get(SPEC_ANNOTATION).cloned();
-            if there.is_active() && said(&there) == said(&objects[0]) {
-                return Ok(objects::pod(&there));
+        if let Some(existing) = self.find(&pod.pod_id).await? {
+            let spec = |pod: &steersman_domain::Pod| pod.metadata.annotations.get(SPEC_ANNOTATION).cloned();
+            if existing.is_active() && spec(&existing) == spec(&objects[0]) {
+                return Ok(objects::pod(&existing));
             }
-            self.leave(std::slice::from_ref(&there)).await?;
+            self.delete_pods(std::slice::from_ref(&existing)).await?;
         }
         let others: Vec<Str> = objects.iter().skip(1).map(|pod| pod.metadata.name.clone()).collect();
-        let created = self.join(objects).await?;
+        let created = self.create_pods(objects).await?;
         self.wait_until_scheduled(&key, created).await?;
-        let up = |pod: Option<&steersman_domain::Pod>| {
+        let started = |pod: Option<&steersman_domain::Pod>| {
             pod.is_none_or(|pod| pod.status.phase != steersman_domain::PodPhase::Pending)
         };
         // The pod has its node, so it counts as scheduled however long it takes to start.
-        let found = match self.handle.wait_for((&key.0, &key.1), START_TIMEOUT, up).await {
+        let found = match self.handle.wait_for((&key.0, &key.1), START_TIMEOUT, started).await {
             Ok(found) => found,
             Err(WaitError::Timeout(_)) => self.handle.find(&key.0, &key.1).await?,
             Err(WaitError::Api(error)) => return Err(error.into()),
         };
         for name in &others {
-            match self.handle.wait_for((&key.0, name), START_TIMEOUT, up).await {
+            match self.handle.wait_for((&key.0, name), START_TIMEOUT, started).await {
                 Ok(_) => {}
                 // The other pods have been starting for the same time.
                 Err(WaitError::Timeout(_)) => break,
@@ -103,7 +103,7 @@ impl AsyncOrchestrator {
             let found = match self.handle.wait_for((namespace, name), SCHEDULING_TIMEOUT, decided).await {
                 Ok(found) => found,
                 Err(error) => {
-                    self.leave(&pods).await?;
+                    self.delete_pods(&pods).await?;
                     return Err(error.into());
                 }
             };
@@ -113,13 +113,13 @@ impl AsyncOrchestrator {
             if has_node(&pod) {
                 return Ok(());
             }
-            let why = unschedulable(&pod).unwrap_or_default().to_owned();
+            let reason = unschedulable(&pod).unwrap_or_default().to_owned();
             let others = pods.iter().filter(|other| other.metadata.uid != pod.metadata.uid);
             let all: Vec<Object> = std::iter::once(&pod).chain(others).cloned().collect();
             match self.delete_if_unchanged(&all).await {
                 // The scheduler found a node in the meantime.
                 Err(ApiError::Conflict { .. }) => {}
-                done => return Err(done.map_or_else(NotScheduled::Api, |()| NotScheduled::NoNode(why))),
+                result => return Err(result.map_or_else(NotScheduled::Api, |()| NotScheduled::NoNode(reason))),
             }
         }
     }
@@ -134,10 +134,10 @@ impl AsyncOrchestrator {
     }
 
     /// Creates pods, all or none, and adds them to the ReplicaSet of their deployment.
-    async fn join(&self, pods: Vec<steersman_domain::Pod>) -> Result<Vec<Object>, ApiError> {
-        let _alone = self.members.lock().await;
+    async fn create_pods(&self, pods: Vec<steersman_domain::Pod>) -> Result<Vec<Object>, ApiError> {
+        let _guard = self.replicas_lock.lock().await;
         let Some(first) = pods.first() else { return Ok(Vec::new()) };
-        self.namespace(&first.metadata.namespace).await?;
+        self.ensure_namespace(&first.metadata.namespace).await?;
         self.ensure_replica_set(first, 0).await?;
         let creates = pods.iter().map(|pod| {
             let object = steersman_domain::Pod::into_object(Arc::new(pod.clone()));
@@ -145,30 +145,30 @@ impl AsyncOrchestrator {
         });
         let creates = creates.collect::<Result<Vec<_>, ApiError>>()?;
         let count = i32::try_from(pods.len()).unwrap_or(i32::MAX);
-        self.counted(creates, (&first.metadata.namespace, first), count).await
+        self.write_and_scale(creates, (&first.metadata.namespace, first), count).await
     }
 
     /// Deletes pods at once, and reduces the ReplicaSet of their deployment so that they are not
     /// replaced.
-    async fn leave(&self, pods: &[Object]) -> Result<(), ApiError> {
+    async fn delete_pods(&self, pods: &[Object]) -> Result<(), ApiError> {
         for _ in 0..MAX_ATTEMPTS {
-            let mut now = Vec::new();
+            let mut current = Vec::new();
             for pod in pods {
-                now.extend(
+                current.extend(
                     self.handle.find::<steersman_domain::Pod>(&pod.metadata.namespace, &pod.metadata.name).await?,
                 );
             }
-            now.retain(|pod| pods.iter().any(|old| old.metadata.uid == pod.metadata.uid));
-            match self.delete_if_unchanged(&now).await {
+            current.retain(|pod| pods.iter().any(|old| old.metadata.uid == pod.metadata.uid));
+            match self.delete_if_unchanged(&current).await {
                 Err(ApiError::Conflict { .. }) => {}
-                done => return done,
+                result => return result,
             }
         }
         Err(ApiError::Unavailable("the pods change faster than they can be deleted".into()))
     }
 
     async fn delete_if_unchanged(&self, pods: &[Object]) -> Result<(), ApiError> {
-        let _alone = self.members.lock().await;
+        let _guard = self.replicas_lock.lock().await;
         let Some(first) = pods.first() else { return Ok(()) };
         let delete = |pod: &Object| {
             let options = DeleteOptions {
@@ -184,37 +184,37 @@ impl AsyncOrchestrator {
         let active = pods.iter().filter(|pod| pod.is_active()).count();
         let count = i32::try_from(active).unwrap_or(i32::MAX);
         let deletes = pods.iter().map(delete).collect();
-        self.counted(deletes, (&first.metadata.namespace, first), -count).await.map(drop)
+        self.write_and_scale(deletes, (&first.metadata.namespace, first), -count).await.map(drop)
     }
 
     /// Writes pods of a deployment, and adjusts the replicas of its ReplicaSet, if any, in the same
     /// transaction.
-    async fn counted(
+    async fn write_and_scale(
         &self,
         writes: Vec<Write>,
         (namespace, pod): (&str, &steersman_domain::Pod),
-        by: i32,
+        delta: i32,
     ) -> Result<Vec<Object>, ApiError> {
         let deployment = pod.metadata.labels.get(DEPLOYMENT).cloned().unwrap_or_default();
         for _ in 0..MAX_ATTEMPTS {
             let mut writes = writes.clone();
             let set = self.handle.find::<ReplicaSet>(namespace, &deployment).await?;
-            let set = set.filter(|set| set.metadata.annotations.contains_key(SPEC_ANNOTATION) && by != 0);
+            let set = set.filter(|set| set.metadata.annotations.contains_key(SPEC_ANNOTATION) && delta != 0);
             if let Some(set) = &set {
                 let mut set = ReplicaSet::clone(set);
-                set.spec.replicas = Some(set.replicas().saturating_add(by).max(0));
+                set.spec.replicas = Some(set.replicas().saturating_add(delta).max(0));
                 writes.push(Write::Update(ReplicaSet::into_object(Arc::new(set)), Part::Main));
             }
-            let answers = self.handle.write_together(writes).await;
+            let results = self.handle.write_atomic(writes).await;
             // All writes of a rejected transaction fail with a conflict. The actual cause takes
             // precedence.
-            let refused = answers.iter().filter_map(|answer| answer.as_ref().err());
-            match refused.min_by_key(|error| matches!(error, ApiError::Conflict { .. })) {
+            let errors = results.iter().filter_map(|result| result.as_ref().err());
+            match errors.min_by_key(|error| matches!(error, ApiError::Conflict { .. })) {
                 None => {
-                    let typed = answers.iter().flatten().filter_map(|s| s.typed::<steersman_domain::Pod>().cloned());
+                    let typed = results.iter().flatten().filter_map(|s| s.typed::<steersman_domain::Pod>().cloned());
                     return Ok(typed.collect());
                 }
-                Some(ApiError::Conflict { .. }) if self.has_moved(set.as_deref()).await? => {}
+                Some(ApiError::Conflict { .. }) if self.has_changed(set.as_deref()).await? => {}
                 Some(error) => return Err(error.clone()),
             }
         }
@@ -222,14 +222,14 @@ impl AsyncOrchestrator {
     }
 
     /// Returns whether a ReplicaSet has changed since it was read. Autoscalers write it, too.
-    async fn has_moved(&self, set: Option<&ReplicaSet>) -> Result<bool, ApiError> {
+    async fn has_changed(&self, set: Option<&ReplicaSet>) -> Result<bool, ApiError> {
         let Some(old) = set else { return Ok(false) };
-        let now = self.handle.find::<ReplicaSet>(&old.metadata.namespace, &old.metadata.name).await?;
-        Ok(now.is_none_or(|now| now.metadata.resource_version != old.metadata.resource_version))
+        let current = self.handle.find::<ReplicaSet>(&old.metadata.namespace, &old.metadata.name).await?;
+        Ok(current.is_none_or(|current| current.metadata.resource_version != old.metadata.resource_version))
     }
 
     /// Creates a namespace if it is missing, since the original service did not require one.
-    pub(super) async fn namespace(&self, name: &str) -> Result<(), ApiError> {
+    pub(super) async fn ensure_namespace(&self, name: &str) -> Result<(), ApiError> {
         if self.handle.find::<Namespace>("", name).await?.is_some() {
             return Ok(());
         }

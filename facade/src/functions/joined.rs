@@ -21,7 +21,7 @@ const MAX_WAIT: Duration = Duration::from_secs(3600);
 const MAX_REQUESTS: usize = 64;
 
 /// A mailbox and the connection that its messages take.
-struct Open {
+struct OpenMailbox {
     link: usize,
     forwarding: JoinHandle<()>,
 }
@@ -29,7 +29,7 @@ struct Open {
 #[derive(Default)]
 struct State {
     opened: u64,
-    mailboxes: BTreeMap<(Str, Str), Open>,
+    mailboxes: BTreeMap<(Str, Str), OpenMailbox>,
 }
 
 /// The mailboxes of the workers on joined nodes.
@@ -69,7 +69,7 @@ impl RemoteWorkers for JoinedWorkers {
             let mailbox = RemoteMailbox::open(&self.board, (&name.0, &name.1), state.opened);
             let forwarding = spawn(forward(mailbox, Recipient::pod(&name.0, &name.1), link.clone()));
             // A node can reconnect before its old connection is closed.
-            if let Some(before) = state.mailboxes.insert(name.clone(), Open { link: id, forwarding }) {
+            if let Some(before) = state.mailboxes.insert(name.clone(), OpenMailbox { link: id, forwarding }) {
                 before.forwarding.abort();
             }
         }
@@ -86,7 +86,7 @@ impl Drop for JoinedWorkers {
 /// Forwards messages in order. A message that expects no response is awaited until it is in the
 /// worker's own mailbox.
 async fn forward(mailbox: RemoteMailbox, to: Recipient, link: Arc<MessageLink>) {
-    let places = Arc::new(Semaphore::new(MAX_REQUESTS));
+    let permits = Arc::new(Semaphore::new(MAX_REQUESTS));
     while let Some((value, reply)) = mailbox.next().await {
         if !reply.is_wanted() {
             if let Err(error) = link.send(&to, value, MAX_WAIT).await {
@@ -94,20 +94,20 @@ async fn forward(mailbox: RemoteMailbox, to: Recipient, link: Arc<MessageLink>) 
             }
             continue;
         }
-        let Ok(place) = places.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         let (link, to) = (link.clone(), to.clone());
-        let mut answering = Box::pin(async move {
+        let mut request = Box::pin(async move {
             match link.ask(&to, value, MAX_WAIT).await {
-                Ok(answer) => reply.answer(answer),
+                Ok(response) => reply.answer(response),
                 // Dropping a reply reports to the sender that the worker did not respond.
                 Err(MessageError::Unanswered | MessageError::Ended | MessageError::Panicked) => drop(reply),
                 Err(error) => reply.refuse(error),
             }
-            drop(place);
+            drop(permit);
         });
         // The first poll writes the message to the connection, before the next one is taken.
-        if poll_fn(|context| Poll::Ready(answering.as_mut().poll(context))).await.is_pending() {
-            spawn(answering);
+        if poll_fn(|context| Poll::Ready(request.as_mut().poll(context))).await.is_pending() {
+            spawn(request);
         }
     }
 }

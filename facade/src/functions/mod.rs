@@ -114,22 +114,22 @@ impl Functions {
     }
 
     /// Creates the function runtime of a node.
-    pub(crate) fn runtime(&self, seat: FunctionEnvironment) -> Arc<TaskRuntime> {
+    pub(crate) fn runtime(&self, env: FunctionEnvironment) -> Arc<TaskRuntime> {
         Arc::new(TaskRuntime::new(TaskConfig {
             registry: self.registry.clone(),
             board: self.board.clone(),
-            clock: seat.clock,
-            entropy: seat.entropy,
-            spawner: seat.spawner,
+            clock: env.clock,
+            entropy: env.entropy,
+            spawner: env.spawner,
             host: self.host.clone(),
-            addresses: seat.addresses,
-            scratch: seat.scratch,
-            live: seat.live,
+            addresses: env.addresses,
+            scratch: env.scratch,
+            live: env.live,
         }))
     }
 
     /// Returns the part that the API needs to deliver messages and to list the functions.
-    pub(crate) fn served(&self) -> ServiceConfig {
+    pub(crate) fn service_config(&self) -> ServiceConfig {
         let registry = self.registry.clone();
         ServiceConfig {
             messenger: Some(Arc::new(self.board.clone())),
@@ -145,7 +145,7 @@ impl Functions {
         let this = self.clone();
         Box::pin(async move {
             loop {
-                if let Err(error) = this.follow().await {
+                if let Err(error) = this.list_and_watch().await {
                     tracing::debug!(%error, "watch of function Services failed, listing again");
                     this.clock.sleep(RETRY_INTERVAL).await;
                 }
@@ -153,7 +153,7 @@ impl Functions {
         })
     }
 
-    async fn follow(&self) -> Result<(), ApiError> {
+    async fn list_and_watch(&self) -> Result<(), ApiError> {
         let mut routes = Routes::default();
         let mut watches = Vec::new();
         for kind in [Kind::Service, Kind::EndpointSlice] {
@@ -165,7 +165,7 @@ impl Functions {
             watches.push(self.client.watch(&selection, page.revision).await?);
         }
         let [services, slices] = &mut watches[..] else { return Ok(()) };
-        routes.tell(&self.board);
+        routes.publish(&self.board);
         loop {
             let changes = tokio::select! {
                 biased;
@@ -178,7 +178,7 @@ impl Functions {
                     Change::Delete { last, .. } => routes.remove(&last.object),
                 }
             }
-            routes.tell(&self.board);
+            routes.publish(&self.board);
         }
     }
 }
@@ -207,8 +207,8 @@ impl Routes {
     fn put(&mut self, object: &Object) {
         match object {
             Object::Service(service) => {
-                let told = service.metadata.annotations.get(BALANCE).map(|text| Balance::parse(text));
-                let balance = match told {
+                let parsed = service.metadata.annotations.get(BALANCE).map(|text| Balance::parse(text));
+                let balance = match parsed {
                     Some(None) => {
                         let name = name_of(service);
                         tracing::warn!(
@@ -217,7 +217,7 @@ impl Routes {
                         );
                         Balance::default()
                     }
-                    told => told.flatten().unwrap_or_default(),
+                    parsed => parsed.flatten().unwrap_or_default(),
                 };
                 if self.services.insert(name_of(service), balance) != Some(balance) {
                     self.changed.insert(name_of(service));
@@ -254,7 +254,7 @@ impl Routes {
         }
     }
 
-    fn tell(&mut self, board: &Switchboard) {
+    fn publish(&mut self, board: &Switchboard) {
         for name in std::mem::take(&mut self.changed) {
             match self.services.get(&name) {
                 None => board.remove_service(&name.0, &name.1),

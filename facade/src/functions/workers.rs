@@ -41,9 +41,9 @@ async fn echo(mut ctx: Context, parameters: Echo) {
     let (prefix, worker) = (parameters.prefix, ctx.worker().clone());
     worker.log(format!("echo worker started with prefix {prefix:?}"));
     ctx.answer_each(|value: Value| {
-        let answer = format!("{prefix}: {}", plain(&value));
-        worker.log(&answer);
-        async move { Ok::<String, String>(answer) }
+        let response = format!("{prefix}: {}", plain(&value));
+        worker.log(&response);
+        async move { Ok::<String, String>(response) }
     })
     .await;
     worker.log("echo worker stopped");
@@ -96,7 +96,7 @@ async fn forward(ctx: &Context, to: &str, value: &str) -> Result<(), MessageErro
     }
     match ctx.send(&format!("pod/{to}"), value.to_owned()).await {
         Err(MessageError::NotFound(_)) => ctx.send(&format!("service/{to}"), value.to_owned()).await,
-        done => done,
+        result => result,
     }
 }
 
@@ -192,11 +192,11 @@ async fn send_when_ready(ctx: &Context, target: &str, text: &str) -> Result<(), 
     loop {
         let sent = match ctx.send(&format!("service/{target}"), text.to_owned()).await {
             Err(MessageError::NotFound(_)) => ctx.send(&format!("pod/{target}"), text.to_owned()).await,
-            done => done,
+            result => result,
         };
-        let starts =
+        let is_starting =
             matches!(sent, Err(MessageError::NotFound(_) | MessageError::NotReady(_) | MessageError::NoEndpoint(_)));
-        if !starts || waited >= TARGET_TIMEOUT || !ctx.sleep(RETRY_INTERVAL).await {
+        if !is_starting || waited >= TARGET_TIMEOUT || !ctx.sleep(RETRY_INTERVAL).await {
             return sent;
         }
         waited += RETRY_INTERVAL;
@@ -204,7 +204,7 @@ async fn send_when_ready(ctx: &Context, target: &str, text: &str) -> Result<(), 
 }
 
 #[derive(Deserialize)]
-struct Sum {
+struct Calculation {
     operation: String,
     operands: Vec<Number>,
 }
@@ -214,23 +214,23 @@ struct Sum {
 async fn calculate(mut ctx: Context, (): ()) {
     let worker = ctx.worker().clone();
     worker.log("calculator worker started");
-    ctx.answer_each(|asked: Sum| {
-        let answer = calculated(&asked);
-        worker.log(format!("{} of {} numbers: {answer}", asked.operation, asked.operands.len()));
-        async move { Ok::<Value, String>(answer) }
+    ctx.answer_each(|request: Calculation| {
+        let response = evaluate(&request);
+        worker.log(format!("{} of {} numbers: {response}", request.operation, request.operands.len()));
+        async move { Ok::<Value, String>(response) }
     })
     .await;
     worker.log("calculator worker stopped");
 }
 
-fn calculated(asked: &Sum) -> Value {
-    let operands = &asked.operands;
+fn evaluate(request: &Calculation) -> Value {
+    let operands = &request.operands;
     let numbers = || operands.iter().filter_map(Number::as_f64);
-    let whole: Option<Vec<i64>> = operands.iter().map(Number::as_i64).collect();
+    let integers: Option<Vec<i64>> = operands.iter().map(Number::as_i64).collect();
     let folded = |start: i64, fold: fn(i64, i64) -> Option<i64>| {
-        whole.as_ref().and_then(|whole| whole.iter().try_fold(start, |sum, next| fold(sum, *next)))
+        integers.as_ref().and_then(|integers| integers.iter().try_fold(start, |sum, next| fold(sum, *next)))
     };
-    match asked.operation.as_str() {
+    match request.operation.as_str() {
         "sum" => folded(0, i64::checked_add).map_or_else(|| json!(numbers().sum::<f64>()), |sum| json!(sum)),
         "product" => folded(1, i64::checked_mul).map_or_else(|| json!(numbers().product::<f64>()), |all| json!(all)),
         "average" if operands.is_empty() => json!(0),
@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_numbers_stay_whole() {
+    fn integers_stay_integers() {
         for (operation, operands, expected) in [
             ("sum", json!([1, 2, 3, 4, 5]), json!(15)),
             ("product", json!([2, 3, 4]), json!(24)),
@@ -254,8 +254,8 @@ mod tests {
             ("sum", json!([i64::MAX, 1]), json!(i64::MAX as f64 + 1.0)),
             ("root", json!([4]), Value::Null),
         ] {
-            let asked = json!({"operation": operation, "operands": operands});
-            assert_eq!(calculated(&serde_json::from_value(asked).expect("a sum")), expected, "{operation} {operands}");
+            let request = json!({"operation": operation, "operands": operands});
+            assert_eq!(evaluate(&serde_json::from_value(request).expect("a sum")), expected, "{operation} {operands}");
         }
     }
 }

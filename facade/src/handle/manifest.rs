@@ -45,10 +45,10 @@ pub(super) async fn apply(client: &dyn Client, yaml: &str, now: Time) -> Result<
 /// Returns the object with the defaults of its kind, as the API sets them for remote clients.
 pub(crate) fn with_defaults(object: &Object) -> Result<Object, ApiError> {
     let (kind, info) = (object.kind(), object.kind().info());
-    let wrong = |error: String| ApiError::BadRequest(format!("{kind} {:?}: {error}", object.meta().name));
-    let mut value: Value = serde_json::from_slice(&object.encode()).map_err(|error| wrong(error.to_string()))?;
+    let invalid = |error: String| ApiError::BadRequest(format!("{kind} {:?}: {error}", object.meta().name));
+    let mut value: Value = serde_json::from_slice(&object.encode()).map_err(|error| invalid(error.to_string()))?;
     apply_defaults(Gvk { group: info.group, version: info.version, kind: info.kind }, &mut value);
-    Object::from_value(kind, value).map_err(|error| wrong(error.to_string()))
+    Object::from_value(kind, value).map_err(|error| invalid(error.to_string()))
 }
 
 fn text(value: &Value) -> &str {
@@ -57,15 +57,15 @@ fn text(value: &Value) -> &str {
 
 async fn apply_one(client: &dyn Client, mut document: Value) -> Result<Arc<Stored>, ApplyError> {
     let (version, kind_name) = (text(&document["apiVersion"]).to_owned(), text(&document["kind"]).to_owned());
-    let what = format!("{kind_name} {:?}", text(&document["metadata"]["name"]));
-    let refused = |message: String| ApplyError::Object { what: what.clone(), message };
+    let subject = format!("{kind_name} {:?}", text(&document["metadata"]["name"]));
+    let invalid = |message: String| ApplyError::Object { what: subject.clone(), message };
     let kind = Kind::find_api(&version, &kind_name).filter(|kind| kind.info().served);
-    let kind = kind.ok_or_else(|| refused(format!("unknown kind {version:?} {kind_name:?}")))?;
+    let kind = kind.ok_or_else(|| invalid(format!("unknown kind {version:?} {kind_name:?}")))?;
     let gvk = Gvk::from_api_version(&version, &kind_name);
     let mut problems: Vec<String> = check_fields(gvk, &document).iter().map(ToString::to_string).collect();
     problems.extend(unsupported_values(gvk, &document).iter().map(ToString::to_string));
     if !problems.is_empty() {
-        return Err(refused(problems.join(", ")));
+        return Err(invalid(problems.join(", ")));
     }
     if kind.info().namespaced && document["metadata"]["namespace"].is_null() {
         document["metadata"]["namespace"] = "default".into();
@@ -75,26 +75,26 @@ async fn apply_one(client: &dyn Client, mut document: Value) -> Result<Arc<Store
             Some(stored) => apply_defaults_over(gvk, stored, &mut value),
             None => apply_defaults(gvk, &mut value),
         }
-        Object::from_value(kind, value).map_err(|error| refused(error.to_string()))
+        Object::from_value(kind, value).map_err(|error| invalid(error.to_string()))
     };
     let metadata = &document["metadata"];
     let key = Key::new(kind, text(&metadata["namespace"]), text(&metadata["name"]));
     let options = options();
     let mut last = ApiError::NotFound(key.clone());
     for _ in 0..MAX_ATTEMPTS {
-        let answer = match client.get(&key).await {
+        let result = match client.get(&key).await {
             Err(ApiError::NotFound(_)) => client.create(object(document.clone(), None)?, &options).await,
             Err(error) => return Err(error.into()),
             Ok(stored) => {
-                let now: Value = serde_json::from_slice(&stored.json()).map_err(|e| refused(e.to_string()))?;
-                let merged = strategic_merge(gvk, &now, &document);
-                let merged = merged.map_err(|error: PatchError| refused(error.to_string()))?;
-                client.update(object(merged, Some(&now))?, Part::Main, &options).await
+                let current: Value = serde_json::from_slice(&stored.json()).map_err(|e| invalid(e.to_string()))?;
+                let merged = strategic_merge(gvk, &current, &document);
+                let merged = merged.map_err(|error: PatchError| invalid(error.to_string()))?;
+                client.update(object(merged, Some(&current))?, Part::Main, &options).await
             }
         };
-        match answer {
+        match result {
             Err(error @ (ApiError::Conflict { .. } | ApiError::AlreadyExists(_))) => last = error,
-            answer => return Ok(answer?),
+            result => return Ok(result?),
         }
     }
     Err(last.into())

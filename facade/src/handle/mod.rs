@@ -62,8 +62,8 @@ fn key<T: Resource>(namespace: &str, name: &str) -> Key {
 }
 
 fn typed<T: Resource>(stored: &Stored) -> Result<Arc<T>, ApiError> {
-    let wrong = || ApiError::Unavailable(format!("unexpected response: expected {}, got {}", T::KIND, stored.key));
-    stored.typed().cloned().ok_or_else(wrong)
+    let unexpected = || ApiError::Unavailable(format!("unexpected response: expected {}, got {}", T::KIND, stored.key));
+    stored.typed().cloned().ok_or_else(unexpected)
 }
 
 fn options() -> WriteOptions {
@@ -142,7 +142,7 @@ impl Handle {
     pub async fn find<T: Resource>(&self, namespace: &str, name: &str) -> Result<Option<Arc<T>>, ApiError> {
         match self.get(namespace, name).await {
             Err(ApiError::NotFound(_)) => Ok(None),
-            answer => answer.map(Some),
+            result => result.map(Some),
         }
     }
 
@@ -195,14 +195,14 @@ impl Handle {
             }
             match self.client.update(T::into_object(Arc::new(after)), part, &options()).await {
                 Err(error @ ApiError::Conflict { .. }) => last = error,
-                answer => return typed(&*answer?),
+                result => return typed(&*result?),
             }
         }
         Err(last)
     }
 
     /// Writes several objects in one transaction: all or none.
-    pub(crate) async fn write_together(&self, writes: Vec<Write>) -> Vec<Result<Arc<Stored>, ApiError>> {
+    pub(crate) async fn write_atomic(&self, writes: Vec<Write>) -> Vec<Result<Arc<Stored>, ApiError>> {
         self.client.write(writes, &WriteOptions { atomic: true, ..options() }).await
     }
 
@@ -226,7 +226,7 @@ impl Handle {
     /// Waits until a condition holds for one object, and returns the object.
     ///
     /// The condition is checked after every change. It gets `None` while the object does not exist.
-    /// `within` is a timeout by the cluster's clock.
+    /// `timeout` is measured by the cluster's clock.
     ///
     /// # Errors
     /// [`WaitError::Timeout`] with the condition and the last state of the cluster;
@@ -234,26 +234,26 @@ impl Handle {
     pub async fn wait_for<T: Resource>(
         &self,
         (namespace, name): (&str, &str),
-        within: Duration,
-        holds: impl Fn(Option<&T>) -> bool,
+        timeout: Duration,
+        condition: impl Fn(Option<&T>) -> bool,
     ) -> Result<Option<Arc<T>>, WaitError> {
         let key = key::<T>(namespace, name);
-        let end = self.clock.monotonic() + within;
+        let deadline = self.clock.monotonic() + timeout;
         let query = Query::namespace(&key.namespace);
         let mut watch: Watch<T> = self.watch(&query.field(&format!("metadata.name={name}")))?;
         loop {
-            let left = end.saturating_sub(self.clock.monotonic());
-            watch.listed().await?;
-            let now = watch.known().next().cloned();
-            if holds(now.as_deref()) {
-                return Ok(now);
+            let remaining = deadline.saturating_sub(self.clock.monotonic());
+            watch.ensure_listed().await?;
+            let current = watch.objects().next().cloned();
+            if condition(current.as_deref()) {
+                return Ok(current);
             }
             tokio::select! {
                 biased;
                 changed = watch.next() => drop(changed?),
-                () = self.clock.sleep(left) => {
-                    let what = format!("the condition on {} {}", T::KIND.info().singular, key.name);
-                    return Err(Timeout::new(&what, within, &self.world().await?, "").into());
+                () = self.clock.sleep(remaining) => {
+                    let description = format!("the condition on {} {}", T::KIND.info().singular, key.name);
+                    return Err(Timeout::new(&description, timeout, &self.world().await?, "").into());
                 }
             }
         }
@@ -265,43 +265,43 @@ impl Handle {
     /// When the API is unavailable.
     pub async fn world(&self) -> Result<Snapshot, ApiError> {
         let page = self.client.list(&Selection::default()).await?;
-        let mut world = Snapshot::default();
-        page.items.iter().for_each(|stored| world.put(stored));
-        world.advance(page.revision);
-        Ok(world)
+        let mut snapshot = Snapshot::default();
+        page.items.iter().for_each(|stored| snapshot.put(stored));
+        snapshot.advance(page.revision);
+        Ok(snapshot)
     }
 
     /// Waits until a condition holds for the whole cluster, and returns the snapshot in which it
     /// did.
     ///
-    /// The condition is checked after every change of any object. `within` is a timeout by the
-    /// cluster's clock, and `what` describes the condition in the error. The first check lists all
+    /// The condition is checked after every change of any object. `timeout` is measured by the
+    /// cluster's clock, and `description` names it in the error. The first check lists all
     /// objects; [`Handle::wait_for`] is cheaper for a single one.
     ///
     /// # Errors
     /// As [`Handle::wait_for`].
     pub async fn until(
         &self,
-        what: &str,
-        within: Duration,
-        holds: impl Fn(&Snapshot) -> bool,
+        description: &str,
+        timeout: Duration,
+        condition: impl Fn(&Snapshot) -> bool,
     ) -> Result<Snapshot, WaitError> {
-        let end = self.clock.monotonic() + within;
+        let deadline = self.clock.monotonic() + timeout;
         loop {
-            let mut world = self.world().await?;
-            let mut changes = self.client.watch(&Selection::default(), world.revision()).await?;
+            let mut snapshot = self.world().await?;
+            let mut changes = self.client.watch(&Selection::default(), snapshot.revision()).await?;
             loop {
-                if holds(&world) {
-                    return Ok(world);
+                if condition(&snapshot) {
+                    return Ok(snapshot);
                 }
-                let left = end.saturating_sub(self.clock.monotonic());
+                let remaining = deadline.saturating_sub(self.clock.monotonic());
                 let changed = tokio::select! {
                     biased;
                     changed = changes.next() => changed,
-                    () = self.clock.sleep(left) => return Err(Timeout::new(what, within, &world, "").into()),
+                    () = self.clock.sleep(remaining) => return Err(Timeout::new(description, timeout, &snapshot, "").into()),
                 };
                 match changed {
-                    Ok(changed) => changed.iter().for_each(|change| world.apply(change)),
+                    Ok(changed) => changed.iter().for_each(|change| snapshot.apply(change)),
                     Err(StoreError::Compacted { .. }) => break,
                     Err(error) => return Err(ApiError::from(error).into()),
                 }

@@ -55,15 +55,15 @@ impl Query {
     }
 
     pub(super) fn selection<T: Resource>(&self) -> Result<Selection, ApiError> {
-        let wrong = |what: &str, text: &str, why: String| {
-            ApiError::BadRequest(format!("the {what} selector {text:?} cannot be read: {why}"))
+        let invalid = |kind: &str, text: &str, reason: String| {
+            ApiError::BadRequest(format!("the {kind} selector {text:?} cannot be read: {reason}"))
         };
         // Cluster-scoped objects match whatever the namespace.
         let namespace = self.namespace.clone().filter(|_| T::KIND.info().namespaced);
         Ok(Selection {
             scope: Scope { kind: Some(T::KIND), namespace, node: None },
-            labels: Selector::parse(&self.labels).map_err(|why| wrong("label", &self.labels, why))?,
-            fields: FieldSelector::parse(&self.fields).map_err(|why| wrong("field", &self.fields, why))?,
+            labels: Selector::parse(&self.labels).map_err(|reason| invalid("label", &self.labels, reason))?,
+            fields: FieldSelector::parse(&self.fields).map_err(|reason| invalid("field", &self.fields, reason))?,
         })
     }
 }

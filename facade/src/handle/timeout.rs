@@ -23,8 +23,8 @@ pub struct Timeout {
 }
 
 impl Timeout {
-    pub(crate) fn new(what: &str, within: Duration, world: &Snapshot, last: &str) -> Self {
-        Timeout { what: what.to_owned(), within, state: state(world), last: last.to_owned() }
+    pub(crate) fn new(what: &str, within: Duration, snapshot: &Snapshot, last: &str) -> Self {
+        Timeout { what: what.to_owned(), within, state: format_state(snapshot), last: last.to_owned() }
     }
 }
 
@@ -40,16 +40,16 @@ pub enum WaitError {
 }
 
 /// Formats the nodes and pods, one line each.
-fn state(world: &Snapshot) -> String {
+fn format_state(snapshot: &Snapshot) -> String {
     let mut text = String::new();
     // Writing into a string cannot fail.
-    for node in world.all::<Node>() {
+    for node in snapshot.all::<Node>() {
         let ready = if node.is_ready() { "ready" } else { "not ready" };
         let taints: Vec<&str> = node.spec.taints.iter().map(|taint| taint.key.as_str()).collect();
         let _ = writeln!(text, "node {} {ready} {}", node.metadata.name, taints.join(" "));
     }
-    let pods = world.all::<Pod>().count();
-    for pod in world.all::<Pod>().take(MAX_PODS_SHOWN) {
+    let pods = snapshot.all::<Pod>().count();
+    for pod in snapshot.all::<Pod>().take(MAX_PODS_SHOWN) {
         let (meta, ready) = (&pod.metadata, if pod.is_ready() { "ready" } else { "not ready" });
         let ending = if meta.is_deleting() { ", ending" } else { "" };
         let node = if pod.spec.node_name.is_empty() { "no node" } else { pod.spec.node_name.as_str() };

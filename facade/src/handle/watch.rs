@@ -61,11 +61,11 @@ impl<T: Resource> Watch<T> {
                 return Ok(event);
             }
             let Some(changes) = &mut self.changes else {
-                self.listed().await?;
+                self.ensure_listed().await?;
                 continue;
             };
             match changes.next().await {
-                Ok(changes) => changes.iter().for_each(|change| self.take(change)),
+                Ok(changes) => changes.iter().for_each(|change| self.apply(change)),
                 Err(StoreError::Compacted { .. }) => self.changes = None,
                 Err(error) => {
                     self.changes = None;
@@ -76,12 +76,12 @@ impl<T: Resource> Watch<T> {
     }
 
     /// Returns the matching objects as of the last event.
-    pub(super) fn known(&self) -> impl Iterator<Item = &Arc<T>> {
+    pub(super) fn objects(&self) -> impl Iterator<Item = &Arc<T>> {
         self.known.values()
     }
 
     /// Lists the objects, unless the watch can resume without a list.
-    pub(super) async fn listed(&mut self) -> Result<(), ApiError> {
+    pub(super) async fn ensure_listed(&mut self) -> Result<(), ApiError> {
         if self.changes.is_some() {
             return Ok(());
         }
@@ -100,7 +100,7 @@ impl<T: Resource> Watch<T> {
         Ok(())
     }
 
-    fn take(&mut self, change: &Change) {
+    fn apply(&mut self, change: &Change) {
         match change {
             Change::Put { after, .. } => {
                 if let Some(object) = after.typed::<T>() {

@@ -13,7 +13,7 @@ mod threads;
 pub use path::PathError;
 pub(crate) use path::{DataPath, PathOptions};
 
-use self::naming::{Names, owner};
+use self::naming::{DnsNames, owner};
 use self::peers::Peers;
 use async_trait::async_trait;
 use std::collections::BTreeMap;
@@ -37,8 +37,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 struct Network {
     proxy: Arc<Proxy>,
     peers: Arc<Peers>,
-    names: Names,
-    own: OwnNodes,
+    names: DnsNames,
+    local: LocalNodeNames,
     client: Arc<dyn Client>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -46,11 +46,11 @@ struct Network {
 }
 
 /// Nodes whose pods this process reaches directly. Traffic to all others goes through their agents.
-struct OwnNodes(Vec<Str>);
+struct LocalNodeNames(Vec<Str>);
 
-impl OwnNodes {
+impl LocalNodeNames {
     fn contains(&self, node: &str) -> bool {
-        self.0.iter().any(|own| own == node)
+        self.0.iter().any(|local| local == node)
     }
 }
 
@@ -73,8 +73,8 @@ impl TrafficDrain for ProxyDrain {
 
     async fn drain(&self, pod: &Uid, deadline: Duration) {
         let drain = self.0.drain(&pod_uid(pod));
-        if let Err(still) = drain.idle_within(deadline).await {
-            tracing::debug!(%pod, connections = still.connections, "connections were still open after the drain");
+        if let Err(open) = drain.idle_within(deadline).await {
+            tracing::debug!(%pod, connections = open.connections, "connections were still open after the drain");
         }
     }
 }
@@ -98,25 +98,25 @@ impl Network {
     /// Runs until its future is dropped.
     async fn run(mut self) {
         loop {
-            if let Err(error) = self.follow().await {
+            if let Err(error) = self.list_and_watch().await {
                 tracing::warn!(%error, "service proxy lists its objects again");
                 self.clock.sleep(RETRY_INTERVAL).await;
             }
         }
     }
 
-    async fn follow(&mut self) -> Result<(), ApiError> {
+    async fn list_and_watch(&mut self) -> Result<(), ApiError> {
         let mut tables = Tables::default();
         let mut services = self.open(&mut tables, Kind::Service).await?;
         let mut slices = self.open(&mut tables, Kind::EndpointSlice).await?;
         let mut nodes = self.open(&mut tables, Kind::Node).await?;
         self.update_nodes(&tables);
-        let known: Vec<ServiceKey> = tables.services.keys().cloned().collect();
+        let keys: Vec<ServiceKey> = tables.services.keys().cloned().collect();
         for key in self.proxy.metrics().into_keys().filter(|key| !tables.services.contains_key(&owner(key))) {
             self.proxy.remove(&key);
         }
         self.names.retain(|key| tables.services.contains_key(key));
-        for key in known {
+        for key in keys {
             self.apply(&tables, &key);
         }
         loop {
@@ -126,7 +126,7 @@ impl Network {
                 changes = slices.next() => changes?,
                 changes = nodes.next() => changes?,
                 Some(report) = self.reports.recv() => {
-                    self.tell(&tables, &report).await;
+                    self.report_ports(&tables, &report).await;
                     continue;
                 }
             };
@@ -153,7 +153,7 @@ impl Network {
 
     /// Updates the known addresses of other nodes.
     fn update_nodes(&self, tables: &Tables) {
-        for node in tables.nodes.values().filter(|node| !self.own.contains(&node.metadata.name)) {
+        for node in tables.nodes.values().filter(|node| !self.local.contains(&node.metadata.name)) {
             self.peers.put(node);
         }
         self.peers.retain(|name| tables.nodes.contains_key(name));
@@ -163,20 +163,20 @@ impl Network {
         let service = tables.services.get(key).map(Arc::as_ref);
         let slices: Vec<&Arc<EndpointSlice>> = tables.slices.get(key).into_iter().flat_map(BTreeMap::values).collect();
         let spec = service.and_then(|service| {
-            let mut spec = specs::service_spec(key, service, &slices, &self.own)?;
-            self.names.stand_in(&mut spec, service);
+            let mut spec = specs::service_spec(key, service, &slices, &self.local)?;
+            self.names.add_dns_endpoint(&mut spec, service);
             Some(spec)
         });
         if spec.is_none() {
             self.proxy.remove(key);
         }
         // The proxy serves an address before DNS returns it.
-        let followed = self.names.follow(key, service, &slices, &self.own);
-        self.proxy.admit(key, &followed.near);
-        for gone in &followed.gone {
-            self.proxy.remove(gone);
+        let changes = self.names.update(key, service, &slices, &self.local);
+        self.proxy.admit(key, &changes.local);
+        for removed in &changes.removed {
+            self.proxy.remove(removed);
         }
-        for spec in spec.iter().chain(&followed.far) {
+        for spec in spec.iter().chain(&changes.remote) {
             if let Err(error) = self.proxy.apply(spec) {
                 tracing::warn!(%error, "cannot proxy a Service");
             }
@@ -185,10 +185,10 @@ impl Network {
 
     /// Writes an Event and a condition to a Service with a port that cannot be bound. Clears the
     /// condition once all ports are bound.
-    async fn tell(&self, tables: &Tables, report: &PortReport) {
+    async fn report_ports(&self, tables: &Tables, report: &PortReport) {
         let Some(service) = tables.services.get(&report.service) else { return };
-        let worst = self.proxy.ports(&report.service);
-        let problem = worst.iter().find_map(|r| match &r.state {
+        let ports = self.proxy.ports(&report.service);
+        let problem = ports.iter().find_map(|r| match &r.state {
             PortState::Listening { .. } => None,
             PortState::Remapped { problem, .. } => Some(("PortRemapped", problem)),
             PortState::Blocked { problem } => Some(("PortBlocked", problem)),
@@ -200,8 +200,8 @@ impl Network {
                 Condition::new("PortsBound", false, reason, format!("{}: {}", p.cause, p.cure), now.truncated())
             }
         };
-        let was_told = service.status.conditions.iter().any(|c| c.kind == "PortsBound");
-        if problem.is_none() && !was_told {
+        let has_condition = service.status.conditions.iter().any(|c| c.kind == "PortsBound");
+        if problem.is_none() && !has_condition {
             return;
         }
         let mut changed = Service::clone(service);

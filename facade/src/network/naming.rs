@@ -4,7 +4,7 @@
 //! Pods on other hosts have no address that is valid here. If they have a name, they get a local
 //! stand-in address, which the proxy serves.
 
-use super::OwnNodes;
+use super::LocalNodeNames;
 use super::specs::{endpoint, transport};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -23,25 +23,25 @@ pub(super) struct StandInAddresses {
     first: u32,
     count: u32,
     /// Assigned addresses by proxy key.
-    given: BTreeMap<ServiceKey, Ipv4Addr>,
+    assigned: BTreeMap<ServiceKey, Ipv4Addr>,
 }
 
 impl StandInAddresses {
     pub(super) fn new((first, count): (Ipv4Addr, u32)) -> Self {
-        StandInAddresses { first: first.into(), count: count.max(1), given: BTreeMap::new() }
+        StandInAddresses { first: first.into(), count: count.max(1), assigned: BTreeMap::new() }
     }
 
     /// Returns the address of a key, or `None` if all are in use. It is derived from a hash, so
     /// that it stays the same after a restart unless there is a collision.
-    fn of(&mut self, key: &ServiceKey) -> Option<Ipv4Addr> {
-        if let Some(address) = self.given.get(key) {
+    fn assign(&mut self, key: &ServiceKey) -> Option<Ipv4Addr> {
+        if let Some(address) = self.assigned.get(key) {
             return Some(*address);
         }
         let start = fnv64(&[&key.namespace, &key.name]) % u64::from(self.count);
         let start = u32::try_from(start).unwrap_or(0);
         let mut steps = (0..self.count).map(|step| Ipv4Addr::from(self.first + (start + step) % self.count));
-        let free = steps.find(|address| !self.given.values().any(|given| given == address))?;
-        self.given.insert(key.clone(), free);
+        let free = steps.find(|address| !self.assigned.values().any(|assigned| assigned == address))?;
+        self.assigned.insert(key.clone(), free);
         Some(free)
     }
 }
@@ -50,18 +50,18 @@ impl StandInAddresses {
 #[derive(Debug, Default)]
 pub(super) struct NameChanges {
     /// Pods on other hosts, each as a Service for the proxy.
-    pub(super) far: Vec<ServiceSpec>,
+    pub(super) remote: Vec<ServiceSpec>,
     /// Endpoints on this host that are reached only by name.
-    pub(super) near: Vec<Endpoint>,
+    pub(super) local: Vec<Endpoint>,
     /// Keys to remove from the proxy.
-    pub(super) gone: Vec<ServiceKey>,
+    pub(super) removed: Vec<ServiceKey>,
 }
 
 /// The DNS names of a cluster on this host.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct DnsNames {
     server: DnsServer,
-    far: StandInAddresses,
+    stand_ins: StandInAddresses,
 }
 
 /// Returns the Service that a proxy key belongs to: itself, or that of a pod on another host.
@@ -72,23 +72,23 @@ pub(super) fn owner(key: &ServiceKey) -> ServiceKey {
     }
 }
 
-impl Names {
-    pub(super) fn new(server: DnsServer, far: StandInAddresses) -> Self {
-        Names { server, far }
+impl DnsNames {
+    pub(super) fn new(server: DnsServer, stand_ins: StandInAddresses) -> Self {
+        DnsNames { server, stand_ins }
     }
 
     /// Updates the names of a Service. `None` removes them.
-    pub(super) fn follow(
+    pub(super) fn update(
         &mut self,
         key: &ServiceKey,
         service: Option<&Service>,
         slices: &[&Arc<EndpointSlice>],
-        own: &OwnNodes,
+        local: &LocalNodeNames,
     ) -> NameChanges {
-        let mut followed = NameChanges::default();
+        let mut changes = NameChanges::default();
         let named = service.and_then(|service| {
             let Ok(address) = service.spec.cluster_ip.parse() else {
-                return service.is_headless().then(|| self.headless(key, slices, own, &mut followed));
+                return service.is_headless().then(|| self.headless(key, slices, local, &mut changes));
             };
             let ports = service.spec.ports.iter().filter_map(|port| {
                 let (protocol, number) = (transport(port.protocol)?, u16::try_from(port.port).ok()?);
@@ -96,11 +96,12 @@ impl Names {
             });
             Some(NamedService::Virtual { address, ports: ports.collect() })
         });
-        let served: Vec<&ServiceKey> = followed.far.iter().map(|spec| &spec.key).collect();
-        let given = self.far.given.keys().filter(|far| owner(far) == *key && !served.contains(far));
-        followed.gone = given.cloned().collect();
-        for gone in &followed.gone {
-            self.far.given.remove(gone);
+        let served: Vec<&ServiceKey> = changes.remote.iter().map(|spec| &spec.key).collect();
+        let assigned =
+            self.stand_ins.assigned.keys().filter(|stand_ins| owner(stand_ins) == *key && !served.contains(stand_ins));
+        changes.removed = assigned.cloned().collect();
+        for removed in &changes.removed {
+            self.stand_ins.assigned.remove(removed);
         }
         let mut zone = self.server.zone().write();
         match named {
@@ -108,45 +109,46 @@ impl Names {
             None => zone.remove(key),
         }
         drop(zone);
-        followed
+        changes
     }
 
-    /// Removes all Services for which `is_there` returns false.
-    pub(super) fn retain(&mut self, is_there: impl Fn(&ServiceKey) -> bool) {
-        self.far.given.retain(|key, _| is_there(&owner(key)));
-        self.server.zone().write().retain(is_there);
+    /// Removes all Services for which `exists` returns false.
+    pub(super) fn retain(&mut self, exists: impl Fn(&ServiceKey) -> bool) {
+        self.stand_ins.assigned.retain(|key, _| exists(&owner(key)));
+        self.server.zone().write().retain(exists);
     }
 
     fn headless(
         &mut self,
         key: &ServiceKey,
         slices: &[&Arc<EndpointSlice>],
-        own: &OwnNodes,
-        followed: &mut NameChanges,
+        local: &LocalNodeNames,
+        changes: &mut NameChanges,
     ) -> NamedService {
         let mut named = Vec::new();
         for (slice, found) in slices.iter().flat_map(|slice| slice.endpoints.iter().map(move |e| (slice, e))) {
             // The port does not matter here: only the pod, its state and its node.
-            let Some(place) = endpoint(found, 1, own).filter(|e| e.state == EndpointState::Ready) else { continue };
+            let Some(target) = endpoint(found, 1, local).filter(|e| e.state == EndpointState::Ready) else { continue };
             let ports = slice.ports.iter().filter_map(|port| {
                 let (protocol, number) = (transport(port.protocol)?, u16::try_from(port.port?).ok()?);
                 Some(NamedPort { name: port.name.as_deref().unwrap_or_default().into(), protocol, port: number })
             });
             let ports: Vec<NamedPort> = ports.collect();
             let hostname = found.hostname.as_deref();
-            let address = match &place.node {
+            let address = match &target.node {
                 None => {
-                    let ip = *place.address.ip();
-                    let at = |port: &NamedPort| Endpoint { address: SocketAddrV4::new(ip, port.port), ..place.clone() };
-                    followed.near.extend(ports.iter().map(at));
+                    let ip = *target.address.ip();
+                    let at =
+                        |port: &NamedPort| Endpoint { address: SocketAddrV4::new(ip, port.port), ..target.clone() };
+                    changes.local.extend(ports.iter().map(at));
                     ip
                 }
                 Some(_) => {
-                    let beneath = format!("{}{POD_SEPARATOR}{}", key.name, hostname.unwrap_or(&place.pod.0));
-                    let far_key = ServiceKey::new(key.namespace.clone(), beneath);
+                    let name = format!("{}{POD_SEPARATOR}{}", key.name, hostname.unwrap_or(&target.pod.0));
+                    let remote_key = ServiceKey::new(key.namespace.clone(), name);
                     // If no address is free, the pod has no name here until another one is removed.
-                    let Some(address) = self.far.of(&far_key) else { continue };
-                    followed.far.push(remote_pod_spec(far_key, address, &ports, &place));
+                    let Some(address) = self.stand_ins.assign(&remote_key) else { continue };
+                    changes.remote.push(remote_pod_spec(remote_key, address, &ports, &target));
                     address
                 }
             };
@@ -158,7 +160,7 @@ impl Names {
 
     /// Lets the DNS server of this host serve the cluster's DNS Service, unless the Service has
     /// pods of its own.
-    pub(super) fn stand_in(&self, spec: &mut ServiceSpec, service: &Service) {
+    pub(super) fn add_dns_endpoint(&self, spec: &mut ServiceSpec, service: &Service) {
         let is_dns = (&*spec.key.namespace, &*spec.key.name) == DNS_SERVICE;
         if !is_dns || !service.spec.selector.is_empty() {
             return;
@@ -175,21 +177,21 @@ impl Names {
 }
 
 /// Returns a pod on another host as a Service of its own, with the ports on which the pod listens.
-fn remote_pod_spec(key: ServiceKey, virtual_ip: Ipv4Addr, ports: &[NamedPort], place: &Endpoint) -> ServiceSpec {
+fn remote_pod_spec(key: ServiceKey, virtual_ip: Ipv4Addr, ports: &[NamedPort], target: &Endpoint) -> ServiceSpec {
     let mut specs: Vec<PortSpec> = Vec::new();
     for port in ports {
         // Two names of the same port need one listener.
         if specs.iter().any(|known| (known.protocol, known.port) == (port.protocol, port.port)) {
             continue;
         }
-        let address = SocketAddrV4::new(*place.address.ip(), port.port);
+        let address = SocketAddrV4::new(*target.address.ip(), port.port);
         specs.push(PortSpec {
             name: port.name.clone(),
             protocol: port.protocol,
             port: port.port,
             node_port: None,
             app_protocol: None,
-            endpoints: vec![Endpoint { address, ..place.clone() }],
+            endpoints: vec![Endpoint { address, ..target.clone() }],
         });
     }
     ServiceSpec { key, virtual_ip, ports: specs, session_affinity: SessionAffinity::None }
@@ -206,14 +208,14 @@ mod tests {
         serde_json::from_value(value).expect("an object")
     }
 
-    async fn names() -> Names {
+    async fn names() -> DnsNames {
         let server = DnsServer::start(Zone::new("cluster.local"), Path::new("/dev/null")).await.expect("a port");
-        Names::new(server, StandInAddresses::new((Ipv4Addr::new(127, 96, 0, 1), 100)))
+        DnsNames::new(server, StandInAddresses::new((Ipv4Addr::new(127, 96, 0, 1), 100)))
     }
 
     #[tokio::test]
-    async fn pods_of_other_hosts_get_an_address_here_and_keep_it() {
-        let (mut names, own) = (names().await, OwnNodes(vec!["here".into()]));
+    async fn remote_pods_get_a_stable_local_address() {
+        let (mut names, local_nodes) = (names().await, LocalNodeNames(vec!["here".into()]));
         let key = ServiceKey::new("data", "db");
         let service: Service = decode(json!({"spec": {"clusterIP": "None"}}));
         let slice = |there: &str| -> Arc<EndpointSlice> {
@@ -222,24 +224,24 @@ mod tests {
                 {"addresses": ["127.72.0.1"], "conditions": {"ready": true}, "hostname": "db-1", "nodeName": there, "targetRef": {"uid": "b"}},
                 {"addresses": ["127.72.0.2"], "conditions": {"ready": false}, "hostname": "db-2", "nodeName": there, "targetRef": {"uid": "c"}}]}))
         };
-        let first = names.follow(&key, Some(&service), &[&slice("there")], &own);
-        let [far] = &first.far[..] else { panic!("{first:?}") };
-        let (address, port) = (far.virtual_ip, &far.ports[0]);
+        let first = names.update(&key, Some(&service), &[&slice("there")], &local_nodes);
+        let [remote] = &first.remote[..] else { panic!("{first:?}") };
+        let (address, port) = (remote.virtual_ip, &remote.ports[0]);
         assert_eq!(address.octets()[..2], [127, 96]);
         assert_eq!((port.port, port.endpoints[0].address.to_string().as_str()), (5432, "127.72.0.1:5432"));
         assert_eq!(port.endpoints[0].node.as_deref(), Some("there"));
-        assert_eq!(owner(&far.key), key);
-        let near: Vec<String> = first.near.iter().map(|e| e.address.to_string()).collect();
-        assert_eq!(near, ["127.72.0.1:5432"], "others reach it by name alone");
-        let moved = names.follow(&key, Some(&service), &[&slice("yonder")], &own);
-        assert_eq!(moved.far[0].virtual_ip, address, "whoever knows the address still finds the pod");
-        let home = names.follow(&key, Some(&service), &[&slice("here")], &own);
-        assert!(home.far.is_empty());
-        assert_eq!(home.gone, std::slice::from_ref(&far.key));
+        assert_eq!(owner(&remote.key), key);
+        let local: Vec<String> = first.local.iter().map(|e| e.address.to_string()).collect();
+        assert_eq!(local, ["127.72.0.1:5432"], "others reach it by name alone");
+        let moved = names.update(&key, Some(&service), &[&slice("yonder")], &local_nodes);
+        assert_eq!(moved.remote[0].virtual_ip, address, "the pod keeps its address");
+        let home = names.update(&key, Some(&service), &[&slice("here")], &local_nodes);
+        assert!(home.remote.is_empty());
+        assert_eq!(home.removed, std::slice::from_ref(&remote.key));
     }
 
     #[tokio::test]
-    async fn the_dns_service_answers_here_unless_it_has_pods() {
+    async fn the_dns_service_is_served_locally_unless_it_has_pods() {
         let names = names().await;
         let service = |selector: serde_json::Value| -> Service {
             decode(
@@ -248,11 +250,11 @@ mod tests {
         };
         let (namespace, name) = DNS_SERVICE;
         let key = ServiceKey::new(namespace, name);
-        let own = OwnNodes(Vec::new());
+        let local = LocalNodeNames(Vec::new());
         for (selector, stands) in [(json!({}), 1), (json!({"k8s-app": "kube-dns"}), 0)] {
             let service = service(selector);
-            let mut spec = super::super::specs::service_spec(&key, &service, &[], &own).expect("an address");
-            names.stand_in(&mut spec, &service);
+            let mut spec = super::super::specs::service_spec(&key, &service, &[], &local).expect("an address");
+            names.add_dns_endpoint(&mut spec, &service);
             assert_eq!(spec.ports[0].endpoints.len(), stands);
         }
     }

@@ -1,11 +1,11 @@
 //! The data path of one process: its proxy with separate threads, the loop that updates it, the
 //! lock on the virtual addresses, and the tunnel endpoint for other nodes.
 
-use super::naming::{Names, StandInAddresses};
+use super::naming::{DnsNames, StandInAddresses};
 use super::peers::{Peers, accept_tunnel};
 use super::proxy_lock::ProxyLock;
 use super::threads::ProxyThreads;
-use super::{Network, OwnNodes};
+use super::{LocalNodeNames, Network};
 use crate::live::spawn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -54,7 +54,7 @@ pub(crate) struct PathOptions {
     /// Port for traffic from other nodes. 0 picks a free one.
     pub(crate) port: u16,
     /// Range of local stand-in addresses for pods on other hosts, as first address and count.
-    pub(crate) far: (Ipv4Addr, u32),
+    pub(crate) remote_range: (Ipv4Addr, u32),
     pub(crate) keys: Arc<TunnelKeys>,
     /// Fingerprint of the cluster's CA. It is part of the lock's name.
     pub(crate) fingerprint: String,
@@ -89,30 +89,30 @@ impl DataPath {
             let (proxy, reports) = Proxy::standby(ProxyConfig::default(), peers.clone());
             (Arc::new(proxy), reports, TcpListener::from_std(listener).map_err(failed)?)
         };
-        let visited = proxy.clone();
-        let door = threads
+        let inbound = proxy.clone();
+        let tunnel = threads
             .handle()
-            .spawn(serve_tunnel(listener, options.keys, move |call| accept_tunnel(visited.clone(), call)));
+            .spawn(serve_tunnel(listener, options.keys, move |call| accept_tunnel(inbound.clone(), call)));
         let resolving = threads.handle().spawn(DnsServer::start(Zone::new(CLUSTER_DOMAIN), Path::new(RESOLV_CONF)));
         let server = resolving.await.map_err(io::Error::other).flatten().map_err(PathError::Names)?;
         let network = Network {
             proxy: proxy.clone(),
             peers,
-            names: Names::new(server, StandInAddresses::new(options.far)),
-            own: OwnNodes(options.nodes),
+            names: DnsNames::new(server, StandInAddresses::new(options.remote_range)),
+            local: LocalNodeNames(options.nodes),
             client: options.client,
             clock: options.clock.clone(),
             entropy: options.entropy,
             reports,
         };
-        let seated = proxy.clone();
-        let seat = spawn(async move {
-            let _seat = ProxyLock::wait(&options.fingerprint, &*options.clock).await;
-            seated.listen();
+        let standby = proxy.clone();
+        let locking = spawn(async move {
+            let _lock = ProxyLock::acquire(&options.fingerprint, &*options.clock).await;
+            standby.listen();
             // Held until this task is aborted.
             std::future::pending::<()>().await;
         });
-        Ok(DataPath { proxy, port, loops: vec![door, seat, spawn(network.run())], _threads: threads })
+        Ok(DataPath { proxy, port, loops: vec![tunnel, locking, spawn(network.run())], _threads: threads })
     }
 
     /// Returns the proxy.

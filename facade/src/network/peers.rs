@@ -28,10 +28,10 @@ impl Peers {
         };
     }
 
-    /// Removes all nodes for which `is_there` returns false.
-    pub(super) fn retain(&self, is_there: impl Fn(&str) -> bool) {
-        self.addresses.write().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_there(name));
-        self.client.retain(is_there);
+    /// Removes all nodes for which `exists` returns false.
+    pub(super) fn retain(&self, exists: impl Fn(&str) -> bool) {
+        self.addresses.write().unwrap_or_else(PoisonError::into_inner).retain(|name, _| exists(name));
+        self.client.retain(exists);
     }
 }
 
@@ -46,26 +46,26 @@ fn address(node: &Node) -> Option<SocketAddr> {
 impl Tunnel for Peers {
     async fn open(&self, node: &str, target: &Target) -> Result<Box<dyn PodStream>, TunnelError> {
         let address = self.addresses.read().unwrap_or_else(PoisonError::into_inner).get(node).copied();
-        let unreachable = |why: String| TunnelError::Unreachable { node: node.to_owned(), why };
+        let unreachable = |reason: String| TunnelError::Unreachable { node: node.to_owned(), why: reason };
         let address = address.ok_or_else(|| unreachable("the node has no endpoint for pod traffic".into()))?;
-        let asked = TunnelTarget {
+        let request = TunnelTarget {
             pod: target.pod.to_string(),
             address: target.address,
             datagrams: target.protocol == Protocol::Udp,
         };
-        match self.client.open(node, address, &asked).await {
+        match self.client.open(node, address, &request).await {
             Ok(stream) => Ok(Box::new(stream)),
-            Err(OpenFailure::Unreachable(why)) => Err(unreachable(why)),
-            Err(OpenFailure::Refused(why)) => Err(TunnelError::Refused { node: node.to_owned(), why }),
+            Err(OpenFailure::Unreachable(reason)) => Err(unreachable(reason)),
+            Err(OpenFailure::Refused(reason)) => Err(TunnelError::Refused { node: node.to_owned(), why: reason }),
         }
     }
 }
 
 /// Accepts a connection from another node, or rejects it with a reason.
 pub(super) async fn accept_tunnel(proxy: Arc<Proxy>, call: Call) {
-    let asked = call.target();
-    let protocol = if asked.datagrams { Protocol::Udp } else { Protocol::Tcp };
-    let target = Target { pod: PodUid::from(asked.pod.as_str()), address: asked.address, protocol };
+    let request = call.target();
+    let protocol = if request.datagrams { Protocol::Udp } else { Protocol::Tcp };
+    let target = Target { pod: PodUid::from(request.pod.as_str()), address: request.address, protocol };
     match proxy.visit(&target).await {
         Ok(visit) => match call.accept() {
             Ok(stream) => visit.relay(stream).await,

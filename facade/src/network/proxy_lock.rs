@@ -16,7 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// the process ends.
 #[derive(Debug)]
 pub(crate) struct ProxyLock {
-    _held: UnixListener,
+    _socket: UnixListener,
 }
 
 fn name(fingerprint: &str) -> io::Result<SocketAddr> {
@@ -26,17 +26,17 @@ fn name(fingerprint: &str) -> io::Result<SocketAddr> {
 impl ProxyLock {
     /// Takes the lock for the cluster with this CA. Returns `None` if another process on this host
     /// holds it.
-    pub(crate) fn take(fingerprint: &str) -> Option<Self> {
-        UnixListener::bind_addr(&name(fingerprint).ok()?).ok().map(|held| ProxyLock { _held: held })
+    pub(crate) fn try_acquire(fingerprint: &str) -> Option<Self> {
+        UnixListener::bind_addr(&name(fingerprint).ok()?).ok().map(|socket| ProxyLock { _socket: socket })
     }
 
     /// Waits until the lock is free and takes it. Cancel safe.
-    pub(crate) async fn wait(fingerprint: &str, clock: &dyn Clock) -> Self {
+    pub(crate) async fn acquire(fingerprint: &str, clock: &dyn Clock) -> Self {
         loop {
-            if let Some(seat) = Self::take(fingerprint) {
-                return seat;
+            if let Some(lock) = Self::try_acquire(fingerprint) {
+                return lock;
             }
-            match watch(fingerprint) {
+            match connect_to_holder(fingerprint) {
                 // The holder never writes. The read ends when the holder's process does.
                 Ok(mut holder) => drop(holder.read(&mut [0]).await),
                 Err(_) => clock.sleep(RETRY_INTERVAL).await,
@@ -46,7 +46,7 @@ impl ProxyLock {
 }
 
 /// Connects to the holder of the lock.
-fn watch(fingerprint: &str) -> io::Result<tokio::net::UnixStream> {
+fn connect_to_holder(fingerprint: &str) -> io::Result<tokio::net::UnixStream> {
     let stream = UnixStream::connect_addr(&name(fingerprint)?)?;
     stream.set_nonblocking(true)?;
     tokio::net::UnixStream::from_std(stream)
@@ -58,20 +58,20 @@ mod tests {
     use crate::live::SystemClock;
 
     #[tokio::test]
-    async fn one_sits_at_a_time_and_the_next_follows() {
+    async fn the_lock_is_exclusive_and_passes_to_a_waiter() {
         let name = format!("test-{}", std::process::id());
-        let held = ProxyLock::take(&name).expect("free");
-        assert!(ProxyLock::take(&name).is_none());
+        let socket = ProxyLock::try_acquire(&name).expect("free");
+        assert!(ProxyLock::try_acquire(&name).is_none());
         let clock = SystemClock::new();
-        let mut next = std::pin::pin!(ProxyLock::wait(&name, &clock));
+        let mut next = std::pin::pin!(ProxyLock::acquire(&name, &clock));
         tokio::select! {
             biased;
             _seat = &mut next => panic!("two sit"),
             () = tokio::task::yield_now() => {}
         }
-        drop(held);
-        let seat = tokio::time::timeout(Duration::from_secs(10), next).await.expect("the seat is free");
-        assert!(ProxyLock::take(&name).is_none());
-        drop(seat);
+        drop(socket);
+        let lock = tokio::time::timeout(Duration::from_secs(10), next).await.expect("the seat is free");
+        assert!(ProxyLock::try_acquire(&name).is_none());
+        drop(lock);
     }
 }

@@ -1,6 +1,6 @@
 //! Conversion of a Service and its EndpointSlices to the proxy's data types.
 
-use super::OwnNodes;
+use super::LocalNodeNames;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use steersman_domain::{EndpointSlice, Protocol, Service, ServicePort, Uid};
@@ -17,10 +17,10 @@ pub(super) fn service_spec(
     key: &ServiceKey,
     service: &Service,
     slices: &[&Arc<EndpointSlice>],
-    own: &OwnNodes,
+    local: &LocalNodeNames,
 ) -> Option<ServiceSpec> {
     let virtual_ip: Ipv4Addr = service.spec.cluster_ip.parse().ok()?;
-    let ports = service.spec.ports.iter().filter_map(|port| port_spec(port, slices, own)).collect();
+    let ports = service.spec.ports.iter().filter_map(|port| port_spec(port, slices, local)).collect();
     let session_affinity = match service.spec.session_affinity.as_str() {
         "ClientIP" => SessionAffinity::ClientIp { timeout_s: affinity_timeout(service) },
         _ => SessionAffinity::None,
@@ -44,7 +44,7 @@ pub(super) fn transport(protocol: Protocol) -> Option<Transport> {
 
 /// Returns one port with the endpoints of that port name in the slices. SCTP is rejected by
 /// validation.
-fn port_spec(port: &ServicePort, slices: &[&Arc<EndpointSlice>], own: &OwnNodes) -> Option<PortSpec> {
+fn port_spec(port: &ServicePort, slices: &[&Arc<EndpointSlice>], local: &LocalNodeNames) -> Option<PortSpec> {
     let protocol = transport(port.protocol)?;
     let mut endpoints = Vec::new();
     for slice in slices {
@@ -53,7 +53,7 @@ fn port_spec(port: &ServicePort, slices: &[&Arc<EndpointSlice>], own: &OwnNodes)
         };
         let Some(target) = slice.ports.iter().find(named).and_then(|p| p.port) else { continue };
         let Ok(target) = u16::try_from(target) else { continue };
-        endpoints.extend(slice.endpoints.iter().filter_map(|e| endpoint(e, target, own)));
+        endpoints.extend(slice.endpoints.iter().filter_map(|e| endpoint(e, target, local)));
     }
     let http = matches!(port.app_protocol.as_deref(), Some("http" | "HTTP" | "kubernetes.io/ws"));
     Some(PortSpec {
@@ -67,7 +67,7 @@ fn port_spec(port: &ServicePort, slices: &[&Arc<EndpointSlice>], own: &OwnNodes)
 }
 
 /// Ready endpoints accept connections, terminating ones finish theirs, and all others are omitted.
-pub(super) fn endpoint(endpoint: &steersman_domain::Endpoint, port: u16, own: &OwnNodes) -> Option<Endpoint> {
+pub(super) fn endpoint(endpoint: &steersman_domain::Endpoint, port: u16, local: &LocalNodeNames) -> Option<Endpoint> {
     let ip: Ipv4Addr = endpoint.addresses.first()?.parse().ok()?;
     let state = match (endpoint.conditions.ready.unwrap_or(true), endpoint.conditions.terminating) {
         (true, _) => EndpointState::Ready,
@@ -76,7 +76,7 @@ pub(super) fn endpoint(endpoint: &steersman_domain::Endpoint, port: u16, own: &O
     };
     let uid = endpoint.target_ref.as_ref().map_or_else(|| Uid::from(endpoint.addresses[0].as_str()), |r| r.uid.clone());
     // An endpoint without a node counts as local, since slices can be written by hand.
-    let node = endpoint.node_name.as_deref().filter(|node| !own.contains(node)).map(Arc::from);
+    let node = endpoint.node_name.as_deref().filter(|node| !local.contains(node)).map(Arc::from);
     Some(Endpoint { pod: PodUid::from(uid.as_str()), address: SocketAddrV4::new(ip, port), node, state })
 }
 
@@ -101,8 +101,8 @@ mod tests {
             {"addresses": ["127.72.0.4"], "conditions": {"ready": false}, "targetRef": {"uid": "c"}}]}),
         );
         let key = ServiceKey::new("default", "web");
-        let spec =
-            service_spec(&key, &service, &[&Arc::new(slice)], &OwnNodes(vec!["here".into()])).expect("has an address");
+        let spec = service_spec(&key, &service, &[&Arc::new(slice)], &LocalNodeNames(vec!["here".into()]))
+            .expect("has an address");
         assert_eq!(spec.session_affinity, SessionAffinity::ClientIp { timeout_s: AFFINITY_TIMEOUT });
         let states: Vec<_> =
             spec.ports[0].endpoints.iter().map(|e| (e.address.to_string(), e.state, e.node.as_deref())).collect();
@@ -117,6 +117,6 @@ mod tests {
     #[test]
     fn a_headless_service_is_not_proxied() {
         let service: Service = decode(json!({"spec": {"clusterIP": "None"}}));
-        assert_eq!(service_spec(&ServiceKey::new("a", "b"), &service, &[], &OwnNodes(Vec::new())), None);
+        assert_eq!(service_spec(&ServiceKey::new("a", "b"), &service, &[], &LocalNodeNames(Vec::new())), None);
     }
 }

@@ -67,7 +67,7 @@ impl std::fmt::Debug for Leftovers {
 }
 
 /// Returns the subdirectories of a directory, or none if it is missing.
-fn folders(path: &Path) -> Result<Vec<PathBuf>, DataDirError> {
+fn subdirs(path: &Path) -> Result<Vec<PathBuf>, DataDirError> {
     let failed = |source| DataDirError::Io { path: path.to_owned(), source };
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -88,32 +88,33 @@ impl Leftovers {
         if !data_dir.is_dir() {
             return Err(LeftoversError::Absent { path: data_dir.to_owned() });
         }
-        let held = DataDir::open(data_dir)?;
-        let own = || vec![std::env::current_exe().map_or_else(|_| "steer".into(), OsString::from), "__shim".into()];
-        let shim = shim.unwrap_or_else(own);
-        let mut nodes = folders(&held.path().join("nodes"))?;
-        let beside = held.path().join("agents");
+        let locked = DataDir::open(data_dir)?;
+        let default_shim =
+            || vec![std::env::current_exe().map_or_else(|_| "steer".into(), OsString::from), "__shim".into()];
+        let shim = shim.unwrap_or_else(default_shim);
+        let mut nodes = subdirs(&locked.path().join("nodes"))?;
+        let agents_dir = locked.path().join("agents");
         let mut agents = None;
-        if beside.is_dir() {
+        if agents_dir.is_dir() {
             // It only stops agents, so the command that starts them is not needed.
-            let config = LocalNodesConfig { data_dir: beside.clone(), agent: Vec::new(), shim: shim.clone() };
+            let config = LocalNodesConfig { data_dir: agents_dir.clone(), agent: Vec::new(), shim: shim.clone() };
             let local = LocalNodes::open(config)?;
             let fleet = local.nodes().await?;
             let running: Vec<Str> =
                 fleet.nodes.into_iter().filter(|node| node.ended.is_none()).map(|node| node.name).collect();
-            for place in folders(&beside)? {
+            for agent_dir in subdirs(&agents_dir)? {
                 // A running agent manages its pods itself.
-                if !running.iter().any(|name| place.ends_with(name.as_str())) {
-                    nodes.extend(folders(&place.join("nodes"))?);
+                if !running.iter().any(|name| agent_dir.ends_with(name.as_str())) {
+                    nodes.extend(subdirs(&agent_dir.join("nodes"))?);
                 }
             }
             agents = Some((local, running));
         }
         let mut pods = Vec::new();
         for node in nodes.into_iter().filter(|node| node.join("pods").is_dir()) {
-            pods.extend(running(node, shim.clone()).await?);
+            pods.extend(running_pods(node, shim.clone()).await?);
         }
-        Ok(Leftovers { pods, agents, _data_dir: held })
+        Ok(Leftovers { pods, agents, _data_dir: locked })
     }
 
     /// Returns the running pods without an agent, as `NAMESPACE/NAME`.
@@ -155,7 +156,7 @@ impl Leftovers {
 }
 
 /// Returns the running pods of a node.
-async fn running(node: PathBuf, shim: Vec<OsString>) -> Result<Vec<RunningPod>, LeftoversError> {
+async fn running_pods(node: PathBuf, shim: Vec<OsString>) -> Result<Vec<RunningPod>, LeftoversError> {
     // Nothing is started here, so any address range will do.
     let runtime = ProcessRuntime::open(ProcessConfig::new(node, Ipv4Addr::new(127, 72, 0, 0), shim)).await?;
     let sandboxes = runtime.sandboxes().await.unwrap_or_default();

@@ -75,15 +75,15 @@ pub(crate) struct NodePorts {
 #[derive(Clone)]
 pub(crate) struct Mailboxes {
     pub(crate) board: Switchboard,
-    pub(crate) beyond: Option<Arc<dyn Messenger>>,
+    pub(crate) remote: Option<Arc<dyn Messenger>>,
     pub(crate) open: Option<Arc<watch::Sender<PodNames>>>,
 }
 
 impl Mailboxes {
     /// Wraps a runtime so that its pods have mailboxes.
-    fn before(&self, runtime: ProcessRuntime, directory: PathBuf) -> Arc<dyn Runtime> {
-        let Mailboxes { board, beyond, open } = self.clone();
-        Arc::new(MailboxRuntime::new(Arc::new(runtime), MailboxConfig { board, beyond, open, directory }))
+    fn wrap(&self, runtime: ProcessRuntime, directory: PathBuf) -> Arc<dyn Runtime> {
+        let Mailboxes { board, remote, open } = self.clone();
+        Arc::new(MailboxRuntime::new(Arc::new(runtime), MailboxConfig { board, beyond: remote, open, directory }))
     }
 }
 
@@ -101,7 +101,7 @@ pub(crate) struct NodeShare {
 
 /// A node that runs processes on this machine.
 pub(crate) struct ProcessNode<'a> {
-    pub(crate) place: NodeShare,
+    pub(crate) share: NodeShare,
     pub(crate) data_dir: &'a Path,
     pub(crate) addresses: &'a Addresses,
     pub(crate) shim: Vec<OsString>,
@@ -154,31 +154,31 @@ impl NodePorts {
         node: ProcessNode<'_>,
         stop: watch::Receiver<Stop>,
     ) -> Result<RunningNode, OpenError> {
-        let ProcessNode { place, data_dir, addresses, shim } = node;
-        let Some(subnet) = addresses.pods(place.index) else {
+        let ProcessNode { share, data_dir, addresses, shim } = node;
+        let Some(subnet) = addresses.pods(share.index) else {
             return Err(OpenError::Invalid(format!(
                 "one host supports up to {} nodes with processes: reduce --nodes",
                 crate::data_dir::MAX_LOCAL_NODES
             )));
         };
-        let mut config = ProcessConfig::new(data_dir.join("nodes").join(place.name.as_str()), subnet, shim);
-        config.whole_machine = place.parts == 1 && place.declared.is_none();
-        config.cgroup_parent = format!("steersman/{}-{}", addresses.block(), place.name);
+        let mut config = ProcessConfig::new(data_dir.join("nodes").join(share.name.as_str()), subnet, shim);
+        config.whole_machine = share.parts == 1 && share.declared.is_none();
+        config.cgroup_parent = format!("steersman/{}-{}", addresses.block(), share.name);
         config.gauge = self.metrics.gauge();
-        if let Some(dir) = self.program_name.as_ref().and_then(|name| commands(data_dir, &config.shim, name)) {
+        if let Some(dir) = self.program_name.as_ref().and_then(|name| link_program(data_dir, &config.shim, name)) {
             config.path_prefix = Some(dir);
         }
         let (volumes, scratch) = (config.data_dir.join("volumes"), config.data_dir.join("functions"));
         let mailboxes = config.data_dir.join("mailboxes");
         let processes: Option<Arc<dyn Runtime>> = match self.offers("process") {
-            true => Some(self.mailboxes.before(ProcessRuntime::open(config).await?, mailboxes)),
+            true => Some(self.mailboxes.wrap(ProcessRuntime::open(config).await?, mailboxes)),
             false => None,
         };
         let directories = Directories::open(&volumes);
         let directories = directories.map_err(|source| OpenError::Directory { path: volumes, source })?;
-        let functions = self.functions(&place.name, addresses.functions(place.index), Some(scratch));
-        let others: Vec<_> = functions.into_iter().chain(self.simulated(&place)).collect();
-        let mut agent = self.of_machine(place, data_dir);
+        let functions = self.functions(&share.name, addresses.functions(share.index), Some(scratch));
+        let others: Vec<_> = functions.into_iter().chain(self.simulated(&share)).collect();
+        let mut agent = self.machine_config(share, data_dir);
         agent.pids_limit = MAX_PIDS;
         let traffic: Arc<dyn TrafficDrain> = match &self.proxy {
             Some((proxy, _)) => Arc::new(ProxyDrain(proxy.clone())),
@@ -189,23 +189,23 @@ impl NodePorts {
     }
 
     /// Starts a node that runs only functions. It needs nothing from the machine but threads.
-    pub(crate) fn function_node(&self, place: NodeShare, stop: watch::Receiver<Stop>) -> RunningNode {
+    pub(crate) fn function_node(&self, share: NodeShare, stop: watch::Receiver<Stop>) -> RunningNode {
         let runtimes =
-            self.functions(&place.name, functions::ADDRESSES, None).into_iter().chain(self.simulated(&place)).collect();
+            self.functions(&share.name, functions::ADDRESSES, None).into_iter().chain(self.simulated(&share)).collect();
         // Only simulated pods can have volume claims there.
-        let directories = place.declared.as_ref().map(|_| simulated_directories());
+        let directories = share.declared.as_ref().map(|_| simulated_directories());
         self.start(
-            self.of_machine(place, Path::new("/")),
+            self.machine_config(share, Path::new("/")),
             NodeRuntimes { runtimes, traffic: Arc::new(NoTraffic), directories },
             stop,
         )
     }
 
     /// Returns the simulated runtime of a node with declared resources.
-    fn simulated(&self, place: &NodeShare) -> Option<Arc<dyn Runtime>> {
-        place.declared.as_ref()?;
+    fn simulated(&self, share: &NodeShare) -> Option<Arc<dyn Runtime>> {
+        share.declared.as_ref()?;
         // A /16 for each node, from the range of simulated pods.
-        let subnet = u32::from(place.index) << 16;
+        let subnet = u32::from(share.index) << 16;
         let first_address = Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 0, 0, 1)).wrapping_add(subnet));
         let config = SimulatedConfig { first_address, ..SimulatedConfig::default() };
         Some(Arc::new(SimulatedRuntime::new(config, self.clock.clone(), Arc::new(self.spawner.clone()))))
@@ -219,7 +219,7 @@ impl NodePorts {
         if !self.offers("task") {
             return None;
         }
-        let seat = FunctionEnvironment {
+        let env = FunctionEnvironment {
             clock: self.clock.clone(),
             entropy: self.entropy.clone(),
             spawner: Arc::new(self.function_spawner.clone()),
@@ -227,29 +227,29 @@ impl NodePorts {
             scratch,
             live: true,
         };
-        let runtime = self.functions.as_ref()?.runtime(seat);
+        let runtime = self.functions.as_ref()?.runtime(env);
         self.meters.add_of_node(node, runtime.clone());
         Some(runtime)
     }
 
     /// Returns the agent configuration for a part of this machine. Pods write to the file system of
     /// `disk`.
-    fn of_machine(&self, place: NodeShare, disk: &Path) -> AgentConfig {
-        let named = place.declared.as_ref().and_then(SimulatedNode::named);
-        let named = named.unwrap_or_else(|| node_address("Hostname", place.name.clone()));
-        let mut agent = match place.declared {
+    fn machine_config(&self, share: NodeShare, disk: &Path) -> AgentConfig {
+        let hostname = share.declared.as_ref().and_then(SimulatedNode::hostname_address);
+        let hostname = hostname.unwrap_or_else(|| node_address("Hostname", share.name.clone()));
+        let mut agent = match share.declared {
             Some(node) => {
-                let mut agent = self.config(&place.name, node.size, node.reserved);
+                let mut agent = self.config(&share.name, node.size, node.reserved);
                 (agent.labels, agent.taints) = (node.labels, node.taints);
                 agent
             }
             None => {
-                let (capacity, reserved) = machine::share_of_machine(place.parts, disk, self.max_pods);
-                self.config(&place.name, capacity, reserved)
+                let (capacity, reserved) = machine::share_of_machine(share.parts, disk, self.max_pods);
+                self.config(&share.name, capacity, reserved)
             }
         };
-        agent.addresses = vec![node_address("InternalIP", place.address.clone()), named];
-        agent.host_ips = vec![place.address];
+        agent.addresses = vec![node_address("InternalIP", share.address.clone()), hostname];
+        agent.host_ips = vec![share.address];
         agent.traffic_port = self.proxy.as_ref().map_or(0, |(_, port)| *port);
         agent.node_info = machine::system_info(env!("CARGO_PKG_VERSION"));
         agent
@@ -270,8 +270,8 @@ impl NodePorts {
         let runtime =
             SimulatedRuntime::new(SimulatedConfig::default(), self.clock.clone(), Arc::new(self.spawner.clone()));
         let (runtimes, traffic): (Vec<Arc<dyn Runtime>>, _) = (vec![Arc::new(runtime)], Arc::new(NoTraffic));
-        let means = NodeRuntimes { runtimes, traffic, directories: Some(simulated_directories()) };
-        self.start(agent, means, stop)
+        let node = NodeRuntimes { runtimes, traffic, directories: Some(simulated_directories()) };
+        self.start(agent, node, stop)
     }
 
     fn config(&self, name: &str, capacity: Resources, reserved: Resources) -> AgentConfig {
@@ -284,17 +284,17 @@ impl NodePorts {
         config
     }
 
-    fn start(&self, config: AgentConfig, means: NodeRuntimes, stop: watch::Receiver<Stop>) -> RunningNode {
+    fn start(&self, config: AgentConfig, node: NodeRuntimes, stop: watch::Receiver<Stop>) -> RunningNode {
         let name = config.node_name.clone();
         let ports = AgentPorts {
             client: self.client.clone(),
-            runtimes: means.runtimes,
+            runtimes: node.runtimes,
             metrics: self.metrics.source(),
             clock: self.clock.clone(),
             entropy: self.entropy.clone(),
             spawner: Arc::new(self.spawner.clone()),
-            traffic: means.traffic,
-            directories: means.directories,
+            traffic: node.traffic,
+            directories: node.directories,
         };
         // Created before the node can get requests.
         let first = Agent::new(config.clone(), ports.clone());
@@ -304,7 +304,7 @@ impl NodePorts {
         let task = spawn(async move {
             let (mut agent, mut source, mut pause) = (first, first_logs, MIN_BACKOFF);
             loop {
-                let began = ports.clock.monotonic();
+                let started = ports.clock.monotonic();
                 let mut running = JoinSet::new();
                 running.spawn(run(agent, stop.clone()));
                 // An agent whose main task panicked returns no result.
@@ -313,7 +313,7 @@ impl NodePorts {
                 if ended == Ended::Asked || *stop.borrow() != Stop::Run {
                     return;
                 }
-                if ports.clock.monotonic().saturating_sub(began) > BACKOFF_RESET_TIME {
+                if ports.clock.monotonic().saturating_sub(started) > BACKOFF_RESET_TIME {
                     pause = MIN_BACKOFF;
                 }
                 tracing::error!(node = %name, ?pause, "a node agent panicked: restarting it, its pods keep running");
@@ -330,7 +330,7 @@ impl NodePorts {
 
 /// Returns a directory with a link to this program under its name, for the `PATH` of pods. `None`
 /// if the directory of the program will do, or the link cannot be created.
-fn commands(data_dir: &Path, shim: &[OsString], name: &str) -> Option<PathBuf> {
+fn link_program(data_dir: &Path, shim: &[OsString], name: &str) -> Option<PathBuf> {
     let program = Path::new(shim.first()?);
     if program.file_name()? == name {
         return None;
@@ -357,9 +357,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_under_another_name_is_found_by_its_own() {
+    fn a_renamed_program_is_linked_under_its_name() {
         let dir = tempfile::tempdir().expect("a directory");
-        let made = |program: &str| commands(dir.path(), &[program.into(), "__shim".into()], "steer");
+        let made = |program: &str| link_program(dir.path(), &[program.into(), "__shim".into()], "steer");
         assert_eq!(made("/opt/steer"), None, "it is beside itself");
         for program in ["/opt/steer-0.2", "/opt/steer-0.3"] {
             let bin = made(program).expect("a directory of its own");

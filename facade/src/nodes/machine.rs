@@ -43,20 +43,20 @@ fn meminfo(name: &str) -> Option<i64> {
     line.trim().strip_suffix(" kB")?.trim().parse::<i64>().ok().map(|kb| kb * 1024)
 }
 
-fn line(path: &str) -> String {
+fn read_trimmed(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default().trim().to_owned()
 }
 
 /// Returns the host name, or `localhost` if there is none.
 pub(crate) fn hostname() -> String {
-    let name = line("/proc/sys/kernel/hostname").to_lowercase();
+    let name = read_trimmed("/proc/sys/kernel/hostname").to_lowercase();
     if steersman_domain::names::subdomain(&name).is_ok() { name } else { "localhost".into() }
 }
 
 /// Returns the default name of a node on this machine: the host name, changed if it is not a valid
 /// node name.
 pub(crate) fn node_name() -> String {
-    valid_name(&line("/proc/sys/kernel/hostname"))
+    valid_name(&read_trimmed("/proc/sys/kernel/hostname"))
 }
 
 /// Converts a host name to a valid node name. A changed name gets a hash as suffix, so that hosts
@@ -92,7 +92,7 @@ pub(crate) fn address_towards(to: SocketAddr) -> Option<IpAddr> {
 }
 
 /// Returns the address by which other hosts reach this one, if it has a default route.
-pub(crate) fn outward_address() -> Option<IpAddr> {
+pub(crate) fn default_route_address() -> Option<IpAddr> {
     address_towards(SocketAddr::new(TEST_NET_ADDRESS, 9))
 }
 
@@ -110,8 +110,8 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
 /// entry.
 fn local_v4(trie: &str) -> Vec<Ipv4Addr> {
     let lines = trie.lines().zip(trie.lines().skip(1));
-    let own = lines.filter(|(_, what)| what.trim() == "/32 host LOCAL");
-    own.filter_map(|(address, _)| address.trim().strip_prefix("|-- ")?.parse().ok()).collect()
+    let local = lines.filter(|(_, entry)| entry.trim() == "/32 host LOCAL");
+    local.filter_map(|(address, _)| address.trim().strip_prefix("|-- ")?.parse().ok()).collect()
 }
 
 /// Returns the addresses in `/proc/net/if_inet6`, except link-local ones.
@@ -126,9 +126,9 @@ pub(crate) fn system_info(version: &str) -> NodeSystemInfo {
     let os_release = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let name = os_release.lines().find_map(|l| l.strip_prefix("PRETTY_NAME=")).unwrap_or("Linux");
     NodeSystemInfo {
-        machine_id: line("/etc/machine-id").into(),
-        boot_id: line("/proc/sys/kernel/random/boot_id").into(),
-        kernel_version: line("/proc/sys/kernel/osrelease").into(),
+        machine_id: read_trimmed("/etc/machine-id").into(),
+        boot_id: read_trimmed("/proc/sys/kernel/random/boot_id").into(),
+        kernel_version: read_trimmed("/proc/sys/kernel/osrelease").into(),
         os_image: name.trim_matches('"').into(),
         container_runtime_version: format!("steersman://{version}").into(),
         kubelet_version: format!("v{version}").into(),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_hosts_become_valid_and_stay_apart() {
+    fn host_names_become_valid_and_stay_distinct() {
         assert_eq!(valid_name("Web-1.example"), "web-1.example");
         let (one, other) = (valid_name("my_host"), valid_name("my.-host"));
         assert!(one.starts_with("my-host-") && one != other, "{one} {other}");

@@ -29,14 +29,14 @@ impl StoredNodes {
         StoredNodes { names: dated.into_iter().map(|(_, name)| name).collect(), latest }
     }
 
-    /// Returns the names for `count` nodes. `wanted` is the configured name, if any.
-    pub(crate) fn choose(&self, count: u16, wanted: Option<&str>, hostname: &str) -> Vec<Str> {
-        let base = match (wanted, &self.latest) {
-            (Some(wanted), _) => wanted,
+    /// Returns the names for `count` nodes. `configured` is the name in the settings, if any.
+    pub(crate) fn choose(&self, count: u16, configured: Option<&str>, hostname: &str) -> Vec<Str> {
+        let base = match (configured, &self.latest) {
+            (Some(configured), _) => configured,
             // The host had another name at the last start.
-            (None, Some(latest)) if !self.names.iter().any(|name| place(hostname, name).is_some()) => latest
+            (None, Some(latest)) if !self.names.iter().any(|name| ordinal(hostname, name).is_some()) => latest
                 .rsplit_once('-')
-                .filter(|(base, _)| place(base, latest).is_some())
+                .filter(|(base, _)| ordinal(base, latest).is_some())
                 .map_or(latest.as_str(), |(base, _)| base),
             (None, _) => hostname,
         };
@@ -48,7 +48,7 @@ impl StoredNodes {
             return fresh.into_iter().map(Str::from).collect();
         }
         let mut stored: Vec<(u32, &String)> =
-            self.names.iter().filter_map(|name| Some((place(base, name)?, name))).collect();
+            self.names.iter().filter_map(|name| Some((ordinal(base, name)?, name))).collect();
         stored.sort_unstable();
         if stored.is_empty() {
             return fresh.into_iter().map(Str::from).collect();
@@ -68,7 +68,7 @@ impl StoredNodes {
 
 /// Returns the index of a name among those that start with `base`: 0 for `base` itself, `None` for
 /// any other name.
-fn place(base: &str, name: &str) -> Option<u32> {
+fn ordinal(base: &str, name: &str) -> Option<u32> {
     match name.strip_prefix(base)? {
         "" => Some(0),
         rest => rest.strip_prefix('-')?.parse().ok().filter(|number| *number > 0),
@@ -81,10 +81,10 @@ mod tests {
 
     /// Returns the names of `count` nodes on the host `host`, with these stored nodes, the most
     /// recent last.
-    fn names(stored: &[&str], count: u16, wanted: Option<&str>) -> Vec<String> {
+    fn names(stored: &[&str], count: u16, configured: Option<&str>) -> Vec<String> {
         let latest = stored.last().map(ToString::to_string);
         let stored = StoredNodes { names: stored.iter().map(ToString::to_string).collect(), latest };
-        stored.choose(count, wanted, "host").iter().map(ToString::to_string).collect()
+        stored.choose(count, configured, "host").iter().map(ToString::to_string).collect()
     }
 
     #[test]
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nodes_have_left_is_found() {
+    fn stored_nodes_are_read_from_their_directories() {
         let dir = tempfile::tempdir().expect("a directory");
         for node in ["nodes/solo", "agents/solo-2"] {
             std::fs::create_dir_all(dir.path().join(node)).expect("made");

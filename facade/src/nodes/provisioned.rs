@@ -118,12 +118,12 @@ impl ProvisionedNodes {
     pub(crate) async fn start(
         core: &Core,
         (provisioner, local): (Arc<dyn NodeProvisioner>, Option<LocalNodes>),
-        reception: TokenIssuer,
+        issuer: TokenIssuer,
         names: &[Str],
     ) -> Result<Self, String> {
         let provisioning = Provisioning {
             provisioner,
-            invitations: Arc::new(reception),
+            invitations: Arc::new(issuer),
             client: core.client(),
             clock: core.clock.clone(),
             spawner: Arc::new(TokioSpawner::new(tokio::runtime::Handle::current())),
@@ -140,7 +140,7 @@ impl ProvisionedNodes {
     }
 
     /// Stops the nodes of this machine, and leaves their pods running. The next start adopts them.
-    pub(crate) async fn abandon(&mut self) {
+    pub(crate) async fn leave_pods(&mut self) {
         self.loops.clear();
         if let Some(local) = &self.local {
             local.abandon().await;

@@ -3,7 +3,7 @@
 
 mod uplink;
 
-use self::uplink::{follow_servers, mailboxes, offer_logs, push_metrics};
+use self::uplink::{mailboxes, poll_servers, push_metrics, serve_logs};
 use crate::certificates::CertificateExpiries;
 use crate::cluster::KILL_TIMEOUT;
 use crate::data_dir::{Addresses, DataDir, DataDirError};
@@ -33,11 +33,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// File with the node's certificate and identity.
-const MEMBERSHIP: &str = "membership.json";
+const CREDENTIALS_FILE: &str = "membership.json";
 
 /// File with the last known servers, one address per line. The configured ones may be gone at the
 /// next start.
-const SERVERS: &str = "servers";
+const SERVERS_FILE: &str = "servers";
 
 /// The configuration of a node that joins a cluster.
 #[derive(Clone, Debug)]
@@ -134,7 +134,7 @@ pub enum JoinError {
 
 /// The stored result of a join.
 #[derive(Serialize, Deserialize)]
-struct Membership {
+struct NodeCredentials {
     node: String,
     authority: String,
     certificate: String,
@@ -190,7 +190,7 @@ impl JoinedNode {
         let stored = || stored_name(&data_dir).unwrap_or_else(machine::node_name);
         let name = options.name.clone().unwrap_or_else(stored);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let config = membership(&options, &data_dir, (&name, clock.now())).await?;
+        let config = load_or_join(&options, &data_dir, (&name, clock.now())).await?;
         let failed = |source| JoinError::Client { server: options.server.clone(), source };
         let client: Arc<RemoteClient> = Arc::new(RemoteClient::new(&config).map_err(failed)?);
         let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
@@ -199,13 +199,13 @@ impl JoinedNode {
             Some(address) => address,
             None => address_towards(&options.server).await.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
         };
-        let identity = config.identity.clone().ok_or_else(|| kept(&data_dir))?;
+        let identity = config.identity.clone().ok_or_else(|| corrupt(&data_dir))?;
         let keys = Arc::new(TunnelKeys::new(&config.authority, &identity)?);
         let path = DataPath::start(PathOptions {
             nodes: vec![name.as_str().into()],
             address,
             port: options.tunnel_port,
-            far: addresses.far(),
+            remote_range: addresses.remote_range(),
             keys: keys.clone(),
             fingerprint: fingerprint(&config.authority),
             client: client.clone(),
@@ -217,13 +217,14 @@ impl JoinedNode {
         expiries.put("node", &identity.certificate);
         let meters = meters(&path, &expiries);
         let logs = Arc::new(LogRegistry::default());
-        let renewal = Renewal { file: data_dir.path().join(MEMBERSHIP), node: name.clone(), config, keys, expiries };
+        let renewal =
+            Renewal { file: data_dir.path().join(CREDENTIALS_FILE), node: name.clone(), config, keys, expiries };
         let (mailboxes, workers) = mailboxes(&client, &name, (clock.clone(), entropy.clone()));
         let loops = vec![
             workers,
-            spawn(offer_logs(client.clone(), name.clone(), logs.clone())),
+            spawn(serve_logs(client.clone(), name.clone(), logs.clone())),
             spawn(push_metrics(client.clone(), name.clone(), meters.clone())),
-            spawn(follow_servers(client.clone(), data_dir.path().join(SERVERS))),
+            spawn(poll_servers(client.clone(), data_dir.path().join(SERVERS_FILE))),
             spawn(renewal.run(client.clone(), clock.clone(), entropy.clone())),
         ];
         let ports = NodePorts {
@@ -246,8 +247,8 @@ impl JoinedNode {
             api_server: host_and_port(&options.server),
         };
         let stop = watch::Sender::new(Stop::Run);
-        let place = NodeShare { declared: settings.declared, ..place(&name, options.machine_parts, address) };
-        let node = ProcessNode { place, data_dir: data_dir.path(), addresses: &addresses, shim: options.shim };
+        let share = NodeShare { declared: settings.declared, ..node_share(&name, options.machine_parts, address) };
+        let node = ProcessNode { share, data_dir: data_dir.path(), addresses: &addresses, shim: options.shim };
         let node = ports.process_node(node, stop.subscribe()).await?;
         let name = name.as_str().into();
         Ok(JoinedNode { name, node, stop, loops, path, _addresses: addresses, _data_dir: data_dir })
@@ -270,15 +271,15 @@ impl JoinedNode {
         self.path.shutdown().await;
     }
 
-    /// Stops as [`JoinedNode::stop`] does, until `hurry` completes: then kills all remaining pods.
-    pub async fn stop_or_kill(mut self, hurry: impl Future<Output = ()>) {
+    /// Stops as [`JoinedNode::stop`] does, until `force` completes: then kills all remaining pods.
+    pub async fn stop_or_kill(mut self, force: impl Future<Output = ()>) {
         self.stop.send_replace(Stop::StopPods);
-        let hurried = tokio::select! {
+        let forced = tokio::select! {
             biased;
             () = self.node.ended() => false,
-            () = hurry => true,
+            () = force => true,
         };
-        if hurried {
+        if forced {
             self.stop.send_replace(Stop::KillPods);
             if tokio::time::timeout(KILL_TIMEOUT, self.node.ended()).await.is_err() {
                 tracing::warn!("some pods did not end; the next start adopts them");
@@ -299,52 +300,52 @@ impl Drop for JoinedNode {
 
 /// Returns the name under which a node has joined with this directory.
 fn stored_name(data_dir: &DataDir) -> Option<String> {
-    let text = std::fs::read_to_string(data_dir.path().join(MEMBERSHIP)).ok()?;
-    serde_json::from_str::<Membership>(&text).ok().map(|kept| kept.node)
+    let text = std::fs::read_to_string(data_dir.path().join(CREDENTIALS_FILE)).ok()?;
+    serde_json::from_str::<NodeCredentials>(&text).ok().map(|stored| stored.node)
 }
 
 /// Returns the stored certificate, or exchanges the token for a new one. A stored certificate of
 /// another cluster or name is ignored.
-async fn membership(
+async fn load_or_join(
     options: &NodeOptions,
     data_dir: &DataDir,
     (name, now): (&str, Time),
 ) -> Result<RemoteConfig, JoinError> {
-    let path = data_dir.path().join(MEMBERSHIP);
+    let path = data_dir.path().join(CREDENTIALS_FILE);
     if let Ok(text) = std::fs::read_to_string(&path) {
-        let kept: Membership = serde_json::from_str(&text).map_err(|_| kept(data_dir))?;
-        let is_meant = |token: &JoinToken| fingerprint(&kept.authority) == token.fingerprint;
-        if kept.node == name && options.token.as_ref().is_none_or(is_meant) {
-            let (_, at) = validity(&kept.certificate).ok_or_else(|| self::kept(data_dir))?;
+        let stored: NodeCredentials = serde_json::from_str(&text).map_err(|_| corrupt(data_dir))?;
+        let is_same_cluster = |token: &JoinToken| fingerprint(&stored.authority) == token.fingerprint;
+        if stored.node == name && options.token.as_ref().is_none_or(is_same_cluster) {
+            let (_, at) = validity(&stored.certificate).ok_or_else(|| self::corrupt(data_dir))?;
             if at <= now {
-                return Err(JoinError::Expired { node: kept.node, path, at });
+                return Err(JoinError::Expired { node: stored.node, path, at });
             }
-            let identity = Identity { certificate: kept.certificate, key: kept.key };
-            let server = with_known(&options.server, &data_dir.path().join(SERVERS));
-            return Ok(RemoteConfig { server, authority: kept.authority, identity: Some(identity), token: None });
+            let identity = Identity { certificate: stored.certificate, key: stored.key };
+            let server = with_stored_servers(&options.server, &data_dir.path().join(SERVERS_FILE));
+            return Ok(RemoteConfig { server, authority: stored.authority, identity: Some(identity), token: None });
         }
     }
     let Some(token) = &options.token else { return Err(JoinError::NoToken { node: name.to_owned(), path }) };
     let joined = join_cluster(&options.server, token, name).await;
     let config = joined.map_err(|source| JoinError::Client { server: options.server.clone(), source })?;
     if let Some(identity) = &config.identity {
-        keep(&path, name, &config.authority, identity)?;
+        save_credentials(&path, name, &config.authority, identity)?;
     }
     Ok(config)
 }
 
 /// Stores the certificate and the identity of a node, and replaces older ones.
-fn keep(path: &Path, node: &str, authority: &str, identity: &Identity) -> Result<(), PkiError> {
-    let kept = Membership {
+fn save_credentials(path: &Path, node: &str, authority: &str, identity: &Identity) -> Result<(), PkiError> {
+    let stored = NodeCredentials {
         node: node.to_owned(),
         authority: authority.to_owned(),
         certificate: identity.certificate.clone(),
         key: identity.key.clone(),
     };
-    write_private(path, &serde_json::to_string(&kept).expect("strings always serialize"))
+    write_private(path, &serde_json::to_string(&stored).expect("strings always serialize"))
 }
 
-/// The path of a renewed certificate.
+/// The task that renews the node's certificate.
 struct Renewal {
     file: PathBuf,
     node: String,
@@ -357,34 +358,34 @@ impl Renewal {
     /// Renews the certificate when it is due. A new one is stored before it is used.
     async fn run(self, client: Arc<RemoteClient>, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) {
         let authority = &self.config.authority;
-        let take = |identity: &Identity| -> Result<(), String> {
-            keep(&self.file, &self.node, authority, identity).map_err(|e| e.to_string())?;
+        let install = |identity: &Identity| -> Result<(), String> {
+            save_credentials(&self.file, &self.node, authority, identity).map_err(|e| e.to_string())?;
             self.expiries.put("node", &identity.certificate);
             self.keys.renew(identity).map_err(|e| e.to_string())?;
             client.show(authority, identity).map_err(|e| e.to_string())
         };
         let certificate = self.config.identity.as_ref().map(|i| i.certificate.clone()).unwrap_or_default();
-        keep_renewed(&client, (&*clock, &*entropy), certificate, take).await;
+        keep_renewed(&client, (&*clock, &*entropy), certificate, install).await;
     }
 }
 
 /// Returns the node's share of this machine.
-fn place(name: &str, parts: u16, address: IpAddr) -> NodeShare {
+fn node_share(name: &str, parts: u16, address: IpAddr) -> NodeShare {
     let address = address.to_string().into();
     NodeShare { name: name.into(), index: 0, parts: parts.max(1), address, declared: None }
 }
 
 /// Returns these servers, and those stored in a file.
-fn with_known(servers: &str, file: &Path) -> String {
-    let kept = std::fs::read_to_string(file).unwrap_or_default();
-    let own = servers.split(',').map(|server| server.trim_end_matches('/'));
-    let own: Vec<&str> = own.collect();
-    let kept = kept.lines().filter(|server| !own.contains(server));
-    own.iter().copied().chain(kept).collect::<Vec<_>>().join(",")
+fn with_stored_servers(servers: &str, file: &Path) -> String {
+    let stored = std::fs::read_to_string(file).unwrap_or_default();
+    let configured = servers.split(',').map(|server| server.trim_end_matches('/'));
+    let configured: Vec<&str> = configured.collect();
+    let stored = stored.lines().filter(|server| !configured.contains(server));
+    configured.iter().copied().chain(stored).collect::<Vec<_>>().join(",")
 }
 
-fn kept(data_dir: &DataDir) -> JoinError {
-    JoinError::Kept { path: data_dir.path().join(MEMBERSHIP) }
+fn corrupt(data_dir: &DataDir) -> JoinError {
+    JoinError::Kept { path: data_dir.path().join(CREDENTIALS_FILE) }
 }
 
 /// Returns the local address of the route to the server.
@@ -412,9 +413,10 @@ mod tests {
     use steersman_http::{Joins, create_join_token};
 
     /// Returns the stored certificate, and the mode of its file.
-    fn kept(path: &Path) -> (String, u32) {
-        let kept: Membership = serde_json::from_str(&std::fs::read_to_string(path).expect("kept")).expect("whole");
-        (kept.certificate, std::fs::metadata(path).expect("there").permissions().mode() & 0o777)
+    fn read_stored(path: &Path) -> (String, u32) {
+        let stored: NodeCredentials =
+            serde_json::from_str(&std::fs::read_to_string(path).expect("kept")).expect("whole");
+        (stored.certificate, std::fs::metadata(path).expect("there").permissions().mode() & 0o777)
     }
 
     #[tokio::test]
@@ -439,20 +441,20 @@ mod tests {
             metrics: Metrics::default(),
         };
         let node = JoinedNode::join(options.clone()).await.expect("joins");
-        let file = home.path().join(MEMBERSHIP);
-        let (first, _) = kept(&file);
+        let file = home.path().join(CREDENTIALS_FILE);
+        let (first, _) = read_stored(&file);
         let (_, first_end) = validity(&first).expect("a certificate");
         let clock = SystemClock::new();
         let deadline = Duration::from_secs(60);
         tokio::time::timeout(deadline, async {
             // Until the stored certificate outlasts the first one, and the first one has expired.
-            while validity(&kept(&file).0).is_none_or(|(_, end)| end <= first_end) || clock.now() <= first_end {
+            while validity(&read_stored(&file).0).is_none_or(|(_, end)| end <= first_end) || clock.now() <= first_end {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         })
         .await
-        .unwrap_or_else(|_| panic!("not renewed within {deadline:?}: {:?}", validity(&kept(&file).0)));
-        assert_eq!(kept(&file).1, 0o600);
+        .unwrap_or_else(|_| panic!("not renewed within {deadline:?}: {:?}", validity(&read_stored(&file).0)));
+        assert_eq!(read_stored(&file).1, 0o600);
         drop(node);
         // The token is used up, so the node can only return with the renewed certificate.
         let again = JoinedNode::join(options.clone()).await.expect("comes back");
@@ -467,7 +469,7 @@ mod tests {
         drop(again);
 
         let old = Identity { certificate: first, key: "unused".into() };
-        keep(&file, "renewed", authority.certificate(), &old).expect("written");
+        save_credentials(&file, "renewed", authority.certificate(), &old).expect("written");
         let error = JoinedNode::join(options).await.expect_err("expired").to_string();
         assert!(error.contains("expired at") && error.contains("steer token create"), "{error}");
         cluster.stop().await;

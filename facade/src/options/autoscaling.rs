@@ -50,8 +50,8 @@ impl Autoscaling {
     /// Sets the sync period: the time between two evaluations of an autoscaler. At least one
     /// second.
     #[must_use]
-    pub fn sync(mut self, every: Duration) -> Self {
-        self.sync = every.max(MIN_INTERVAL);
+    pub fn sync(mut self, period: Duration) -> Self {
+        self.sync = period.max(MIN_INTERVAL);
         self
     }
 

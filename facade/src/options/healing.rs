@@ -26,28 +26,28 @@ pub struct Healing {
     pub(crate) recovery: RecoveryRules,
     pub(crate) grace: Duration,
     /// For nodes that are not ready, and for unreachable ones.
-    evacuation: [Duration; 2],
-    founding: Duration,
+    tolerations: [Duration; 2],
+    compat: Duration,
 }
 
 impl std::fmt::Debug for Healing {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Healing")
             .field("node_grace", &self.grace)
-            .field("evacuate_after", &self.evacuation)
+            .field("evacuate_after", &self.tolerations)
             .finish_non_exhaustive()
     }
 }
 
 impl Default for Healing {
     fn default() -> Self {
-        let patience = EvictionTimeouts::default();
+        let timeouts = EvictionTimeouts::default();
         Healing {
             healer: Arc::new(DefaultHealer),
             recovery: RecoveryRules::default(),
             grace: NODE_GRACE,
-            evacuation: [patience.pods; 2],
-            founding: NODE_GRACE + patience.founding,
+            tolerations: [timeouts.pods; 2],
+            compat: NODE_GRACE + timeouts.founding,
         }
     }
 }
@@ -75,51 +75,51 @@ impl Healing {
     /// the responses to their heartbeats, including joined ones.
     #[must_use]
     pub fn node_grace(mut self, grace: Duration) -> Self {
-        self.grace = whole(grace).max(MIN_DURATION);
+        self.grace = whole_seconds(grace).max(MIN_DURATION);
         self
     }
 
     /// Sets the time until pods are evicted from a lost node, in whole seconds. It applies to pods
     /// without `tolerationSeconds` of their own.
     #[must_use]
-    pub fn evacuate_after(self, patience: Duration) -> Self {
-        self.default_not_ready_toleration(patience).default_unreachable_toleration(patience)
+    pub fn evacuate_after(self, timeout: Duration) -> Self {
+        self.default_not_ready_toleration(timeout).default_unreachable_toleration(timeout)
     }
 
     /// Sets the time until pods leave a node that is not ready, in whole seconds, unless they set
     /// `tolerationSeconds`.
     #[must_use]
     pub fn default_not_ready_toleration(mut self, toleration: Duration) -> Self {
-        self.evacuation[0] = whole(toleration);
+        self.tolerations[0] = whole_seconds(toleration);
         self
     }
 
     /// Sets the same for an unreachable node.
     #[must_use]
     pub fn default_unreachable_toleration(mut self, toleration: Duration) -> Self {
-        self.evacuation[1] = whole(toleration);
+        self.tolerations[1] = whole_seconds(toleration);
         self
     }
 
     /// Sets the total time without heartbeats until pods with the compatibility rule for healing
     /// are evicted. Never less than the grace period of the node.
     #[must_use]
-    pub fn evacuate_founding_after(mut self, silence: Duration) -> Self {
-        self.founding = whole(silence);
+    pub fn evacuate_founding_after(mut self, timeout: Duration) -> Self {
+        self.compat = whole_seconds(timeout);
         self
     }
 
-    pub(crate) fn patience(&self) -> EvictionTimeouts {
-        let founding = self.founding.saturating_sub(self.grace);
-        EvictionTimeouts { nodes: self.grace, pods: self.evacuation[1], founding }
+    pub(crate) fn eviction_timeouts(&self) -> EvictionTimeouts {
+        let compat = self.compat.saturating_sub(self.grace);
+        EvictionTimeouts { nodes: self.grace, pods: self.tolerations[1], founding: compat }
     }
 
     pub(crate) fn not_ready_toleration(&self) -> Duration {
-        self.evacuation[0]
+        self.tolerations[0]
     }
 }
 
-fn whole(duration: Duration) -> Duration {
+fn whole_seconds(duration: Duration) -> Duration {
     Duration::from_secs(duration.as_secs())
 }
 
@@ -131,8 +131,8 @@ mod tests {
     fn times_can_be_set_down_to_a_second() {
         let secs = Duration::from_secs;
         let times = |healing: &Healing| {
-            let EvictionTimeouts { nodes, pods, founding } = healing.patience();
-            [nodes, pods, founding]
+            let EvictionTimeouts { nodes, pods, founding: compat } = healing.eviction_timeouts();
+            [nodes, pods, compat]
         };
         let default = Healing::default();
         assert_eq!(times(&default), [secs(50), secs(300), secs(10)]);

@@ -95,7 +95,7 @@ impl Servers {
     fn builder(&self, number: usize, listen: SocketAddr) -> ClusterBuilder {
         let builder = self.options.clone().data_dir(self.dir.join(name(number))).storage(Storage::Raft);
         let mut builder = builder.listen(listen).member(&name(number)).node_name(&name(number));
-        builder.wires = Some(self.partitions.clone());
+        builder.partitions = Some(self.partitions.clone());
         builder
     }
 

@@ -31,7 +31,7 @@ const MAX_MISSED_HEARTBEATS: u32 = 5;
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A setting needs the machine itself.
-    #[error("{0} cannot be had in virtual time: leave it out, or start a live cluster")]
+    #[error("{0} is not available in virtual time: leave it out, or start a live cluster")]
     NeedsMachine(&'static str),
     /// The API rejected the initial objects.
     #[error("the initial objects of the cluster were rejected: {0}")]
@@ -66,7 +66,7 @@ pub struct SimulationBuilder {
     jitter: Duration,
     heartbeat: Option<Duration>,
     stands_in_for: Vec<&'static str>,
-    wanted: RecorderOptions,
+    recording: RecorderOptions,
     factories: Vec<RuntimeFactory>,
     limit: Option<Duration>,
     scheduling: Scheduling,
@@ -102,7 +102,7 @@ impl SimulationBuilder {
             jitter: Duration::ZERO,
             heartbeat: None,
             stands_in_for: Vec::new(),
-            wanted: RecorderOptions { trace: true, observer: None },
+            recording: RecorderOptions { trace: true, observer: None },
             factories: Vec::new(),
             limit: None,
             scheduling: Scheduling::default(),
@@ -169,8 +169,8 @@ impl SimulationBuilder {
     /// Heartbeats are most of the work of a large cluster: a longer interval speeds up runs over
     /// days.
     #[must_use]
-    pub fn heartbeat(mut self, every: Duration) -> Self {
-        self.heartbeat = Some(every);
+    pub fn heartbeat(mut self, interval: Duration) -> Self {
+        self.heartbeat = Some(interval);
         self
     }
 
@@ -196,8 +196,8 @@ impl SimulationBuilder {
     /// Sets the maximum latency of a message between a node and the API. The seed determines each
     /// value. By default 0.
     #[must_use]
-    pub fn jitter(mut self, longest: Duration) -> Self {
-        self.jitter = longest;
+    pub fn jitter(mut self, max: Duration) -> Self {
+        self.jitter = max;
         self
     }
 
@@ -215,7 +215,7 @@ impl SimulationBuilder {
     /// It runs while the store is locked: it must be fast, and must not call the cluster.
     #[must_use]
     pub fn observe(mut self, observer: impl Fn(Duration, &Change) + Send + Sync + 'static) -> Self {
-        self.wanted.observer = Some(Arc::new(observer));
+        self.recording.observer = Some(Arc::new(observer));
         self
     }
 
@@ -223,7 +223,7 @@ impl SimulationBuilder {
     /// only for the current objects. The [`Trace`](super::Trace) stays empty.
     #[must_use]
     pub fn untraced(mut self) -> Self {
-        self.wanted.trace = false;
+        self.recording.trace = false;
         self
     }
 
@@ -315,8 +315,8 @@ impl SimulationBuilder {
     /// When the nodes do not become ready, because of a setting of the builder, or when a setting
     /// needs the machine.
     pub fn start(self) -> Result<Simulation, StartError> {
-        if let Some(what) = self.needs_machine {
-            return Err(StartError::NeedsMachine(what));
+        if let Some(setting) = self.needs_machine {
+            return Err(StartError::NeedsMachine(setting));
         }
         let mut executor = Executor::new(self.order.unwrap_or(Order::Seeded(self.seed)));
         if let Some(limit) = self.limit {
@@ -340,7 +340,8 @@ impl SimulationBuilder {
                 cluster.start_provisioning(&names).await?;
             }
             let count = cluster.nodes().len();
-            let ready = |world: &super::Snapshot| world.all::<Node>().filter(|node| node.is_ready()).count() == count;
+            let ready =
+                |snapshot: &super::Snapshot| snapshot.all::<Node>().filter(|node| node.is_ready()).count() == count;
             cluster.until("all nodes are ready", READY_TIMEOUT, ready).await?;
             Ok::<(), StartError>(())
         })??;
@@ -349,7 +350,7 @@ impl SimulationBuilder {
 
     fn cluster(mut self, executor: &Executor) -> SimulatedCluster {
         let (clock, spawner) = (executor.clock().clone(), executor.spawner());
-        let recorder = Arc::new(Recorder::new(clock.clone(), self.wanted));
+        let recorder = Arc::new(Recorder::new(clock.clone(), self.recording));
         let ports = CorePorts {
             store: Arc::new(Heartbeats::new(recorder.clone())),
             clock: Arc::new(clock.clone()),
@@ -358,9 +359,9 @@ impl SimulationBuilder {
         };
         let service_cidr =
             ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("the default range of Kubernetes is valid");
-        let grace = self.heartbeat.map_or(self.healing.grace, |every| every * MAX_MISSED_HEARTBEATS);
-        let patience = EvictionTimeouts { nodes: grace, ..self.healing.patience() };
-        let config = ApiConfig { default_runtime: self.default_runtime.clone(), service_cidr, patience };
+        let grace = self.heartbeat.map_or(self.healing.grace, |interval| interval * MAX_MISSED_HEARTBEATS);
+        let timeouts = EvictionTimeouts { nodes: grace, ..self.healing.eviction_timeouts() };
+        let config = ApiConfig { default_runtime: self.default_runtime.clone(), service_cidr, patience: timeouts };
         let mut core = Core::new(ports, config, self.scheduling);
         core.api.set_not_ready_toleration(self.healing.not_ready_toleration());
         core.settings.node_grace = grace;
@@ -377,9 +378,9 @@ impl SimulationBuilder {
             Functions::new(registry, core.client(), (core.clock.clone(), entropy, spawner))
         });
         if let Some(functions) = functions.clone() {
-            self.factories.push(Arc::new(move |seat: &RuntimeSeat| functions.runtime(function_seat(seat))));
+            self.factories.push(Arc::new(move |env: &RuntimeSeat| functions.runtime(function_environment(env))));
         }
-        let ground = SharedNodeConfig {
+        let shared = SharedNodeConfig {
             api: core.client(),
             logs: core.logs.clone(),
             clock: clock.clone(),
@@ -394,16 +395,16 @@ impl SimulationBuilder {
             metrics: self.metrics.source(),
             stands_in_for: self.stands_in_for,
         };
-        SimulatedCluster::new((core, recorder, functions), Nodes::new(ground), (clock, spawner, self.seed))
+        SimulatedCluster::new((core, recorder, functions), Nodes::new(shared), (clock, spawner, self.seed))
     }
 }
 
 /// Functions have their own address range, the same on every node. Nothing listens there.
-fn function_seat(seat: &RuntimeSeat) -> FunctionEnvironment {
+fn function_environment(env: &RuntimeSeat) -> FunctionEnvironment {
     FunctionEnvironment {
-        clock: seat.clock.clone(),
-        entropy: seat.entropy.clone(),
-        spawner: seat.spawner.clone(),
+        clock: env.clock.clone(),
+        entropy: env.entropy.clone(),
+        spawner: env.spawner.clone(),
         addresses: functions::ADDRESSES,
         scratch: None,
         live: false,

@@ -33,7 +33,7 @@ struct Loops {
     schedulers: u64,
 }
 
-struct Parts {
+struct Inner {
     handle: Handle,
     core: Core,
     functions: Option<Functions>,
@@ -55,7 +55,7 @@ const MAX_TRACE_LINES: usize = 20;
 /// [`Simulation`](super::Simulation) runs, so await its futures in
 /// [`Simulation::run`](super::Simulation::run) or in tasks that are spawned there.
 #[derive(Clone)]
-pub struct SimulatedCluster(Arc<Parts>);
+pub struct SimulatedCluster(Arc<Inner>);
 
 impl std::ops::Deref for SimulatedCluster {
     type Target = Handle;
@@ -87,7 +87,7 @@ impl SimulatedCluster {
     ) -> Self {
         let board = functions.as_ref().map(|functions| functions.board.clone());
         let handle = Handle::new(core.client(), Arc::new(clock.clone()), board);
-        SimulatedCluster(Arc::new(Parts {
+        SimulatedCluster(Arc::new(Inner {
             handle,
             core,
             functions,
@@ -174,7 +174,7 @@ impl SimulatedCluster {
 
     /// Returns a snapshot of all objects except heartbeats, in constant time.
     pub fn world(&self) -> Snapshot {
-        self.0.recorder.world()
+        self.0.recorder.snapshot()
     }
 
     /// Returns the history up to now.
@@ -184,57 +184,57 @@ impl SimulatedCluster {
 
     /// Waits until a condition holds, and returns the snapshot in which it did.
     ///
-    /// The condition is checked after every commit. `within` is a timeout in virtual time, and
-    /// `what` describes the condition in the error.
+    /// The condition is checked after every commit. `timeout` is in virtual time, and
+    /// `description` names the condition in the error.
     ///
     /// # Errors
     /// [`Timeout`] with the last state of the cluster and its last changes.
     pub async fn until(
         &self,
-        what: &str,
-        within: Duration,
-        holds: impl Fn(&Snapshot) -> bool,
+        description: &str,
+        timeout: Duration,
+        condition: impl Fn(&Snapshot) -> bool,
     ) -> Result<Snapshot, Timeout> {
-        let end = self.now() + within;
+        let deadline = self.now() + timeout;
         loop {
             // Subscribed before the check, so that no commit in between is missed.
             let committed = self.0.recorder.committed.notified();
-            let world = self.world();
-            if holds(&world) {
-                return Ok(world);
+            let snapshot = self.world();
+            if condition(&snapshot) {
+                return Ok(snapshot);
             }
             let now = self.now();
-            if now >= end {
-                return Err(self.timeout(what, within));
+            if now >= deadline {
+                return Err(self.timeout_error(description, timeout));
             }
             tokio::select! {
                 biased;
                 () = committed => {}
-                () = self.0.clock.sleep(end - now) => {}
+                () = self.0.clock.sleep(deadline - now) => {}
             }
         }
     }
 
-    fn timeout(&self, what: &str, within: Duration) -> Timeout {
+    fn timeout_error(&self, description: &str, timeout: Duration) -> Timeout {
         let lines = self.trace().lines(Names::Real);
         let last = lines[lines.len().saturating_sub(MAX_TRACE_LINES)..].join("\n");
-        Timeout::new(what, within, &self.world(), &format!("last changes:\n{last}"))
+        Timeout::new(description, timeout, &self.world(), &format!("last changes:\n{last}"))
     }
 
-    /// Waits until nothing but heartbeats has been written for `quiet`. `within` is the timeout.
+    /// Waits until nothing but heartbeats has been written for `quiet`. Fails after `timeout`.
     ///
     /// # Errors
     /// [`Timeout`] if the cluster keeps writing.
-    pub async fn rest(&self, quiet: Duration, within: Duration) -> Result<(), Timeout> {
-        let end = self.now() + within;
+    pub async fn rest(&self, quiet: Duration, timeout: Duration) -> Result<(), Timeout> {
+        let deadline = self.now() + timeout;
         loop {
             let before = self.0.recorder.len();
             self.sleep(quiet).await;
             if self.0.recorder.len() == before {
                 return Ok(());
             }
-            if self.now() >= end {
-                return Err(self.timeout("the cluster is idle", within));
+            if self.now() >= deadline {
+                return Err(self.timeout_error("the cluster is idle", timeout));
             }
         }
     }
@@ -257,7 +257,7 @@ impl SimulatedCluster {
     /// Adds a machine that becomes a node when the [`provisioner`](SimulatedCluster::provisioner)
     /// starts it.
     pub fn offer_machine(&self, node: SimulatedNode) {
-        self.0.nodes.offer(node);
+        self.0.nodes.add_idle(node);
     }
 
     /// Returns a provisioner that turns the machines of this cluster into nodes, and reports
@@ -267,7 +267,7 @@ impl SimulatedCluster {
     }
 
     /// Starts provisioning these nodes.
-    pub(super) async fn start_provisioning(&self, wanted: &[Str]) -> Result<(), ApiError> {
+    pub(super) async fn start_provisioning(&self, names: &[Str]) -> Result<(), ApiError> {
         let provisioning = Provisioning {
             provisioner: self.provisioner(),
             invitations: Arc::new(NoInvitations),
@@ -275,8 +275,8 @@ impl SimulatedCluster {
             clock: self.0.core.clock.clone(),
             spawner: self.spawner(),
         };
-        let kept = provisioning.start(wanted).await.map_err(ApiError::Unavailable)?;
-        self.loops()._provisioning = kept;
+        let tasks = provisioning.start(names).await.map_err(ApiError::Unavailable)?;
+        self.loops()._provisioning = tasks;
         Ok(())
     }
 
@@ -294,29 +294,29 @@ impl SimulatedCluster {
     /// # Errors
     /// When there is no such machine. The same applies to the other faults.
     pub fn lose_node(&self, node: &str) -> Result<(), FaultError> {
-        self.0.nodes.lose(node)
+        self.0.nodes.power_off(node)
     }
 
     /// Restores a machine: its network link is up, and its agent starts.
     pub fn return_node(&self, node: &str) -> Result<(), FaultError> {
-        self.0.nodes.set_line(node, true)?;
+        self.0.nodes.set_link(node, true)?;
         self.0.nodes.start_agent(node)
     }
 
     /// Cuts the network link between a machine and the API. Its agent and its pods keep running.
     pub fn cut_node(&self, node: &str) -> Result<(), FaultError> {
-        self.0.nodes.set_line(node, false)
+        self.0.nodes.set_link(node, false)
     }
 
     /// Restores the network link between a machine and the API.
     pub fn join_node(&self, node: &str) -> Result<(), FaultError> {
-        self.0.nodes.set_line(node, true)
+        self.0.nodes.set_link(node, true)
     }
 
     /// Adds a latency to every message between an agent and the API, in each direction. Zero
     /// removes it.
     pub fn slow_agent(&self, node: &str, delay: Duration) -> Result<(), FaultError> {
-        self.0.nodes.slow(node, delay)
+        self.0.nodes.set_latency(node, delay)
     }
 
     /// Kills the agent of a machine. Its pods keep running, unsupervised.

@@ -20,14 +20,14 @@ const MAX_FIELDS: usize = 6;
 
 /// Formats all entries.
 pub(super) fn lines(entries: &[Entry], names: Names) -> Vec<String> {
-    let mut counted = NameCounter::default();
+    let mut counter = NameCounter::default();
     let mut lines = Vec::new();
     for Entry { at, change, .. } in entries {
         if names == Names::Counted {
-            counted.note(change);
+            counter.record(change);
         }
-        for told in tell(change) {
-            lines.push(format!("{} {}", seconds(*at), counted.write(&told)));
+        for text in describe(change) {
+            lines.push(format!("{} {}", seconds(*at), counter.rewrite(&text)));
         }
     }
     lines
@@ -39,7 +39,7 @@ fn seconds(at: Duration) -> String {
 }
 
 /// Formats a key as `pod default/web-1`.
-pub(super) fn named(key: &Key) -> String {
+pub(super) fn format_key(key: &Key) -> String {
     let kind = key.kind.info().singular;
     if key.namespace.is_empty() {
         format!("{kind} {}", key.name)
@@ -52,17 +52,17 @@ fn typed<T: Resource>(stored: &Stored) -> Option<&T> {
     stored.typed::<T>().map(|object| &**object)
 }
 
-fn tell(change: &Change) -> Vec<String> {
+fn describe(change: &Change) -> Vec<String> {
     let key = change.key();
     // Duplicates of other objects, and internal ones.
     if matches!(key.kind, Kind::Lease | Kind::NodeLedger | Kind::QuotaLedger | Kind::AddressLedger | Kind::Endpoints) {
         return Vec::new();
     }
-    let about = |what: Vec<String>| what.into_iter().map(|what| format!("{} {what}", named(key))).collect();
+    let with_key = |text: Vec<String>| text.into_iter().map(|text| format!("{} {text}", format_key(key))).collect();
     let (before, after) = match change {
         Change::Put { before, after } => (before.as_deref(), after),
         Change::Delete { .. } if key.kind == Kind::Event => return Vec::new(),
-        Change::Delete { .. } => return about(vec!["is gone".into()]),
+        Change::Delete { .. } => return with_key(vec!["is gone".into()]),
     };
     if let Some(event) = typed::<Event>(after) {
         return describe_event(before.and_then(typed::<Event>), event);
@@ -70,25 +70,25 @@ fn tell(change: &Change) -> Vec<String> {
     // An object that replaces another of the same name has no previous state.
     let replaces = before.is_some_and(|before| before.object.meta().uid != after.object.meta().uid);
     let before = before.filter(|_| !replaces);
-    let mut told = match before {
+    let mut parts = match before {
         None if replaces => vec!["is replaced by another object of the same name".into()],
         None => vec![created(after)],
         Some(before) => deletion(before, after).into_iter().collect(),
     };
     if let Some(pod) = typed::<Pod>(after) {
-        told.extend(describe_pod(before.and_then(typed::<Pod>).unwrap_or(&Pod::default()), pod));
+        parts.extend(describe_pod(before.and_then(typed::<Pod>).unwrap_or(&Pod::default()), pod));
     } else if let Some(node) = typed::<Node>(after) {
-        told.extend(node_told(before.and_then(typed::<Node>).unwrap_or(&Node::default()), node));
+        parts.extend(describe_node(before.and_then(typed::<Node>).unwrap_or(&Node::default()), node));
     } else if let Some(slice) = typed::<EndpointSlice>(after) {
-        told.push(endpoints_told(slice));
+        parts.push(describe_endpoints(slice));
     } else if let Some(claim) = typed::<PersistentVolumeClaim>(after) {
-        told.extend(claim_told(before.and_then(typed::<PersistentVolumeClaim>).unwrap_or(claim), claim));
+        parts.extend(describe_claim(before.and_then(typed::<PersistentVolumeClaim>).unwrap_or(claim), claim));
     } else if let Some(volume) = typed::<PersistentVolume>(after) {
-        told.extend(volume_told(before.and_then(typed::<PersistentVolume>).unwrap_or(volume), volume));
+        parts.extend(describe_volume(before.and_then(typed::<PersistentVolume>).unwrap_or(volume), volume));
     } else if let Some(before) = before {
-        told.extend(fields_told(before, after));
+        parts.extend(describe_fields(before, after));
     }
-    about(told)
+    with_key(parts)
 }
 
 fn created(after: &Stored) -> String {
@@ -118,134 +118,134 @@ const STATUS_EVENTS: [&str; 2] = ["FailedScheduling", "BackOff"];
 fn describe_event(before: Option<&Event>, event: &Event) -> Vec<String> {
     let warns = event.kind == "Warning" && !STATUS_EVENTS.contains(&event.reason.as_str());
     let heals = HealingEvent::of(event).is_some_and(|heal| heal.event_type != HealingKind::PodRestart);
-    let counts =
+    let is_relevant =
         warns || heals || matches!(event.reason.as_str(), "ScalingReplicaSet" | "SuccessfulRescale" | "Rebalanced");
-    if !counts || before.is_some_and(|old| old.count == event.count) {
+    if !is_relevant || before.is_some_and(|old| old.count == event.count) {
         return Vec::new();
     }
     let object = &event.involved_object;
     let times = if event.count > 1 { format!(" (x{})", event.count) } else { String::new() };
-    let message = unmade(&event.message);
+    let message = strip_random_suffix(&event.message);
     vec![format!("{} {}: {}: {message}{times}", object.kind.to_lowercase(), object.name, event.reason)]
 }
 
 /// Removes the random suffix of an object's name from the message of its rejection. The object
 /// never existed.
-fn unmade(message: &str) -> String {
+fn strip_random_suffix(message: &str) -> String {
     let named = message.strip_prefix("Error creating: ").and_then(|refused| refused.split('"').nth(1));
     match named.and_then(|name| Some((name, name.rsplit_once('-')?.0))) {
-        Some((name, begin)) => message.replacen(name, &format!("{begin}-..."), 1),
+        Some((name, prefix)) => message.replacen(name, &format!("{prefix}-..."), 1),
         None => message.to_owned(),
     }
 }
 
 fn describe_pod(before: &Pod, after: &Pod) -> Vec<String> {
-    let mut told = Vec::new();
+    let mut parts = Vec::new();
     if before.spec.node_name != after.spec.node_name {
-        told.push(format!("bound to {}", after.spec.node_name));
+        parts.push(format!("bound to {}", after.spec.node_name));
     }
     let (old, new) = (&before.status, &after.status);
     let waits = |pod: &Pod| condition(&pod.status.conditions, "PodScheduled").filter(|c| !c.is_true()).cloned();
     if let Some(reason) = waits(after).filter(|reason| waits(before).is_none_or(|old| old.message != reason.message)) {
-        told.push(format!("unschedulable: {}", reason.message));
+        parts.push(format!("unschedulable: {}", reason.message));
     }
     if old.phase != new.phase {
-        told.push(format!("{:?}", new.phase));
+        parts.push(format!("{:?}", new.phase));
     }
     if old.reason != new.reason && !new.reason.is_empty() {
-        told.push(format!("{}: {}", new.reason, new.message));
+        parts.push(format!("{}: {}", new.reason, new.message));
     }
     for container in new.init_container_statuses.iter().chain(&new.container_statuses) {
         let mut all = old.init_container_statuses.iter().chain(&old.container_statuses);
         let before = all.find(|c| c.name == container.name).cloned().unwrap_or_default();
-        told.extend(container_told(&before, container).map(|what| format!("{} {what}", container.name)));
+        parts.extend(describe_container(&before, container).map(|text| format!("{} {text}", container.name)));
     }
     if before.is_ready() != after.is_ready() {
-        told.push(if after.is_ready() { "ready".into() } else { "not ready".into() });
+        parts.push(if after.is_ready() { "ready".into() } else { "not ready".into() });
     }
-    told
+    parts
 }
 
-fn container_told(before: &ContainerStatus, after: &ContainerStatus) -> Option<String> {
+fn describe_container(before: &ContainerStatus, after: &ContainerStatus) -> Option<String> {
     let end = |c: &ContainerStatus| c.state.terminated.clone().or_else(|| c.last_state.terminated.clone());
     let waiting = |c: &ContainerStatus| c.state.waiting.as_ref().map(|w| (w.reason.clone(), w.message.clone()));
-    let mut told = Vec::new();
+    let mut parts = Vec::new();
     if let Some(ended) = end(after).filter(|ended| end(before).is_none_or(|b| b.finished_at != ended.finished_at)) {
-        told.push(format!("ended with {} ({})", ended.exit_code.0, ended.reason));
+        parts.push(format!("ended with {} ({})", ended.exit_code.0, ended.reason));
     }
     if let Some((reason, message)) = waiting(after).filter(|now| waiting(before).as_ref() != Some(now)) {
-        told.push(if message.is_empty() { format!("waits: {reason}") } else { format!("waits: {reason}: {message}") });
+        parts.push(if message.is_empty() { format!("waits: {reason}") } else { format!("waits: {reason}: {message}") });
     }
     let started = |c: &ContainerStatus| c.state.running.as_ref().map(|r| r.started_at);
     if started(after).is_some() && started(after) != started(before) {
-        told.push(match after.restart_count.0 {
+        parts.push(match after.restart_count.0 {
             0 => "runs".into(),
             restarts => format!("runs, restart {restarts}"),
         });
     }
-    (!told.is_empty()).then(|| told.join(", "))
+    (!parts.is_empty()).then(|| parts.join(", "))
 }
 
-fn node_told(before: &Node, after: &Node) -> Vec<String> {
-    let mut told = Vec::new();
+fn describe_node(before: &Node, after: &Node) -> Vec<String> {
+    let mut parts = Vec::new();
     let ready = |node: &Node| condition(&node.status.conditions, "Ready").cloned();
     if let Some(now) = ready(after).filter(|now| ready(before).is_none_or(|old| old.status != now.status)) {
-        told.push(match now.status.as_str() {
+        parts.push(match now.status.as_str() {
             "True" => "ready".into(),
             _ => format!("not ready ({}): {}", now.reason, now.message),
         });
     }
     if let Some(now) = after.recovery().filter(|now| before.recovery().is_none_or(|old| old.state != now.state)) {
-        told.push(format!("{}: {}", now.state, now.reason));
+        parts.push(format!("{}: {}", now.state, now.reason));
     }
     let taints = |node: &Node| -> Vec<String> {
         node.spec.taints.iter().map(|taint| format!("{}:{}", taint.key, taint.effect)).collect()
     };
     if taints(before) != taints(after) {
         let now = taints(after).join(" ");
-        told.push(if now.is_empty() { "without taints".into() } else { format!("tainted {now}") });
+        parts.push(if now.is_empty() { "without taints".into() } else { format!("tainted {now}") });
     }
     if before.spec.unschedulable != after.spec.unschedulable {
-        told.push(if after.spec.unschedulable { "cordoned".into() } else { "uncordoned".into() });
+        parts.push(if after.spec.unschedulable { "cordoned".into() } else { "uncordoned".into() });
     }
-    told
+    parts
 }
 
-fn claim_told(before: &PersistentVolumeClaim, after: &PersistentVolumeClaim) -> Vec<String> {
-    let mut told = Vec::new();
+fn describe_claim(before: &PersistentVolumeClaim, after: &PersistentVolumeClaim) -> Vec<String> {
+    let mut parts = Vec::new();
     if before.spec.volume_name != after.spec.volume_name {
-        told.push(format!("has volume {}", after.spec.volume_name));
+        parts.push(format!("has volume {}", after.spec.volume_name));
     }
     if before.status.phase != after.status.phase && after.status.phase != "Bound" {
-        told.push(after.status.phase.to_string());
+        parts.push(after.status.phase.to_string());
     }
     let owner = |claim: &PersistentVolumeClaim| claim.metadata.controller().map(|owner| owner.uid.clone());
     if owner(before) != owner(after) {
-        told.push(match after.metadata.controller() {
+        parts.push(match after.metadata.controller() {
             Some(owner) => format!("goes with {} {}", owner.kind.to_lowercase(), owner.name),
             None => "has no owner any more".into(),
         });
     }
-    told
+    parts
 }
 
-fn volume_told(before: &PersistentVolume, after: &PersistentVolume) -> Vec<String> {
-    let mut told = Vec::new();
+fn describe_volume(before: &PersistentVolume, after: &PersistentVolume) -> Vec<String> {
+    let mut parts = Vec::new();
     if before.status.phase != after.status.phase {
         let claim = after.spec.claim_ref.as_ref().filter(|_| after.status.phase == "Bound");
         let to = claim.map(|claim| format!(" to {}/{}", claim.namespace, claim.name)).unwrap_or_default();
-        told.push(format!("{}{to}", after.status.phase));
+        parts.push(format!("{}{to}", after.status.phase));
     }
     if let Some(node) = after.made_by()
         && !before.metadata.has_finalizer(DIRECTORY)
         && after.metadata.has_finalizer(DIRECTORY)
     {
-        told.push(format!("has a directory on {node}"));
+        parts.push(format!("has a directory on {node}"));
     }
-    told
+    parts
 }
 
-fn endpoints_told(slice: &EndpointSlice) -> String {
+fn describe_endpoints(slice: &EndpointSlice) -> String {
     let mut names: Vec<String> = Vec::new();
     for endpoint in &slice.endpoints {
         let name = endpoint.target_ref.as_ref().map_or_else(
@@ -263,23 +263,23 @@ fn endpoints_told(slice: &EndpointSlice) -> String {
 }
 
 /// Formats the changed fields in one line. Returns `None` if none is relevant.
-fn fields_told(before: &Stored, after: &Stored) -> Option<String> {
+fn describe_fields(before: &Stored, after: &Stored) -> Option<String> {
     let (old, new) = (leaves(before), leaves(after));
-    let mut told = Vec::new();
+    let mut parts = Vec::new();
     for path in old.keys().chain(new.keys().filter(|path| !old.contains_key(*path))) {
         match (old.get(path), new.get(path)) {
-            (Some(from), Some(to)) if from != to => told.push(format!("{path} {from} -> {to}")),
-            (None, Some(to)) => told.push(format!("{path} {to}")),
-            (Some(from), None) => told.push(format!("{path} {from} -> none")),
+            (Some(from), Some(to)) if from != to => parts.push(format!("{path} {from} -> {to}")),
+            (None, Some(to)) => parts.push(format!("{path} {to}")),
+            (Some(from), None) => parts.push(format!("{path} {from} -> none")),
             (Some(_) | None, _) => {}
         }
     }
-    let more = told.len().saturating_sub(MAX_FIELDS);
-    told.truncate(MAX_FIELDS);
+    let more = parts.len().saturating_sub(MAX_FIELDS);
+    parts.truncate(MAX_FIELDS);
     if more > 0 {
-        told.push(format!("{more} more"));
+        parts.push(format!("{more} more"));
     }
-    (!told.is_empty()).then(|| told.join(", "))
+    (!parts.is_empty()).then(|| parts.join(", "))
 }
 
 /// Returns the leaf fields of an object by path, without those that change with every write or with
@@ -287,20 +287,20 @@ fn fields_told(before: &Stored, after: &Stored) -> Option<String> {
 fn leaves(stored: &Stored) -> BTreeMap<String, String> {
     let mut leaves = BTreeMap::new();
     if let Ok(value) = serde_json::from_slice::<Value>(&stored.json()) {
-        gather(&value, String::new(), &mut leaves);
+        collect_leaves(&value, String::new(), &mut leaves);
     }
     leaves
 }
 
-fn gather(value: &Value, path: String, leaves: &mut BTreeMap<String, String>) {
+fn collect_leaves(value: &Value, path: String, leaves: &mut BTreeMap<String, String>) {
     let under = |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
     match value {
         Value::Object(fields) => {
-            let still =
+            let ignored =
                 ["resourceVersion", "generation", "observedGeneration", "managedFields", "uid", "disruptedPods"];
-            for (name, value) in fields.iter().filter(|(name, _)| !still.contains(&name.as_str())) {
+            for (name, value) in fields.iter().filter(|(name, _)| !ignored.contains(&name.as_str())) {
                 if !(name.ends_with("Time") || name.ends_with("Timestamp")) {
-                    gather(value, under(name), leaves);
+                    collect_leaves(value, under(name), leaves);
                 }
             }
         }
@@ -314,7 +314,7 @@ fn gather(value: &Value, path: String, leaves: &mut BTreeMap<String, String>) {
         Value::Array(items) => {
             for (index, item) in items.iter().enumerate() {
                 let name = item["type"].as_str().or(item["name"].as_str());
-                gather(item, under(name.unwrap_or(&index.to_string())), leaves);
+                collect_leaves(item, under(name.unwrap_or(&index.to_string())), leaves);
             }
         }
         Value::String(text) => drop(leaves.insert(path, text.clone())),

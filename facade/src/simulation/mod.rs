@@ -28,12 +28,12 @@
 //! let mut simulation = Simulation::builder().seed(7).nodes(3, size(8, 16)).start()?;
 //! simulation.run(async |cluster| {
 //!     cluster.apply(WEB).await?;
-//!     let serves = |world: &steersman::application::driver::world::World| {
-//!         world.all::<Pod>().filter(|pod| pod.is_ready()).count() == 3
+//!     let serves = |snapshot: &steersman::Snapshot| {
+//!         snapshot.all::<Pod>().filter(|pod| pod.is_ready()).count() == 3
 //!     };
 //!     cluster.until("all pods are ready", Duration::from_secs(60), serves).await?;
 //!     cluster.lose_node("node-1")?;
-//!     cluster.until("a pod is missing", Duration::from_secs(60), |world| !serves(world)).await?;
+//!     cluster.until("a pod is missing", Duration::from_secs(60), |snapshot| !serves(snapshot)).await?;
 //!     cluster.until("it is replaced", Duration::from_secs(600), serves).await?;
 //!     Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
 //! })??;
@@ -49,8 +49,8 @@
 
 mod builder;
 mod cluster;
-mod line;
 mod lines;
+mod link;
 mod names;
 mod nodes;
 mod provisioner;
@@ -74,7 +74,7 @@ use steersman_driver::virtual_time::Executor;
 
 /// Stack size of a run. Unoptimised builds of deeply nested async code need more than the default
 /// of a test thread.
-const STACK: usize = 16 << 20;
+const STACK_SIZE: usize = 16 << 20;
 
 /// A simulated cluster and its executor. It makes progress only during calls of its methods.
 pub struct Simulation {
@@ -127,7 +127,7 @@ impl Simulation {
         let (executor, cluster) = (&mut self.executor, &self.cluster);
         std::thread::scope(|scope| {
             let run = move || executor.run(test(cluster));
-            let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK);
+            let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK_SIZE);
             let thread = thread.spawn_scoped(scope, run).expect("a thread can be started");
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
@@ -141,17 +141,17 @@ impl Simulation {
         self.run(async |cluster| cluster.sleep(duration).await)
     }
 
-    /// Runs the cluster until a condition holds. `within` is a timeout in virtual time.
+    /// Runs the cluster until a condition holds. `timeout` is in virtual time.
     ///
     /// # Errors
     /// As [`SimulatedCluster::until`] and [`Simulation::run`].
     pub fn run_until(
         &mut self,
-        what: &str,
-        within: Duration,
-        holds: impl Fn(&Snapshot) -> bool + Send + Sync,
+        description: &str,
+        timeout: Duration,
+        condition: impl Fn(&Snapshot) -> bool + Send + Sync,
     ) -> Result<Snapshot, RunError> {
-        Ok(self.run(async |cluster| cluster.until(what, within, &holds).await)??)
+        Ok(self.run(async |cluster| cluster.until(description, timeout, &condition).await)??)
     }
 
     /// Returns the history up to now. Its [`hash`](Trace::hash) depends only on the seed and on the

@@ -10,12 +10,12 @@ use steersman_domain::{Key, Str};
 pub(super) struct NameCounter {
     by_name: BTreeMap<Str, String>,
     /// Number of objects per namespace and prefix.
-    made: BTreeMap<(Key, Str), usize>,
+    counts: BTreeMap<(Key, Str), usize>,
 }
 
 impl NameCounter {
     /// Numbers a new object with a generated name. Every UID becomes `uid`.
-    pub(super) fn note(&mut self, change: &Change) {
+    pub(super) fn record(&mut self, change: &Change) {
         let Change::Put { before, after } = change else { return };
         let meta = after.object.meta();
         if before.as_ref().is_some_and(|before| before.object.meta().uid == meta.uid) {
@@ -31,11 +31,11 @@ impl NameCounter {
         if meta.generate_name.is_empty() || self.by_name.contains_key(&meta.name) {
             return;
         }
-        let prefix = self.write(&meta.generate_name);
+        let prefix = self.rewrite(&meta.generate_name);
         let group = Key::new(after.key.kind, &after.key.namespace, "");
-        let made = self.made.entry((group, meta.generate_name.clone())).or_default();
-        *made += 1;
-        self.by_name.insert(meta.name.clone(), format!("{prefix}{made}"));
+        let count = self.counts.entry((group, meta.generate_name.clone())).or_default();
+        *count += 1;
+        self.by_name.insert(meta.name.clone(), format!("{prefix}{count}"));
     }
 
     /// Returns the real name for a counted one.
@@ -44,7 +44,7 @@ impl NameCounter {
     }
 
     /// Replaces all real names in a text.
-    pub(super) fn write(&self, text: &str) -> String {
+    pub(super) fn rewrite(&self, text: &str) -> String {
         let part_of_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
         let mut out = String::with_capacity(text.len());
         let mut rest = text;
@@ -70,7 +70,7 @@ mod tests {
     use std::sync::Arc;
     use steersman_domain::{Pod, Resource, Revision, Stored};
 
-    fn made(name: &str, prefix: &str) -> Change {
+    fn created(name: &str, prefix: &str) -> Change {
         let mut pod = Pod::default();
         (pod.metadata.name, pod.metadata.generate_name) = (name.into(), prefix.into());
         Change::Put {
@@ -83,11 +83,11 @@ mod tests {
     fn generated_names_are_counted_and_others_stay() {
         let mut names = NameCounter::default();
         for (name, prefix) in [("web-abc", "web-"), ("db-0", ""), ("web-xyz", "web-"), ("job-abc", "job-")] {
-            names.note(&made(name, prefix));
+            names.record(&created(name, prefix));
         }
         let text = "pod default/web-xyz: \"web-abc\", db-0 and web-abcd. It is web-xyz. As is job-abc";
         let wanted = "pod default/web-2: \"web-1\", db-0 and web-abcd. It is web-2. As is job-1";
-        assert_eq!(names.write(text), wanted);
+        assert_eq!(names.rewrite(text), wanted);
         assert_eq!((names.real("web-2"), names.real("web-3")), (Some(&"web-xyz".into()), None));
     }
 }

@@ -2,7 +2,7 @@
 //! and the faults that can be injected.
 
 use super::Resources;
-use super::line::NetworkLink;
+use super::link::NetworkLink;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -129,7 +129,7 @@ impl SimulatedNode {
     }
 
     /// Returns the address of type `Hostname`, if the machine has a host name.
-    pub(crate) fn named(&self) -> Option<NodeAddress> {
+    pub(crate) fn hostname_address(&self) -> Option<NodeAddress> {
         let address = self.hostname.clone()?;
         Some(NodeAddress { kind: "Hostname".into(), address, ..NodeAddress::default() })
     }
@@ -156,7 +156,7 @@ pub(super) struct SharedNodeConfig {
 }
 
 struct Machine {
-    line: NetworkLink,
+    link: NetworkLink,
     config: AgentConfig,
     simulated: SimulatedRuntime,
     others: Vec<Arc<dyn Runtime>>,
@@ -166,9 +166,9 @@ struct Machine {
     agent: Option<(watch::Sender<Stop>, SpawnHandle)>,
     first_address: Ipv4Addr,
     /// The provisioner's state of the machine. `None`: the machine is not provisioned.
-    kept: Option<ProvisionerState>,
+    provisioned: Option<ProvisionerState>,
     /// Number of starts by the provisioner that are still to fail.
-    fails: u32,
+    failing_starts: u32,
 }
 
 /// A provisioned machine.
@@ -179,12 +179,12 @@ struct ProvisionerState {
 
 /// All machines by name.
 pub(super) struct Nodes {
-    ground: SharedNodeConfig,
+    shared: SharedNodeConfig,
     machines: Mutex<BTreeMap<String, Machine>>,
     /// Incremented by every change that a provisioner would notice.
-    turn: watch::Sender<u64>,
+    generation: watch::Sender<u64>,
     /// Number of random streams used so far. Each agent and link has its own.
-    dice: Mutex<u64>,
+    rng_streams: Mutex<u64>,
 }
 
 /// Number of heartbeats per update of the node status, as in Kubernetes.
@@ -194,18 +194,23 @@ const HEARTBEATS_PER_STATUS: u32 = 30;
 const RNG_STREAM_NODES: u64 = 1 << 16;
 
 impl Nodes {
-    pub(super) fn new(ground: SharedNodeConfig) -> Self {
-        Nodes { ground, machines: Mutex::default(), turn: watch::Sender::new(0), dice: Mutex::new(RNG_STREAM_NODES) }
+    pub(super) fn new(shared: SharedNodeConfig) -> Self {
+        Nodes {
+            shared,
+            machines: Mutex::default(),
+            generation: watch::Sender::new(0),
+            rng_streams: Mutex::new(RNG_STREAM_NODES),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Machine>> {
         self.machines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn next_dice(&self) -> SeededRng {
-        let mut made = self.dice.lock().unwrap_or_else(PoisonError::into_inner);
-        *made += 1;
-        SeededRng::of(self.ground.seed, *made)
+    fn next_rng(&self) -> SeededRng {
+        let mut stream = self.rng_streams.lock().unwrap_or_else(PoisonError::into_inner);
+        *stream += 1;
+        SeededRng::of(self.shared.seed, *stream)
     }
 
     /// Returns the names of all machines, in order.
@@ -216,14 +221,14 @@ impl Nodes {
     /// Adds a machine and starts its agent. An existing machine is left unchanged.
     pub(super) fn add(&self, new: SimulatedNode) {
         let name = new.name.clone();
-        if self.offer(new) {
+        if self.add_idle(new) {
             // The machine was added just before.
-            let _there = self.start_agent(&name);
+            let _started = self.start_agent(&name);
         }
     }
 
     /// Adds a machine without an agent, for a provisioner. Returns whether it is new.
-    pub(super) fn offer(&self, new: SimulatedNode) -> bool {
+    pub(super) fn add_idle(&self, new: SimulatedNode) -> bool {
         let mut machines = self.lock();
         if machines.contains_key(&new.name) {
             return false;
@@ -231,14 +236,13 @@ impl Nodes {
         // A /24 for each of up to 65,536 machines.
         let subnet = u32::try_from(machines.len()).unwrap_or(u32::MAX) << 8;
         let first_address = Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 0, 0, 1)).wrapping_add(subnet));
-        let ground = &self.ground;
-        let line =
-            NetworkLink::new(ground.api.clone(), Arc::new(ground.clock.clone()), self.next_dice(), ground.jitter);
+        let shared = &self.shared;
+        let link = NetworkLink::new(shared.api.clone(), Arc::new(shared.clock.clone()), self.next_rng(), shared.jitter);
         let mut config = AgentConfig::new(&new.name);
         // The first address of its range, which no pod uses.
         let address = Str::from(Ipv4Addr::from(u32::from(first_address).wrapping_sub(1)).to_string());
         let internal = NodeAddress { kind: "InternalIP".into(), address: address.clone(), ..NodeAddress::default() };
-        config.addresses = std::iter::once(internal).chain(new.named()).collect();
+        config.addresses = std::iter::once(internal).chain(new.hostname_address()).collect();
         config.host_ips = vec![address];
         // The usual value of node selectors for the operating system. The node's own labels take
         // precedence.
@@ -248,38 +252,39 @@ impl Nodes {
         config.reserved = new.reserved;
         config.labels = new.labels;
         config.taints = new.taints;
-        config.usage_interval = ground.window;
-        if let Some(every) = ground.heartbeat {
-            config.lease_interval = every;
-            config.usage_interval = every;
-            config.status_interval = every * HEARTBEATS_PER_STATUS;
+        config.usage_interval = shared.window;
+        if let Some(interval) = shared.heartbeat {
+            config.lease_interval = interval;
+            config.usage_interval = interval;
+            config.status_interval = interval * HEARTBEATS_PER_STATUS;
         }
         config.default_runtime = "simulated".into();
         let (simulated, others) = self.runtimes(&new.name, first_address);
         let directories = Arc::new(SimulatedDirectories::new(format!("/simulated/{}/volumes", new.name)));
-        let (agent, kept, fails) = (None, None, 0);
-        let machine = Machine { line, config, simulated, others, directories, agent, first_address, kept, fails };
+        let (agent, provisioned, failing_starts) = (None, None, 0);
+        let machine =
+            Machine { link, config, simulated, others, directories, agent, first_address, provisioned, failing_starts };
         machines.insert(new.name, machine);
         true
     }
 
     fn runtimes(&self, node: &str, first_address: Ipv4Addr) -> (SimulatedRuntime, Vec<Arc<dyn Runtime>>) {
-        let ground = &self.ground;
+        let shared = &self.shared;
         let config = SimulatedConfig {
-            start_delay: ground.start_delay,
+            start_delay: shared.start_delay,
             first_address,
-            script: ground.life.clone(),
+            script: shared.life.clone(),
             ..SimulatedConfig::default()
         };
-        let (clock, spawner) = (Arc::new(ground.clock.clone()), Arc::new(ground.spawner.clone()));
+        let (clock, spawner) = (Arc::new(shared.clock.clone()), Arc::new(shared.spawner.clone()));
         let simulated = SimulatedRuntime::new(config, clock.clone(), spawner.clone());
-        let others = ground.factories.iter().map(|make| {
-            let entropy = Arc::new(self.next_dice());
+        let others = shared.factories.iter().map(|make| {
+            let entropy = Arc::new(self.next_rng());
             make(&RuntimeSeat { node: node.to_owned(), clock: clock.clone(), spawner: spawner.clone(), entropy })
         });
         let mut others: Vec<_> = others.collect();
         let stand_in = |handler: &&'static str| Arc::new(simulated.under(handler)) as Arc<dyn Runtime>;
-        others.extend(ground.stands_in_for.iter().map(stand_in));
+        others.extend(shared.stands_in_for.iter().map(stand_in));
         (simulated, others)
     }
 
@@ -287,12 +292,12 @@ impl Nodes {
         let mut runtimes: Vec<Arc<dyn Runtime>> = vec![Arc::new(machine.simulated.clone())];
         runtimes.extend(machine.others.iter().cloned());
         let ports = AgentPorts {
-            client: Arc::new(machine.line.clone()),
+            client: Arc::new(machine.link.clone()),
             runtimes,
-            metrics: self.ground.metrics.clone(),
-            clock: Arc::new(self.ground.clock.clone()),
-            entropy: Arc::new(self.next_dice()),
-            spawner: Arc::new(self.ground.spawner.clone()),
+            metrics: self.shared.metrics.clone(),
+            clock: Arc::new(self.shared.clock.clone()),
+            entropy: Arc::new(self.next_rng()),
+            spawner: Arc::new(self.shared.spawner.clone()),
             traffic: Arc::new(NoTraffic),
             directories: Some(machine.directories.clone()),
         };
@@ -300,12 +305,12 @@ impl Nodes {
         let agent = Agent::new(machine.config.clone(), ports);
         let source: Arc<dyn LogSource> = Arc::new(agent.logs());
         // A later agent of the same node replaces this entry.
-        self.ground.logs.register(&name, source);
-        let (stop, asked) = watch::channel(Stop::Run);
+        self.shared.logs.register(&name, source);
+        let (stop, stopped) = watch::channel(Stop::Run);
         let task = Box::pin(async move {
-            agent.run(asked).await;
+            agent.run(stopped).await;
         });
-        machine.agent = Some((stop, self.ground.spawner.spawn("agent", task)));
+        machine.agent = Some((stop, self.shared.spawner.spawn("agent", task)));
     }
 
     fn with<T>(&self, node: &str, act: impl FnOnce(&mut Machine) -> T) -> Result<T, FaultError> {
@@ -317,68 +322,68 @@ impl Nodes {
     }
 
     /// Records that the agent of a machine has ended, for the provisioner.
-    fn ended(&self, machine: &mut Machine, how: &str) {
+    fn mark_ended(&self, machine: &mut Machine, reason: &str) {
         machine.agent = None;
-        if let Some(kept) = &mut machine.kept {
-            kept.ended = Some(how.into());
+        if let Some(provisioned) = &mut machine.provisioned {
+            provisioned.ended = Some(reason.into());
         }
-        self.turn.send_modify(|turn| *turn += 1);
+        self.generation.send_modify(|generation| *generation += 1);
     }
 
     /// Cuts the power of a machine. Its agent and its pods are gone; its disk is preserved.
-    pub(super) fn lose(&self, node: &str) -> Result<(), FaultError> {
+    pub(super) fn power_off(&self, node: &str) -> Result<(), FaultError> {
         self.with(node, |machine| {
-            self.ended(machine, "the machine lost its power");
+            self.mark_ended(machine, "the machine lost its power");
             (machine.simulated, machine.others) = self.runtimes(node, machine.first_address);
         })
     }
 
     /// Makes the next starts of a node by the provisioner fail: its agent exits at once.
     pub(super) fn fail_starts(&self, node: &str, times: u32) -> Result<(), FaultError> {
-        self.with(node, |machine| machine.fails = times)
+        self.with(node, |machine| machine.failing_starts = times)
     }
 
     /// Returns the provisioned nodes.
     pub(super) fn fleet(&self) -> Fleet {
         let machines = self.lock();
-        let kept = machines.iter().filter_map(|(name, machine)| {
-            let ProvisionerState { start, ended } = machine.kept.as_ref()?;
+        let provisioned = machines.iter().filter_map(|(name, machine)| {
+            let ProvisionerState { start, ended } = machine.provisioned.as_ref()?;
             Some(ProvisionedNode { name: name.into(), start: *start, ended: ended.clone() })
         });
-        Fleet { turn: *self.turn.borrow(), nodes: kept.collect() }
+        Fleet { turn: *self.generation.borrow(), nodes: provisioned.collect() }
     }
 
     /// Returns a receiver that is notified of changes of the provisioned nodes.
-    pub(super) fn turns(&self) -> watch::Receiver<u64> {
-        self.turn.subscribe()
+    pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
+        self.generation.subscribe()
     }
 
-    /// Starts the agent of a machine for a provisioner. With `anew`, the machine is wiped first.
-    pub(super) fn provision(&self, node: &str, start: u32, anew: bool) -> Result<(), ProvisionError> {
+    /// Starts the agent of a machine for a provisioner. With `wipe`, the machine is wiped first.
+    pub(super) fn provision(&self, node: &str, start: u32, wipe: bool) -> Result<(), ProvisionError> {
         let mut machines = self.lock();
-        let machine = machines.get_mut(node).filter(|machine| anew || machine.kept.is_some());
+        let machine = machines.get_mut(node).filter(|machine| wipe || machine.provisioned.is_some());
         let machine = machine.ok_or_else(|| ProvisionError::NotFound(node.into()))?;
         machine.agent = None;
-        if anew {
+        if wipe {
             (machine.simulated, machine.others) = self.runtimes(node, machine.first_address);
         }
-        machine.kept = Some(ProvisionerState { start, ended: None });
-        if machine.fails > 0 {
-            machine.fails -= 1;
-            self.ended(machine, "exited at once");
+        machine.provisioned = Some(ProvisionerState { start, ended: None });
+        if machine.failing_starts > 0 {
+            machine.failing_starts -= 1;
+            self.mark_ended(machine, "exited at once");
         } else {
             self.start_agent_of(machine);
-            self.turn.send_modify(|turn| *turn += 1);
+            self.generation.send_modify(|generation| *generation += 1);
         }
         Ok(())
     }
 
     /// Ends everything on a provisioned machine.
     pub(super) fn remove(&self, node: &str) {
-        if let Some(machine) = self.lock().get_mut(node).filter(|machine| machine.kept.is_some()) {
-            (machine.agent, machine.kept) = (None, None);
+        if let Some(machine) = self.lock().get_mut(node).filter(|machine| machine.provisioned.is_some()) {
+            (machine.agent, machine.provisioned) = (None, None);
             (machine.simulated, machine.others) = self.runtimes(node, machine.first_address);
-            self.turn.send_modify(|turn| *turn += 1);
+            self.generation.send_modify(|generation| *generation += 1);
         }
     }
 
@@ -387,23 +392,23 @@ impl Nodes {
         self.with(node, |machine| {
             if machine.agent.is_none() {
                 self.start_agent_of(machine);
-                machine.kept.iter_mut().for_each(|kept| kept.ended = None);
-                self.turn.send_modify(|turn| *turn += 1);
+                machine.provisioned.iter_mut().for_each(|provisioned| provisioned.ended = None);
+                self.generation.send_modify(|generation| *generation += 1);
             }
         })
     }
 
     /// Kills the agent. The pods of the machine keep running.
     pub(super) fn kill_agent(&self, node: &str) -> Result<(), FaultError> {
-        self.with(node, |machine| self.ended(machine, "was killed"))
+        self.with(node, |machine| self.mark_ended(machine, "was killed"))
     }
 
-    pub(super) fn set_line(&self, node: &str, up: bool) -> Result<(), FaultError> {
-        self.with(node, |machine| machine.line.set_up(up))
+    pub(super) fn set_link(&self, node: &str, up: bool) -> Result<(), FaultError> {
+        self.with(node, |machine| machine.link.set_up(up))
     }
 
-    pub(super) fn slow(&self, node: &str, delay: Duration) -> Result<(), FaultError> {
-        self.with(node, |machine| machine.line.set_delay(delay))
+    pub(super) fn set_latency(&self, node: &str, delay: Duration) -> Result<(), FaultError> {
+        self.with(node, |machine| machine.link.set_delay(delay))
     }
 
     /// Restarts the agent with other resources of its machine.

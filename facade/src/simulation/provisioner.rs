@@ -15,19 +15,20 @@ impl NodeProvisioner for SimulatedProvisioner {
         Ok(self.0.fleet())
     }
 
-    async fn changed(&self, turn: u64) {
-        let mut turns = self.0.turns();
+    async fn changed(&self, generation: u64) {
+        let mut generations = self.0.subscribe();
         // The sender lives as long as the cluster.
-        let _moved = turns.wait_for(|now| *now != turn).await;
+        let _changed = generations.wait_for(|now| *now != generation).await;
     }
 
-    async fn provision(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
-        names::subdomain(&order.name).map_err(|why| ProvisionError::Refused(format!("{:?}: {why}", order.name)))?;
-        self.0.provision(&order.name, order.start, true)
+    async fn provision(&self, request: &NodeRequest) -> Result<(), ProvisionError> {
+        names::subdomain(&request.name)
+            .map_err(|reason| ProvisionError::Refused(format!("{:?}: {reason}", request.name)))?;
+        self.0.provision(&request.name, request.start, true)
     }
 
-    async fn restart(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
-        self.0.provision(&order.name, order.start, false)
+    async fn restart(&self, request: &NodeRequest) -> Result<(), ProvisionError> {
+        self.0.provision(&request.name, request.start, false)
     }
 
     async fn remove(&self, name: &str) -> Result<(), ProvisionError> {

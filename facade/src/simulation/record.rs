@@ -30,11 +30,11 @@ struct Record {
     count: usize,
     entries: Vec<Entry>,
     current: BTreeMap<Key, Arc<Stored>>,
-    world: Snapshot,
+    snapshot: Snapshot,
 }
 
 impl Record {
-    fn note(&mut self, committed: &Committed, clock: &VirtualClock, wanted: &RecorderOptions) {
+    fn append(&mut self, committed: &Committed, clock: &VirtualClock, options: &RecorderOptions) {
         let at = clock.monotonic();
         for (stored, removed) in committed.results.iter().zip(&committed.removed) {
             let change = match removed {
@@ -47,12 +47,12 @@ impl Record {
                     Change::Delete { before, last: stored.clone() }
                 }
             };
-            self.world.apply(&change);
+            self.snapshot.apply(&change);
             self.count += 1;
-            if let Some(observer) = &wanted.observer {
+            if let Some(observer) = &options.observer {
                 observer(at, &change);
             }
-            if wanted.trace {
+            if options.trace {
                 self.entries.push(Entry { at, change, ends_transaction: false });
             }
         }
@@ -66,14 +66,14 @@ impl Record {
 pub(super) struct Recorder {
     inner: MemoryStore,
     clock: VirtualClock,
-    wanted: RecorderOptions,
+    options: RecorderOptions,
     record: Mutex<Record>,
     pub(super) committed: Notify,
 }
 
 impl Recorder {
-    pub(super) fn new(clock: VirtualClock, wanted: RecorderOptions) -> Self {
-        Recorder { inner: MemoryStore::new(), clock, wanted, record: Mutex::default(), committed: Notify::new() }
+    pub(super) fn new(clock: VirtualClock, options: RecorderOptions) -> Self {
+        Recorder { inner: MemoryStore::new(), clock, options, record: Mutex::default(), committed: Notify::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Record> {
@@ -81,8 +81,8 @@ impl Recorder {
     }
 
     /// Returns a snapshot of all objects.
-    pub(super) fn world(&self) -> Snapshot {
-        self.lock().world.clone()
+    pub(super) fn snapshot(&self) -> Snapshot {
+        self.lock().snapshot.clone()
     }
 
     /// Returns all committed revisions.
@@ -101,14 +101,14 @@ impl Store for Recorder {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
         // The in-memory store never yields, so no other task runs between the commit and its
         // record.
-        let answers = self.inner.commit(txns).await?;
+        let results = self.inner.commit(txns).await?;
         let mut record = self.lock();
-        for committed in answers.iter().flatten().filter(|committed| !committed.results.is_empty()) {
-            record.note(committed, &self.clock, &self.wanted);
+        for committed in results.iter().flatten().filter(|committed| !committed.results.is_empty()) {
+            record.append(committed, &self.clock, &self.options);
         }
         drop(record);
         self.committed.notify_waiters();
-        Ok(answers)
+        Ok(results)
     }
 
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError> {

@@ -15,7 +15,7 @@ pub struct Entry {
     pub at: Duration,
     /// The change.
     pub change: Change,
-    /// Whether this is the last change of its transaction. Invariants across objects hold only
+    /// True if this is the last change of its transaction. Invariants across objects hold only
     /// then, not between the changes of one transaction.
     pub ends_transaction: bool,
 }
@@ -64,15 +64,15 @@ impl Trace {
     pub fn hash(&self) -> TraceHash {
         let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
         for Entry { at, change, .. } in &self.entries {
-            hash.take(&at.as_micros().to_le_bytes());
+            hash.write(&at.as_micros().to_le_bytes());
             let (op, stored) = match change {
                 Change::Put { after, .. } => (b'p', after),
                 Change::Delete { last, .. } => (b'd', last),
             };
-            hash.take(&stored.revision.0.to_le_bytes());
-            hash.take(stored.key.to_string().as_bytes());
-            hash.take(&[0xff, op]);
-            hash.take(&stored.json());
+            hash.write(&stored.revision.0.to_le_bytes());
+            hash.write(stored.key.to_string().as_bytes());
+            hash.write(&[0xff, op]);
+            hash.write(&stored.json());
         }
         TraceHash(hash.0)
     }
@@ -95,12 +95,12 @@ impl Trace {
 
     /// Replaces generated names in a text as lines with [`Names::Counted`] do.
     pub fn counted(&self, text: &str) -> String {
-        self.names().write(text)
+        self.names().rewrite(text)
     }
 
     fn names(&self) -> NameCounter {
         let mut names = NameCounter::default();
-        self.entries.iter().for_each(|entry| names.note(&entry.change));
+        self.entries.iter().for_each(|entry| names.record(&entry.change));
         names
     }
 }
@@ -114,7 +114,7 @@ impl fmt::Display for Trace {
 struct Fnv(u64);
 
 impl Fnv {
-    fn take(&mut self, bytes: &[u8]) {
+    fn write(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         }

@@ -1,7 +1,7 @@
 //! Clients that write their own objects and read the latest revision, each time at a random server.
 
 use crate::plan::Bug;
-use crate::world::{Server, World};
+use crate::sim::{Server, Sim};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{Clock as _, Op, Store as _, StoreError, Txn};
@@ -20,50 +20,50 @@ pub(crate) fn object(name: &str, value: Option<u64>) -> Op {
 }
 
 /// Creates a write to an object that no other client writes.
-pub(crate) fn put(name: &str, world: &World) -> Txn {
+pub(crate) fn put(name: &str, sim: &Sim) -> Txn {
     // Without a precondition, so that duplicate execution becomes visible.
-    Txn { preconditions: Vec::new(), ops: vec![object(name, None)], at: world.clock.now(), by: Default::default() }
+    Txn { preconditions: Vec::new(), ops: vec![object(name, None)], at: sim.clock.now(), by: Default::default() }
 }
 
 /// Works until the end of the run.
-pub(crate) async fn client(world: Arc<World>, number: usize, dice: SeededRng) {
+pub(crate) async fn client(sim: Arc<Sim>, number: usize, rng: SeededRng) {
     let mut written = 0;
-    while !world.is_over() {
-        world.clock.sleep(dice.duration(Duration::from_millis(100))).await;
-        let Some(server) = world.any(&dice) else { continue };
-        if dice.below(3) == 0 {
-            read(&world, number, server).await;
+    while !sim.is_over() {
+        sim.clock.sleep(rng.duration(Duration::from_millis(100))).await;
+        let Some(server) = sim.random_server(&rng) else { continue };
+        if rng.below(3) == 0 {
+            read(&sim, number, server).await;
             continue;
         }
         written += 1;
         let (id, name) = (server.id, format!("{number}-{written}"));
-        let (txn, floor) = (put(&name, &world), world.oracle().floor());
-        let answered = world.ask(&server.life, async move { server.member.commit(vec![txn]).await }).await;
-        match answered {
-            Some(Ok(answers)) => {
-                let revision = answers.first().and_then(|answer| answer.as_ref().ok()).map(|done| done.revision());
-                world.trace.note(format_args!("client {number} wrote {name} at {id}: {revision:?}"));
+        let (txn, floor) = (put(&name, &sim), sim.oracle().floor());
+        let response = sim.call(&server.tasks, async move { server.member.commit(vec![txn]).await }).await;
+        match response {
+            Some(Ok(results)) => {
+                let revision = results.first().and_then(|result| result.as_ref().ok()).map(|done| done.revision());
+                sim.trace.record(format_args!("client {number} wrote {name} at {id}: {revision:?}"));
                 if let Some(revision) = revision {
-                    world.oracle().wrote(&name, revision, floor);
+                    sim.oracle().record_write(&name, revision, floor);
                 }
             }
-            Some(Err(error)) => world.trace.note(format_args!("client {number} wrote {name} at {id}: {error}")),
-            None => world.trace.note(format_args!("client {number} wrote {name} at {id}: no answer")),
+            Some(Err(error)) => sim.trace.record(format_args!("client {number} wrote {name} at {id}: {error}")),
+            None => sim.trace.record(format_args!("client {number} wrote {name} at {id}: no response")),
         }
     }
 }
 
-async fn read(world: &World, number: usize, server: Server) {
-    let (id, floor, stale) = (server.id, world.oracle().floor(), world.bug == Some(Bug::StaleReads));
-    let question = async move {
+async fn read(sim: &Sim, number: usize, server: Server) {
+    let (id, floor, stale) = (server.id, sim.oracle().floor(), sim.bug == Some(Bug::StaleReads));
+    let request = async move {
         if !stale {
             server.member.fresh().await?;
         }
         Ok::<_, StoreError>(server.member.head().await?.revision)
     };
-    let told = world.ask(&server.life, question).await;
-    world.trace.note(format_args!("client {number} read at {id}: {told:?}"));
-    if let Some(Ok(revision)) = told {
-        world.oracle().read(revision, floor);
+    let response = sim.call(&server.tasks, request).await;
+    sim.trace.record(format_args!("client {number} read at {id}: {response:?}"));
+    if let Some(Ok(revision)) = response {
+        sim.oracle().record_read(revision, floor);
     }
 }

@@ -2,11 +2,11 @@
 //! scheduler and compaction. They are the production components; only the connection to the leader
 //! is simulated.
 
-use crate::life::Mortal;
+use crate::deletions::ObservedReconciler;
 use crate::network::Network;
-use crate::partings::Overheard;
 use crate::plan::Bug;
-use crate::world::Server;
+use crate::process::TaskGroup;
+use crate::sim::Server;
 use async_trait::async_trait;
 use serde_json::Value;
 use std::net::Ipv4Addr;
@@ -34,17 +34,17 @@ use steersman_store::{Heartbeats, LeaseObserver};
 
 /// Heartbeat interval and timeout of nodes, shorter than the defaults, so that some nodes are lost
 /// in each run.
-pub(crate) const HEARTBEAT: Duration = Duration::from_secs(3);
-const GRACE: Duration = Duration::from_secs(12);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
+const GRACE_PERIOD: Duration = Duration::from_secs(12);
 
 /// Author prefix for writes of a leader, followed by its term.
-pub(crate) const SIGNED: &str = "leader-of-term-";
+pub(crate) const LEADER_PREFIX: &str = "leader-of-term-";
 
 /// Environment of a server.
-pub(crate) struct Seat {
+pub(crate) struct ServerConfig {
     pub(crate) id: MemberId,
     pub(crate) member: Member,
-    pub(crate) life: Mortal,
+    pub(crate) tasks: TaskGroup,
     pub(crate) clock: Arc<dyn Clock>,
     /// Random seed.
     pub(crate) seed: u64,
@@ -52,60 +52,60 @@ pub(crate) struct Seat {
     pub(crate) bug: Option<Bug>,
 }
 
-impl Seat {
+impl ServerConfig {
     /// Starts serving, and leading whenever the group elects this server.
     pub(crate) fn serve(self) -> Arc<Api> {
         let objects: Arc<dyn Store> = match self.bug {
-            Some(Bug::UncheckedBinds) => Arc::new(Careless(self.member.clone())),
+            Some(Bug::UncheckedBinds) => Arc::new(UncheckedStore(self.member.clone())),
             _ => Arc::new(self.member.clone()),
         };
-        let leader = Leader { id: self.id, member: self.member.clone(), network: self.network.clone() };
-        let (leader, signs) = (Arc::new(leader), Arc::<HeartbeatTracker>::default());
+        let leader = HeartbeatForwarder { id: self.id, member: self.member.clone(), network: self.network.clone() };
+        let (leader, tracker) = (Arc::new(leader), Arc::<HeartbeatTracker>::default());
         let heartbeats = Arc::new(Heartbeats::with_observer(objects, leader.clone()));
         let store: Arc<dyn Store> = heartbeats.clone();
-        let ear = leader.overhear(heartbeats, signs.clone(), self.clock.clone());
-        self.life.spawn("ear", Box::pin(ear)).detach();
+        let polling = leader.poll_heartbeats(heartbeats, tracker.clone(), self.clock.clone());
+        self.tasks.spawn("heartbeats", Box::pin(polling)).detach();
         let (clock, entropy) = (self.clock.clone(), Arc::new(SeededRng::of(self.seed, 1)));
         let logs = Arc::<LogRegistry>::default();
         let ports = ApiPorts { store: store.clone(), clock: clock.clone(), entropy, logs };
         let service_cidr = ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("a range that Kubernetes uses");
-        let patience = EvictionTimeouts { nodes: GRACE, pods: GRACE, ..EvictionTimeouts::default() };
-        let config = ApiConfig { default_runtime: "simulated".into(), service_cidr, patience };
+        let timeouts = EvictionTimeouts { nodes: GRACE_PERIOD, pods: GRACE_PERIOD, ..EvictionTimeouts::default() };
+        let config = ApiConfig { default_runtime: "simulated".into(), service_cidr, patience: timeouts };
         let api = Arc::new(Api::new(ports, config));
-        let dice = SeededRng::of(self.seed, 0);
+        let rng = SeededRng::of(self.seed, 0);
         let gate = Gate {
-            consensus: Arc::new(Hesitant { member: self.member.clone(), clock: clock.clone(), dice }),
+            consensus: Arc::new(LaggingConsensus { member: self.member.clone(), clock: clock.clone(), rng }),
             store: store.clone(),
             clock,
-            spawner: Arc::new(self.life.clone()),
+            spawner: Arc::new(self.tasks.clone()),
         };
-        let life = self.life.clone();
-        let leading = self.leading(api.clone(), store, signs);
-        life.spawn("gate", Box::pin(gate.keep(leading))).detach();
+        let tasks = self.tasks.clone();
+        let leading = self.leader_tasks(api.clone(), store, tracker);
+        tasks.spawn("gate", Box::pin(gate.keep(leading))).detach();
         api
     }
 
     /// Starts the leader's components for a term.
-    fn leading(self, api: Arc<Api>, store: Arc<dyn Store>, signs: Arc<HeartbeatTracker>) -> Leading {
+    fn leader_tasks(self, api: Arc<Api>, store: Arc<dyn Store>, tracker: Arc<HeartbeatTracker>) -> Leading {
         Box::new(move |term| {
             let (clock, profiles) = (self.clock.clone(), default_profiles());
-            let client: Arc<dyn Client> = Arc::new(Signed { client: api.clone(), term });
+            let client: Arc<dyn Client> = Arc::new(AttributedClient { client: api.clone(), term });
             let client: Arc<dyn Client> = match self.bug {
                 Some(Bug::MissedFence) => client,
                 _ => Arc::new(Fenced::new(client, term)),
             };
             let scheduler: Arc<dyn Scheduler> = Arc::new(DefaultScheduler);
             let settings = Settings {
-                node_grace: GRACE,
-                signs: signs.clone(),
+                node_grace: GRACE_PERIOD,
+                signs: tracker.clone(),
                 placing: (scheduler.clone(), profiles.clone(), "simulated".into()),
                 reported: api.reported().clone(),
                 ..Settings::default()
             };
-            let overheard = |reconciler| -> Box<dyn Reconciler> {
-                Box::new(Overheard { reconciler, world: self.network.world().clone() })
+            let observed = |reconciler| -> Box<dyn Reconciler> {
+                Box::new(ObservedReconciler { reconciler, sim: self.network.sim().clone() })
             };
-            let reconcilers = steersman_application::controllers::all(&settings).into_iter().map(overheard).collect();
+            let reconcilers = steersman_application::controllers::all(&settings).into_iter().map(observed).collect();
             let host = ControllerHost::new(reconcilers, ReasonLog::default());
             let context = SchedulingContext::new(profiles, "simulated");
             let entropy = Arc::new(SeededRng::of(self.seed, 2 + term));
@@ -120,17 +120,17 @@ impl Seat {
 
 /// Maximum delay until a server notices that it is no longer the leader, because its threads may be
 /// busy.
-const HESITATION: Duration = Duration::from_secs(15);
+const MAX_STEP_DOWN_DELAY: Duration = Duration::from_secs(15);
 
 /// A member that notices late that it lost leadership. Its writes in the meantime must be rejected.
-struct Hesitant {
+struct LaggingConsensus {
     member: Member,
     clock: Arc<dyn Clock>,
-    dice: SeededRng,
+    rng: SeededRng,
 }
 
 #[async_trait]
-impl Consensus for Hesitant {
+impl Consensus for LaggingConsensus {
     async fn state(&self) -> ConsensusState {
         self.member.state().await
     }
@@ -139,10 +139,10 @@ impl Consensus for Hesitant {
         self.member.leadership()
     }
 
-    async fn changed(&self, known: &Leadership) -> Leadership {
-        let next = self.member.changed(known).await;
-        if known.is_self {
-            self.clock.sleep(self.dice.duration(HESITATION)).await;
+    async fn changed(&self, leadership: &Leadership) -> Leadership {
+        let next = self.member.changed(leadership).await;
+        if leadership.is_self {
+            self.clock.sleep(self.rng.duration(MAX_STEP_DOWN_DELAY)).await;
         }
         next
     }
@@ -161,7 +161,7 @@ impl Consensus for Hesitant {
 }
 
 /// Observes heartbeats on any server.
-struct Leader {
+struct HeartbeatForwarder {
     id: MemberId,
     member: Member,
     network: Arc<Network>,
@@ -169,20 +169,20 @@ struct Leader {
 
 /// Interval at which a server requests the heartbeats from the leader. Production servers use a
 /// watch and learn of each immediately.
-const OVERHEARD: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Leader {
+impl HeartbeatForwarder {
     /// Receives node heartbeats from the leader while that is another server.
-    async fn overhear(
+    async fn poll_heartbeats(
         self: Arc<Self>,
         heartbeats: Arc<Heartbeats>,
-        signs: Arc<HeartbeatTracker>,
+        tracker: Arc<HeartbeatTracker>,
         clock: Arc<dyn Clock>,
     ) {
         let mut listening = None;
         loop {
-            let known = self.member.leadership();
-            let heard = match (known.is_self, leader(&known)) {
+            let leadership = self.member.leadership();
+            let received = match (leadership.is_self, leader(&leadership)) {
                 (true, _) => Some(Vec::new()),
                 (false, None) => None,
                 (false, Some(leader)) => {
@@ -194,56 +194,56 @@ impl Leader {
                     self.network.call(self.id, leader, leases).await.and_then(Result::ok)
                 }
             };
-            match heard {
+            match received {
                 None => drop(listening.take()),
                 Some(leases) => {
-                    listening.get_or_insert_with(|| signs.listen(&*clock));
+                    listening.get_or_insert_with(|| tracker.listen(&*clock));
                     for stored in &leases {
                         heartbeats.apply_renewal(stored);
-                        stored.typed::<Lease>().into_iter().for_each(|lease| signs.hear(lease, clock.monotonic()));
+                        stored.typed::<Lease>().into_iter().for_each(|lease| tracker.hear(lease, clock.monotonic()));
                     }
                 }
             }
-            clock.sleep(OVERHEARD).await;
+            clock.sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 /// Returns the ID of the leader.
-fn leader(known: &Leadership) -> Option<MemberId> {
-    known.leader.as_ref()?.name.strip_prefix("server-")?.parse().ok()
+fn leader(leadership: &Leadership) -> Option<MemberId> {
+    leadership.leader.as_ref()?.name.strip_prefix("server-")?.parse().ok()
 }
 
 #[async_trait]
-impl LeaseObserver for Leader {
+impl LeaseObserver for HeartbeatForwarder {
     async fn on_renewal(&self, lease: &Arc<Stored>) -> Result<(), StoreError> {
-        let known = self.member.leadership();
-        if known.is_self {
+        let leadership = self.member.leadership();
+        if leadership.is_self {
             return Ok(());
         }
-        let away = || StoreError::Unavailable("the leader has not heard it".into());
-        let leader = leader(&known);
+        let unavailable = || StoreError::Unavailable("cannot forward the heartbeat to the leader".into());
+        let leader = leader(&leadership);
         let lease = lease.object.clone();
-        let told = self.network.call(self.id, leader.ok_or_else(away)?, move |server: Server| async move {
+        let response = self.network.call(self.id, leader.ok_or_else(unavailable)?, move |server: Server| async move {
             let options = WriteOptions { field_manager: "node-agent".into(), ..WriteOptions::default() };
             server.api.update(lease, Part::Main, &options).await
         });
-        match told.await {
+        match response.await {
             Some(Ok(_)) => Ok(()),
             Some(Err(error)) => Err(StoreError::Unavailable(error.to_string())),
-            None => Err(away()),
+            None => Err(unavailable()),
         }
     }
 }
 
-/// The leader's API, with the term as a precondition on every write.
-struct Signed {
+/// The leader's API, with the term in the author of every write.
+struct AttributedClient {
     client: Arc<dyn Client>,
     term: u64,
 }
 
 #[async_trait]
-impl Client for Signed {
+impl Client for AttributedClient {
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
         self.client.get(key).await
     }
@@ -257,17 +257,17 @@ impl Client for Signed {
     }
 
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
-        let user = format!("{SIGNED}{}", self.term).as_str().into();
+        let user = format!("{LEADER_PREFIX}{}", self.term).as_str().into();
         self.client.write(writes, &WriteOptions { user, ..options.clone() }).await
     }
 }
 
 /// An injected bug: a store that does not check whether the ledger of a node has changed since the
 /// scheduling decision.
-struct Careless(Member);
+struct UncheckedStore(Member);
 
 #[async_trait]
-impl Store for Careless {
+impl Store for UncheckedStore {
     async fn commit(&self, mut txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
         for txn in &mut txns {
             txn.preconditions.retain(|precondition| match precondition {

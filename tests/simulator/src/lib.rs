@@ -7,27 +7,27 @@
 #![warn(missing_docs)]
 
 mod clients;
+mod connection;
 mod control;
-mod flow;
-mod laws;
-mod life;
-mod line;
+mod deletions;
+mod faults;
+mod invariants;
 mod machines;
 mod network;
 mod oracle;
-mod partings;
+mod parallel;
 mod plan;
+mod process;
+mod revisions;
 mod run;
+mod server_watch;
 mod servers;
-mod sharers;
-mod side_by_side;
+mod shared_clients;
+mod sim;
 mod trace;
-mod troubles;
 mod watchers;
-mod witness;
 mod workloads;
-mod world;
 
+pub use parallel::{REPORT_FLAG, run_in_thread, run_parallel};
 pub use plan::{Bug, Plan, Report};
 pub use run::simulate;
-pub use side_by_side::{REPORT, alone, each};

@@ -1,10 +1,10 @@
 //! The nodes: machines with an agent and a simulated runtime, each with a connection to the
 //! servers.
 
-use crate::control::HEARTBEAT;
-use crate::life::Mortal;
-use crate::line::Line;
+use crate::connection::Connection;
+use crate::control::HEARTBEAT_INTERVAL;
 use crate::network::Network;
+use crate::process::TaskGroup;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,19 +19,19 @@ use steersman_driver::virtual_time::{SeededRng, TaskSpawner};
 use tokio::sync::watch;
 
 /// First network address of the machines; servers have lower ones.
-pub(crate) const FIRST: u64 = 10_000;
+pub(crate) const FIRST_ADDRESS: u64 = 10_000;
 /// Number of machines.
 pub(crate) const COUNT: u64 = 4;
 
 /// Returns the node name of a machine.
-pub(crate) fn name(place: u64) -> String {
-    format!("node-{}", place - FIRST)
+pub(crate) fn name(address: u64) -> String {
+    format!("node-{}", address - FIRST_ADDRESS)
 }
 
 /// A machine with power.
 struct Machine {
     runtime: SimulatedRuntime,
-    life: Mortal,
+    tasks: TaskGroup,
     /// The agent; `None` after it crashed alone, in which case its pods keep running.
     agent: Option<(watch::Sender<Stop>, SpawnHandle)>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Machines {
 
 /// Ports open after a second, and a shutdown takes two, so that pods are unready or terminating
 /// long enough to matter.
-fn life() -> SimulatedLife {
+fn container_behavior() -> SimulatedLife {
     let (ports_open_after, ends_in) = (Duration::from_secs(1), Duration::from_secs(2));
     SimulatedLife { ports_open_after, ends_in, ..SimulatedLife::default() }
 }
@@ -64,78 +64,78 @@ impl Machines {
     }
 
     /// Network addresses of all machines, with or without power.
-    pub(crate) fn places() -> impl Iterator<Item = u64> {
-        FIRST..FIRST + COUNT
+    pub(crate) fn addresses() -> impl Iterator<Item = u64> {
+        FIRST_ADDRESS..FIRST_ADDRESS + COUNT
     }
 
-    fn next_dice(&self) -> SeededRng {
+    fn next_rng(&self) -> SeededRng {
         let mut agents = self.agents.lock().unwrap_or_else(PoisonError::into_inner);
         *agents += 1;
-        SeededRng::of(self.seed, FIRST + *agents)
+        SeededRng::of(self.seed, FIRST_ADDRESS + *agents)
     }
 
     /// Powers on a machine if needed, and starts its agent if needed.
-    pub(crate) fn start(&self, place: u64) {
+    pub(crate) fn start(&self, address: u64) {
         let mut running = self.lock();
-        let machine = running.entry(place).or_insert_with(|| {
-            let subnet = u8::try_from(place - FIRST).unwrap_or(u8::MAX);
+        let machine = running.entry(address).or_insert_with(|| {
+            let subnet = u8::try_from(address - FIRST_ADDRESS).unwrap_or(u8::MAX);
             let config = SimulatedConfig {
                 start_delay: Duration::from_millis(500),
                 first_address: Ipv4Addr::new(10, 0, subnet, 1),
-                script: Arc::new(|_| life()),
+                script: Arc::new(|_| container_behavior()),
                 ..SimulatedConfig::default()
             };
-            let life = Mortal::new(self.spawner.clone());
-            let clock = Arc::new(self.network.world().clock.clone());
-            let runtime = SimulatedRuntime::new(config, clock, Arc::new(life.clone()));
-            Machine { runtime, life, agent: None }
+            let tasks = TaskGroup::new(self.spawner.clone());
+            let clock = Arc::new(self.network.sim().clock.clone());
+            let runtime = SimulatedRuntime::new(config, clock, Arc::new(tasks.clone()));
+            Machine { runtime, tasks, agent: None }
         });
         if machine.agent.is_none() {
-            self.network.world().trace.note(format_args!("the agent of {} starts", name(place)));
-            machine.agent = Some(self.agent(place, machine));
+            self.network.sim().trace.record(format_args!("the agent of {} starts", name(address)));
+            machine.agent = Some(self.agent(address, machine));
         }
     }
 
-    fn agent(&self, place: u64, machine: &Machine) -> (watch::Sender<Stop>, SpawnHandle) {
-        let mut config = AgentConfig::new(&name(place));
+    fn agent(&self, address: u64, machine: &Machine) -> (watch::Sender<Stop>, SpawnHandle) {
+        let mut config = AgentConfig::new(&name(address));
         config.capacity = Resources { cpu_milli: 2000, memory_bytes: 8 << 30, pods: 110, ..Resources::default() };
-        (config.lease_interval, config.usage_interval) = (HEARTBEAT, HEARTBEAT);
+        (config.lease_interval, config.usage_interval) = (HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
         config.default_runtime = "simulated".into();
         let ports = AgentPorts {
-            client: Line::new(place, self.network.clone(), self.next_dice()),
+            client: Connection::new(address, self.network.clone(), self.next_rng()),
             runtimes: vec![Arc::new(machine.runtime.clone())],
             metrics: None,
-            clock: Arc::new(self.network.world().clock.clone()),
-            entropy: Arc::new(self.next_dice()),
-            spawner: Arc::new(machine.life.clone()),
+            clock: Arc::new(self.network.sim().clock.clone()),
+            entropy: Arc::new(self.next_rng()),
+            spawner: Arc::new(machine.tasks.clone()),
             traffic: Arc::new(NoTraffic),
             directories: Some(Arc::new(SimulatedDirectories::new("/simulated").after_another_life())),
         };
         let agent = Agent::new(config, ports);
-        let (stop, asked) = watch::channel(Stop::Run);
+        let (stop, stopped) = watch::channel(Stop::Run);
         let run = Box::pin(async move {
-            let _ended = agent.run(asked).await;
+            let _ended = agent.run(stopped).await;
         });
-        (stop, machine.life.spawn("agent", run))
+        (stop, machine.tasks.spawn("agent", run))
     }
 
     /// Powers off a machine, which ends all its pods.
-    pub(crate) fn crash(&self, place: u64) {
-        let gone = self.lock().remove(&place);
-        let Some(machine) = gone else { return };
-        self.network.world().trace.note(format_args!("{} loses its power", name(place)));
-        machine.life.kill();
+    pub(crate) fn crash(&self, address: u64) {
+        let removed = self.lock().remove(&address);
+        let Some(machine) = removed else { return };
+        self.network.sim().trace.record(format_args!("{} loses its power", name(address)));
+        machine.tasks.kill();
     }
 
     /// Kills the agent of a machine; its pods keep running.
-    pub(crate) fn end_agent(&self, place: u64) {
-        self.network.world().trace.note(format_args!("the agent of {} dies", name(place)));
-        let agent = self.lock().get_mut(&place).and_then(|machine| machine.agent.take());
+    pub(crate) fn kill_agent(&self, address: u64) {
+        self.network.sim().trace.record(format_args!("the agent of {} dies", name(address)));
+        let agent = self.lock().get_mut(&address).and_then(|machine| machine.agent.take());
         drop(agent);
     }
 
     /// Returns the names of unique pods that run on several machines.
-    pub(crate) async fn twice(&self) -> Vec<String> {
+    pub(crate) async fn duplicate_pods(&self) -> Vec<String> {
         let runtimes: Vec<_> = self.lock().values().map(|machine| machine.runtime.clone()).collect();
         let mut running = BTreeMap::<String, usize>::new();
         for runtime in runtimes {

@@ -5,22 +5,22 @@
 
 use std::ops::Range;
 use std::process::ExitCode;
-use steersman_simulator::{Bug, Plan, REPORT, Report, alone, each};
+use steersman_simulator::{Bug, Plan, REPORT_FLAG, Report, run_in_thread, run_parallel};
 
 const USAGE: &str = "\
 usage: cargo xtask simulate [--seeds N] [--seed FIRST] [--trace] [--bug NAME]
 
-  --seeds N     how many, from the first one on; 20 unless one is named
-  --seed FIRST  the first one; alone, unless --seeds says otherwise
+  --seeds N     number of seeds; default: 20, or 1 with --seed
+  --seed FIRST  first seed; default: 0
   --trace       show every event
-  --bug NAME    plant a mistake, to see that it is found: early-answers, early-syncs, lost-votes,
+  --bug NAME    inject a bug to check that it is detected: early-answers, early-syncs, lost-votes,
                 unasked-restarts, stale-reads, unchecked-binds, missed-fence, unchecked-budgets";
 
 /// Default number of seeds.
-const SEEDS: u64 = 20;
+const DEFAULT_SEEDS: u64 = 20;
 
 /// Command-line options.
-struct Wish {
+struct Options {
     seeds: Range<u64>,
     bug: Option<Bug>,
     trace: bool,
@@ -28,59 +28,62 @@ struct Wish {
     report: bool,
 }
 
-fn wish() -> Option<Wish> {
+fn parse_args() -> Option<Options> {
     let (mut count, mut first) = (None, None);
-    let mut wish = Wish { seeds: 0..0, bug: None, trace: false, report: false };
-    let mut words = std::env::args().skip(1);
-    while let Some(word) = words.next() {
-        match word.as_str() {
-            "--seeds" => count = Some(words.next()?.parse().ok()?),
-            "--seed" => first = Some(words.next()?.parse().ok()?),
-            "--trace" => wish.trace = true,
-            REPORT => wish.report = true,
+    let mut options = Options { seeds: 0..0, bug: None, trace: false, report: false };
+    let mut args = std::env::args().skip(1);
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
+            "--seeds" => count = Some(args.next()?.parse().ok()?),
+            "--seed" => first = Some(args.next()?.parse().ok()?),
+            "--trace" => options.trace = true,
+            REPORT_FLAG => options.report = true,
             "--bug" => {
-                let name = words.next()?;
-                wish.bug = Some(Bug::ALL.iter().find(|(known, _)| **known == name)?.1);
+                let name = args.next()?;
+                options.bug = Some(Bug::ALL.iter().find(|(known, _)| **known == name)?.1);
             }
             _ => return None,
         }
     }
-    let count = count.unwrap_or(if first.is_some() { 1 } else { SEEDS });
+    let count = count.unwrap_or(if first.is_some() { 1 } else { DEFAULT_SEEDS });
     let first: u64 = first.unwrap_or(0);
-    wish.seeds = first..first.saturating_add(count);
-    Some(wish)
+    options.seeds = first..first.saturating_add(count);
+    Some(options)
 }
 
 /// Prints the result of a seed and returns whether it passed.
-fn told(seed: u64, report: &Report) -> bool {
+fn print_report(seed: u64, report: &Report) -> bool {
     report.events.iter().for_each(|event| println!("{event}"));
     println!("seed {seed}: {report}");
-    if !report.wrong.is_empty() {
+    if !report.violations.is_empty() {
         // The first violations explain the others.
-        report.wrong.iter().take(3).for_each(|wrong| println!("  WRONG: {wrong}"));
-        println!("  again, with every event: cargo xtask simulate --seed {seed} --trace");
+        report.violations.iter().take(3).for_each(|violation| println!("  VIOLATION: {violation}"));
+        println!("  reproduce with: cargo xtask simulate --seed {seed} --trace");
     }
-    report.wrong.is_empty()
+    report.violations.is_empty()
 }
 
 fn main() -> ExitCode {
-    let Some(Wish { seeds, bug, trace, report }) = wish() else {
+    let Some(Options { seeds, bug, trace, report }) = parse_args() else {
         eprintln!("{USAGE}");
         return ExitCode::FAILURE;
     };
     let plan = |seed| Plan { trace, bug, ..Plan::new(seed) };
     if report {
         for seed in seeds {
-            println!("{}", serde_json::to_string(&alone(plan(seed))).expect("numbers and texts are always JSON"));
+            println!(
+                "{}",
+                serde_json::to_string(&run_in_thread(plan(seed))).expect("numbers and texts are always JSON")
+            );
         }
         return ExitCode::SUCCESS;
     }
     let (count, mut failed) = (seeds.clone().count(), 0);
-    let mut tell = |seed, report| failed += usize::from(!told(seed, &report));
+    let mut on_report = |seed, report| failed += usize::from(!print_report(seed, &report));
     match std::env::current_exe() {
-        Ok(program) if !trace => each(&program, seeds, bug, tell),
+        Ok(program) if !trace => run_parallel(&program, seeds, bug, on_report),
         // Events are printed as they occur.
-        _ => seeds.for_each(|seed| tell(seed, alone(plan(seed)))),
+        _ => seeds.for_each(|seed| on_report(seed, run_in_thread(plan(seed)))),
     }
     println!("{count} seeds, {failed} failed");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -1,9 +1,9 @@
 //! The simulated network: it delays, reorders, loses and duplicates messages, and can be
 //! partitioned in one or both directions.
 
-use crate::life::Mortal;
 use crate::plan::Bug;
-use crate::world::{Answer, Server, World};
+use crate::process::TaskGroup;
+use crate::sim::{ResultSlot, Server, Sim};
 use std::collections::BTreeSet;
 use std::future::{Future, pending};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,98 +14,102 @@ use steersman_raft::{MemberId, Peer, Peers, Unreachable};
 
 /// Error rates of the network.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Weather {
+pub(crate) struct LinkQuality {
     pub(crate) delay: Duration,
     /// One in this many messages is lost; 0: none.
-    pub(crate) lost: usize,
+    pub(crate) loss: usize,
     /// One in this many messages is duplicated; 0: none.
-    pub(crate) twice: usize,
+    pub(crate) duplication: usize,
 }
 
-impl Weather {
-    pub(crate) const CALM: Weather = Weather { delay: Duration::from_millis(5), lost: 0, twice: 0 };
+impl LinkQuality {
+    pub(crate) const HEALTHY: LinkQuality = LinkQuality { delay: Duration::from_millis(5), loss: 0, duplication: 0 };
 }
 
 /// Retransmission delay on a connection.
-const SENT_AGAIN: Duration = Duration::from_millis(200);
+const RETRANSMIT_DELAY: Duration = Duration::from_millis(200);
 /// Time without a response until a connection counts as broken.
-const BROKEN: Duration = Duration::from_secs(3);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Message types between members: the request of a restarted member, and a rejection.
 const RESTARTED: u8 = 11;
 const REFUSED: u8 = 9;
 
 /// Blocked connections, as (sender, receiver).
-type Ways = BTreeSet<(MemberId, MemberId)>;
+type Links = BTreeSet<(MemberId, MemberId)>;
 
 /// The network of a group.
 pub(crate) struct Network {
-    world: Arc<World>,
-    dice: SeededRng,
-    state: Mutex<(Weather, Ways)>,
+    sim: Arc<Sim>,
+    rng: SeededRng,
+    state: Mutex<(LinkQuality, Links)>,
 }
 
 impl Network {
-    pub(crate) fn new(world: Arc<World>, dice: SeededRng) -> Arc<Self> {
-        Arc::new(Network { world, dice, state: Mutex::new((Weather::CALM, Ways::new())) })
+    pub(crate) fn new(sim: Arc<Sim>, rng: SeededRng) -> Arc<Self> {
+        Arc::new(Network { sim, rng, state: Mutex::new((LinkQuality::HEALTHY, Links::new())) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Weather, Ways)> {
+    fn lock(&self) -> MutexGuard<'_, (LinkQuality, Links)> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn change(&self, weather: Weather) {
-        self.world.trace.note(format_args!("weather: {weather:?}"));
-        self.lock().0 = weather;
+    pub(crate) fn set_quality(&self, quality: LinkQuality) {
+        self.sim.trace.record(format_args!("network: {quality:?}"));
+        self.lock().0 = quality;
     }
 
     /// Blocks exactly these connections.
-    pub(crate) fn cut(&self, ways: Ways) {
-        self.world.trace.note(format_args!("cut: {ways:?}"));
-        self.lock().1 = ways;
+    pub(crate) fn cut(&self, links: Links) {
+        self.sim.trace.record(format_args!("cut: {links:?}"));
+        self.lock().1 = links;
     }
 
     /// Transfers a message or loses it.
-    async fn carry(&self, from: MemberId, to: MemberId, what: &str) -> bool {
-        let weather = self.lock().0;
-        let lost = weather.lost > 0 && self.dice.below(weather.lost) == 0;
-        self.world.clock.sleep(self.dice.duration(weather.delay)).await;
+    async fn send(&self, from: MemberId, to: MemberId, label: &str) -> bool {
+        let quality = self.lock().0;
+        let lost = quality.loss > 0 && self.rng.below(quality.loss) == 0;
+        self.sim.clock.sleep(self.rng.duration(quality.delay)).await;
         let arrives = !lost && !self.lock().1.contains(&(from, to));
-        self.world.trace.note(format_args!("{from} -> {to} {what}{}", if arrives { "" } else { ", lost" }));
+        self.sim.trace.record(format_args!("{from} -> {to} {label}{}", if arrives { "" } else { ", lost" }));
         arrives
     }
 
     /// Handles a request in a task of the receiver, so that its crash cancels the response.
-    async fn deliver(self: Arc<Self>, from: MemberId, to: MemberId, question: Vec<u8>) -> Vec<u8> {
+    async fn deliver(self: Arc<Self>, from: MemberId, to: MemberId, request: Vec<u8>) -> Vec<u8> {
         // The JSON of a request starts with its name.
         let name: String =
-            question.iter().skip(2).take_while(|byte| **byte != b'"').map(|byte| char::from(*byte)).collect();
-        if !self.carry(from, to, &format!("{name} of {} bytes", question.len())).await {
+            request.iter().skip(2).take_while(|byte| **byte != b'"').map(|byte| char::from(*byte)).collect();
+        if !self.send(from, to, &format!("{name} of {} bytes", request.len())).await {
             return pending().await;
         }
-        let Some(server) = self.world.servers().get(&to).cloned() else { return pending().await };
-        let answer = Answer::new();
-        let given = answer.clone();
-        let task = async move { given.give(server.member.handle_rpc(&question).await) };
-        server.life.spawn("answer", Box::pin(task)).detach();
-        let answer = answer.taken().await;
-        if self.carry(to, from, &format!("answer of {} bytes", answer.len())).await { answer } else { pending().await }
+        let Some(server) = self.sim.servers().get(&to).cloned() else { return pending().await };
+        let response = ResultSlot::new();
+        let slot = response.clone();
+        let task = async move { slot.set(server.member.handle_rpc(&request).await) };
+        server.tasks.spawn("answer", Box::pin(task)).detach();
+        let response = response.take().await;
+        if self.send(to, from, &format!("response of {} bytes", response.len())).await {
+            response
+        } else {
+            pending().await
+        }
     }
 }
 
 impl Network {
-    pub(crate) fn world(&self) -> &Arc<World> {
-        &self.world
+    pub(crate) fn sim(&self) -> &Arc<Sim> {
+        &self.sim
     }
 
     /// Transfers data on a connection with retransmission; `None` if it breaks.
-    pub(crate) async fn pass(&self, from: u64, to: u64) -> Option<()> {
-        let weather = self.lock().0;
-        let lost = weather.lost > 0 && self.dice.below(weather.lost) == 0;
-        let late = if lost { SENT_AGAIN } else { Duration::ZERO };
-        self.world.clock.sleep(self.dice.duration(weather.delay) + late).await;
+    pub(crate) async fn transmit(&self, from: u64, to: u64) -> Option<()> {
+        let quality = self.lock().0;
+        let lost = quality.loss > 0 && self.rng.below(quality.loss) == 0;
+        let retransmit = if lost { RETRANSMIT_DELAY } else { Duration::ZERO };
+        self.sim.clock.sleep(self.rng.duration(quality.delay) + retransmit).await;
         if self.lock().1.contains(&(from, to)) {
-            self.world.clock.sleep(BROKEN).await;
+            self.sim.clock.sleep(CONNECTION_TIMEOUT).await;
         }
         (!self.lock().1.contains(&(from, to))).then_some(())
     }
@@ -116,56 +120,56 @@ impl Network {
         &self,
         from: u64,
         to: MemberId,
-        question: impl FnOnce(Server) -> F + Send,
+        request: impl FnOnce(Server) -> F + Send,
     ) -> Option<T>
     where
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
-        self.pass(from, to).await?;
-        let server = self.world.servers().get(&to).cloned()?;
-        let life = server.life.clone();
-        let answer = self.world.ask(&life, question(server)).await?;
-        self.pass(to, from).await?;
-        Some(answer)
+        self.transmit(from, to).await?;
+        let server = self.sim.servers().get(&to).cloned()?;
+        let tasks = server.tasks.clone();
+        let response = self.sim.call(&tasks, request(server)).await?;
+        self.transmit(to, from).await?;
+        Some(response)
     }
 }
 
 /// Returns the blocked connections for two partitions without contact, or with contact in only one
 /// direction.
-pub(crate) fn partition(ids: &[MemberId], one: &BTreeSet<MemberId>, both: bool) -> Ways {
+pub(crate) fn partition(ids: &[MemberId], side: &BTreeSet<MemberId>, symmetric: bool) -> Links {
     let pairs = ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
-    let apart = pairs.filter(|(from, to)| one.contains(from) != one.contains(to));
-    apart.filter(|(from, _)| both || one.contains(from)).collect()
+    let crossing = pairs.filter(|(from, to)| side.contains(from) != side.contains(to));
+    crossing.filter(|(from, _)| symmetric || side.contains(from)).collect()
 }
 
 /// Returns the blocked connections for two partitions with one member that reaches all others.
-pub(crate) fn bridge(ids: &[MemberId], one: &BTreeSet<MemberId>, between: MemberId) -> Ways {
-    partition(ids, one, true).into_iter().filter(|(from, to)| *from != between && *to != between).collect()
+pub(crate) fn bridge(ids: &[MemberId], side: &BTreeSet<MemberId>, between: MemberId) -> Links {
+    partition(ids, side, true).into_iter().filter(|(from, to)| *from != between && *to != between).collect()
 }
 
 /// The network from the view of one member.
-pub(crate) struct Plug {
-    pub(crate) own: MemberId,
+pub(crate) struct Transport {
+    pub(crate) id: MemberId,
     pub(crate) network: Arc<Network>,
-    pub(crate) life: Mortal,
+    pub(crate) tasks: TaskGroup,
 }
 
 #[async_trait::async_trait]
-impl Peers for Plug {
-    async fn call(&self, to: MemberId, _: &Peer, question: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
-        let (network, weather) = (&self.network, self.network.lock().0);
-        let asks_nobody = matches!(network.world.bug, Some(Bug::LostVotes | Bug::UnaskedRestarts));
-        if let (true, [format, RESTARTED, ..]) = (asks_nobody, &question[..]) {
+impl Peers for Transport {
+    async fn call(&self, to: MemberId, _: &Peer, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
+        let (network, quality) = (&self.network, self.network.lock().0);
+        let skips_floor = matches!(network.sim.bug, Some(Bug::LostVotes | Bug::UncheckedRestarts));
+        if let (true, [format, RESTARTED, ..]) = (skips_floor, &request[..]) {
             // The response of a member to an unknown request, without a reason.
             return Ok([&[*format, REFUSED][..], &[0; 8]].concat());
         }
-        if weather.twice > 0 && network.dice.below(weather.twice) == 0 {
-            let again = network.clone().deliver(self.own, to, question.clone());
-            self.life.spawn("repeated message", Box::pin(async { drop(again.await) })).detach();
+        if quality.duplication > 0 && network.rng.below(quality.duplication) == 0 {
+            let duplicate = network.clone().deliver(self.id, to, request.clone());
+            self.tasks.spawn("repeated message", Box::pin(async { drop(duplicate.await) })).detach();
         }
         // Lost requests get no response; the sender has a timeout.
-        Ok(network.clone().deliver(self.own, to, question).await)
+        Ok(network.clone().deliver(self.id, to, request).await)
     }
 }
 
@@ -174,13 +178,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_do_not_hear_each_other_and_a_bridge_hears_all() {
-        let (ids, one) = ([1, 2, 3, 4, 5], BTreeSet::from([1, 2]));
-        let ways = partition(&ids, &one, true);
-        assert_eq!((ways.len(), ways.contains(&(1, 3)), ways.contains(&(3, 1))), (12, true, true));
-        let ways = partition(&ids, &one, false);
-        assert_eq!((ways.len(), ways.contains(&(1, 3)), ways.contains(&(3, 1))), (6, true, false));
-        let ways = bridge(&ids, &one, 3);
-        assert_eq!((ways.len(), ways.contains(&(1, 3)), ways.contains(&(1, 4))), (8, false, true));
+    fn partitions_are_isolated_and_a_bridge_reaches_all() {
+        let (ids, side) = ([1, 2, 3, 4, 5], BTreeSet::from([1, 2]));
+        let links = partition(&ids, &side, true);
+        assert_eq!((links.len(), links.contains(&(1, 3)), links.contains(&(3, 1))), (12, true, true));
+        let links = partition(&ids, &side, false);
+        assert_eq!((links.len(), links.contains(&(1, 3)), links.contains(&(3, 1))), (6, true, false));
+        let links = bridge(&ids, &side, 3);
+        assert_eq!((links.len(), links.contains(&(1, 3)), links.contains(&(1, 4))), (8, false, true));
     }
 }

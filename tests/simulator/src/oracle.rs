@@ -2,8 +2,8 @@
 //! response to a client.
 
 use crate::clients::NAMESPACE;
-use crate::laws::Laws;
-use crate::world::Server;
+use crate::invariants::Invariants;
+use crate::sim::Server;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -19,7 +19,7 @@ use steersman_tests::register::Record;
 
 /// Observations from one lifetime of a member.
 #[derive(Clone, Copy, Default)]
-struct Seen {
+struct Progress {
     applied: u64,
     revision: Revision,
 }
@@ -33,15 +33,15 @@ pub(crate) struct Oracle {
     /// Unapplied log entries by term and index: hash of the contents, and term of the previous
     /// entry.
     pending: BTreeMap<(u64, u64), (u64, u64)>,
-    seen: BTreeMap<MemberId, Seen>,
+    progress: BTreeMap<MemberId, Progress>,
     /// Hash of each revision's change.
     revisions: BTreeMap<Revision, u64>,
     /// Latest checked revision.
-    witnessed: Revision,
+    checked: Revision,
     /// Revisions of client objects, by name.
-    there: BTreeMap<String, Vec<Revision>>,
+    client_objects: BTreeMap<String, Vec<Revision>>,
     /// Invariants of the cluster.
-    laws: Laws,
+    invariants: Invariants,
     /// Responses to clients about shared objects.
     pub(crate) record: Record,
     /// Latest revision known to any client.
@@ -54,7 +54,7 @@ pub(crate) struct Oracle {
     /// Number of changes delivered to watches.
     pub(crate) watched: usize,
     /// Violations.
-    pub(crate) wrong: Vec<String>,
+    pub(crate) violations: Vec<String>,
 }
 
 /// Hashes a change.
@@ -69,9 +69,9 @@ fn digest(change: &Change) -> u64 {
 }
 
 /// Returns the output of a future that is immediately ready.
-fn at_once<T>(future: impl Future<Output = T>) -> Option<T> {
+fn now_or_never<T>(future: impl Future<Output = T>) -> Option<T> {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(answer) => Some(answer),
+        Poll::Ready(output) => Some(output),
         Poll::Pending => None,
     }
 }
@@ -79,7 +79,7 @@ fn at_once<T>(future: impl Future<Output = T>) -> Option<T> {
 /// Describes the first object that differs between two replicas.
 fn difference(one: &Replica, other: &Replica) -> String {
     let objects = |replica: &Replica| {
-        let page = at_once(replica.view().list(ListQuery::default()));
+        let page = now_or_never(replica.view().list(ListQuery::default()));
         page.and_then(Result::ok).map(|page| page.items).unwrap_or_default()
     };
     let (ones, others) = (objects(one), objects(other));
@@ -89,22 +89,22 @@ fn difference(one: &Replica, other: &Replica) -> String {
 }
 
 impl Oracle {
-    fn expect(&mut self, holds: bool, otherwise: impl FnOnce() -> String) {
+    fn expect(&mut self, holds: bool, message: impl FnOnce() -> String) {
         if !holds {
-            self.wrong.push(otherwise());
+            self.violations.push(message());
         }
     }
 
     /// Starts a new lifetime of a member, which may be behind its earlier state.
-    pub(crate) fn begins(&mut self, id: MemberId) {
-        self.seen.remove(&id);
+    pub(crate) fn on_start(&mut self, id: MemberId) {
+        self.progress.remove(&id);
     }
 
     /// Checks the running members.
-    pub(crate) fn look(&mut self, servers: &[Server]) {
-        let sure = servers.iter().filter(|server| server.member.leadership().is_self);
-        let sure: Vec<_> = sure.map(|server| server.id).collect();
-        self.expect(sure.len() < 2, || format!("members {sure:?} are all sure that they lead"));
+    pub(crate) fn check_members(&mut self, servers: &[Server]) {
+        let confirmed = servers.iter().filter(|server| server.member.leadership().is_self);
+        let confirmed: Vec<_> = confirmed.map(|server| server.id).collect();
+        self.expect(confirmed.len() < 2, || format!("members {confirmed:?} are all confirmed leaders"));
         let mut states = BTreeMap::new();
         for Server { id, member, .. } in servers {
             let now = member.inspect();
@@ -113,7 +113,7 @@ impl Oracle {
                 self.expect(leader == *id, || format!("members {leader} and {id} both lead term {}", now.term));
             }
             self.match_logs(*id, &member.pending());
-            let before = self.seen.get(id).copied().unwrap_or_default();
+            let before = self.progress.get(id).copied().unwrap_or_default();
             let revision = now.replica.revision();
             self.expect(before.applied <= now.applied && before.revision <= revision, || {
                 format!("member {id} went back from revision {} to {revision}", before.revision)
@@ -121,15 +121,15 @@ impl Oracle {
             if before.applied == now.applied {
                 continue;
             }
-            self.seen.insert(*id, Seen { applied: now.applied, revision });
+            self.progress.insert(*id, Progress { applied: now.applied, revision });
             for entry in member.applied(before.applied) {
                 let first = *self.log.entry(entry.index).or_insert(entry);
                 self.expect(first == entry, || format!("member {id} applied {entry:?}, and another {first:?}"));
             }
             if let Some((other, replica)) = states.insert(now.applied, (*id, now.replica.clone())) {
                 self.expect(replica == now.replica, || {
-                    let what = difference(&replica, &now.replica);
-                    format!("members {other} and {id} have applied {} entries, and differ in {what}", now.applied)
+                    let diff = difference(&replica, &now.replica);
+                    format!("members {other} and {id} have applied {} entries, and differ in {diff}", now.applied)
                 });
             }
         }
@@ -139,55 +139,55 @@ impl Oracle {
     /// Property of Raft).
     fn match_logs(&mut self, id: MemberId, pending: &[EntryDigest]) {
         for pair in pending.windows(2) {
-            let (told, at) = ((pair[1].hash, pair[0].term), (pair[1].term, pair[1].index));
-            let first = *self.pending.entry(at).or_insert(told);
-            self.expect(first == told, || format!("the log of member {id} has {pair:?}, and another something else"));
+            let (entry, at) = ((pair[1].hash, pair[0].term), (pair[1].term, pair[1].index));
+            let first = *self.pending.entry(at).or_insert(entry);
+            self.expect(first == entry, || format!("the log of member {id} has {pair:?}, and another something else"));
         }
     }
 
     /// Returns the latest checked revision.
-    pub(crate) fn witnessed(&self) -> Revision {
-        self.witnessed
+    pub(crate) fn checked(&self) -> Revision {
+        self.checked
     }
 
     /// Checks the next revision.
-    pub(crate) fn witness(&mut self, change: &Change) {
+    pub(crate) fn check_revision(&mut self, change: &Change) {
         let revision = change.revision();
-        self.expect(revision.0 == self.witnessed.0 + 1, || format!("revision {revision} is not the next"));
-        self.witnessed = revision;
-        self.agree(change);
+        self.expect(revision.0 == self.checked.0 + 1, || format!("revision {revision} is not the next"));
+        self.checked = revision;
+        self.check_agreement(change);
         if *change.key().namespace == *NAMESPACE {
-            self.there.entry(change.key().name.to_string()).or_default().push(revision);
+            self.client_objects.entry(change.key().name.to_string()).or_default().push(revision);
         }
-        self.wrong.extend(self.laws.judge(change));
+        self.violations.extend(self.invariants.check(change));
     }
 
     /// Records that a controller of the leader requests the deletion of a pod.
-    pub(crate) fn sent_away(&mut self, pod: &Uid, by: &'static str) {
-        self.laws.sent_away(pod, by);
+    pub(crate) fn record_deletion(&mut self, pod: &Uid, by: &'static str) {
+        self.invariants.record_deletion(pod, by);
     }
 
     /// Marks the last checked revision as the end of a transaction.
-    pub(crate) fn witness_end(&mut self) {
-        self.wrong.extend(self.laws.judge_whole());
+    pub(crate) fn end_transaction(&mut self) {
+        self.violations.extend(self.invariants.check_transaction());
     }
 
     /// Returns the cluster at the latest revision.
     pub(crate) fn cluster(&self) -> Cluster {
-        self.laws.world.clone()
+        self.invariants.snapshot.clone()
     }
 
     /// Records a change delivered to a watch.
-    pub(crate) fn told(&mut self, change: &Change) {
+    pub(crate) fn record_watched(&mut self, change: &Change) {
         self.watched += 1;
-        self.agree(change);
+        self.check_agreement(change);
     }
 
     /// All sources must report the same change for a revision.
-    fn agree(&mut self, change: &Change) {
-        let (revision, told) = (change.revision(), digest(change));
-        let first = *self.revisions.entry(revision).or_insert(told);
-        self.expect(first == told, || format!("revision {revision} is told in two ways, one of them {change:?}"));
+    fn check_agreement(&mut self, change: &Change) {
+        let (revision, hash) = (change.revision(), digest(change));
+        let first = *self.revisions.entry(revision).or_insert(hash);
+        self.expect(first == hash, || format!("revision {revision} has two different changes, one of them {change:?}"));
     }
 
     /// Returns the latest revision known to any client; later reads must not return an older one.
@@ -196,16 +196,16 @@ impl Oracle {
     }
 
     /// Records an acknowledged write.
-    pub(crate) fn wrote(&mut self, name: &str, revision: Revision, floor: Revision) {
-        self.expect(revision > floor, || format!("{name} was written at {revision}, after {floor} had been told"));
+    pub(crate) fn record_write(&mut self, name: &str, revision: Revision, floor: Revision) {
+        self.expect(revision > floor, || format!("{name} was written at {revision}, after {floor} was observed"));
         self.written.insert(name.into(), revision);
         self.writes += 1;
         self.newest = self.newest.max(revision);
     }
 
     /// Records a read that returned this latest revision.
-    pub(crate) fn read(&mut self, revision: Revision, floor: Revision) {
-        self.expect(revision >= floor, || format!("a client read revision {revision}, after {floor} had been told"));
+    pub(crate) fn record_read(&mut self, revision: Revision, floor: Revision) {
+        self.expect(revision >= floor, || format!("a client read revision {revision}, after {floor} was observed"));
         self.newest = self.newest.max(revision);
         self.reads += 1;
     }
@@ -216,23 +216,23 @@ impl Oracle {
     }
 
     /// Compares the history with all responses.
-    pub(crate) fn conclude(&mut self) {
-        for (name, revisions) in std::mem::take(&mut self.there) {
+    pub(crate) fn check_history(&mut self) {
+        for (name, revisions) in std::mem::take(&mut self.client_objects) {
             if name.starts_with("shared-") {
                 continue;
             }
-            self.expect(revisions.len() == 1, || format!("{name} was asked for once, and written at {revisions:?}"));
-            if let Some(told) = self.written.remove(&name) {
-                self.expect(revisions.contains(&told), || {
-                    format!("{name} was answered to be written at {told}, and was at {revisions:?}")
+            self.expect(revisions.len() == 1, || format!("{name} was requested once, and written at {revisions:?}"));
+            if let Some(acked) = self.written.remove(&name) {
+                self.expect(revisions.contains(&acked), || {
+                    format!("{name} was acknowledged at {acked}, but written at {revisions:?}")
                 });
             }
         }
         for (name, revision) in std::mem::take(&mut self.written) {
-            self.wrong.push(format!("{name} was answered to be written at {revision}, and never was"));
+            self.violations.push(format!("{name} was acknowledged at {revision}, but never written"));
         }
-        let wrong = self.record.wrong();
-        self.wrong.extend(wrong);
+        let violations = self.record.wrong();
+        self.violations.extend(violations);
     }
 }
 
@@ -241,16 +241,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logs_that_part_before_anything_is_applied_are_found() {
+    fn diverging_unapplied_logs_are_detected() {
         let entry = |index, term, hash| EntryDigest { index, term, hash };
         let mut oracle = Oracle::default();
         oracle.match_logs(1, &[entry(4, 1, 10), entry(5, 2, 11), entry(6, 2, 12)]);
         oracle.match_logs(2, &[entry(4, 1, 10), entry(5, 2, 11)]);
         oracle.match_logs(3, &[entry(4, 1, 10), entry(5, 3, 13)]);
-        assert_eq!(oracle.wrong, Vec::<String>::new(), "another leader may put another entry there");
+        assert_eq!(oracle.violations, Vec::<String>::new(), "another leader may put another entry there");
         oracle.match_logs(2, &[entry(5, 2, 11), entry(6, 2, 99)]);
-        assert_eq!(oracle.wrong.len(), 1, "one leader has written two entries at one place");
+        assert_eq!(oracle.violations.len(), 1, "one leader has written two entries at one place");
         oracle.match_logs(3, &[entry(5, 3, 13), entry(6, 2, 12)]);
-        assert_eq!(oracle.wrong.len(), 2, "the same entry follows another");
+        assert_eq!(oracle.violations.len(), 2, "the same entry follows another");
     }
 }

@@ -8,13 +8,13 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// Disks confirm writes before they are durable.
-    EarlyAnswers,
+    EarlyAcks,
     /// Disks sync the data before the last write, but not that write.
     EarlySyncs,
     /// Members forget their vote on restart and do not ask the others.
     LostVotes,
     /// Members that return with an older disk vote as if they still had all acknowledged entries.
-    UnaskedRestarts,
+    UncheckedRestarts,
     /// Members serve reads from possibly outdated state.
     StaleReads,
     /// Bindings do not check whether the node still has capacity.
@@ -28,10 +28,10 @@ pub enum Bug {
 impl Bug {
     /// All bugs with their command-line names.
     pub const ALL: [(&'static str, Bug); 8] = [
-        ("early-answers", Bug::EarlyAnswers),
+        ("early-answers", Bug::EarlyAcks),
         ("early-syncs", Bug::EarlySyncs),
         ("lost-votes", Bug::LostVotes),
-        ("unasked-restarts", Bug::UnaskedRestarts),
+        ("unasked-restarts", Bug::UncheckedRestarts),
         ("stale-reads", Bug::StaleReads),
         ("unchecked-binds", Bug::UncheckedBinds),
         ("missed-fence", Bug::MissedFence),
@@ -47,7 +47,7 @@ pub struct Plan {
     /// Number of servers.
     pub servers: u64,
     /// Duration of the failures, in virtual time.
-    pub storm: Duration,
+    pub fault_period: Duration,
     /// Bug to inject.
     pub bug: Option<Bug>,
     /// True to keep a line per event.
@@ -58,7 +58,7 @@ impl Plan {
     /// Creates a plan with three or five servers, depending on the seed, and a minute of failures.
     pub fn new(seed: u64) -> Self {
         let servers = if seed % 3 == 2 { 5 } else { 3 };
-        Plan { seed, servers, storm: Duration::from_secs(60), bug: None, trace: false }
+        Plan { seed, servers, fault_period: Duration::from_secs(60), bug: None, trace: false }
     }
 }
 
@@ -84,13 +84,14 @@ pub struct Report {
     /// Number of server power failures.
     pub crashes: usize,
     /// Violations.
-    pub wrong: Vec<String>,
+    #[serde(rename = "wrong")]
+    pub violations: Vec<String>,
 }
 
 impl fmt::Display for Report {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { hash, writes, reads, ordered, watched, revisions, terms, crashes, .. } = self;
-        write!(to, "{writes} writes, {reads} reads, {ordered} put in order, {watched} changes watched, ")?;
-        write!(to, "{revisions} revisions, {terms} leaders, {crashes} crashes, trace {hash:016x}")
+        write!(f, "{writes} writes, {reads} reads, {ordered} linearized, {watched} changes watched, ")?;
+        write!(f, "{revisions} revisions, {terms} leaders, {crashes} crashes, trace {hash:016x}")
     }
 }

@@ -2,17 +2,17 @@
 //! must work again.
 
 use crate::clients::{client, put};
-use crate::line::Line;
+use crate::connection::Connection;
+use crate::faults::inject_faults;
 use crate::machines::Machines;
-use crate::network::{Network, Weather};
+use crate::network::{LinkQuality, Network};
 use crate::plan::{Plan, Report};
 use crate::servers::Servers;
-use crate::sharers::{asked, sharer};
+use crate::shared_clients::{read_and_record, shared_client};
+use crate::sim::{REQUEST_TIMEOUT, ResultSlot, Server, Sim, timeout};
 use crate::trace::Trace;
-use crate::troubles::storm;
-use crate::watchers::{forgetter, watcher};
+use crate::watchers::{compactor, watcher};
 use crate::workloads::User;
-use crate::world::{Answer, PATIENCE, Server, World, within};
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -22,75 +22,75 @@ use steersman_driver::virtual_time::{Executor, Order, SeededRng};
 /// Number of clients of each type.
 const CLIENTS: u64 = 3;
 /// First network address of users, whose connections are never partitioned.
-const USERS: u64 = 20_000;
+const USER_ADDRESS: u64 = 20_000;
 
 /// Repairs everything; the group must work again within a minute.
 async fn heal(servers: &mut Servers) {
-    let world = servers.world.clone();
-    world.trace.note(format_args!("all is well again"));
+    let sim = servers.sim.clone();
+    sim.trace.record(format_args!("all faults are repaired"));
     servers.network.cut(BTreeSet::new());
-    servers.network.change(Weather::CALM);
+    servers.network.set_quality(LinkQuality::HEALTHY);
     for id in servers.ids.clone() {
         // A server with a failed disk keeps running without doing anything.
         servers.crash(id);
         servers.start(id).await;
     }
-    Machines::places().for_each(|place| servers.machines.start(place));
-    world.end();
+    Machines::addresses().for_each(|address| servers.machines.start(address));
+    sim.end();
     // Lets running operations finish.
-    world.clock.sleep(PATIENCE).await;
-    if servers.dice.below(2) == 0 {
-        servers.succeed().await;
+    sim.clock.sleep(REQUEST_TIMEOUT).await;
+    if servers.rng.below(2) == 0 {
+        servers.replace_server().await;
     }
-    servers.settle().await;
-    let living = world.living();
-    for Server { id, member, .. } in &living {
+    servers.finish_replacement().await;
+    let running = sim.running();
+    for Server { id, member, .. } in &running {
         // A server that is far behind may receive its own write in a snapshot, which produces no
         // response.
         let mut written = None;
         for attempt in 0..3 {
-            let txn = put(&format!("last-{id}-{attempt}"), &world);
-            written = within(&world.clock, Duration::from_secs(60), member.commit(vec![txn])).await;
+            let txn = put(&format!("last-{id}-{attempt}"), &sim);
+            written = timeout(&sim.clock, Duration::from_secs(60), member.commit(vec![txn])).await;
             if matches!(written, Some(Ok(_))) {
                 break;
             }
         }
         if !matches!(written, Some(Ok(_))) {
-            world.wrong(format!("all is well, and server {id} cannot write: {written:?}"));
+            sim.violation(format!("after recovery, server {id} cannot write: {written:?}"));
         }
         let known: Vec<_> = member.peers().into_keys().collect();
         if !known.iter().eq(servers.peers().keys()) {
-            world.wrong(format!("the members are {:?}, and server {id} knows {known:?}", servers.ids));
+            sim.violation(format!("the members are {:?}, and server {id} knows {known:?}", servers.ids));
         }
     }
-    user(servers, 51).conclude().await;
-    compare(servers, &living).await;
-    world.look().await;
-    world.oracle().conclude();
+    user(servers, 51).check_recovery().await;
+    compare(servers, &running).await;
+    sim.check().await;
+    sim.oracle().check_history();
 }
 
 /// Compares the histories and shared objects of all servers.
-async fn compare(servers: &Servers, living: &[Server]) {
-    let world = &servers.world;
-    let names = world.oracle().record.names();
+async fn compare(servers: &Servers, running: &[Server]) {
+    let sim = &servers.sim;
+    let names = sim.oracle().record.names();
     for name in names {
-        let at = servers.dice.below(living.len());
-        asked(world, living[at].clone(), &name).await;
+        let at = servers.rng.below(running.len());
+        read_and_record(sim, running[at].clone(), &name).await;
     }
-    for server in living {
-        if let Err(error) = past(world, server).await {
-            world.wrong(format!("all is well, and server {} tells no past: {error}", server.id));
+    for server in running {
+        if let Err(error) = replay_history(sim, server).await {
+            sim.violation(format!("after recovery, server {} cannot serve its history: {error}", server.id));
         }
     }
 }
 
 /// Passes every retained revision of a server to the oracle.
-async fn past(world: &World, server: &Server) -> Result<(), StoreError> {
+async fn replay_history(sim: &Sim, server: &Server) -> Result<(), StoreError> {
     server.member.fresh().await?;
     let head = server.member.head().await?;
     let mut watch = server.member.watch(Scope::default(), head.oldest).await?;
     while watch.progress() < head.revision {
-        watch.next().await?.iter().for_each(|change| world.oracle().told(change));
+        watch.next().await?.iter().for_each(|change| sim.oracle().record_watched(change));
     }
     Ok(())
 }
@@ -98,73 +98,73 @@ async fn past(world: &World, server: &Server) -> Result<(), StoreError> {
 /// Runs a plan. The same plan always produces the same report.
 pub fn simulate(plan: Plan) -> Report {
     let mut executor = Executor::new(Order::Seeded(plan.seed));
-    executor.set_limit(plan.storm + Duration::from_secs(1200));
+    executor.set_limit(plan.fault_period + Duration::from_secs(1200));
     let (clock, spawner) = (executor.clock().clone(), executor.spawner());
     let trace = Trace::new(clock.clone(), plan.trace);
-    let world = World::new(clock, trace.clone(), plan.bug);
-    let network = Network::new(world.clone(), SeededRng::of(plan.seed, 1001));
-    let mut servers = Servers::new(plan, world.clone(), network, spawner);
-    let ran = catch_unwind(AssertUnwindSafe(|| executor.run(whole(&mut servers))));
+    let sim = Sim::new(clock, trace.clone(), plan.bug);
+    let network = Network::new(sim.clone(), SeededRng::of(plan.seed, 1001));
+    let mut servers = Servers::new(plan, sim.clone(), network, spawner);
+    let result = catch_unwind(AssertUnwindSafe(|| executor.run(run_phases(&mut servers))));
     // Breaks the reference cycle.
-    world.observe(None);
-    drop(std::mem::take(&mut *world.servers()));
-    let mut wrong = std::mem::take(&mut world.oracle().wrong);
-    match ran {
+    sim.observe(None);
+    drop(std::mem::take(&mut *sim.servers()));
+    let mut violations = std::mem::take(&mut sim.oracle().violations);
+    match result {
         Ok(Ok(())) => {}
-        Ok(Err(stalled)) => wrong.push(stalled.to_string()),
+        Ok(Err(stalled)) => violations.push(stalled.to_string()),
         Err(panic) => {
             let text = panic.downcast_ref::<String>().cloned();
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-            wrong.push(format!("a server panicked: {}", text.unwrap_or_default()));
+            violations.push(format!("a server panicked: {}", text.unwrap_or_default()));
         }
     }
     let (hash, events) = trace.finish();
-    let oracle = world.oracle();
+    let oracle = sim.oracle();
     let (writes, reads, terms, watched) = (oracle.writes, oracle.reads, oracle.terms(), oracle.watched);
-    let (ordered, revisions) = (oracle.record.answers(), oracle.witnessed().0);
-    Report { hash, events, writes, reads, ordered, watched, revisions, terms, crashes: servers.crashes, wrong }
+    let (ordered, revisions) = (oracle.record.answers(), oracle.checked().0);
+    Report { hash, events, writes, reads, ordered, watched, revisions, terms, crashes: servers.crashes, violations }
 }
 
 /// Creates a user of the cluster.
 fn user(servers: &Servers, number: u64) -> User {
-    let (world, network, dice) =
-        (servers.world.clone(), servers.network.clone(), |purpose| SeededRng::of(servers.plan.seed, purpose));
-    User::new(world, Line::new(USERS, network, dice(number)), dice(number + 10))
+    let (sim, network, rng) =
+        (servers.sim.clone(), servers.network.clone(), |purpose| SeededRng::of(servers.plan.seed, purpose));
+    User::new(sim, Connection::new(USER_ADDRESS, network, rng(number)), rng(number + 10))
 }
 
 /// Starts all clients of the store.
-fn populate(servers: &Servers) {
-    let (world, spawner) = (&servers.world, &servers.spawner);
-    let dice = |number| SeededRng::of(servers.plan.seed, number);
+fn start_clients(servers: &Servers) {
+    let (sim, spawner) = (&servers.sim, &servers.spawner);
+    let rng = |number| SeededRng::of(servers.plan.seed, number);
     for number in 0..CLIENTS {
-        spawner.spawn("client", Box::pin(client(world.clone(), number as usize, dice(10 + number)))).detach();
-        spawner.spawn("sharer", Box::pin(sharer(world.clone(), number, dice(20 + number)))).detach();
+        spawner.spawn("client", Box::pin(client(sim.clone(), number as usize, rng(10 + number)))).detach();
+        spawner.spawn("sharer", Box::pin(shared_client(sim.clone(), number, rng(20 + number)))).detach();
     }
     for number in 0..2 {
-        spawner.spawn("watcher", Box::pin(watcher(world.clone(), number, dice(30 + number)))).detach();
+        spawner.spawn("watcher", Box::pin(watcher(sim.clone(), number, rng(30 + number)))).detach();
     }
-    Machines::places().for_each(|place| servers.machines.start(place));
-    spawner.spawn("user", Box::pin(user(servers, 50).work())).detach();
-    spawner.spawn("forgetter", Box::pin(forgetter(world.clone(), dice(40)))).detach();
+    Machines::addresses().for_each(|address| servers.machines.start(address));
+    spawner.spawn("user", Box::pin(user(servers, 50).run())).detach();
+    spawner.spawn("compactor", Box::pin(compactor(sim.clone(), rng(40)))).detach();
 }
 
-async fn whole(servers: &mut Servers) {
+async fn run_phases(servers: &mut Servers) {
     servers.start_all().await;
-    let first = servers.world.servers().get(&1).map(|server| server.member.clone());
+    let first = servers.sim.servers().get(&1).map(|server| server.member.clone());
     if let Some(first) = first {
-        let founded = first.bootstrap(servers.peers()).await;
-        founded.unwrap_or_else(|error| servers.world.wrong(error.to_string()));
+        let result = first.bootstrap(servers.peers()).await;
+        result.unwrap_or_else(|error| servers.sim.violation(error.to_string()));
     }
-    populate(servers);
-    let (world, over) = (servers.world.clone(), Answer::<()>::new());
-    let looking = async move {
-        while within(&world.clock, Duration::from_millis(10), over.taken()).await.is_none() {
-            world.look().await;
+    start_clients(servers);
+    let (sim, over) = (servers.sim.clone(), ResultSlot::<()>::new());
+    let checks = async move {
+        while timeout(&sim.clock, Duration::from_millis(10), over.take()).await.is_none() {
+            sim.check().await;
         }
     };
-    let watched = servers.spawner.spawn("oracle", Box::pin(looking));
-    storm(servers).await;
-    if servers.world.oracle().wrong.is_empty() {
+    let watched = servers.spawner.spawn("oracle", Box::pin(checks));
+    inject_faults(servers).await;
+    if servers.sim.oracle().violations.is_empty() {
         heal(servers).await;
     }
     drop(watched);

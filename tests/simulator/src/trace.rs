@@ -19,14 +19,14 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// Creates an empty trace; `kept` enables the lines.
-    pub(crate) fn new(clock: VirtualClock, kept: bool) -> Self {
-        let state = State { hasher: DefaultHasher::new(), lines: kept.then(Vec::new) };
+    /// Creates an empty trace; `with_lines` enables the lines.
+    pub(crate) fn new(clock: VirtualClock, with_lines: bool) -> Self {
+        let state = State { hasher: DefaultHasher::new(), lines: with_lines.then(Vec::new) };
         Trace { clock, state: Arc::new(Mutex::new(state)) }
     }
 
     /// Records an event at the current time.
-    pub(crate) fn note(&self, event: Arguments<'_>) {
+    pub(crate) fn record(&self, event: Arguments<'_>) {
         let line = format!("{:>12.6} {event}", self.clock.monotonic().as_secs_f64());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.hasher.write(line.as_bytes());

@@ -1,7 +1,7 @@
 //! Clients that must see every revision once and in order, on any server and during compactions.
 
-use crate::flow::Flow;
-use crate::world::{Server, World, within};
+use crate::server_watch::ServerWatch;
+use crate::sim::{Server, Sim, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::Revision;
@@ -9,68 +9,71 @@ use steersman_domain::ports::{Clock as _, ListQuery, Scope, Store as _, StoreErr
 use steersman_driver::virtual_time::SeededRng;
 
 /// Number of revisions that compaction keeps.
-const KEPT: u64 = 500;
+const RETAINED_REVISIONS: u64 = 500;
 
 /// Watches until the end of the run.
-pub(crate) async fn watcher(world: Arc<World>, number: u64, dice: SeededRng) {
+pub(crate) async fn watcher(sim: Arc<Sim>, number: u64, rng: SeededRng) {
     let mut seen = None;
-    while !world.is_over() {
-        world.clock.sleep(dice.duration(Duration::from_millis(300))).await;
-        let Some(server) = world.any(&dice) else { continue };
+    while !sim.is_over() {
+        sim.clock.sleep(rng.duration(Duration::from_millis(300))).await;
+        let Some(server) = sim.random_server(&rng) else { continue };
         let Some(from) = seen else {
-            seen = begin(&world, number, server).await;
+            seen = list(&sim, number, server).await;
             continue;
         };
         // Some watches last long, others change servers soon.
-        let end = world.clock.monotonic() + dice.duration(Duration::from_secs(12));
-        seen = follow(&world, number, (server, from), end).await;
+        let deadline = sim.clock.monotonic() + rng.duration(Duration::from_secs(12));
+        seen = watch_until(&sim, number, (server, from), deadline).await;
     }
 }
 
 /// Starts with a complete list.
-async fn begin(world: &World, number: u64, server: Server) -> Option<Revision> {
-    let (id, floor) = (server.id, world.oracle().floor());
-    let question = async move {
+async fn list(sim: &Sim, number: u64, server: Server) -> Option<Revision> {
+    let (id, floor) = (server.id, sim.oracle().floor());
+    let request = async move {
         server.member.fresh().await?;
         server.member.list(ListQuery::default()).await
     };
-    let page = world.ask(&server.life, question).await?;
+    let page = sim.call(&server.tasks, request).await?;
     let revision = page.ok()?.revision;
-    world.trace.note(format_args!("watcher {number} begins at {id} with revision {revision}"));
-    world.oracle().read(revision, floor);
+    sim.trace.record(format_args!("watcher {number} begins at {id} with revision {revision}"));
+    sim.oracle().record_read(revision, floor);
     Some(revision)
 }
 
 /// Watches a server until the deadline or until it ends. Returns the last revision seen, or `None`
 /// if the client must list again.
-async fn follow(world: &World, number: u64, (server, from): (Server, Revision), end: Duration) -> Option<Revision> {
+async fn watch_until(
+    sim: &Sim,
+    number: u64,
+    (server, from): (Server, Revision),
+    deadline: Duration,
+) -> Option<Revision> {
     let (mut seen, id, member) = (from, server.id, server.member);
-    let mut watch = Flow::from(&server.life, seen, async move { member.watch(Scope::default(), from).await });
+    let mut watch = ServerWatch::spawn(&server.tasks, seen, async move { member.watch(Scope::default(), from).await });
     loop {
-        let left = end.saturating_sub(world.clock.monotonic());
-        match within(&world.clock, left, watch.next()).await {
+        let remaining = deadline.saturating_sub(sim.clock.monotonic());
+        match timeout(&sim.clock, remaining, watch.next()).await {
             Some(Ok(changes)) => {
                 for change in changes {
                     let revision = change.revision();
                     if revision.0 != seen.0 + 1 {
-                        world.wrong(format!("watcher {number} was told of revision {revision} by {id}, after {seen}"));
+                        sim.violation(format!("watcher {number} got revision {revision} from {id}, after {seen}"));
                     }
                     seen = revision;
-                    world.oracle().told(&change);
+                    sim.oracle().record_watched(&change);
                 }
             }
             Some(Err(StoreError::Compacted { .. })) => {
-                world
-                    .trace
-                    .note(format_args!("watcher {number} is told by {id} that what follows {seen} is forgotten"));
+                sim.trace.record(format_args!("watcher {number} at {id}: revisions after {seen} are compacted"));
                 return None;
             }
             Some(Err(error)) => {
-                world.trace.note(format_args!("watcher {number} leaves {id} at revision {seen}: {error}"));
+                sim.trace.record(format_args!("watcher {number} leaves {id} at revision {seen}: {error}"));
                 return Some(seen);
             }
             None => {
-                world.trace.note(format_args!("watcher {number} leaves {id} at revision {seen}"));
+                sim.trace.record(format_args!("watcher {number} leaves {id} at revision {seen}"));
                 return Some(seen);
             }
         }
@@ -78,13 +81,13 @@ async fn follow(world: &World, number: u64, (server, from): (Server, Revision), 
 }
 
 /// Compacts the history from time to time, while others watch.
-pub(crate) async fn forgetter(world: Arc<World>, dice: SeededRng) {
-    while !world.is_over() {
-        world.clock.sleep(dice.duration(Duration::from_secs(5))).await;
-        let Some(server) = world.any(&dice) else { continue };
-        let before = Revision(world.oracle().floor().0.saturating_sub(KEPT));
+pub(crate) async fn compactor(sim: Arc<Sim>, rng: SeededRng) {
+    while !sim.is_over() {
+        sim.clock.sleep(rng.duration(Duration::from_secs(5))).await;
+        let Some(server) = sim.random_server(&rng) else { continue };
+        let before = Revision(sim.oracle().floor().0.saturating_sub(RETAINED_REVISIONS));
         let (id, member) = (server.id, server.member);
-        let oldest = world.ask(&server.life, async move { member.compact(before).await }).await;
-        world.trace.note(format_args!("server {id} was to forget what is before {before}: {oldest:?}"));
+        let oldest = sim.call(&server.tasks, async move { member.compact(before).await }).await;
+        sim.trace.record(format_args!("server {id} compacts before {before}: {oldest:?}"));
     }
 }

@@ -2,23 +2,23 @@
 //! detected. `cargo xtask test` builds this with the profile `simulation`; other profiles are slow.
 
 use std::time::{Duration, Instant};
-use steersman_simulator::{Bug, Plan, Report, each, simulate};
+use steersman_simulator::{Bug, Plan, Report, run_parallel, simulate};
 
 /// Every test run tries as many seeds as fit into this time, ...
-const TIME: Duration = Duration::from_secs(45);
+const TIME_BUDGET: Duration = Duration::from_secs(45);
 /// ... but at least this many.
-const LEAST: u64 = 24;
+const MIN_SEEDS: u64 = 24;
 
 #[test]
-fn clusters_survive_what_goes_wrong() {
+fn clusters_survive_random_faults() {
     let (mut failed, mut all, mut seen, began) = (Vec::new(), 0, 0, Instant::now());
-    let seeds = (0..).take_while(|seed| *seed < LEAST || began.elapsed() < TIME);
-    each(env!("CARGO_BIN_EXE_steersman-simulator").as_ref(), seeds, None, |seed, report| {
+    let seeds = (0..).take_while(|seed| *seed < MIN_SEEDS || began.elapsed() < TIME_BUDGET);
+    run_parallel(env!("CARGO_BIN_EXE_steersman-simulator").as_ref(), seeds, None, |seed, report| {
         eprintln!("seed {seed}: {report}");
         all += 1;
         seen += usize::from(report.terms > 1 && report.ordered > 50 && report.watched > 500);
-        if !report.wrong.is_empty() {
-            failed.push(format!("cargo xtask simulate --seed {seed} --trace shows {:?}", report.wrong[0]));
+        if !report.violations.is_empty() {
+            failed.push(format!("cargo xtask simulate --seed {seed} --trace shows {:?}", report.violations[0]));
         }
     });
     assert_eq!(failed, Vec::<String>::new());
@@ -26,8 +26,8 @@ fn clusters_survive_what_goes_wrong() {
 }
 
 #[test]
-fn a_seed_is_a_run() {
-    let traced = |seed| simulate(Plan { trace: true, storm: Duration::from_secs(10), ..Plan::new(seed) });
+fn the_seed_determines_the_run() {
+    let traced = |seed| simulate(Plan { trace: true, fault_period: Duration::from_secs(10), ..Plan::new(seed) });
     let (one, again, other) = (traced(7), traced(7), traced(8));
     let differs = one.events.iter().zip(&again.events).find(|(one, again)| one != again);
     assert_eq!(differs, None, "the first event that differs");
@@ -37,52 +37,62 @@ fn a_seed_is_a_run() {
 
 /// Returns the report of the first seed that detects a bug.
 #[track_caller]
-fn found(bug: Bug) -> Report {
+fn detect(bug: Bug) -> Report {
     let mut reports = (0..60).map(|seed| simulate(Plan { bug: Some(bug), ..Plan::new(seed) }));
-    reports.find(|report| !report.wrong.is_empty()).unwrap_or_else(|| panic!("{bug:?} is not found"))
+    reports.find(|report| !report.violations.is_empty()).unwrap_or_else(|| panic!("{bug:?} is not found"))
 }
 
 #[test]
-fn an_answer_before_it_is_durable_is_found() {
-    found(Bug::EarlyAnswers);
+fn an_ack_before_durability_is_detected() {
+    detect(Bug::EarlyAcks);
 }
 
 #[test]
-fn a_sync_before_its_write_is_found() {
-    found(Bug::EarlySyncs);
+fn a_sync_before_its_write_is_detected() {
+    detect(Bug::EarlySyncs);
 }
 
 #[test]
-fn a_vote_that_is_forgotten_is_found() {
-    found(Bug::LostVotes);
+fn a_lost_vote_is_detected() {
+    detect(Bug::LostVotes);
 }
 
 #[test]
-fn a_restart_with_an_older_disk_that_asks_nobody_is_found() {
-    found(Bug::UnaskedRestarts);
+fn an_unchecked_restart_with_an_older_disk_is_detected() {
+    detect(Bug::UncheckedRestarts);
 }
 
 #[test]
-fn a_stale_read_is_found() {
-    let report = found(Bug::StaleReads);
-    let told = |wrong: &String| wrong.starts_with("a client read revision") || wrong.starts_with("no order explains");
-    assert!(report.wrong.iter().any(told), "{:?}", report.wrong);
+fn a_stale_read_is_detected() {
+    let report = detect(Bug::StaleReads);
+    let is_stale_read = |violation: &String| {
+        violation.starts_with("a client read revision") || violation.starts_with("no order explains")
+    };
+    assert!(report.violations.iter().any(is_stale_read), "{:?}", report.violations);
 }
 
 #[test]
-fn a_pod_that_is_bound_without_another_look_is_found() {
-    let report = found(Bug::UncheckedBinds);
-    assert!(report.wrong.iter().any(|wrong| wrong.contains("are taken")), "{:?}", report.wrong);
+fn a_binding_without_a_capacity_check_is_detected() {
+    let report = detect(Bug::UncheckedBinds);
+    assert!(report.violations.iter().any(|violation| violation.contains("are taken")), "{:?}", report.violations);
 }
 
 #[test]
-fn a_leader_that_writes_without_its_term_is_found() {
-    let report = found(Bug::MissedFence);
-    assert!(report.wrong.iter().any(|wrong| wrong.contains("the leader of term")), "{:?}", report.wrong);
+fn an_unfenced_leader_write_is_detected() {
+    let report = detect(Bug::MissedFence);
+    assert!(
+        report.violations.iter().any(|violation| violation.contains("the leader of term")),
+        "{:?}",
+        report.violations
+    );
 }
 
 #[test]
-fn a_node_that_is_emptied_without_a_budget_is_found() {
-    let report = found(Bug::UncheckedBudgets);
-    assert!(report.wrong.iter().any(|wrong| wrong.contains("its budget was not charged")), "{:?}", report.wrong);
+fn a_drain_that_ignores_budgets_is_detected() {
+    let report = detect(Bug::UncheckedBudgets);
+    assert!(
+        report.violations.iter().any(|violation| violation.contains("its budget was not charged")),
+        "{:?}",
+        report.violations
+    );
 }

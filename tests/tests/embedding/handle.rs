@@ -137,7 +137,7 @@ fn what_needs_the_machine_is_not_simulated() {
     let directory = tempfile::tempdir().expect("a directory");
     let error = Cluster::builder().data_dir(directory.path()).simulated_time(1).start().expect_err("refused");
     assert!(matches!(error, StartError::NeedsMachine(_)));
-    assert!(error.to_string().starts_with("a data directory cannot be had in virtual time"), "{error}");
+    assert!(error.to_string().starts_with("a data directory is not available in virtual time"), "{error}");
     let listening = Cluster::builder().listen("127.0.0.1:0".parse().expect("an address"));
     assert!(listening.simulated_time(1).start().expect_err("refused").to_string().contains("an address to listen on"));
 }

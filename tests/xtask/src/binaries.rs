@@ -18,7 +18,7 @@ pub(crate) struct Binary {
     pub(crate) name: String,
     pub(crate) program: PathBuf,
     /// Directory of its package, in which cargo runs tests.
-    pub(crate) folder: PathBuf,
+    pub(crate) dir: PathBuf,
     is_test: bool,
 }
 
@@ -27,31 +27,31 @@ pub(crate) struct Binary {
 ///
 /// # Errors
 /// When a build fails.
-pub(crate) fn built(targets: &[&str]) -> Result<Vec<Binary>> {
-    let words = ["test", "--no-run", "--message-format", "json-render-diagnostics"];
-    let messages = capture(cargo(&[&words[..], &SELECTED, targets].concat())?.stderr(Stdio::inherit()))?;
-    messages.lines().filter_map(|line| read(line).transpose()).collect()
+pub(crate) fn build(targets: &[&str]) -> Result<Vec<Binary>> {
+    let args = ["test", "--no-run", "--message-format", "json-render-diagnostics"];
+    let messages = capture(cargo(&[&args[..], &SELECTED, targets].concat())?.stderr(Stdio::inherit()))?;
+    messages.lines().filter_map(|line| parse(line).transpose()).collect()
 }
 
-/// Like [`built`], with test programs only.
+/// Like [`build`], with test programs only.
 ///
 /// # Errors
-/// As [`built`].
-pub(crate) fn of_tests(targets: &[&str]) -> Result<Vec<Binary>> {
-    Ok(built(targets)?.into_iter().filter(|binary| binary.is_test).collect())
+/// As [`build`].
+pub(crate) fn build_tests(targets: &[&str]) -> Result<Vec<Binary>> {
+    Ok(build(targets)?.into_iter().filter(|binary| binary.is_test).collect())
 }
 
 /// Parses a message of cargo; most do not concern a program.
-fn read(message: &str) -> Result<Option<Binary>> {
-    let message: serde_json::Value = serde_json::from_str(message).context("cargo wrote a message that is no JSON")?;
+fn parse(message: &str) -> Result<Option<Binary>> {
+    let message: serde_json::Value = serde_json::from_str(message).context("cargo wrote a message that is not JSON")?;
     let (Some(program), Some(manifest)) = (message["executable"].as_str(), message["manifest_path"].as_str()) else {
         return Ok(None);
     };
-    let folder = PathBuf::from(manifest).parent().context("a manifest lies in a folder")?.to_owned();
-    let package = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let dir = PathBuf::from(manifest).parent().context("the manifest has no parent directory")?.to_owned();
+    let package = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let target = message["target"]["name"].as_str().unwrap_or_default();
     let is_test = message["profile"]["test"] == true;
-    Ok(Some(Binary { name: format!("{package}: {target}"), program: program.into(), folder, is_test }))
+    Ok(Some(Binary { name: format!("{package}: {target}"), program: program.into(), dir, is_test }))
 }
 
 #[cfg(test)]
@@ -62,11 +62,11 @@ mod tests {
     fn programs_are_read_from_messages() {
         let test = r#"{"reason":"compiler-artifact","manifest_path":"/w/tests/Cargo.toml","target":{"name":"api"},
             "profile":{"test":true},"executable":"/w/target/debug/deps/api-1"}"#;
-        let binary = read(test).expect("JSON").expect("a program");
+        let binary = parse(test).expect("JSON").expect("a program");
         assert_eq!((binary.name.as_str(), binary.is_test), ("tests: api", true));
-        assert_eq!(binary.folder, PathBuf::from("/w/tests"));
+        assert_eq!(binary.dir, PathBuf::from("/w/tests"));
         let library = r#"{"reason":"compiler-artifact","manifest_path":"/w/Cargo.toml","executable":null}"#;
-        assert_eq!(read(library).expect("JSON"), None);
-        read("error").expect_err("no JSON");
+        assert_eq!(parse(library).expect("JSON"), None);
+        parse("error").expect_err("no JSON");
     }
 }

@@ -18,13 +18,13 @@ use crate::run::{cargo, run, target_dir};
 /// When Kubernetes is not available, a build fails, or there are unexpected differences.
 pub(crate) fn compare(files: &[&str]) -> Result<()> {
     let programs = conda::programs("kubernetes", &["kubernetes-server=1.34", "kubernetes-client", "etcd", "openssl"])
-        .context("Kubernetes cannot be had; install micromamba, which fetches it from conda-forge")?;
+        .context("Kubernetes is not available; install micromamba, which fetches it from conda-forge")?;
     run(&mut cargo(
         &[&["build", "--quiet", "--tests", "--bin", "steer", "--bin", "compare"][..], &SELECTED].concat(),
     )?)?;
     let debug = target_dir()?.join("debug");
-    let here = std::env::current_dir().context("the current folder is gone")?;
-    let files: Vec<PathBuf> = files.iter().map(|file| here.join(file)).collect();
+    let cwd = std::env::current_dir().context("cannot read the current directory")?;
+    let files: Vec<PathBuf> = files.iter().map(|file| cwd.join(file)).collect();
     let kubectl =
         on_path("kubectl", Some(programs.as_os_str())).context("conda-forge's kubernetes-client has no kubectl")?;
     let mut compare = Command::new(debug.join("compare"));

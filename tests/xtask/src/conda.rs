@@ -29,6 +29,6 @@ pub(crate) fn programs(name: &str, packages: &[&str]) -> Result<PathBuf> {
     install.args(["create", "--yes", "--quiet", "--no-rc", "--channel", "conda-forge", "--prefix"]).arg(&dir);
     run(install.args(packages).stdin(Stdio::null()).stdout(Stdio::null()))?;
     // Written last, so that an interrupted download is repeated.
-    std::fs::write(dir.join("whole"), "").context("cannot mark the packages as whole")?;
+    std::fs::write(dir.join("whole"), "").context("cannot mark the packages as complete")?;
     Ok(bin)
 }

@@ -1,4 +1,4 @@
-//! `dist`: packages of `steer` for a kind of machine, under `target/packages`: a Debian package, a tar
+//! `dist`: packages of `steer` for one architecture, under `target/packages`: a Debian package, a tar
 //! archive for all other systems, and their SHA-256 sums.
 
 mod archives;
@@ -19,7 +19,7 @@ use crate::run::{capture, run, target_dir};
 /// Version of the packages, that of the workspace.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// A kind of machine.
+/// A CPU architecture.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Arch {
     X86_64,
@@ -54,30 +54,30 @@ impl Arch {
     }
 }
 
-/// What to build, and how.
+/// The build options.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) arch: Arch,
     /// A profile of cargo.
     pub(crate) profile: String,
-    /// Whether to link against this machine's glibc instead of the oldest that is supported.
+    /// True to link against this machine's glibc instead of the oldest that is supported.
     pub(crate) local: bool,
     pub(crate) check: bool,
 }
 
 impl Plan {
-    fn read(words: &[&str]) -> Result<Self> {
-        let own = Arch::ALL.into_iter().find(|arch| arch.is_native());
+    fn parse(args: &[&str]) -> Result<Self> {
+        let native = Arch::ALL.into_iter().find(|arch| arch.is_native());
         let mut plan =
-            Plan { arch: own.unwrap_or(Arch::X86_64), profile: "dist".to_owned(), local: false, check: false };
-        let mut words = words.iter();
-        while let Some(word) = words.next() {
-            match *word {
+            Plan { arch: native.unwrap_or(Arch::X86_64), profile: "dist".to_owned(), local: false, check: false };
+        let mut args = args.iter();
+        while let Some(arg) = args.next() {
+            match *arg {
                 "--check" => plan.check = true,
                 "--local" => plan.local = true,
-                "--profile" => (*words.next().context("--profile needs a name")?).clone_into(&mut plan.profile),
+                "--profile" => (*args.next().context("--profile needs a name")?).clone_into(&mut plan.profile),
                 "--target" => {
-                    let name = words.next().context("--target needs a name")?;
+                    let name = args.next().context("--target needs a name")?;
                     let known = Arch::ALL.into_iter().find(|arch| *name == arch.name() || *name == arch.target());
                     plan.arch = known.with_context(|| format!("no target {name}: choose x86_64 or aarch64"))?;
                 }
@@ -95,37 +95,38 @@ impl Plan {
 ///
 /// # Errors
 /// When a tool is not available, the build fails, or the binary needs a newer system than promised.
-pub(crate) fn dist(words: &[&str]) -> Result<()> {
-    let plan = Plan::read(words)?;
+pub(crate) fn dist(args: &[&str]) -> Result<()> {
+    let plan = Plan::parse(args)?;
     let binary = build::binary(&plan)?;
-    let needs = elf::needs(&binary)?;
+    let needs = elf::requirements(&binary)?;
     if !plan.local && needs.glibc > build::GLIBC {
         let (major, minor) = needs.glibc;
         bail!("{} needs glibc {major}.{minor}, which is newer than promised", binary.display());
     }
-    let folder = target_dir()?.join("packages");
-    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    let dir = target_dir()?.join("packages");
+    std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let program = Program { path: binary, arch: plan.arch };
     println!("-- {}", capture(program.command()?.args(["version", "--client"]))?.trim());
-    let contents = contents::Contents::collect(&program, &folder)?;
-    let deb = archives::deb(&contents, &needs, VERSION, &folder)?;
-    let tar = archives::tar(&contents, VERSION, &folder)?;
+    let contents = contents::Contents::collect(&program, &dir)?;
+    let deb = archives::deb(&contents, &needs, VERSION, &dir)?;
+    let tar = archives::tar(&contents, VERSION, &dir)?;
     for file in [&deb, &tar] {
-        sum(file)?;
+        write_checksum(file)?;
         println!("{}", file.display());
     }
-    if plan.check { check::check(&contents, &needs, &deb, &folder) } else { Ok(()) }
+    if plan.check { check::check(&contents, &needs, &deb, &dir) } else { Ok(()) }
 }
 
 /// Writes the SHA-256 sum of a file beside it, as `sha256sum --check` reads it.
-fn sum(file: &Path) -> Result<()> {
-    let (folder, name) = (file.parent().context("a file lies in a folder")?, file.file_name().unwrap_or_default());
-    let sum = capture(Command::new("sha256sum").arg(name).current_dir(folder))?;
-    let path = folder.join(format!("{}.sha256", name.to_string_lossy()));
+fn write_checksum(file: &Path) -> Result<()> {
+    let (dir, name) =
+        (file.parent().context("the file has no parent directory")?, file.file_name().unwrap_or_default());
+    let sum = capture(Command::new("sha256sum").arg(name).current_dir(dir))?;
+    let path = dir.join(format!("{}.sha256", name.to_string_lossy()));
     std::fs::write(&path, sum).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// A `steer` that may be for another kind of machine.
+/// A `steer` that may be for another architecture.
 pub(crate) struct Program {
     pub(crate) path: PathBuf,
     pub(crate) arch: Arch,
@@ -138,11 +139,11 @@ impl Program {
             return Ok(Command::new(&self.path));
         }
         let name = self.arch.name();
-        let qemu = crate::vm::unpacked("qemu-user-static")?.join(format!("usr/bin/qemu-{name}-static"));
+        let qemu = crate::vm::unpack("qemu-user-static")?.join(format!("usr/bin/qemu-{name}-static"));
         let (libc, gcc) =
             (format!("libc6-{}-cross", self.arch.debian()), format!("libgcc-s1-{}-cross", self.arch.debian()));
-        let libraries = crate::vm::unpacked(&libc)?.join(format!("usr/{name}-linux-gnu"));
-        let more = crate::vm::unpacked(&gcc)?.join(format!("usr/{name}-linux-gnu/lib"));
+        let libraries = crate::vm::unpack(&libc)?.join(format!("usr/{name}-linux-gnu"));
+        let more = crate::vm::unpack(&gcc)?.join(format!("usr/{name}-linux-gnu/lib"));
         let mut command = Command::new(qemu);
         command.arg("-L").arg(libraries).arg("-E").arg(format!("LD_LIBRARY_PATH={}", more.display())).arg(&self.path);
         Ok(command)
@@ -150,11 +151,11 @@ impl Program {
 }
 
 /// Replaces a folder with an empty one.
-fn fresh(folder: &Path) -> Result<()> {
-    if folder.exists() {
-        run(Command::new("rm").arg("-rf").arg(folder))?;
+fn recreate_dir(dir: &Path) -> Result<()> {
+    if dir.exists() {
+        run(Command::new("rm").arg("-rf").arg(dir))?;
     }
-    std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))
 }
 
 #[cfg(test)]
@@ -163,14 +164,14 @@ mod tests {
 
     #[test]
     fn arguments_select_what_is_built() {
-        let plan = Plan::read(&["--target", "aarch64-unknown-linux-gnu", "--profile", "release"]).expect("good");
+        let plan = Plan::parse(&["--target", "aarch64-unknown-linux-gnu", "--profile", "release"]).expect("good");
         assert_eq!(
             (plan.arch, plan.profile.as_str(), plan.local, plan.check),
             (Arch::Aarch64, "release", false, false)
         );
-        assert_eq!(Plan::read(&["--local", "--check"]).expect("good").profile, "dist");
+        assert_eq!(Plan::parse(&["--local", "--check"]).expect("good").profile, "dist");
         for bad in [&["--target", "sparc"][..], &["--profile"], &["--fast"]] {
-            Plan::read(bad).expect_err("malformed");
+            Plan::parse(bad).expect_err("malformed");
         }
     }
 }

@@ -21,14 +21,14 @@ const PACKAGE: &str = "kubernetes-client";
 pub(crate) fn kubectls() -> Result<Vec<PathBuf>> {
     let debian = debian_kubectl().with_context(|| {
         format!(
-            "kubectl 1.20 cannot be had; put Debian's package `{PACKAGE}` where `apt-get download` finds it, \
+            "kubectl 1.20 is not available; put Debian's package `{PACKAGE}` where `apt-get download` finds it, \
              or run one test alone with `cargo test -p CRATE NAME`"
         )
     })?;
     let mut found = vec![debian];
-    if let Some(own) = on_path("kubectl", std::env::var_os("PATH").as_deref()) {
-        version(&own)?;
-        found.push(own);
+    if let Some(installed) = on_path("kubectl", std::env::var_os("PATH").as_deref()) {
+        version(&installed)?;
+        found.push(installed);
     }
     Ok(found)
 }
@@ -38,9 +38,9 @@ pub(crate) fn kubectls() -> Result<Vec<PathBuf>> {
 /// # Errors
 /// When the program does not run or prints no version.
 pub(crate) fn version(kubectl: &Path) -> Result<String> {
-    let answer = capture(Command::new(kubectl).args(["version", "--client", "--output", "json"]).stdin(Stdio::null()))?;
-    let answer: serde_json::Value = serde_json::from_str(&answer).context("kubectl's version is not JSON")?;
-    let version = answer.pointer("/clientVersion/gitVersion").and_then(|version| version.as_str());
+    let output = capture(Command::new(kubectl).args(["version", "--client", "--output", "json"]).stdin(Stdio::null()))?;
+    let output: serde_json::Value = serde_json::from_str(&output).context("kubectl's version is not JSON")?;
+    let version = output.pointer("/clientVersion/gitVersion").and_then(|version| version.as_str());
     version.map(str::to_owned).with_context(|| format!("{} names no version", kubectl.display()))
 }
 

@@ -43,12 +43,12 @@ const USAGE: &str = "\
 usage: cargo xtask TASK
 
   verify            format, lints, small crate, documentation, licences, field tables: reads only
-  fix               generate the field tables, format, and mend what the tools can mend
+  fix               generate the field tables, format, and apply automatic lint fixes
   test [--filter NAME]
                     fetch kubectl and Prometheus, build `steer`, run every unit, integration and documentation test
   simulate [--seeds N] [--seed FIRST] [--trace]
                     run clusters of several servers in virtual time while network, disks, clocks and power fail
-  compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the answers differ
+  compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the responses differ
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
   released [--filter NAME]
                     run servers and agents of commit 790b5b7 beside those of this tree, in one cluster
@@ -60,16 +60,16 @@ usage: cargo xtask TASK
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = args.iter().map(String::as_str).collect();
-    let outcome = match words.as_slice() {
+    let argv: Vec<&str> = args.iter().map(String::as_str).collect();
+    let outcome = match argv.as_slice() {
         ["verify"] => verify::verify(),
         ["fix"] => verify::fix(),
         ["test"] => suite::test(None),
         ["test", "--filter", name] => suite::test(Some(name)),
-        ["simulate", wishes @ ..] => simulate::simulate(wishes),
+        ["simulate", options @ ..] => simulate::simulate(options),
         ["compare", files @ ..] => compare::compare(files),
         ["vm"] => vm::vm(),
-        ["dist", words @ ..] => dist::dist(words),
+        ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),
         ["released", "--filter", name] => released::mixed(Some(name)),
         ["semver"] => released::semver(),

@@ -34,6 +34,6 @@ pub(crate) fn files(package: &str) -> Result<PathBuf> {
     run(Command::new("tar").arg("-xzf").arg(&archive).current_dir(&dir))?;
     std::fs::remove_file(&archive).with_context(|| format!("cannot remove {}", archive.display()))?;
     // Written last, so that an interrupted download is repeated.
-    std::fs::write(dir.join("whole"), "").context("cannot mark the package as whole")?;
+    std::fs::write(dir.join("whole"), "").context("cannot mark the package as complete")?;
     Ok(files)
 }

@@ -21,7 +21,7 @@ const DATA: [&str; 1] = ["chromium-common"];
 pub(crate) fn programs(package: &str, names: &[&str]) -> Result<PathBuf> {
     let dir = tools_dir()?.join(package);
     let bin = dir.join("usr/bin");
-    if is_whole(&dir) {
+    if is_intact(&dir) {
         return Ok(bin);
     }
     println!("-- fetching Debian's {package} once into {}", dir.display());
@@ -59,7 +59,7 @@ fn find(dir: &Path, name: &str) -> Option<PathBuf> {
 }
 
 /// Returns whether the unpacked files are complete and unchanged.
-fn is_whole(dir: &Path) -> bool {
+fn is_intact(dir: &Path) -> bool {
     let mut check = Command::new("sha256sum");
     check.args(["--check", "--status", "SHA256SUMS"]).current_dir(dir).stderr(Stdio::null());
     dir.join("SHA256SUMS").is_file() && check.status().is_ok_and(|status| status.success())
@@ -75,10 +75,10 @@ pub(crate) fn with_libraries(package: &str) -> Result<PathBuf> {
     if is_installed(package) {
         return Ok("/".into());
     }
-    unpacked(package, &tools_dir()?.join(package))
+    unpack(package, &tools_dir()?.join(package))
 }
 
-fn unpacked(package: &str, dir: &Path) -> Result<PathBuf> {
+fn unpack(package: &str, dir: &Path) -> Result<PathBuf> {
     if dir.join("whole").is_file() {
         return Ok(dir.to_owned());
     }
@@ -87,34 +87,34 @@ fn unpacked(package: &str, dir: &Path) -> Result<PathBuf> {
         std::fs::remove_dir_all(dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     }
     std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
-    let mut open = vec![package.to_owned()];
+    let mut pending = vec![package.to_owned()];
     let mut seen = BTreeSet::new();
-    while let Some(package) = open.pop() {
+    while let Some(package) = pending.pop() {
         let file = download(&package, dir)?;
         run(Command::new("dpkg-deb").arg("-x").arg(&file).arg(dir))?;
         std::fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
         // PostgreSQL's query compiler is large and disabled in tests.
         let is_part = |name: &String| name.starts_with("lib") || DATA.contains(&name.as_str());
         let wanted = |name: &String| is_part(name) && !name.starts_with("libllvm") && !is_installed(name);
-        open.extend(depends(&package)?.into_iter().filter(wanted).filter(|name| seen.insert(name.clone())));
+        pending.extend(depends(&package)?.into_iter().filter(wanted).filter(|name| seen.insert(name.clone())));
     }
     // Written last, so that an interrupted download is repeated.
-    std::fs::write(dir.join("whole"), "").context("cannot mark the packages as whole")?;
+    std::fs::write(dir.join("whole"), "").context("cannot mark the packages as complete")?;
     Ok(dir.to_owned())
 }
 
 /// Returns the names of a package's dependencies.
 pub(crate) fn depends(package: &str) -> Result<Vec<String>> {
-    let mut ask = Command::new("apt-cache");
-    let told = capture(ask.args(apt_options(package)?).args(["depends", package]).env("LC_ALL", "C"))?;
-    let names = told.lines().filter_map(|line| line.trim_start().strip_prefix("Depends: "));
+    let mut query = Command::new("apt-cache");
+    let output = capture(query.args(apt_options(package)?).args(["depends", package]).env("LC_ALL", "C"))?;
+    let names = output.lines().filter_map(|line| line.trim_start().strip_prefix("Depends: "));
     Ok(names.filter(|name| !name.starts_with('<')).map(str::to_owned).collect())
 }
 
 fn is_installed(package: &str) -> bool {
-    let mut ask = Command::new("dpkg-query");
-    ask.args(["--show", "--showformat", "${db:Status-Status}", package]).stderr(Stdio::null());
-    capture(&mut ask).is_ok_and(|status| status.trim() == "installed")
+    let mut query = Command::new("dpkg-query");
+    query.args(["--show", "--showformat", "${db:Status-Status}", package]).stderr(Stdio::null());
+    capture(&mut query).is_ok_and(|status| status.trim() == "installed")
 }
 
 /// Returns the apt options with which the package is available, updating the package lists if
@@ -153,8 +153,8 @@ pub(crate) fn download(package: &str, dir: &Path) -> Result<PathBuf> {
 /// Returns whether apt can download a version of the package.
 fn has_candidate(options: &[OsString], package: &str) -> Result<bool> {
     let mut policy = Command::new("apt-cache");
-    let answer = capture(policy.args(options).args(["policy", package]).env("LC_ALL", "C").stdin(Stdio::null()))?;
-    Ok(candidate(&answer))
+    let output = capture(policy.args(options).args(["policy", package]).env("LC_ALL", "C").stdin(Stdio::null()))?;
+    Ok(candidate(&output))
 }
 
 /// Parses `apt-cache policy`: empty for an unknown package, `(none)` for one that is only
@@ -211,16 +211,16 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_without_sums_or_with_a_changed_file_is_not_whole() {
+    fn a_directory_without_sums_or_with_a_changed_file_is_not_intact() {
         let dir = std::env::temp_dir().join(format!("steersman-xtask-{}", std::process::id()));
         std::fs::create_dir_all(&dir).expect("dir");
-        assert!(!is_whole(&dir), "no sums");
+        assert!(!is_intact(&dir), "no sums");
         std::fs::write(dir.join("tool"), "one").expect("write");
         let sums = capture(Command::new("sha256sum").arg("tool").current_dir(&dir)).expect("sums");
         std::fs::write(dir.join("SHA256SUMS"), sums).expect("write");
-        assert!(is_whole(&dir));
+        assert!(is_intact(&dir));
         std::fs::write(dir.join("tool"), "two").expect("write");
-        assert!(!is_whole(&dir), "changed");
+        assert!(!is_intact(&dir), "changed");
         std::fs::remove_dir_all(&dir).expect("remove");
     }
 }

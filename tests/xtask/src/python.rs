@@ -23,20 +23,20 @@ pub(crate) fn modules() -> Result<PathBuf> {
 /// # Errors
 /// As [`modules`].
 pub(crate) fn packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
-    let folder = target_dir()?.join("tools").join(name);
+    let dir = target_dir()?.join("tools").join(name);
     // Written last, so that an interrupted download is repeated, and one of other versions too.
-    let mark = folder.join("installed");
+    let mark = dir.join("installed");
     let wanted = packages.join("\n");
     if std::fs::read_to_string(&mark).is_ok_and(|installed| installed == wanted) {
-        return Ok(folder);
+        return Ok(dir);
     }
-    if folder.exists() {
-        std::fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
+    if dir.exists() {
+        std::fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     }
     let mut pip = Command::new("python3");
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--target"]);
-    run(pip.arg(&folder).args(packages).stdin(Stdio::null()))
-        .with_context(|| format!("{} cannot be had", packages.join(", ")))?;
+    run(pip.arg(&dir).args(packages).stdin(Stdio::null()))
+        .with_context(|| format!("cannot install {}", packages.join(", ")))?;
     std::fs::write(&mark, wanted).with_context(|| format!("cannot write {}", mark.display()))?;
-    Ok(folder)
+    Ok(dir)
 }

@@ -31,16 +31,16 @@ pub(crate) fn mixed(filter: Option<&str>) -> Result<()> {
     let source = source()?;
     println!("-- building steer of {COMMIT}, which takes some minutes the first time");
     let mut build = Command::new("nice");
-    let own = cargo(&["build", "--quiet", "--locked", "--package", "steersman", "--bin", "steer"])?;
-    build.arg(own.get_program()).args(own.get_args()).current_dir(&source);
-    for (name, _) in own.get_envs() {
+    let command = cargo(&["build", "--quiet", "--locked", "--package", "steersman", "--bin", "steer"])?;
+    build.arg(command.get_program()).args(command.get_args()).current_dir(&source);
+    for (name, _) in command.get_envs() {
         build.env_remove(name);
     }
-    let target = folder()?.join("target");
+    let target = release_dir()?.join("target");
     run(build.env("CARGO_TARGET_DIR", &target))?;
     println!("-- building steer and the scenarios");
-    let words = ["build", "--quiet", "--tests", "--bin", "steer", "--bin", "mixed"];
-    run(&mut cargo(&[&words[..], &SELECTED].concat())?)?;
+    let args = ["build", "--quiet", "--tests", "--bin", "steer", "--bin", "mixed"];
+    run(&mut cargo(&[&args[..], &SELECTED].concat())?)?;
     let debug = target_dir()?.join("debug");
     let mut scenarios = Command::new(debug.join("mixed"));
     let kubectls = std::env::join_paths(kubectls()?).context("a path to kubectl holds a colon")?;
@@ -54,13 +54,13 @@ pub(crate) fn mixed(filter: Option<&str>) -> Result<()> {
 /// When the API cannot be described, or anything public is missing; all crates are compared.
 pub(crate) fn semver() -> Result<()> {
     let tool = tools::cargo_semver_checks()?;
-    let (released, now) = (folder()?.join("api"), folder()?.join("api-now"));
+    let (released, current) = (release_dir()?.join("api"), release_dir()?.join("api-now"));
     if !released.join("whole").is_file() {
         describe(&source()?, &released)?;
         // Written last, so that an interrupted description is repeated.
-        std::fs::write(released.join("whole"), "").context("cannot mark the description as whole")?;
+        std::fs::write(released.join("whole"), "").context("cannot mark the description as complete")?;
     }
-    describe(&crate::run::root()?, &now)?;
+    describe(&crate::run::root()?, &current)?;
     let mut steps = Steps::default();
     for name in CRATES {
         let file = format!("{}.json", name.replace('-', "_"));
@@ -68,7 +68,7 @@ pub(crate) fn semver() -> Result<()> {
             let mut check = Command::new(&tool);
             check.args(["semver-checks", "--release-type", "minor"]);
             check.arg("--baseline-rustdoc").arg(released.join(&file));
-            run(check.arg("--current-rustdoc").arg(now.join(&file)))
+            run(check.arg("--current-rustdoc").arg(current.join(&file)))
         });
     }
     steps.finish()
@@ -77,10 +77,10 @@ pub(crate) fn semver() -> Result<()> {
 /// Writes the API of the crates in this workspace as rustdoc's JSON into a folder.
 fn describe(workspace: &Path, into: &Path) -> Result<()> {
     println!("-- describing the API of {}", workspace.display());
-    let target = folder()?.join("documentation");
+    let target = release_dir()?.join("documentation");
     let mut doc = cargo(&["doc", "--quiet", "--locked", "--no-deps", "--lib", "--all-features"])?;
     doc.args(CRATES.iter().flat_map(|name| ["--package", name])).current_dir(workspace);
-    // rustdoc's JSON is unstable. The version is that of the client which the feature `kube` wants to be told.
+    // rustdoc's JSON is unstable. The feature `kube` requires a Kubernetes version.
     doc.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", "-Z unstable-options --output-format json");
     run(doc.env("K8S_OPENAPI_ENABLED_VERSION", "1.35").env("CARGO_TARGET_DIR", &target))?;
     std::fs::create_dir_all(into).with_context(|| format!("cannot make {}", into.display()))?;
@@ -92,19 +92,19 @@ fn describe(workspace: &Path, into: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The folder for all that is made of the commit.
-fn folder() -> Result<PathBuf> {
+/// Returns the directory for the source and the builds of the released commit.
+fn release_dir() -> Result<PathBuf> {
     Ok(target_dir()?.join("released").join(COMMIT))
 }
 
 /// Returns the released source, unpacked from the repository if it is not there.
 fn source() -> Result<PathBuf> {
-    let source = folder()?.join("source");
+    let source = release_dir()?.join("source");
     if source.join("Cargo.toml").is_file() {
         return Ok(source);
     }
     std::fs::create_dir_all(&source).with_context(|| format!("cannot make {}", source.display()))?;
-    let archive = folder()?.join("source.tar");
+    let archive = release_dir()?.join("source.tar");
     let mut git = Command::new("git");
     git.current_dir(crate::run::root()?).args(["archive", "--format=tar", "--output"]).arg(&archive).arg(COMMIT);
     run(&mut git).context("this needs the history of the repository: run `git fetch --unshallow`")?;

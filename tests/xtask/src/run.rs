@@ -52,10 +52,10 @@ pub(crate) fn cargo(args: &[&str]) -> Result<Command> {
 /// # Errors
 /// When the program cannot start or fails; the error contains the command.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
-    let words = words(command);
-    let status = command.status().with_context(|| format!("cannot start `{words}`"))?;
+    let line = command_line(command);
+    let status = command.status().with_context(|| format!("cannot start `{line}`"))?;
     if !status.success() {
-        bail!("`{words}` failed: {status}");
+        bail!("`{line}` failed: {status}");
     }
     Ok(())
 }
@@ -65,16 +65,16 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
 /// # Errors
 /// As [`run`], with the standard error of the command.
 pub(crate) fn capture(command: &mut Command) -> Result<String> {
-    let words = words(command);
-    let output = command.output().with_context(|| format!("cannot start `{words}`"))?;
+    let line = command_line(command);
+    let output = command.output().with_context(|| format!("cannot start `{line}`"))?;
     if !output.status.success() {
-        bail!("`{words}` failed: {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end());
+        bail!("`{line}` failed: {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end());
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Formats a command line.
-fn words(command: &Command) -> String {
+fn command_line(command: &Command) -> String {
     std::iter::once(command.get_program())
         .chain(command.get_args())
         .map(|word| word.to_string_lossy().into_owned())

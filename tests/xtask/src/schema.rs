@@ -110,9 +110,9 @@ fn locate() -> Result<(PathBuf, Crates)> {
             .and_then(|all| all.iter().find(|p| p["name"] == name))
             .with_context(|| format!("{name} is not among the dependencies of xtask"))?;
         let manifest = package["manifest_path"].as_str().unwrap_or_default();
-        let folder = Path::new(manifest).parent().context("a manifest has no folder")?;
+        let dir = Path::new(manifest).parent().context("a manifest has no folder")?;
         let version = package["version"].as_str().unwrap_or_default();
-        Ok((folder.to_path_buf(), format!("{name} {version}")))
+        Ok((dir.to_path_buf(), format!("{name} {version}")))
     };
     let (pb, pb_version) = find("k8s-pb")?;
     let (openapi, openapi_version) = find("k8s-openapi")?;
@@ -133,8 +133,8 @@ fn adopt_inlined(messages: &BTreeMap<String, Message>, bindings: &mut BTreeMap<S
             let Some(inlined) = messages.get(&field.base) else { continue };
             let fields = inlined.fields.iter();
             let fields = fields.filter_map(|f| Some((f.key.clone(), binding.fields.get(&f.key)?.clone()))).collect();
-            let own = Binding { name: inlined.name.clone(), docs: inlined.docs.clone(), fields };
-            adopted.insert(field.base.clone(), own);
+            let derived = Binding { name: inlined.name.clone(), docs: inlined.docs.clone(), fields };
+            adopted.insert(field.base.clone(), derived);
         }
     }
     bindings.extend(adopted);
@@ -146,15 +146,15 @@ fn render(
     bindings: &BTreeMap<String, Binding>,
     versions: &str,
 ) -> Result<String> {
-    let mut wanted: Vec<String> = ROOTS.iter().map(|name| name.to_lowercase()).collect();
+    let mut pending: Vec<String> = ROOTS.iter().map(|name| name.to_lowercase()).collect();
     let mut blocks: BTreeMap<String, String> = BTreeMap::new();
     let mut seen: BTreeSet<String> = BTreeSet::new();
-    while let Some(key) = wanted.pop() {
+    while let Some(key) = pending.pop() {
         if !seen.insert(key.clone()) {
             continue;
         }
         let message = messages.get(&key).with_context(|| format!("k8s-pb has no message {key}"))?;
-        let (name, text) = block(message, bindings.get(&key), messages, bindings, &mut wanted)?;
+        let (name, text) = block(message, bindings.get(&key), messages, bindings, &mut pending)?;
         blocks.insert(name, text);
     }
     let mut out = String::new();
@@ -164,13 +164,13 @@ fn render(
     Ok(out)
 }
 
-/// Formats a type, and adds the types that it refers to to `wanted`.
+/// Formats a type, and adds the types that it refers to to `pending`.
 fn block(
     message: &Message,
     binding: Option<&Binding>,
     messages: &BTreeMap<String, Message>,
     bindings: &BTreeMap<String, Binding>,
-    wanted: &mut Vec<String>,
+    pending: &mut Vec<String>,
 ) -> Result<(String, String)> {
     let name = binding.map_or(&message.name, |b| &b.name);
     let docs = binding.map_or(message.docs.as_str(), |b| &b.docs);
@@ -183,7 +183,7 @@ fn block(
             bail!("{name} has no JSON name for {}: the source crates disagree", field.key);
         }
         named.insert(field.key.clone());
-        let base = type_name(field, bindings, wanted);
+        let base = type_name(field, bindings, pending);
         writeln!(text, "{}", line(field, spelled, &base, inline))?;
         if inline {
             named.extend(inlined_keys(&field.base, messages));
@@ -220,7 +220,7 @@ fn line(field: &MessageField, spelled: Option<&BindingField>, base: &str, inline
 }
 
 /// Returns the type in table notation: a scalar, or the name of another type.
-fn type_name(field: &MessageField, bindings: &BTreeMap<String, Binding>, wanted: &mut Vec<String>) -> String {
+fn type_name(field: &MessageField, bindings: &BTreeMap<String, Binding>, pending: &mut Vec<String>) -> String {
     match field.base.as_str() {
         "meta.v1.time" => "time".to_owned(),
         "meta.v1.microtime" => "microtime".to_owned(),
@@ -228,7 +228,7 @@ fn type_name(field: &MessageField, bindings: &BTreeMap<String, Binding>, wanted:
         "intstr.intorstring" => "intstr".to_owned(),
         "runtime.rawextension" | "meta.v1.fieldsv1" => "raw".to_owned(),
         base if is_message(base) => {
-            wanted.push(base.to_owned());
+            pending.push(base.to_owned());
             bindings.get(base).map_or_else(|| field.written.clone(), |b| b.name.clone())
         }
         scalar => scalar.to_owned(),
@@ -259,27 +259,27 @@ fn camel(key: &str) -> String {
 
 /// Returns the first sentences of a description on one line, which is enough for `kubectl explain`.
 fn summary(docs: &str) -> String {
-    const ENOUGH: usize = 80;
-    const MOST: usize = 240;
+    const MIN_LEN: usize = 80;
+    const MAX_LEN: usize = 240;
     // The sources escape text that rustdoc would interpret as links.
     let docs = docs.replace('\\', "").split_whitespace().collect::<Vec<_>>().join(" ");
     let mut end = 0;
     for (at, _) in docs.match_indices(". ") {
-        if at + 1 > MOST {
+        if at + 1 > MAX_LEN {
             break;
         }
         end = at + 1;
-        if end >= ENOUGH {
+        if end >= MIN_LEN {
             break;
         }
     }
-    if docs.len() <= MOST && end < ENOUGH {
+    if docs.len() <= MAX_LEN && end < MIN_LEN {
         return docs;
     }
     if end > 0 {
         return docs[..end].to_owned();
     }
-    match docs.char_indices().take(MOST).filter(|(_, c)| *c == ' ').last() {
+    match docs.char_indices().take(MAX_LEN).filter(|(_, c)| *c == ' ').last() {
         Some((at, _)) => format!("{} ...", &docs[..at]),
         None => docs,
     }

@@ -9,7 +9,7 @@ use crate::run::{cargo, run};
 ///
 /// # Errors
 /// When the build or a seed fails.
-pub(crate) fn simulate(wishes: &[&str]) -> Result<()> {
+pub(crate) fn simulate(args: &[&str]) -> Result<()> {
     let command = ["run", "--quiet", "--profile", "simulation", "--package", "steersman-simulator", "--"];
-    run(&mut cargo(&[&command, wishes].concat())?)
+    run(&mut cargo(&[&command, args].concat())?)
 }

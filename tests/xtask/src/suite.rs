@@ -27,7 +27,7 @@ const AXE: &str = "axe-core@4.14.1";
 type Environment = Vec<(&'static str, OsString)>;
 
 /// Tests per core, since long tests mostly wait for processes.
-const WAITING: usize = 3;
+const THREADS_PER_CORE: usize = 3;
 
 /// Downloads the tools, builds the binary and runs the tests. The last line printed is `N passed, M
 /// failed`.
@@ -54,13 +54,13 @@ pub(crate) fn test(filter: Option<&str>) -> Result<()> {
     let mut tally = Tally::default();
     for binary in &binaries {
         let mut command = Command::new(&binary.program);
-        command.current_dir(&binary.folder).args(filter).arg(format!("--test-threads={}", WAITING * cores));
+        command.current_dir(&binary.dir).args(filter).arg(format!("--test-threads={}", THREADS_PER_CORE * cores));
         command.args(root.then_some("--include-ignored")).stdin(Stdio::null());
-        play(&binary.name, &mut command, &environment, &mut tally)?;
+        run_suite(&binary.name, &mut command, &environment, &mut tally)?;
     }
     let mut documentation = cargo(&[&["test", "--doc", "--no-fail-fast"][..], &binaries::SELECTED].concat())?;
     documentation.args(filter);
-    play("documentation", &mut documentation, &environment, &mut tally)?;
+    run_suite("documentation", &mut documentation, &environment, &mut tally)?;
     let (started, output) = (Instant::now(), simulator.wait_with_output().context("cannot wait for the simulator")?);
     println!("\n-- simulator");
     for line in String::from_utf8_lossy(&output.stdout).lines() {
@@ -86,7 +86,12 @@ fn simulator(filter: Option<&str>, cores: usize, root: bool) -> Result<std::proc
 }
 
 /// Runs a test suite, shows its output and counts its tests.
-fn play(name: &str, command: &mut Command, environment: &[(&'static str, OsString)], tally: &mut Tally) -> Result<()> {
+fn run_suite(
+    name: &str,
+    command: &mut Command,
+    environment: &[(&'static str, OsString)],
+    tally: &mut Tally,
+) -> Result<()> {
     println!("\n-- {name}");
     let started = Instant::now();
     command.envs(environment.iter().cloned());
@@ -111,7 +116,7 @@ fn verdict(tally: &Tally, filter: Option<&str>, ci: bool) -> Result<()> {
         println!("{:>7.1} {name}", time.as_secs_f64());
     }
     println!();
-    for name in &tally.broken {
+    for name in &tally.failures {
         println!("failed: {name}");
     }
     for name in &tally.ignored {
@@ -144,21 +149,21 @@ fn prepare() -> Result<(Environment, Vec<Binary>)> {
         println!("-- kubectl {} at {}", version(kubectl)?, kubectl.display());
     }
     let prometheus = programs("prometheus", &["prometheus", "promtool"])
-        .context("Prometheus cannot be had; put Debian's package `prometheus` where `apt-get download` finds it")?;
+        .context("Prometheus is not available; put Debian's package `prometheus` where `apt-get download` finds it")?;
     let clock = programs("libfaketime", &["libfaketime.so.1"]).context(
         "the clocks of servers cannot be set; put Debian's package `libfaketime` where `apt-get download` finds it",
     )?;
     let nftables = with_libraries("nftables").context("networks cannot be cut; install Debian's package `nftables`")?;
-    let postgres = postgres().context("PostgreSQL cannot be had; install Debian's package `postgresql`")?;
+    let postgres = postgres().context("PostgreSQL is not available; install Debian's package `postgresql`")?;
     let chromium = with_libraries("chromium").context("there is no browser; install Debian's package `chromium`")?;
     let axe = npm::files(AXE)
-        .context("what looks for barriers in pages cannot be had; give this machine npm and its registry")?;
+        .context("the accessibility checker axe-core is not available; give this machine npm and its registry")?;
     let python = python::modules().context("the tests in Python need python3 with pip")?;
     println!("-- building steer and the tests");
     // Built together, so that both use the same crates; separate builds would compile each crate
     // twice.
     run(&mut cargo(&[&["build", "--quiet", "--tests", "--bin", "steer"][..], &binaries::SELECTED].concat())?)?;
-    let binaries = binaries::of_tests(&["--tests"])?;
+    let binaries = binaries::build_tests(&["--tests"])?;
     let steer: PathBuf = target_dir()?.join("debug/steer");
     if !steer.is_file() {
         bail!("cargo built no {}", steer.display());
@@ -196,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_left_out_fail_only_in_ci() {
+    fn ignored_tests_fail_only_in_ci() {
         verdict(&tally(3, 0, &["a (needs root)"]), None, false).expect("a person may leave it out");
         verdict(&tally(3, 0, &["a (needs root)"]), None, true).expect_err("CI may not");
     }

@@ -14,7 +14,7 @@ pub(crate) struct Tally {
     /// Number of failed tests.
     pub(crate) failed: u64,
     /// Names of failed tests in the form of libtest, in order.
-    pub(crate) broken: Vec<String>,
+    pub(crate) failures: Vec<String>,
     /// Ignored tests with their reasons, in order.
     pub(crate) ignored: Vec<String>,
     /// Duration of each suite, in order.
@@ -29,9 +29,9 @@ impl Tally {
         if let Some(rest) = line.strip_prefix("test result: ") {
             for part in rest.split([';', '.']) {
                 let mut words = part.split_whitespace();
-                let (Some(number), Some(what)) = (words.next(), words.next()) else { continue };
+                let (Some(number), Some(label)) = (words.next(), words.next()) else { continue };
                 let Ok(number) = number.parse::<u64>() else { continue };
-                match what {
+                match label {
                     "passed" => self.passed += number,
                     "failed" => self.failed += number,
                     _ => {}
@@ -40,7 +40,7 @@ impl Tally {
         } else if let Some(rest) = line.strip_prefix("test ") {
             let Some((name, outcome)) = rest.rsplit_once(" ... ") else { return };
             if outcome == "FAILED" {
-                self.broken.push(name.to_owned());
+                self.failures.push(name.to_owned());
             } else if let Some(reason) = outcome.strip_prefix("ignored") {
                 let reason = reason.trim_start_matches(", ");
                 let reason = if reason.is_empty() { "no reason given" } else { reason };
@@ -54,7 +54,7 @@ impl Tally {
     pub(crate) fn end(&mut self, suite: &str, time: Duration, succeeded: bool) {
         if !succeeded && self.failed == self.failed_before {
             self.failed += 1;
-            self.broken.push(format!("{suite}: it did not build, or died (see above)"));
+            self.failures.push(format!("{suite}: it did not build, or died (see above)"));
         }
         self.failed_before = self.failed;
         self.times.push((suite.to_owned(), time));
@@ -88,7 +88,7 @@ mod tests {
              test result: ok. 41 passed; 0 failed; 0 ignored; 0 measured; 2 filtered out; finished in 1.07s\n",
         );
         assert_eq!((tally.passed, tally.failed), (42, 1));
-        assert_eq!(tally.broken, ["a::c"]);
+        assert_eq!(tally.failures, ["a::c"]);
         assert_eq!(tally.ignored, ["a::d (needs root)"]);
         assert_eq!(tally.summary(), "42 passed, 1 failed");
     }
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_test_prints_is_not_counted() {
+    fn test_output_is_not_counted() {
         assert_eq!(read("test the water\n12 passed\ntest result shown: 3 passed\n"), Tally::default());
     }
 

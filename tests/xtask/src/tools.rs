@@ -11,7 +11,7 @@ use crate::run::{capture, cargo, run, target_dir};
 /// Versions of cargo-deny that support `deny.toml`.
 const CARGO_DENY: [&str; 2] = ["0.19.", "0.20."];
 /// Version to build if no download is available.
-const BUILT: &str = "0.20.2";
+const CARGO_DENY_FALLBACK: &str = "0.20.2";
 /// The version of cargo-semver-checks. Each reads the documentation of some toolchains only.
 const SEMVER_CHECKS: &str = "0.51.0";
 
@@ -31,23 +31,23 @@ pub(crate) fn tools_dir() -> Result<PathBuf> {
 /// # Errors
 /// When a required build fails.
 pub(crate) fn cargo_deny() -> Result<PathBuf> {
-    let reads = |program: &PathBuf| {
+    let is_supported = |program: &PathBuf| {
         let version = capture(Command::new(program).arg("--version")).unwrap_or_default();
         version
             .split_whitespace()
             .nth(1)
             .is_some_and(|version| CARGO_DENY.iter().any(|known| version.starts_with(known)))
     };
-    let own = tools_dir()?.join("bin/cargo-deny");
-    if let Some(found) = [PathBuf::from("cargo-deny"), own.clone()].into_iter().find(reads) {
+    let cached = tools_dir()?.join("bin/cargo-deny");
+    if let Some(found) = [PathBuf::from("cargo-deny"), cached.clone()].into_iter().find(is_supported) {
         return Ok(found);
     }
     match conda::programs("cargo-deny", &["cargo-deny"]).map(|bin| bin.join("cargo-deny")) {
-        Ok(fetched) if reads(&fetched) => return Ok(fetched),
+        Ok(fetched) if is_supported(&fetched) => return Ok(fetched),
         Ok(other) => println!("   {} is of another version", other.display()),
-        Err(error) => println!("   conda-forge's cargo-deny cannot be had: {error:#}"),
+        Err(error) => println!("   conda-forge's cargo-deny is not available: {error:#}"),
     }
-    built("cargo-deny", BUILT)
+    build_tool("cargo-deny", CARGO_DENY_FALLBACK)
 }
 
 /// Returns a cargo-semver-checks that reads the documentation of this toolchain: the one on `PATH`,
@@ -56,19 +56,19 @@ pub(crate) fn cargo_deny() -> Result<PathBuf> {
 /// # Errors
 /// When a required build fails.
 pub(crate) fn cargo_semver_checks() -> Result<PathBuf> {
-    let runs = |program: &PathBuf| {
+    let is_supported = |program: &PathBuf| {
         let version = capture(Command::new(program).args(["semver-checks", "--version"])).unwrap_or_default();
         version.trim_end().ends_with(SEMVER_CHECKS)
     };
-    let own = tools_dir()?.join("bin/cargo-semver-checks");
-    match [PathBuf::from("cargo-semver-checks"), own].into_iter().find(runs) {
+    let cached = tools_dir()?.join("bin/cargo-semver-checks");
+    match [PathBuf::from("cargo-semver-checks"), cached].into_iter().find(is_supported) {
         Some(found) => Ok(found),
-        None => built("cargo-semver-checks", SEMVER_CHECKS),
+        None => build_tool("cargo-semver-checks", SEMVER_CHECKS),
     }
 }
 
 /// Builds a tool of crates.io in `target/tools` and returns its path.
-fn built(name: &str, version: &str) -> Result<PathBuf> {
+fn build_tool(name: &str, version: &str) -> Result<PathBuf> {
     let tools = tools_dir()?;
     println!("   building {name} {version} once into {}", tools.join("bin").display());
     // It runs for seconds, while an optimized build takes minutes.

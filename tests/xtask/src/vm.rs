@@ -29,9 +29,9 @@ const PROGRAMS: &[&str] = &[
     "setsid", "sleep", "sort", "stat", "tail", "timeout", "touch", "tr", "umount", "unshare", "wc",
 ];
 /// Timeout of a run in seconds: an emulated machine is about ten times slower.
-const PATIENCE: &str = "600";
+const TIMEOUT: &str = "600";
 /// The last output of a successful run.
-const GOOD: &str = "the tests ended with 0";
+const SUCCESS_LINE: &str = "the tests ended with 0";
 
 /// Builds the machine and runs it.
 ///
@@ -40,7 +40,7 @@ const GOOD: &str = "the tests ended with 0";
 pub(crate) fn vm() -> Result<()> {
     let qemu = qemu()?;
     let kernel = kernel()?;
-    let busybox = unpacked("busybox-static")?.join("bin/busybox");
+    let busybox = unpack("busybox-static")?.join("bin/busybox");
     let binaries = binaries()?;
     let dir = tools_dir()?.join("vm");
     let root = dir.join("root");
@@ -48,7 +48,7 @@ pub(crate) fn vm() -> Result<()> {
         std::fs::remove_dir_all(&root).with_context(|| format!("cannot remove {}", root.display()))?;
     }
     println!("-- building the machine in {}", dir.display());
-    furnish(&root, &busybox, &binaries)?;
+    populate_root(&root, &busybox, &binaries)?;
     let image = dir.join("machine.cpio");
     let pack = format!("{} find . | {} cpio -o -H newc > {}", busybox.display(), busybox.display(), image.display());
     run(Command::new("sh").args(["-c", &pack]).current_dir(&root).stderr(Stdio::null()))?;
@@ -64,15 +64,15 @@ pub(crate) fn qemu() -> Result<PathBuf> {
     }
     if is_root()? {
         println!("-- installing Debian's qemu-system-x86");
-        let words = ["install", "--yes", "--quiet", "--no-install-recommends", "qemu-system-x86"];
+        let args = ["install", "--yes", "--quiet", "--no-install-recommends", "qemu-system-x86"];
         run(Command::new("apt-get").arg("update").arg("--quiet").stdout(Stdio::null()))?;
-        run(Command::new("apt-get").args(words).env("DEBIAN_FRONTEND", "noninteractive").stdout(Stdio::null()))?;
+        run(Command::new("apt-get").args(args).env("DEBIAN_FRONTEND", "noninteractive").stdout(Stdio::null()))?;
     }
     find().context("there is no qemu-system-x86_64: install the package qemu-system-x86")
 }
 
 /// Returns the directory of an unpacked package, downloading it if needed.
-pub(crate) fn unpacked(package: &str) -> Result<PathBuf> {
+pub(crate) fn unpack(package: &str) -> Result<PathBuf> {
     let dir = tools_dir()?.join(package);
     if dir.join("whole").is_file() {
         return Ok(dir);
@@ -96,7 +96,7 @@ pub(crate) fn kernel() -> Result<PathBuf> {
     let depends = capture(Command::new("apt-cache").args(options).args(["depends", KERNEL]))?;
     let package = depends.lines().find_map(|line| line.trim().strip_prefix("Depends: "));
     let package = package.with_context(|| format!("Debian has no {KERNEL}: run `apt-get update`"))?;
-    let boot = unpacked(package)?.join("boot");
+    let boot = unpack(package)?.join("boot");
     let files = std::fs::read_dir(&boot).with_context(|| format!("{} holds no kernel", boot.display()))?;
     let kernel = files.flatten().find(|entry| entry.file_name().to_string_lossy().starts_with("vmlinuz"));
     Ok(kernel.with_context(|| format!("{} holds no kernel", boot.display()))?.path())
@@ -106,14 +106,14 @@ pub(crate) fn kernel() -> Result<PathBuf> {
 fn binaries() -> Result<Vec<PathBuf>> {
     println!("-- building the tests of the process runtime");
     let mut found: Vec<PathBuf> =
-        binaries::built(&["--test", "process"])?.into_iter().map(|binary| binary.program).collect();
+        binaries::build(&["--test", "process"])?.into_iter().map(|binary| binary.program).collect();
     found.sort_by_key(|path| path.parent().is_some_and(|dir| dir.ends_with("deps")));
     if found.len() < 2 { bail!("cargo built no tests of the process runtime") } else { Ok(found) }
 }
 
 /// Creates the files of the machine. Each binary keeps its path, since the tests find their helpers
 /// by it.
-fn furnish(root: &Path, busybox: &Path, binaries: &[PathBuf]) -> Result<()> {
+fn populate_root(root: &Path, busybox: &Path, binaries: &[PathBuf]) -> Result<()> {
     for dir in ["proc", "sys", "dev", "tmp", "bin", "usr/bin", "etc", "root", "mnt", "var"] {
         std::fs::create_dir_all(root.join(dir)).with_context(|| format!("cannot make {dir}"))?;
     }
@@ -121,14 +121,14 @@ fn furnish(root: &Path, busybox: &Path, binaries: &[PathBuf]) -> Result<()> {
     let mut libraries = BTreeSet::new();
     for binary in binaries {
         libraries.extend(libraries_of(binary)?);
-        copy(binary, &within(root, binary))?;
+        copy(binary, &under_root(root, binary))?;
     }
     for name in PROGRAMS {
         let path = on_path(name, std::env::var_os("PATH").as_deref());
         let path = path.with_context(|| format!("this machine has no {name} to copy"))?;
         let path = path.canonicalize().with_context(|| format!("cannot find {name}"))?;
         libraries.extend(libraries_of(&path)?);
-        copy(&path, &within(root, &path))?;
+        copy(&path, &under_root(root, &path))?;
         for dir in ["bin", "usr/bin"] {
             let link = root.join(dir).join(name);
             if !link.exists() && link.symlink_metadata().is_err() {
@@ -137,10 +137,10 @@ fn furnish(root: &Path, busybox: &Path, binaries: &[PathBuf]) -> Result<()> {
         }
     }
     for library in libraries {
-        copy(&library, &within(root, &library))?;
+        copy(&library, &under_root(root, &library))?;
     }
     for file in ["/etc/passwd", "/etc/group"] {
-        copy(Path::new(file), &within(root, Path::new(file)))?;
+        copy(Path::new(file), &under_root(root, Path::new(file)))?;
     }
     let init = root.join("init");
     std::fs::write(&init, script(binaries)).context("cannot write the machine's first program")?;
@@ -173,7 +173,7 @@ $B poweroff -f
     )
 }
 
-fn within(root: &Path, path: &Path) -> PathBuf {
+fn under_root(root: &Path, path: &Path) -> PathBuf {
     root.join(path.strip_prefix("/").unwrap_or(path))
 }
 
@@ -186,31 +186,31 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
 
 /// Returns the shared libraries of a program, including the loader.
 fn libraries_of(program: &Path) -> Result<BTreeSet<PathBuf>> {
-    let told = capture(Command::new("ldd").arg(program))?;
-    Ok(told.split_whitespace().filter(|word| word.starts_with('/')).map(PathBuf::from).collect())
+    let output = capture(Command::new("ldd").arg(program))?;
+    Ok(output.split_whitespace().filter(|word| word.starts_with('/')).map(PathBuf::from).collect())
 }
 
 fn start(qemu: &Path, kernel: &Path, image: &Path) -> Result<()> {
     let mut command = Command::new("timeout");
-    command.args(["--kill-after=10", PATIENCE]).arg(qemu);
+    command.args(["--kill-after=10", TIMEOUT]).arg(qemu);
     // Software emulation, so that it also works inside a virtual machine.
     command.args(["-accel", "tcg,thread=multi", "-cpu", "max", "-smp", "2", "-m", "2048"]);
     command.args(["-nographic", "-no-reboot", "-kernel"]).arg(kernel).arg("-initrd").arg(image);
     command.args(["-append", "console=ttyS0 quiet panic=-1 cgroup_no_v1=all"]);
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot start timeout")?;
     let stdout = child.stdout.take().context("the machine has no console")?;
-    let (mut good, mut limits) = (false, false);
+    let (mut passed, mut limits) = (false, false);
     for line in BufReader::new(stdout).split(b'\n') {
         let line = line.context("cannot read the machine's console")?;
         let line = String::from_utf8_lossy(&line);
         println!("   {}", line.trim_end());
-        good |= line.contains(GOOD);
+        passed |= line.contains(SUCCESS_LINE);
         limits |=
             line.contains("controllers of version 2:") && ["cpu", "memory", "pids"].iter().all(|c| line.contains(c));
     }
     let status = child.wait().context("cannot wait for the machine")?;
-    match (limits, good) {
-        (false, _) => bail!("the machine ({status}) has not the control groups that it is there for"),
+    match (limits, passed) {
+        (false, _) => bail!("the machine ({status}) lacks the required cgroup v2 controllers"),
         (true, false) => bail!("the tests failed in the machine ({status})"),
         (true, true) => Ok(()),
     }
@@ -224,11 +224,11 @@ mod tests {
     fn the_machine_runs_the_last_binary_and_says_how_it_ended() {
         let script = script(&["/t/helper".into(), "/t/deps/process-1".into()]);
         assert!(script.contains("\n/t/deps/process-1 --include-ignored --test-threads=2 limits life"), "{script}");
-        assert!(GOOD.starts_with("the tests ended with ") && script.contains("the tests ended with $?"));
+        assert!(SUCCESS_LINE.starts_with("the tests ended with ") && script.contains("the tests ended with $?"));
     }
 
     #[test]
-    fn a_program_brings_its_libraries() {
+    fn the_libraries_of_a_program_are_listed() {
         let sh = on_path("sh", std::env::var_os("PATH").as_deref()).expect("every machine has sh");
         assert!(libraries_of(&sh).expect("ldd answers").iter().all(|library| library.is_file()));
     }

@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const METRICS_PUSH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Serves the log requests of the server. Reconnects after every error.
-pub(super) async fn offer_logs(client: Arc<RemoteClient>, node: String, logs: Arc<LogRegistry>) {
+pub(super) async fn serve_logs(client: Arc<RemoteClient>, node: String, logs: Arc<LogRegistry>) {
     loop {
         let source: Arc<dyn LogSource> = logs.clone();
         let error = client.serve_logs(&node, source).await;
@@ -44,13 +44,13 @@ pub(super) fn mailboxes(
 ) -> (Mailboxes, JoinHandle<()>) {
     let board = Switchboard::new(clock, entropy, Arc::new(TokioSpawner::new(Handle::current())));
     let (open, uplink) = (Arc::new(watch::Sender::default()), Uplink::default());
-    let workers = offer_workers(client.clone(), node.to_owned(), (open.subscribe(), board.clone(), uplink.clone()));
-    (Mailboxes { board, beyond: Some(Arc::new(uplink)), open: Some(open) }, spawn(workers))
+    let workers = serve_workers(client.clone(), node.to_owned(), (open.subscribe(), board.clone(), uplink.clone()));
+    (Mailboxes { board, remote: Some(Arc::new(uplink)), open: Some(open) }, spawn(workers))
 }
 
 /// Exchanges messages between the workers of this node and the server. Reconnects after every
 /// error.
-async fn offer_workers(
+async fn serve_workers(
     client: Arc<RemoteClient>,
     node: String,
     (open, board, uplink): (watch::Receiver<PodNames>, Switchboard, Uplink),
@@ -74,12 +74,12 @@ pub(super) async fn push_metrics(client: Arc<RemoteClient>, node: String, meters
 }
 
 /// Fetches the list of servers, and stores it for the next start.
-pub(super) async fn follow_servers(client: Arc<RemoteClient>, file: PathBuf) {
-    let mut kept = Vec::new();
+pub(super) async fn poll_servers(client: Arc<RemoteClient>, file: PathBuf) {
+    let mut stored = Vec::new();
     loop {
         match client.learn_servers().await {
-            Ok(servers) if servers != kept => match write_private(&file, &servers.join("\n")) {
-                Ok(()) => kept = servers,
+            Ok(servers) if servers != stored => match write_private(&file, &servers.join("\n")) {
+                Ok(()) => stored = servers,
                 Err(error) => tracing::warn!(%error, "cannot store the addresses of the servers"),
             },
             Ok(_) => {}

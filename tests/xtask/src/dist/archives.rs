@@ -5,9 +5,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::contents::{Contents, part, write};
-use super::elf::Needs;
-use super::fresh;
+use super::contents::{Contents, asset, write};
+use super::elf::Requirements;
+use super::recreate_dir;
 use crate::run::{capture, root, run};
 
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
@@ -29,19 +29,19 @@ fn epoch() -> Result<String> {
 ///
 /// # Errors
 /// When there is no `dpkg-deb`, or a file cannot be written.
-pub(super) fn deb(contents: &Contents, needs: &Needs, version: &str, folder: &Path) -> Result<PathBuf> {
+pub(super) fn deb(contents: &Contents, needs: &Requirements, version: &str, dir: &Path) -> Result<PathBuf> {
     let arch = contents.arch.debian();
-    let tree = folder.join(format!("deb-{arch}"));
-    fresh(&tree)?;
+    let tree = dir.join(format!("deb-{arch}"));
+    recreate_dir(&tree)?;
     contents.install(&tree, "/usr")?;
     // Where Debian's zsh looks.
     let (zsh, debian) = (tree.join("usr/share/zsh/site-functions"), tree.join("usr/share/zsh/vendor-completions"));
     std::fs::rename(zsh, debian).context("cannot move the completions for zsh")?;
-    write(&tree.join("etc/steersman/steersman.toml"), part("steersman.toml")?)?;
+    write(&tree.join("etc/steersman/steersman.toml"), asset("steersman.toml")?)?;
     write(&tree.join("DEBIAN/conffiles"), "/etc/steersman/steersman.toml\n")?;
     for script in SCRIPTS {
         let path = tree.join("DEBIAN").join(script);
-        write(&path, part(script)?)?;
+        write(&path, asset(script)?)?;
         run(Command::new("chmod").arg("755").arg(&path))?;
     }
     let size = capture(Command::new("du").args(["-sk", "--exclude=DEBIAN"]).arg(&tree))?;
@@ -54,7 +54,7 @@ pub(super) fn deb(contents: &Contents, needs: &Needs, version: &str, folder: &Pa
         needs.packages()
     );
     write(&tree.join("DEBIAN/control"), control)?;
-    let package = folder.join(format!("steersman_{version}_{arch}.deb"));
+    let package = dir.join(format!("steersman_{version}_{arch}.deb"));
     // Not zstd, which older versions of dpkg do not read.
     let mut build = Command::new("dpkg-deb");
     build.args(["--build", "--root-owner-group", "-Zxz"]).arg(&tree).arg(&package);
@@ -67,16 +67,16 @@ pub(super) fn deb(contents: &Contents, needs: &Needs, version: &str, folder: &Pa
 ///
 /// # Errors
 /// When there is no GNU tar, or a file cannot be written.
-pub(super) fn tar(contents: &Contents, version: &str, folder: &Path) -> Result<PathBuf> {
+pub(super) fn tar(contents: &Contents, version: &str, dir: &Path) -> Result<PathBuf> {
     let name = format!("steersman-{version}-{}-linux", contents.arch.name());
-    let tree = folder.join(&name);
-    fresh(&tree)?;
+    let tree = dir.join(&name);
+    recreate_dir(&tree)?;
     contents.install(&tree, "/usr/local")?;
-    let archive = folder.join(format!("{name}.tar.gz"));
+    let archive = dir.join(format!("{name}.tar.gz"));
     let pack = "tar --create --sort=name --owner=0 --group=0 --numeric-owner --mtime=\"@$1\" \
                 --transform=\"s,^usr/local,$2,\" --directory=\"$2\" usr/local | gzip -9n > \"$3\"";
     let mut pack_it = Command::new("sh");
-    pack_it.args(["-ec", pack, "sh", &epoch()?, &name]).arg(&archive).current_dir(folder);
+    pack_it.args(["-ec", pack, "sh", &epoch()?, &name]).arg(&archive).current_dir(dir);
     run(&mut pack_it)?;
     std::fs::remove_dir_all(&tree).context("cannot remove the files of the archive")?;
     Ok(archive)

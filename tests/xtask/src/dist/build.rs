@@ -20,12 +20,12 @@ const ZIG: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.17.1"];
 /// When zig or the target's standard library is not available, or the build fails.
 pub(super) fn binary(plan: &Plan) -> Result<PathBuf> {
     // The folder of cargo's default profile has another name.
-    let folder = if plan.profile == "dev" { "debug" } else { &plan.profile };
+    let dir = if plan.profile == "dev" { "debug" } else { &plan.profile };
     let target = plan.arch.target();
     println!("-- building steer for {target} with the profile {}", plan.profile);
     let built = if plan.local {
         run(cargo(&["build", "--quiet", "--profile", &plan.profile])?.args(STEER))?;
-        target_dir()?.join(folder).join("steer")
+        target_dir()?.join(dir).join("steer")
     } else {
         add_target(&target)?;
         let tools = python::packages("zig", &ZIG)?;
@@ -42,7 +42,7 @@ pub(super) fn binary(plan: &Plan) -> Result<PathBuf> {
         build.env("CARGO_PROFILE_DEV_STRIP", "symbols");
         let versioned = format!("{target}.{}.{}", GLIBC.0, GLIBC.1);
         run(build.args(["zigbuild", "--quiet", "--target", &versioned, "--profile", &plan.profile]).args(STEER))?;
-        target_dir()?.join(&target).join(folder).join("steer")
+        target_dir()?.join(&target).join(dir).join("steer")
     };
     if !built.is_file() {
         bail!("cargo built no {}", built.display());

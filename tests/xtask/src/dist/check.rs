@@ -5,20 +5,20 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::contents::Contents;
-use super::elf::Needs;
+use super::elf::Requirements;
 use super::{VERSION, archives, machine};
 
-/// Runs the checks. The package for another kind of machine has only been started, by emulation.
+/// Runs the checks. The package for another architecture has only been started, by emulation.
 ///
 /// # Errors
-/// When a step fails, with what the machine printed.
-pub(super) fn check(contents: &Contents, needs: &Needs, package: &Path, folder: &Path) -> Result<()> {
+/// When a step fails, with the output of the machine.
+pub(super) fn check(contents: &Contents, needs: &Requirements, package: &Path, dir: &Path) -> Result<()> {
     if !contents.arch.is_native() {
-        println!("   the binary starts; installations are checked on a machine of its own kind");
+        println!("   the binary starts; installations are checked on its native architecture");
         return Ok(());
     }
     // The same files as a newer version.
-    let next = archives::deb(contents, needs, &format!("{VERSION}+next"), folder)?;
+    let next = archives::deb(contents, needs, &format!("{VERSION}+next"), dir)?;
     let checked = machine::run(&[(package, "first.deb"), (&next, "second.deb")]);
     std::fs::remove_file(&next).with_context(|| format!("cannot remove {}", next.display()))?;
     checked

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::{Arch, Program, fresh, licences};
+use super::{Arch, Program, licences, recreate_dir};
 use crate::run::{capture, root, run};
 
 /// Shells with completions: each name, its folder below the prefix, and the file.
@@ -17,10 +17,10 @@ const SHELLS: [(&str, &str, &str); 3] = [
 /// Units of the service manager. Their text names the prefix.
 const UNITS: [&str; 2] = ["steersman.service", "steersman-agent.service"];
 
-/// What goes below `/usr` or `/usr/local`, in a folder of its own.
+/// The files for `/usr` or `/usr/local`, in a staging directory.
 #[derive(Debug)]
 pub(super) struct Contents {
-    pub(super) folder: PathBuf,
+    pub(super) dir: PathBuf,
     pub(super) arch: Arch,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Contents {
 ///
 /// # Errors
 /// When it cannot be read.
-pub(super) fn part(name: &str) -> Result<String> {
+pub(super) fn asset(name: &str) -> Result<String> {
     let path = root()?.join("tests/xtask/package").join(name);
     std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
 }
@@ -38,28 +38,28 @@ pub(super) fn part(name: &str) -> Result<String> {
 /// # Errors
 /// When it cannot be written.
 pub(super) fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<()> {
-    let folder = path.parent().context("a file lies in a folder")?;
-    std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    let dir = path.parent().context("the file has no parent directory")?;
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
 impl Contents {
     /// Collects them below `packages`.
     pub(super) fn collect(program: &Program, packages: &Path) -> Result<Self> {
-        let folder = packages.join(format!("contents-{}", program.arch.name()));
-        fresh(&folder)?;
-        let steer = folder.join("bin/steer");
+        let dir = packages.join(format!("contents-{}", program.arch.name()));
+        recreate_dir(&dir)?;
+        let steer = dir.join("bin/steer");
         write(&steer, "")?;
         run(Command::new("install").arg("-m755").arg(&program.path).arg(&steer))?;
-        for (shell, below, file) in SHELLS {
-            write(&folder.join(below).join(file), capture(program.command()?.args(["completion", shell]))?)?;
+        for (shell, subdir, file) in SHELLS {
+            write(&dir.join(subdir).join(file), capture(program.command()?.args(["completion", shell]))?)?;
         }
-        let pages = folder.join("share/man/man1");
+        let pages = dir.join("share/man/man1");
         capture(program.command()?.arg("man").arg(&pages))?;
         for page in std::fs::read_dir(&pages).with_context(|| format!("cannot read {}", pages.display()))? {
             run(Command::new("gzip").arg("-9n").arg(page?.path()))?;
         }
-        let documents = folder.join("share/doc/steersman");
+        let documents = dir.join("share/doc/steersman");
         let licence = |name: &str| {
             let path = root()?.join(name);
             std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
@@ -73,16 +73,16 @@ impl Contents {
         let crates = documents.join("licences-of-crates");
         write(&crates, licences::text(program.arch)?)?;
         run(Command::new("gzip").arg("-9n").arg(&crates))?;
-        Ok(Contents { folder, arch: program.arch })
+        Ok(Contents { dir, arch: program.arch })
     }
 
     /// Copies them below a prefix such as `/usr`, within `root`, with the units that start them there.
     pub(super) fn install(&self, root: &Path, prefix: &str) -> Result<()> {
-        let below = root.join(prefix.trim_start_matches('/'));
-        std::fs::create_dir_all(&below).with_context(|| format!("cannot create {}", below.display()))?;
-        run(Command::new("cp").arg("-a").arg(self.folder.join(".")).arg(&below))?;
+        let subdir = root.join(prefix.trim_start_matches('/'));
+        std::fs::create_dir_all(&subdir).with_context(|| format!("cannot create {}", subdir.display()))?;
+        run(Command::new("cp").arg("-a").arg(self.dir.join(".")).arg(&subdir))?;
         for unit in UNITS {
-            write(&below.join("lib/systemd/system").join(unit), part(unit)?.replace("@PREFIX@", prefix))?;
+            write(&subdir.join("lib/systemd/system").join(unit), asset(unit)?.replace("@PREFIX@", prefix))?;
         }
         Ok(())
     }

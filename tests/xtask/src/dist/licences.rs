@@ -1,4 +1,4 @@
-//! The licences of all crates within `steer`, which whoever gets the binary must get too.
+//! The licences of all crates within `steer`, which must be distributed with the binary.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -9,8 +9,8 @@ use anyhow::{Context, Result};
 use super::Arch;
 use crate::run::{capture, cargo};
 
-/// Beginnings of the names of files with licences and notices.
-const NAMES: [&str; 5] = ["license", "licence", "copying", "copyright", "notice"];
+/// Name prefixes of files with licences and notices.
+const FILE_PREFIXES: [&str; 5] = ["license", "licence", "copying", "copyright", "notice"];
 
 /// Returns each text once, below the crates that have it.
 ///
@@ -53,12 +53,12 @@ pub(super) fn text(arch: Arch) -> Result<String> {
 }
 
 /// Returns the texts of the licences in a folder.
-fn files(folder: &Path) -> Result<Vec<String>> {
+fn files(dir: &Path) -> Result<Vec<String>> {
     let mut texts = Vec::new();
-    for entry in std::fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
+    for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        if path.is_file() && NAMES.iter().any(|start| name.starts_with(start)) {
+        if path.is_file() && FILE_PREFIXES.iter().any(|start| name.starts_with(start)) {
             let text = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
             texts.push(String::from_utf8_lossy(&text).replace('\r', ""));
         }

@@ -8,14 +8,14 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-use super::contents::{part, write};
-use super::fresh;
+use super::contents::{asset, write};
+use super::recreate_dir;
 use crate::packages::apt_options;
 use crate::run::{capture, run as run_command};
 use crate::tools::tools_dir;
-use crate::vm::{kernel, qemu, unpacked};
+use crate::vm::{kernel, qemu, unpack};
 
-/// What the machine consists of, with all that these need.
+/// Packages of the machine. Their dependencies are added.
 const PACKAGES: [&str; 19] = [
     "base-files",
     "base-passwd",
@@ -40,7 +40,7 @@ const PACKAGES: [&str; 19] = [
 /// Longest run in seconds: an emulated machine is about ten times slower than this one.
 const TIMEOUT: &str = "900";
 /// Last line of the check.
-const GOOD: &str = "the installation is good";
+const SUCCESS_LINE: &str = "the installation is good";
 const POD: &str = "\
 apiVersion: v1
 kind: Pod
@@ -72,17 +72,17 @@ ExecStopPost=/bin/systemctl poweroff --force --force
 /// When the machine cannot be built, or the check fails.
 pub(super) fn run(files: &[(&Path, &str)]) -> Result<()> {
     let (qemu, kernel) = (qemu()?, kernel()?);
-    let busybox = unpacked("busybox-static")?.join("bin/busybox");
+    let busybox = unpack("busybox-static")?.join("bin/busybox");
     let dir = tools_dir()?.join("debian");
-    let archive = system(&dir)?;
+    let archive = base_system(&dir)?;
     let root = dir.join("root");
-    fresh(&root)?;
+    recreate_dir(&root)?;
     run_command(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&root))?;
     for (file, name) in files {
         std::fs::copy(file, root.join(name)).with_context(|| format!("cannot copy {}", file.display()))?;
     }
     write(&root.join("pod.yaml"), POD)?;
-    write(&root.join("check.sh"), part("check.sh")?)?;
+    write(&root.join("check.sh"), asset("check.sh")?)?;
     run_command(Command::new("chmod").arg("755").arg(root.join("check.sh")))?;
     write(&root.join("etc/systemd/system/check.service"), SERVICE)?;
     write(&root.join("etc/systemd/system/multi-user.target.wants/.keep"), "")?;
@@ -104,15 +104,15 @@ pub(super) fn run(files: &[(&Path, &str)]) -> Result<()> {
 }
 
 /// Returns an archive with a small Debian, made once.
-fn system(dir: &Path) -> Result<PathBuf> {
+fn base_system(dir: &Path) -> Result<PathBuf> {
     let archive = dir.join("system.tar");
     if archive.is_file() {
         return Ok(archive);
     }
     println!("-- fetching the packages of a small Debian once into {}", dir.display());
     let (cache, root) = (dir.join("cache"), dir.join("root"));
-    fresh(&cache.join("partial"))?;
-    fresh(&root)?;
+    recreate_dir(&cache.join("partial"))?;
+    recreate_dir(&root)?;
     write(&dir.join("status"), "")?;
     let mut fetch = Command::new("apt-get");
     fetch.args(apt_options("systemd")?).arg("-o").arg(format!("Dir::Cache::archives={}", cache.display()));
@@ -120,9 +120,9 @@ fn system(dir: &Path) -> Result<PathBuf> {
     fetch.arg("-o").arg(format!("Dir::State::status={}", dir.join("status").display()));
     fetch.args(["--quiet", "--yes", "--no-install-recommends", "--download-only", "install"]).args(PACKAGES);
     run_command(fetch.stdin(Stdio::null()).stdout(Stdio::null()))?;
-    for below in ["bin", "sbin", "lib", "lib64"] {
-        std::fs::create_dir_all(root.join("usr").join(below)).with_context(|| format!("cannot create {below}"))?;
-        symlink(format!("usr/{below}"), root.join(below)).with_context(|| format!("cannot link {below}"))?;
+    for subdir in ["bin", "sbin", "lib", "lib64"] {
+        std::fs::create_dir_all(root.join("usr").join(subdir)).with_context(|| format!("cannot create {subdir}"))?;
+        symlink(format!("usr/{subdir}"), root.join(subdir)).with_context(|| format!("cannot link {subdir}"))?;
     }
     let mut status = String::new();
     for entry in std::fs::read_dir(&cache).with_context(|| format!("cannot read {}", cache.display()))? {
@@ -152,7 +152,7 @@ fn system(dir: &Path) -> Result<PathBuf> {
     write(&root.join("etc/machine-id"), "")?;
     write(&root.join("etc/hostname"), "machine\n")?;
     write(&root.join("etc/hosts"), "127.0.0.1 localhost machine\n")?;
-    // Nobody reads them there, and they are a third of the whole.
+    // These are unused, and a third of the size.
     for heavy in ["usr/share/doc", "usr/share/man", "usr/share/locale", "usr/share/info", "usr/share/perl"] {
         run_command(Command::new("rm").arg("-rf").arg(root.join(heavy)))?;
     }
@@ -173,13 +173,13 @@ fn boot(qemu: &Path, kernel: &Path, image: &Path) -> Result<()> {
     command.args(["-append", "console=ttyS0 quiet panic=-1 systemd.show_status=0 systemd.unified_cgroup_hierarchy=1"]);
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot start timeout")?;
     let stdout = child.stdout.take().context("the machine has no console")?;
-    let mut good = false;
+    let mut passed = false;
     for line in BufReader::new(stdout).split(b'\n') {
         let line = line.context("cannot read the machine's console")?;
         let line = String::from_utf8_lossy(&line);
         println!("   {}", line.trim_end());
-        good |= line.trim_end().ends_with(GOOD);
+        passed |= line.trim_end().ends_with(SUCCESS_LINE);
     }
     let status = child.wait().context("cannot wait for the machine")?;
-    if good { Ok(()) } else { bail!("the installation failed in the machine ({status}): see above") }
+    if passed { Ok(()) } else { bail!("the installation failed in the machine ({status}): see above") }
 }

@@ -22,9 +22,9 @@ pub(super) struct BindingField {
 }
 
 /// Returns all types below `folder` by lower-case name.
-pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Binding>> {
+pub(super) fn read(dir: &Path) -> Result<BTreeMap<String, Binding>> {
     let mut all = BTreeMap::new();
-    visit(folder, &mut |text| {
+    visit(dir, &mut |text| {
         if let Some(binding) = parse(text) {
             all.insert(binding.name.to_lowercase(), binding);
         }
@@ -33,8 +33,8 @@ pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Binding>> {
 }
 
 /// Calls `each` with the text of every Rust file below `folder`.
-pub(super) fn visit(folder: &Path, each: &mut dyn FnMut(&str)) -> Result<()> {
-    for entry in std::fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))? {
+pub(super) fn visit(dir: &Path, each: &mut dyn FnMut(&str)) -> Result<()> {
+    for entry in std::fs::read_dir(dir).with_context(|| format!("cannot list {}", dir.display()))? {
         let path = entry?.path();
         if path.is_dir() {
             visit(&path, each)?;

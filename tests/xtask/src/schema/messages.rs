@@ -57,12 +57,12 @@ impl MessageField {
 }
 
 /// Returns all messages below `folder` by lower-case name.
-pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Message>> {
+pub(super) fn read(dir: &Path) -> Result<BTreeMap<String, Message>> {
     let mut all = BTreeMap::new();
-    for (path, module) in modules(folder) {
+    for (path, module) in modules(dir) {
         if path.is_dir() {
-            let own = path.join("mod.rs");
-            if let Ok(text) = std::fs::read_to_string(&own) {
+            let file = path.join("mod.rs");
+            if let Ok(text) = std::fs::read_to_string(&file) {
                 for message in parse(&text, &module) {
                     all.insert(message.name.to_lowercase(), message);
                 }
@@ -73,17 +73,17 @@ pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Message>> {
     // empty table.
     if all.is_empty() {
         let mut files = 0;
-        visit(folder, &mut |_| files += 1)?;
-        anyhow::bail!("no message found in {files} files under {}", folder.display());
+        visit(dir, &mut |_| files += 1)?;
+        anyhow::bail!("no message found in {files} files under {}", dir.display());
     }
     Ok(all)
 }
 
 /// Returns the directories with messages that Kubernetes objects refer to, with their short module
 /// names.
-fn modules(folder: &Path) -> Vec<(std::path::PathBuf, String)> {
+fn modules(dir: &Path) -> Vec<(std::path::PathBuf, String)> {
     let mut all = Vec::new();
-    let machinery = folder.join("apimachinery").join("pkg");
+    let machinery = dir.join("apimachinery").join("pkg");
     all.push((machinery.join("apis/meta/v1"), "meta.v1".to_owned()));
     all.push((machinery.join("runtime"), "runtime".to_owned()));
     all.push((machinery.join("util/intstr"), "intstr".to_owned()));
@@ -91,9 +91,9 @@ fn modules(folder: &Path) -> Vec<(std::path::PathBuf, String)> {
     let groups =
         ["core", "apps", "discovery", "coordination", "events", "node", "policy", "scheduling", "autoscaling", "batch"];
     for group in groups.into_iter().chain(["authentication", "authorization", "storage"]) {
-        all.push((folder.join("api").join(group).join("v1"), format!("{group}.v1")));
+        all.push((dir.join("api").join(group).join("v1"), format!("{group}.v1")));
     }
-    all.push((folder.join("api/autoscaling/v2"), "autoscaling.v2".to_owned()));
+    all.push((dir.join("api/autoscaling/v2"), "autoscaling.v2".to_owned()));
     all
 }
 
@@ -112,7 +112,7 @@ fn parse(text: &str, module: &str) -> Vec<Message> {
             let (docs, _) = split_markers(&std::mem::take(&mut docs));
             all.push(Message { name, docs, fields: Vec::new() });
         } else if let Some(rest) = trimmed.strip_prefix("#[prost(") {
-            field = Some(declared(rest));
+            field = Some(parse_attribute(rest));
         } else if field.is_some() && !trimmed.is_empty() {
             rust.push_str(trimmed);
             // A type may span lines; the field ends with the comma outside all brackets.
@@ -141,7 +141,7 @@ fn parse(text: &str, module: &str) -> Vec<Message> {
 }
 
 /// Parses `string, optional, tag = "1")]` as a field without a name.
-fn declared(attribute: &str) -> MessageField {
+fn parse_attribute(attribute: &str) -> MessageField {
     let inner = attribute.trim_end_matches(")]");
     let tag = inner.rsplit_once("tag = \"").and_then(|(_, t)| t.trim_end_matches('"').parse().ok()).unwrap_or(0);
     let (shape, base) = if let Some(rest) = inner.strip_prefix("btree_map = \"") {

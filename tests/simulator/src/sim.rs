@@ -1,11 +1,11 @@
 //! State shared by clients and failures: the running servers and how to call them.
 
-use crate::life::Mortal;
 use crate::machines::Machines;
 use crate::oracle::Oracle;
 use crate::plan::Bug;
+use crate::process::TaskGroup;
+use crate::revisions;
 use crate::trace::Trace;
-use crate::witness;
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -19,19 +19,19 @@ use steersman_raft::{Member, MemberId};
 use tokio::sync::oneshot;
 
 /// Client timeout, above that of members, so that later responses are impossible.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A running server.
 #[derive(Clone)]
 pub(crate) struct Server {
     pub(crate) id: MemberId,
     pub(crate) member: Member,
-    pub(crate) life: Mortal,
+    pub(crate) tasks: TaskGroup,
     pub(crate) api: Arc<Api>,
 }
 
 /// Shared state of a simulation.
-pub(crate) struct World {
+pub(crate) struct Sim {
     pub(crate) clock: VirtualClock,
     pub(crate) trace: Trace,
     pub(crate) bug: Option<Bug>,
@@ -45,10 +45,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl World {
+impl Sim {
     pub(crate) fn new(clock: VirtualClock, trace: Trace, bug: Option<Bug>) -> Arc<Self> {
         let (oracle, servers, machines) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Arc::new(World { clock, trace, bug, oracle, servers, machines, over: Mutex::default() })
+        Arc::new(Sim { clock, trace, bug, oracle, servers, machines, over: Mutex::default() })
     }
 
     /// Sets the machines that the oracle checks; `None` checks none.
@@ -61,9 +61,9 @@ impl World {
     }
 
     /// Reports a violation.
-    pub(crate) fn wrong(&self, what: String) {
-        self.trace.note(format_args!("WRONG: {what}"));
-        self.oracle().wrong.push(what);
+    pub(crate) fn violation(&self, message: String) {
+        self.trace.record(format_args!("VIOLATION: {message}"));
+        self.oracle().violations.push(message);
     }
 
     pub(crate) fn servers(&self) -> MutexGuard<'_, BTreeMap<MemberId, Server>> {
@@ -71,41 +71,41 @@ impl World {
     }
 
     /// Returns the running servers.
-    pub(crate) fn living(&self) -> Vec<Server> {
+    pub(crate) fn running(&self) -> Vec<Server> {
         self.servers().values().cloned().collect()
     }
 
     /// Returns a random running server.
-    pub(crate) fn any(&self, dice: &SeededRng) -> Option<Server> {
+    pub(crate) fn random_server(&self, rng: &SeededRng) -> Option<Server> {
         let servers = self.servers();
-        let at = dice.below(servers.len());
+        let at = rng.below(servers.len());
         servers.values().nth(at).cloned()
     }
 
     /// Lets the oracle check all running servers and all new revisions.
-    pub(crate) async fn look(&self) {
-        let living = self.living();
-        self.oracle().look(&living);
-        witness::catch_up(self, &living).await;
+    pub(crate) async fn check(&self) {
+        let running = self.running();
+        self.oracle().check_members(&running);
+        revisions::catch_up(self, &running).await;
         let machines = lock(&self.machines).clone();
         if let Some(machines) = machines {
-            for pod in machines.twice().await {
-                self.wrong(format!("{pod} is unique, and runs on several nodes"));
+            for pod in machines.duplicate_pods().await {
+                self.violation(format!("{pod} is unique, and runs on several nodes"));
             }
         }
     }
 
     /// Calls a server in its own task, so that a crash cancels the call. `None` means that the
     /// server crashed or timed out.
-    pub(crate) async fn ask<T: Send + 'static>(
+    pub(crate) async fn call<T: Send + 'static>(
         &self,
-        life: &Mortal,
-        question: impl Future<Output = T> + Send + 'static,
+        tasks: &TaskGroup,
+        request: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         // The receiver may be gone.
-        life.spawn("question", Box::pin(async move { drop(sender.send(question.await)) })).detach();
-        within(&self.clock, PATIENCE, answer).await?.ok()
+        tasks.spawn("question", Box::pin(async move { drop(sender.send(request.await)) })).detach();
+        timeout(&self.clock, REQUEST_TIMEOUT, receiver).await?.ok()
     }
 
     /// Ends all clients.
@@ -119,27 +119,27 @@ impl World {
 }
 
 /// The result of another task.
-pub(crate) struct Answer<T>(Mutex<(Option<T>, Option<Waker>)>);
+pub(crate) struct ResultSlot<T>(Mutex<(Option<T>, Option<Waker>)>);
 
-impl<T> Answer<T> {
+impl<T> ResultSlot<T> {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Answer(Mutex::new((None, None))))
+        Arc::new(ResultSlot(Mutex::new((None, None))))
     }
 
-    pub(crate) fn give(&self, answer: T) {
+    pub(crate) fn set(&self, value: T) {
         let waker = {
             let mut state = lock(&self.0);
-            state.0 = Some(answer);
+            state.0 = Some(value);
             state.1.take()
         };
         waker.into_iter().for_each(Waker::wake);
     }
 
-    pub(crate) async fn taken(&self) -> T {
+    pub(crate) async fn take(&self) -> T {
         poll_fn(|context| {
             let mut state = lock(&self.0);
             match state.0.take() {
-                Some(answer) => Poll::Ready(answer),
+                Some(value) => Poll::Ready(value),
                 None => {
                     state.1 = Some(context.waker().clone());
                     Poll::Pending
@@ -151,11 +151,11 @@ impl<T> Answer<T> {
 }
 
 /// Returns the output of a future, or `None` after a timeout.
-pub(crate) async fn within<T>(clock: &VirtualClock, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn timeout<T>(clock: &VirtualClock, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     let mut end = clock.sleep(limit);
     poll_fn(|context| match future.as_mut().poll(context) {
-        Poll::Ready(answer) => Poll::Ready(Some(answer)),
+        Poll::Ready(value) => Poll::Ready(Some(value)),
         Poll::Pending => end.as_mut().poll(context).map(|()| None),
     })
     .await

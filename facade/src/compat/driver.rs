@@ -24,7 +24,7 @@ const STOP_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// thread.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Unoptimised builds of deeply nested async code need more than the default stack.
-const STACK: usize = 16 << 20;
+const STACK_SIZE: usize = 16 << 20;
 
 /// A cluster and its executor.
 pub(super) enum ClusterDriver {
@@ -46,63 +46,63 @@ impl ClusterDriver {
 /// A cluster on threads of its own. One runs the cluster and the others its functions, so that a
 /// function which blocks here does not block what it waits for.
 pub(super) struct Live {
-    leader: Handle,
+    runtime: Handle,
     stop: Option<oneshot::Sender<()>>,
     /// Closed when everything has ended.
     ended: Mutex<Receiver<()>>,
 }
 
-type Started = Result<(AsyncOrchestrator, Handle), StartError>;
+type StartResult = Result<(AsyncOrchestrator, Handle), StartError>;
 
 impl Live {
     pub(super) fn start(cluster: ClusterBuilder) -> Result<(AsyncOrchestrator, Self), StartError> {
-        let (tell, told) = channel::<Started>();
+        let (started_tx, started_rx) = channel::<StartResult>();
         let (stop, stopped) = oneshot::channel();
         let (end, ended) = channel();
         let body = move || {
-            lead(cluster, &tell, stopped);
+            run_cluster(cluster, &started_tx, stopped);
             drop::<Sender<()>>(end);
         };
-        let thread = thread::Builder::new().name("orchestrator".into()).stack_size(STACK);
+        let thread = thread::Builder::new().name("orchestrator".into()).stack_size(STACK_SIZE);
         thread.spawn(body).map_err(StartError::Threads)?;
         let lost = || Err(StartError::Threads(std::io::Error::other("the thread of the cluster has ended")));
-        let (orchestrator, leader) = told.recv().unwrap_or_else(|_| lost())?;
-        Ok((orchestrator, Live { leader, stop: Some(stop), ended: Mutex::new(ended) }))
+        let (orchestrator, runtime) = started_rx.recv().unwrap_or_else(|_| lost())?;
+        Ok((orchestrator, Live { runtime, stop: Some(stop), ended: Mutex::new(ended) }))
     }
 
     fn call<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
-        let (answer, answered) = channel();
+        let (output, receiver) = channel();
         let task: Task = Box::pin(async move {
             // The caller waits for the result, unless its thread has ended.
-            let _ = answer.send(task.await);
+            let _ = output.send(task.await);
         });
-        self.leader.spawn(task);
-        answered.recv().ok()
+        self.runtime.spawn(task);
+        receiver.recv().ok()
     }
 }
 
 /// Runs a cluster from start to stop.
-fn lead(cluster: ClusterBuilder, tell: &Sender<Started>, stopped: oneshot::Receiver<()>) {
-    let executors = Builder::new_current_thread().enable_all().build().and_then(|leader| {
+fn run_cluster(cluster: ClusterBuilder, started_tx: &Sender<StartResult>, stopped: oneshot::Receiver<()>) {
+    let executors = Builder::new_current_thread().enable_all().build().and_then(|runtime| {
         let functions = Builder::new_multi_thread().thread_name("functions").enable_all().build()?;
-        Ok((leader, functions))
+        Ok((runtime, functions))
     });
-    let (leader, functions) = match executors {
+    let (runtime, functions) = match executors {
         Ok(executors) => executors,
         Err(error) => {
-            let _ = tell.send(Err(StartError::Threads(error)));
+            let _ = started_tx.send(Err(StartError::Threads(error)));
             return;
         }
     };
-    leader.block_on(async {
+    runtime.block_on(async {
         let cluster = match start(cluster.functions_on(functions.handle().clone())).await {
             Ok(cluster) => cluster,
             Err(error) => {
-                let _ = tell.send(Err(error));
+                let _ = started_tx.send(Err(error));
                 return;
             }
         };
-        let _ = tell.send(Ok((AsyncOrchestrator::from(&cluster), Handle::current())));
+        let _ = started_tx.send(Ok((AsyncOrchestrator::from(&cluster), Handle::current())));
         // A dropped sender also means stop.
         let _ = stopped.await;
         cluster.stop_or_kill(tokio::time::sleep(STOP_GRACE_PERIOD)).await;
@@ -114,8 +114,8 @@ fn lead(cluster: ClusterBuilder, tell: &Sender<Started>, stopped: oneshot::Recei
 async fn start(cluster: ClusterBuilder) -> Result<Cluster, StartError> {
     let cluster = cluster.start().await?;
     let names = cluster.node_names();
-    let ready = |world: &crate::application::driver::world::Snapshot| {
-        names.iter().all(|name| world.get::<Node>("", name).is_some_and(|node| node.is_ready()))
+    let ready = |snapshot: &crate::application::driver::world::Snapshot| {
+        names.iter().all(|name| snapshot.get::<Node>("", name).is_some_and(|node| node.is_ready()))
     };
     cluster.until("all nodes are ready", READY_TIMEOUT, ready).await?;
     Ok(cluster)
@@ -134,19 +134,19 @@ impl Drop for Live {
 pub(super) struct Simulated {
     simulation: Mutex<Simulation>,
     /// The thread that runs the cluster during a call.
-    at_work: Arc<Mutex<Option<ThreadId>>>,
+    running_on: Arc<Mutex<Option<ThreadId>>>,
 }
 
 impl Simulated {
     pub(super) fn start(simulation: SimulationBuilder) -> Result<(AsyncOrchestrator, Self), StartError> {
         let simulation = simulation.start()?;
         let orchestrator = AsyncOrchestrator::from(simulation.cluster());
-        Ok((orchestrator, Simulated { simulation: Mutex::new(simulation), at_work: Arc::default() }))
+        Ok((orchestrator, Simulated { simulation: Mutex::new(simulation), running_on: Arc::default() }))
     }
 
     fn call<T: Send>(&self, task: impl Future<Output = T> + Send) -> Option<T> {
-        let at_work = || self.at_work.lock().unwrap_or_else(PoisonError::into_inner);
-        if *at_work() == Some(thread::current().id()) {
+        let running_on = || self.running_on.lock().unwrap_or_else(PoisonError::into_inner);
+        if *running_on() == Some(thread::current().id()) {
             tracing::error!(
                 "a simulated cluster cannot be called synchronously from its own tasks: use \
                     KubernetesOrchestrator::as_async there"
@@ -154,12 +154,12 @@ impl Simulated {
             return None;
         }
         let mut simulation = self.simulation.lock().unwrap_or_else(PoisonError::into_inner);
-        let answer = simulation.run(async move |_| {
-            *at_work() = Some(thread::current().id());
-            let answer = task.await;
-            *at_work() = None;
-            answer
+        let output = simulation.run(async move |_| {
+            *running_on() = Some(thread::current().id());
+            let output = task.await;
+            *running_on() = None;
+            output
         });
-        answer.map_err(|stalled| tracing::error!(%stalled, "the simulated cluster returned no result")).ok()
+        output.map_err(|stalled| tracing::error!(%stalled, "the simulated cluster returned no result")).ok()
     }
 }

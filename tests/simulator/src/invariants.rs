@@ -4,8 +4,8 @@
 //! of rollouts must hold at each of them. Ledgers are checked at the end of the transaction that
 //! writes them, and again when no transaction is in progress.
 
-use crate::control::SIGNED;
-use crate::partings::NODES;
+use crate::control::LEADER_PREFIX;
+use crate::deletions::NODE_CONTROLLER;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::snapshot::Snapshot;
@@ -21,15 +21,15 @@ const APP: &str = "app";
 
 /// The cluster at the latest revision, and facts from its history.
 #[derive(Default)]
-pub(crate) struct Laws {
-    pub(crate) world: Snapshot,
+pub(crate) struct Invariants {
+    pub(crate) snapshot: Snapshot,
     /// Latest term in which a leader has written.
     term: u64,
     before: Option<Change>,
     /// Nodes whose pods changed in the current transaction.
     touched: BTreeSet<Str>,
     /// For each pod, the controllers that requested its deletion.
-    partings: BTreeMap<Uid, BTreeSet<&'static str>>,
+    deleters: BTreeMap<Uid, BTreeSet<&'static str>>,
 }
 
 fn pod(stored: &Arc<Stored>) -> Option<&Pod> {
@@ -37,7 +37,7 @@ fn pod(stored: &Arc<Stored>) -> Option<&Pod> {
 }
 
 /// Returns the old and the new object if they are pods.
-fn sides(change: &Change) -> (Option<&Pod>, Option<&Pod>) {
+fn old_and_new(change: &Change) -> (Option<&Pod>, Option<&Pod>) {
     match change {
         Change::Put { before, after } => (before.as_ref().and_then(pod), pod(after)),
         Change::Delete { before, .. } => (pod(before), None),
@@ -56,67 +56,68 @@ fn amounts(of: &Resources) -> [i64; 3] {
     [of.cpu_milli, of.memory_bytes, of.pods]
 }
 
-impl Laws {
+impl Invariants {
     /// Applies the next revision and returns violations.
-    pub(crate) fn judge(&mut self, change: &Change) -> Vec<String> {
-        let mut wrong = Vec::new();
-        self.a_former_leader_is_silent(change, &mut wrong);
-        let (old, new) = sides(change);
+    pub(crate) fn check(&mut self, change: &Change) -> Vec<String> {
+        let mut violations = Vec::new();
+        self.check_fencing(change, &mut violations);
+        let (old, new) = old_and_new(change);
         if let Some(pod) = old {
-            self.a_budget_is_charged(pod, new, change, &mut wrong);
+            self.check_budget(pod, new, change, &mut violations);
         }
-        self.world.apply(change);
+        self.snapshot.apply(change);
         if let (Some(old), Some(new)) = (old, new) {
             let (from, to) = (&old.spec.node_name, &new.spec.node_name);
             if old.metadata.uid == new.metadata.uid && !from.is_empty() && from != to {
-                wrong.push(format!("{} moved from {from} to {to}", new.metadata.name));
+                violations.push(format!("{} moved from {from} to {to}", new.metadata.name));
             }
         }
         for pod in [old, new].into_iter().flatten().filter(|pod| !pod.spec.node_name.is_empty()) {
             self.touched.insert(pod.spec.node_name.clone());
         }
-        let came = |pod: &&Pod| counts(pod) && old.is_none_or(|old| old.spec.node_name != pod.spec.node_name);
-        if let Some(pod) = new.filter(came) {
-            self.a_pod_has_room(pod, &mut wrong);
+        let newly_bound = |pod: &&Pod| counts(pod) && old.is_none_or(|old| old.spec.node_name != pod.spec.node_name);
+        if let Some(pod) = new.filter(newly_bound) {
+            self.check_capacity(pod, &mut violations);
         }
         if let Some(pod) = new.filter(|pod| old.is_none_or(|old| old.metadata.uid != pod.metadata.uid)) {
-            self.a_rollout_keeps_its_surge(pod, &mut wrong);
+            self.check_surge(pod, &mut violations);
         }
         if change.key().kind == Kind::NodeLedger && self.touched.remove(&change.key().name) {
-            self.a_ledger_is_true(&change.key().name, &mut wrong);
+            self.check_ledger(&change.key().name, &mut violations);
         }
         self.before = Some(change.clone());
-        wrong.into_iter().map(|wrong| format!("revision {}: {wrong}", change.revision())).collect()
+        violations.into_iter().map(|violations| format!("revision {}: {violations}", change.revision())).collect()
     }
 
     /// Former leaders must not write after a new leader has written.
-    fn a_former_leader_is_silent(&mut self, change: &Change, wrong: &mut Vec<String>) {
-        let term = writer(change).strip_prefix(SIGNED).and_then(|rest| rest.split(' ').next()?.parse().ok());
+    fn check_fencing(&mut self, change: &Change, violations: &mut Vec<String>) {
+        let term = writer(change).strip_prefix(LEADER_PREFIX).and_then(|rest| rest.split(' ').next()?.parse().ok());
         let term: u64 = term.unwrap_or(self.term);
         if term < self.term {
-            let what = change.key();
-            wrong.push(format!("the leader of term {term} wrote {what}, and one of term {} had written", self.term));
+            let key = change.key();
+            violations
+                .push(format!("the leader of term {term} wrote {key}, and one of term {} had written", self.term));
         }
         self.term = self.term.max(term);
     }
 
     /// Records that a controller of the leader requests the deletion of a pod.
-    pub(crate) fn sent_away(&mut self, pod: &Uid, by: &'static str) {
-        self.partings.entry(pod.clone()).or_default().insert(by);
+    pub(crate) fn record_deletion(&mut self, pod: &Uid, by: &'static str) {
+        self.deleters.entry(pod.clone()).or_default().insert(by);
     }
 
     /// Returns whether a pod ends only because of an eviction, requested by a user or by draining
     /// its node.
     fn is_evicted(&self, pod: &Pod, by: &str) -> bool {
-        let wanted_by = || self.partings.get(&pod.metadata.uid);
-        let by_controllers = by.starts_with(SIGNED) && by.ends_with("(controllers)");
-        by.starts_with(EVICTOR) || by_controllers && wanted_by().is_some_and(|by| by.iter().eq([&NODES]))
+        let deleters = || self.deleters.get(&pod.metadata.uid);
+        let by_controllers = by.starts_with(LEADER_PREFIX) && by.ends_with("(controllers)");
+        by.starts_with(EVICTOR) || by_controllers && deleters().is_some_and(|by| by.iter().eq([&NODE_CONTROLLER]))
     }
 
     /// The eviction of a ready pod must update its budget in the same transaction.
-    fn a_budget_is_charged(&self, old: &Pod, new: Option<&Pod>, change: &Change, wrong: &mut Vec<String>) {
+    fn check_budget(&self, old: &Pod, new: Option<&Pod>, change: &Change, violations: &mut Vec<String>) {
         let ends = !old.metadata.is_deleting() && new.is_none_or(|new| new.metadata.is_deleting());
-        let budgets = self.world.in_namespace::<PodDisruptionBudget>(&old.metadata.namespace);
+        let budgets = self.snapshot.in_namespace::<PodDisruptionBudget>(&old.metadata.namespace);
         let is_covered = budgets.into_iter().any(|budget| budget.covers(old));
         if !ends || !self.is_evicted(old, writer(change)) || !old.is_ready() || !is_covered {
             return;
@@ -127,54 +128,58 @@ impl Laws {
             _ => None,
         };
         if !charged.is_some_and(|(before, after)| after >= 0 && after == before - 1) {
-            wrong.push(format!("{} was evicted, and its budget was not charged", old.metadata.name));
+            violations.push(format!("{} was evicted, and its budget was not charged", old.metadata.name));
         }
     }
 
     /// A new pod must fit on its node together with the existing ones.
-    fn a_pod_has_room(&self, pod: &Pod, wrong: &mut Vec<String>) {
+    fn check_capacity(&self, pod: &Pod, violations: &mut Vec<String>) {
         let name = &pod.spec.node_name;
-        let Some(node) = self.world.get::<Node>("", name) else { return };
-        let (taken, room) = (amounts(&self.taken(name)), amounts(&Resources::of_list(&node.status.allocatable)));
-        if taken.iter().zip(room).any(|(taken, room)| *taken > room) {
-            wrong.push(format!("{} came to {name}, where {taken:?} are taken of {room:?}", pod.metadata.name));
+        let Some(node) = self.snapshot.get::<Node>("", name) else { return };
+        let (allocated, allocatable) =
+            (amounts(&self.allocated(name)), amounts(&Resources::of_list(&node.status.allocatable)));
+        if allocated.iter().zip(allocatable).any(|(allocated, allocatable)| *allocated > allocatable) {
+            violations.push(format!(
+                "{} was bound to {name}, where {allocated:?} are taken of {allocatable:?}",
+                pod.metadata.name
+            ));
         }
     }
 
-    fn taken(&self, node: &str) -> Resources {
-        let mut taken = Resources::default();
-        self.world.pods_on(node).filter(|pod| counts(pod)).for_each(|pod| taken.add(&pod.requests()));
-        taken
+    fn allocated(&self, node: &str) -> Resources {
+        let mut allocated = Resources::default();
+        self.snapshot.pods_on(node).filter(|pod| counts(pod)).for_each(|pod| allocated.add(&pod.requests()));
+        allocated
     }
 
     /// The ledger of a node must match its pods.
-    fn a_ledger_is_true(&self, node: &str, wrong: &mut Vec<String>) {
-        let ledger = self.world.get::<NodeLedger>("", node);
+    fn check_ledger(&self, node: &str, violations: &mut Vec<String>) {
+        let ledger = self.snapshot.get::<NodeLedger>("", node);
         let written = ledger.map(|ledger| amounts(&ledger.allocated)).unwrap_or_default();
-        let taken = amounts(&self.taken(node));
-        if written != taken {
-            wrong.push(format!("{taken:?} of {node} are taken, and its ledger says {written:?}"));
+        let allocated = amounts(&self.allocated(node));
+        if written != allocated {
+            violations.push(format!("{allocated:?} of {node} are taken, and its ledger says {written:?}"));
         }
     }
 
     /// A new pod must not exceed the desired replicas plus the surge.
-    fn a_rollout_keeps_its_surge(&self, pod: &Pod, wrong: &mut Vec<String>) {
+    fn check_surge(&self, pod: &Pod, violations: &mut Vec<String>) {
         let (namespace, Some(name)) = (&pod.metadata.namespace, pod.metadata.labels.get(APP)) else { return };
-        let Some(deployment) = self.world.get::<Deployment>(namespace, name) else { return };
-        let pods = self.world.in_namespace::<Pod>(namespace);
-        let own = |pod: &&Arc<Pod>| pod.metadata.labels.get(APP) == Some(name) && pod.is_active();
-        let (active, surge) = (pods.filter(own).count(), surge(deployment));
+        let Some(deployment) = self.snapshot.get::<Deployment>(namespace, name) else { return };
+        let pods = self.snapshot.in_namespace::<Pod>(namespace);
+        let is_replica = |pod: &&Arc<Pod>| pod.metadata.labels.get(APP) == Some(name) && pod.is_active();
+        let (active, surge) = (pods.filter(is_replica).count(), surge(deployment));
         if i32::try_from(active).unwrap_or(i32::MAX) > deployment.replicas() + surge {
-            let wanted = deployment.replicas();
-            wrong.push(format!("{name} has {active} pods, and wants {wanted} and {surge} more"));
+            let desired = deployment.replicas();
+            violations.push(format!("{name} has {active} pods, and wants {desired} and {surge} more"));
         }
     }
 
     /// Checks invariants between transactions and returns violations.
-    pub(crate) fn judge_whole(&mut self) -> Vec<String> {
-        let (mut wrong, at) = (Vec::new(), self.world.revision());
-        std::mem::take(&mut self.touched).iter().for_each(|node| self.a_ledger_is_true(node, &mut wrong));
-        wrong.into_iter().map(|wrong| format!("revision {at}: {wrong}")).collect()
+    pub(crate) fn check_transaction(&mut self) -> Vec<String> {
+        let (mut violations, at) = (Vec::new(), self.snapshot.revision());
+        std::mem::take(&mut self.touched).iter().for_each(|node| self.check_ledger(node, &mut violations));
+        violations.into_iter().map(|violations| format!("revision {at}: {violations}")).collect()
     }
 }
 
@@ -193,13 +198,13 @@ mod tests {
 
     /// A hand-written history.
     #[derive(Default)]
-    struct Past {
-        laws: Laws,
+    struct History {
+        invariants: Invariants,
         there: BTreeMap<Key, Arc<Stored>>,
         revision: u64,
     }
 
-    impl Past {
+    impl History {
         fn put(&mut self, by: &str, kind: Kind, name: &str, mut object: Value) -> Vec<String> {
             object["metadata"]["name"] = name.into();
             let namespace = if kind.info().namespaced { "default" } else { "" };
@@ -209,7 +214,7 @@ mod tests {
             let key = Key::new(kind, namespace, name);
             let after = Arc::new(Stored::new(key.clone(), Revision(self.revision), object).written_by(&by.into()));
             let before = self.there.insert(key, after.clone());
-            self.laws.judge(&Change::Put { before, after })
+            self.invariants.check(&Change::Put { before, after })
         }
 
         fn pod(&mut self, by: &str, name: &str, node: &str, meta: Value) -> Vec<String> {
@@ -225,76 +230,81 @@ mod tests {
     }
 
     #[track_caller]
-    fn only(wrong: &[String], what: &str) {
-        assert!(wrong.len() == 1 && wrong[0].contains(what), "{what:?} is not what {wrong:?} say");
+    fn assert_only(violations: &[String], expected: &str) {
+        assert!(
+            violations.len() == 1 && violations[0].contains(expected),
+            "{expected:?} is not what {violations:?} say"
+        );
     }
 
     #[test]
-    fn nodes_have_room_and_pods_stay() {
-        let mut past = Past::default();
-        let room = json!({"status": {"allocatable": {"cpu": "1", "pods": "9"}}});
+    fn overcommitted_nodes_and_moved_pods_are_violations() {
+        let mut history = History::default();
+        let allocatable = json!({"status": {"allocatable": {"cpu": "1", "pods": "9"}}});
         for node in ["a", "b", "c"] {
-            assert_eq!(past.put("", Kind::Node, node, room.clone()), Vec::<String>::new());
+            assert_eq!(history.put("", Kind::Node, node, allocatable.clone()), Vec::<String>::new());
         }
-        assert_eq!(past.pod("", "one", "a", web("1")), Vec::<String>::new());
-        only(&past.laws.judge_whole(), "of a are taken, and its ledger says");
+        assert_eq!(history.pod("", "one", "a", web("1")), Vec::<String>::new());
+        assert_only(&history.invariants.check_transaction(), "of a are taken, and its ledger says");
         let ledger = json!({"allocated": {"cpuMilli": 600, "pods": 1}});
-        past.put("", Kind::NodeLedger, "a", ledger);
-        past.pod("", "one", "a", web("1"));
-        assert_eq!(past.laws.judge_whole(), Vec::<String>::new());
-        only(&past.pod("", "two", "a", web("2")), "two came to a");
-        only(&past.pod("", "one", "b", web("1")), "one moved from a to b");
-        assert_eq!(past.pod("", "one", "c", web("3")), Vec::<String>::new(), "another of the same name");
+        history.put("", Kind::NodeLedger, "a", ledger);
+        history.pod("", "one", "a", web("1"));
+        assert_eq!(history.invariants.check_transaction(), Vec::<String>::new());
+        assert_only(&history.pod("", "two", "a", web("2")), "two was bound to a");
+        assert_only(&history.pod("", "one", "b", web("1")), "one moved from a to b");
+        assert_eq!(history.pod("", "one", "c", web("3")), Vec::<String>::new(), "another of the same name");
     }
 
     #[test]
-    fn former_leaders_are_silent() {
-        let mut past = Past::default();
-        let mut by = |who: &str| past.pod(who, "one", "", web("1"));
-        assert_eq!([by("leader-of-term-3 (controllers)"), by("somebody"), by("leader-of-term-5")].concat().len(), 0);
-        only(&by("leader-of-term-4 (scheduler)"), "the leader of term 4 wrote");
+    fn writes_of_former_leaders_are_violations() {
+        let mut history = History::default();
+        let mut by = |who: &str| history.pod(who, "one", "", web("1"));
+        assert_eq!([by("leader-of-term-3 (controllers)"), by("user"), by("leader-of-term-5")].concat().len(), 0);
+        assert_only(&by("leader-of-term-4 (scheduler)"), "the leader of term 4 wrote");
     }
 
     #[test]
     fn evictions_are_charged() {
-        let mut past = Past::default();
+        let mut history = History::default();
         let budget = |allowed: i32| json!({"spec": {"selector": {"matchLabels": {"app": "web"}}}, "status": {"disruptionsAllowed": allowed}});
         let going = json!({"uid": "1", "labels": {"app": "web"}, "deletionTimestamp": "2024-01-01T00:00:00Z"});
         for (left, good) in [(1, true), (2, false)] {
-            past.pod("", "one", "", web("1"));
-            past.put("", Kind::PodDisruptionBudget, "web", budget(2));
-            past.put(EVICTOR, Kind::PodDisruptionBudget, "web", budget(left));
-            let wrong = past.pod(EVICTOR, "one", "", going.clone());
-            assert_eq!(wrong.is_empty(), good, "{wrong:?}");
+            history.pod("", "one", "", web("1"));
+            history.put("", Kind::PodDisruptionBudget, "web", budget(2));
+            history.put(EVICTOR, Kind::PodDisruptionBudget, "web", budget(left));
+            let violations = history.pod(EVICTOR, "one", "", going.clone());
+            assert_eq!(violations.is_empty(), good, "{violations:?}");
         }
     }
 
     #[test]
-    fn nodes_are_emptied_as_budgets_allow() {
+    fn node_drains_must_respect_budgets() {
         let leader = "leader-of-term-1 (controllers)";
         let going = json!({"uid": "1", "labels": {"app": "web"}, "deletionTimestamp": "2024-01-01T00:00:00Z"});
-        for (wanted_by, good) in [(&[NODES][..], false), (&[NODES, "replicaset-controller"], true), (&[], true)] {
-            let mut past = Past::default();
-            past.put(
+        for (deleters, good) in
+            [(&[NODE_CONTROLLER][..], false), (&[NODE_CONTROLLER, "replicaset-controller"], true), (&[], true)]
+        {
+            let mut history = History::default();
+            history.put(
                 "",
                 Kind::PodDisruptionBudget,
                 "web",
                 json!({"spec": {"selector": {"matchLabels": {"app": "web"}}}}),
             );
-            past.pod("", "one", "", web("1"));
-            wanted_by.iter().for_each(|by| past.laws.sent_away(&"1".into(), by));
-            let wrong = past.pod(leader, "one", "", going.clone());
-            assert_eq!(wrong.is_empty(), good, "{wanted_by:?}: {wrong:?}");
+            history.pod("", "one", "", web("1"));
+            deleters.iter().for_each(|by| history.invariants.record_deletion(&"1".into(), by));
+            let violations = history.pod(leader, "one", "", going.clone());
+            assert_eq!(violations.is_empty(), good, "{deleters:?}: {violations:?}");
         }
     }
 
     #[test]
     fn rollouts_keep_their_surge() {
-        let mut past = Past::default();
+        let mut history = History::default();
         let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}});
-        past.put("", Kind::Deployment, "web", json!({"spec": {"replicas": 1, "strategy": strategy}}));
+        history.put("", Kind::Deployment, "web", json!({"spec": {"replicas": 1, "strategy": strategy}}));
         for (pod, good) in [("one", true), ("two", true), ("three", false)] {
-            assert_eq!(past.pod("", pod, "", web(pod)).is_empty(), good, "{pod}");
+            assert_eq!(history.pod("", pod, "", web(pod)).is_empty(), good, "{pod}");
         }
     }
 }

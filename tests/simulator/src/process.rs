@@ -13,8 +13,8 @@ use steersman_raft::{Lane, Work};
 
 #[derive(Default)]
 struct Tasks {
-    over: bool,
-    stopped: bool,
+    killed: bool,
+    paused: bool,
     /// Wakers of paused tasks.
     waiting: Vec<Waker>,
     spawned: u64,
@@ -23,14 +23,14 @@ struct Tasks {
 
 /// Spawns tasks that end with the server, even if they are detached.
 #[derive(Clone)]
-pub(crate) struct Mortal {
+pub(crate) struct TaskGroup {
     inner: TaskSpawner,
     tasks: Arc<Mutex<Tasks>>,
 }
 
-impl Mortal {
+impl TaskGroup {
     pub(crate) fn new(inner: TaskSpawner) -> Self {
-        Mortal { inner, tasks: Arc::default() }
+        TaskGroup { inner, tasks: Arc::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Tasks> {
@@ -41,33 +41,33 @@ impl Mortal {
     pub(crate) fn kill(&self) {
         let handles = {
             let mut tasks = self.lock();
-            tasks.over = true;
+            tasks.killed = true;
             std::mem::take(&mut tasks.handles)
         };
         drop(handles);
     }
 
     /// Pauses all tasks, like a suspended machine; clocks continue.
-    pub(crate) fn stop(&self) {
-        self.lock().stopped = true;
+    pub(crate) fn pause(&self) {
+        self.lock().paused = true;
     }
 
     /// Resumes all tasks.
-    pub(crate) fn go_on(&self) {
+    pub(crate) fn resume(&self) {
         let waiting = {
             let mut tasks = self.lock();
-            tasks.stopped = false;
+            tasks.paused = false;
             std::mem::take(&mut tasks.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
     }
 }
 
-impl Spawner for Mortal {
+impl Spawner for TaskGroup {
     fn spawn(&self, name: &'static str, mut task: Task) -> SpawnHandle {
         let id = {
             let mut tasks = self.lock();
-            if tasks.over {
+            if tasks.killed {
                 return SpawnHandle::new(|| {});
             }
             tasks.spawned += 1;
@@ -78,7 +78,7 @@ impl Spawner for Mortal {
             poll_fn(|context| {
                 {
                     let mut tasks = owner.lock();
-                    if tasks.stopped {
+                    if tasks.paused {
                         tasks.waiting.push(context.waker().clone());
                         return Poll::Pending;
                     }
@@ -100,15 +100,15 @@ impl Spawner for Mortal {
 }
 
 /// A clock with drift and a wrong wall-clock time, which may jump.
-pub(crate) struct Drifting {
+pub(crate) struct DriftingClock {
     pub(crate) clock: VirtualClock,
     /// Drift in thousandths.
-    pub(crate) gain: i32,
+    pub(crate) drift: i32,
     /// Offset of the wall clock in microseconds.
     pub(crate) offset: Arc<AtomicI64>,
 }
 
-impl Drifting {
+impl DriftingClock {
     fn scaled(duration: Duration, by: i32, of: i32) -> Duration {
         let (by, of) = (by.unsigned_abs(), of.unsigned_abs());
         duration.saturating_mul(by) / of
@@ -116,35 +116,35 @@ impl Drifting {
 }
 
 #[async_trait::async_trait]
-impl Clock for Drifting {
+impl Clock for DriftingClock {
     fn now(&self) -> Time {
         Time::from_micros(self.clock.now().micros().saturating_add(self.offset.load(Ordering::Relaxed)))
     }
 
     fn monotonic(&self) -> Duration {
-        Self::scaled(self.clock.monotonic(), 1000 + self.gain, 1000)
+        Self::scaled(self.clock.monotonic(), 1000 + self.drift, 1000)
     }
 
     async fn sleep(&self, duration: Duration) {
         // Rounded up, so that the deadline has passed when the wait ends.
-        let real = Self::scaled(duration, 1000, 1000 + self.gain) + Duration::from_micros(1);
+        let real = Self::scaled(duration, 1000, 1000 + self.drift) + Duration::from_micros(1);
         self.clock.sleep(real.min(Duration::from_secs(1 << 30))).await;
     }
 }
 
 /// Performs disk operations with a delay, in order within each queue.
 pub(crate) fn slow_disk(
-    spawner: Mortal,
+    spawner: TaskGroup,
     clock: VirtualClock,
-    dice: SeededRng,
-    slowest: Duration,
+    rng: SeededRng,
+    max_delay: Duration,
 ) -> impl Fn(Lane, Work) + Send + Sync + 'static {
     let free = Mutex::new([Duration::ZERO; 2]);
     move |lane, work| {
         let at = {
             let mut free = free.lock().unwrap_or_else(PoisonError::into_inner);
             let free = &mut free[usize::from(lane == Lane::Snapshots)];
-            *free = clock.monotonic().max(*free) + dice.duration(slowest) + Duration::from_micros(1);
+            *free = clock.monotonic().max(*free) + rng.duration(max_delay) + Duration::from_micros(1);
             *free
         };
         let clock = clock.clone();

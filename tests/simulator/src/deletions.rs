@@ -2,7 +2,7 @@
 //! some must respect disruption budgets.
 
 use crate::plan::Bug;
-use crate::world::World;
+use crate::sim::Sim;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Write};
 use steersman_application::controllers::{Moment, Outcome, Reconciler};
@@ -12,15 +12,15 @@ use steersman_domain::{Key, Kind, Pod};
 
 /// The controller that drains tainted nodes. It evicts pods, so ready ones only go within their
 /// budgets.
-pub(crate) const NODES: &str = "node-controller";
+pub(crate) const NODE_CONTROLLER: &str = "node-controller";
 
 /// A controller whose deletions are reported to the oracle.
-pub(crate) struct Overheard {
+pub(crate) struct ObservedReconciler {
     pub(crate) reconciler: Box<dyn Reconciler>,
-    pub(crate) world: Arc<World>,
+    pub(crate) sim: Arc<Sim>,
 }
 
-impl Reconciler for Overheard {
+impl Reconciler for ObservedReconciler {
     fn name(&self) -> &'static str {
         self.reconciler.name()
     }
@@ -40,16 +40,16 @@ impl Reconciler for Overheard {
             if pod.kind == Kind::Pod
                 && let Some(pod) = cluster.get::<Pod>(&pod.namespace, &pod.name)
             {
-                self.world.oracle().sent_away(&pod.metadata.uid, self.reconciler.name());
+                self.sim.oracle().record_deletion(&pod.metadata.uid, self.reconciler.name());
             }
-            if let (Some(Bug::UncheckedBudgets), Write::Evict(pod, options)) = (self.world.bug, &*write) {
+            if let (Some(Bug::UncheckedBudgets), Write::Evict(pod, options)) = (self.sim.bug, &*write) {
                 *write = Write::Delete(pod.clone(), options.clone());
             }
         }
         outcome
     }
 
-    fn answered(&mut self, key: &Key, refusal: Option<&ApiError>) {
-        self.reconciler.answered(key, refusal);
+    fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
+        self.reconciler.answered(key, error);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::clients::{NAMESPACE, object};
 use crate::plan::Bug;
-use crate::world::{Server, World};
+use crate::sim::{Server, Sim};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,94 +18,94 @@ const EPOCH: Duration = Duration::from_secs(4);
 const OBJECTS: usize = 2;
 /// Maximum attempts of a write whose response was lost. Its idempotency key prevents duplicate
 /// execution.
-const TOLD: usize = 4;
+const MAX_ATTEMPTS: usize = 4;
 
 /// Works until the end of the run.
-pub(crate) async fn sharer(world: Arc<World>, number: u64, dice: SeededRng) {
+pub(crate) async fn shared_client(sim: Arc<Sim>, number: u64, rng: SeededRng) {
     let (mut written, mut known) = (0, BTreeMap::<String, Revision>::new());
-    while !world.is_over() {
-        world.clock.sleep(dice.duration(Duration::from_millis(150))).await;
-        let Some(server) = world.any(&dice) else { continue };
-        let epoch = world.clock.monotonic().as_secs() / EPOCH.as_secs();
-        let name = format!("shared-{epoch}-{}", dice.below(OBJECTS));
+    while !sim.is_over() {
+        sim.clock.sleep(rng.duration(Duration::from_millis(150))).await;
+        let Some(server) = sim.random_server(&rng) else { continue };
+        let epoch = sim.clock.monotonic().as_secs() / EPOCH.as_secs();
+        let name = format!("shared-{epoch}-{}", rng.below(OBJECTS));
         written += 1;
         // No other client writes this value.
         let value = written * 100 + number;
-        let ask = match (dice.below(8), known.get(&name)) {
+        let operation = match (rng.below(8), known.get(&name)) {
             (0, _) => Ask::Put(value),
             (1 | 2, None) => Ask::Create(value),
             (1 | 2, Some(revision)) => Ask::Replace(*revision, value),
             (3, Some(revision)) => Ask::Remove(*revision),
             _ => Ask::Read,
         };
-        let asked = world.oracle().record.asks(&name, ask);
-        let mut came = once(&world, server, &name, (ask, value)).await;
-        for _ in 1..TOLD {
-            if matches!((&came, ask), (Came::Of(_), _) | (_, Ask::Read)) || world.is_over() {
+        let call = sim.oracle().record.asks(&name, operation);
+        let mut outcome = attempt(&sim, server, &name, (operation, value)).await;
+        for _ in 1..MAX_ATTEMPTS {
+            if matches!((&outcome, operation), (Attempt::Completed(_), _) | (_, Ask::Read)) || sim.is_over() {
                 break;
             }
-            world.clock.sleep(dice.duration(Duration::from_millis(300))).await;
-            if let Some(server) = world.any(&dice) {
-                came = match (came, once(&world, server, &name, (ask, value)).await) {
+            sim.clock.sleep(rng.duration(Duration::from_millis(300))).await;
+            if let Some(server) = sim.random_server(&rng) {
+                outcome = match (outcome, attempt(&sim, server, &name, (operation, value)).await) {
                     // The first attempt may still have been applied.
-                    (Came::Unknown, Came::Nothing) => Came::Unknown,
-                    (_, came) => came,
+                    (Attempt::Unknown, Attempt::NotApplied) => Attempt::Unknown,
+                    (_, outcome) => outcome,
                 };
             }
         }
-        match came {
-            Came::Of(told) => {
-                world.oracle().record.told(&name, asked, told);
-                match told {
+        match outcome {
+            Attempt::Completed(response) => {
+                sim.oracle().record.told(&name, call, response);
+                match response {
                     Told::Found(Some((_, revision))) => drop(known.insert(name, revision)),
-                    Told::Done(revision) if !matches!(ask, Ask::Remove(_)) => drop(known.insert(name, revision)),
+                    Told::Done(revision) if !matches!(operation, Ask::Remove(_)) => drop(known.insert(name, revision)),
                     _ => {}
                 }
             }
-            Came::Nothing => world.oracle().record.refused(&name, asked),
-            Came::Unknown => {}
+            Attempt::NotApplied => sim.oracle().record.refused(&name, call),
+            Attempt::Unknown => {}
         }
     }
 }
 
 /// Reads an object and records the result.
-pub(crate) async fn asked(world: &World, server: Server, name: &str) {
-    let number = world.oracle().record.asks(name, Ask::Read);
-    if let Came::Of(told) = once(world, server, name, (Ask::Read, 0)).await {
-        world.oracle().record.told(name, number, told);
+pub(crate) async fn read_and_record(sim: &Sim, server: Server, name: &str) {
+    let number = sim.oracle().record.asks(name, Ask::Read);
+    if let Attempt::Completed(response) = attempt(sim, server, name, (Ask::Read, 0)).await {
+        sim.oracle().record.told(name, number, response);
     }
 }
 
 /// Outcome of a request.
 #[derive(Clone, Copy)]
-enum Came {
-    Of(Told),
+enum Attempt {
+    Completed(Told),
     /// The server reports that nothing was changed.
-    Nothing,
+    NotApplied,
     /// The outcome is unknown.
     Unknown,
 }
 
 /// Sends a request once.
-async fn once(world: &World, server: Server, name: &str, (ask, request): (Ask, u64)) -> Came {
-    let (id, bug) = (server.id, world.bug);
-    let (key, at) = (Key::new(Kind::ConfigMap, NAMESPACE, name), world.clock.now());
-    let question = async move {
-        match (ask, bug) {
+async fn attempt(sim: &Sim, server: Server, name: &str, (operation, request): (Ask, u64)) -> Attempt {
+    let (id, bug) = (server.id, sim.bug);
+    let (key, at) = (Key::new(Kind::ConfigMap, NAMESPACE, name), sim.clock.now());
+    let call = async move {
+        match (operation, bug) {
             (Ask::Read, Some(Bug::StaleReads)) => read(&server.member, &key).await,
             (Ask::Read, _) => {
                 server.member.fresh().await?;
                 read(&server.member, &key).await
             }
-            _ => write(&server.member, key, (ask, request), at).await,
+            _ => write(&server.member, key, (operation, request), at).await,
         }
     };
-    let told = world.ask(&server.life, question).await;
-    world.trace.note(format_args!("{ask:?} of {name} at {id}: {told:?}"));
-    match told {
-        Some(Ok(told)) => Came::Of(told),
-        Some(Err(StoreError::Unavailable(_))) => Came::Nothing,
-        Some(Err(_)) | None => Came::Unknown,
+    let response = sim.call(&server.tasks, call).await;
+    sim.trace.record(format_args!("{operation:?} of {name} at {id}: {response:?}"));
+    match response {
+        Some(Ok(response)) => Attempt::Completed(response),
+        Some(Err(StoreError::Unavailable(_))) => Attempt::NotApplied,
+        Some(Err(_)) | None => Attempt::Unknown,
     }
 }
 
@@ -117,8 +117,8 @@ async fn read(store: &dyn Store, key: &Key) -> Result<Told, StoreError> {
     })))
 }
 
-async fn write(store: &dyn Store, key: Key, (ask, request): (Ask, u64), at: Time) -> Result<Told, StoreError> {
-    let (precondition, op) = match ask {
+async fn write(store: &dyn Store, key: Key, (operation, request): (Ask, u64), at: Time) -> Result<Told, StoreError> {
+    let (precondition, op) = match operation {
         Ask::Read => return read(store, &key).await,
         Ask::Put(value) => (None, object(&key.name, Some(value))),
         Ask::Create(value) => (Some(Precondition::Absent(key.clone())), object(&key.name, Some(value))),
@@ -130,12 +130,12 @@ async fn write(store: &dyn Store, key: Key, (ask, request): (Ask, u64), at: Time
     let once = Precondition::Once(RequestId::new(request));
     let preconditions = precondition.into_iter().chain([once]).collect();
     let txn = Txn { preconditions, ops: vec![op], at, by: Default::default() };
-    let answer = store.commit(vec![txn]).await?.pop();
-    answer.map(told).ok_or_else(|| StoreError::Unavailable("there was no answer".into()))
+    let result = store.commit(vec![txn]).await?.pop();
+    result.map(to_response).ok_or_else(|| StoreError::Unavailable("no response".into()))
 }
 
-fn told(answer: Result<Committed, Rejected>) -> Told {
-    match answer {
+fn to_response(result: Result<Committed, Rejected>) -> Told {
+    match result {
         Ok(done) => Told::Done(done.revision()),
         Err(Rejected::Done { revision, .. }) => Told::Done(revision),
         Err(Rejected::Exists(_)) => Told::Exists,

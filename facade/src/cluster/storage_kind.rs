@@ -71,14 +71,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_read_and_others_refused() {
+    fn valid_stores_are_parsed_and_others_rejected() {
         assert_eq!("memory".parse(), Ok(Storage::Memory));
         #[cfg(feature = "sqlite")]
         assert_eq!("sqlite:/var/lib/objects.db".parse(), Ok(Storage::Sqlite("/var/lib/objects.db".into())));
         #[cfg(feature = "postgres")]
         {
             let storage: Storage = "postgres://me:secret@db/steersman".parse().expect("a place");
-            assert_eq!(format!("{storage:?}"), "Postgres(..)", "passwords are not told");
+            assert_eq!(format!("{storage:?}"), "Postgres(..)", "the password is redacted");
         }
         for wrong in ["", "disk", "sqlite", "sqlite:", "memory:x", "mysql://host"] {
             assert_eq!(wrong.parse::<Storage>(), Err(InvalidStorage));

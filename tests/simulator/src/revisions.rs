@@ -1,15 +1,15 @@
 //! Passes every revision to the oracle once, as soon as any server has it.
 
-use crate::world::{Server, World};
+use crate::sim::{Server, Sim};
 use steersman_domain::Pod;
 use steersman_domain::ports::{Change, Scope, Store as _};
 
 /// Reads new revisions from the most advanced server.
-pub(crate) async fn catch_up(world: &World, living: &[Server]) {
-    let replicas = living.iter().map(|server| server.member.inspect().replica);
+pub(crate) async fn catch_up(sim: &Sim, running: &[Server]) {
+    let replicas = running.iter().map(|server| server.member.inspect().replica);
     let Some(replica) = replicas.max_by_key(|replica| replica.revision()) else { return };
     loop {
-        let seen = world.oracle().witnessed();
+        let seen = sim.oracle().checked();
         if replica.revision() <= seen {
             return;
         }
@@ -23,21 +23,21 @@ pub(crate) async fn catch_up(world: &World, living: &[Server]) {
         match changes {
             Ok(changes) => {
                 for change in &changes {
-                    world.trace.note(format_args!("{}", told(change)));
-                    world.oracle().witness(change);
+                    sim.trace.record(format_args!("{}", describe(change)));
+                    sim.oracle().check_revision(change);
                 }
             }
-            Err(error) => return world.wrong(format!("revisions after {seen} came and went unseen: {error}")),
+            Err(error) => return sim.violation(format!("revisions after {seen} could not be checked: {error}")),
         }
-        if world.oracle().witnessed() == newest {
-            world.oracle().witness_end();
+        if sim.oracle().checked() == newest {
+            sim.oracle().end_transaction();
         }
     }
 }
 
 /// Formats a revision on one line: its change and its author.
-fn told(change: &Change) -> String {
-    let (stored, what) = match change {
+fn describe(change: &Change) -> String {
+    let (stored, verb) = match change {
         Change::Put { before: None, after } => (after, "creates"),
         Change::Put { after, .. } => (after, "changes"),
         Change::Delete { last, .. } => (last, "removes"),
@@ -46,5 +46,5 @@ fn told(change: &Change) -> String {
         let (node, ending) = (&pod.spec.node_name, pod.metadata.is_deleting());
         format!(": on {node:?} {:?} ready={} ending={ending}", pod.status.phase, pod.is_ready())
     });
-    format!("revision {}: {:?} {what} {}{}", stored.revision, stored.by, stored.key, pod.unwrap_or_default())
+    format!("revision {}: {:?} {verb} {}{}", stored.revision, stored.by, stored.key, pod.unwrap_or_default())
 }

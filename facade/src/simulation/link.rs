@@ -20,7 +20,7 @@ struct LinkQuality {
 struct Shared {
     quality: Mutex<LinkQuality>,
     up: watch::Sender<bool>,
-    dice: SeededRng,
+    rng: SeededRng,
     clock: Arc<dyn Clock>,
 }
 
@@ -32,7 +32,7 @@ impl Shared {
     /// Returns the latency of the next message.
     fn next_latency(&self) -> Duration {
         let LinkQuality { delay, jitter } = *self.quality();
-        delay.saturating_add(self.dice.duration(jitter))
+        delay.saturating_add(self.rng.duration(jitter))
     }
 
     fn check(&self) -> Result<(), ApiError> {
@@ -44,11 +44,11 @@ impl Shared {
     }
 
     /// Delays a message by the latency of the link.
-    async fn pass(&self) -> Result<(), ApiError> {
+    async fn transmit(&self) -> Result<(), ApiError> {
         self.check()?;
-        let toll = self.next_latency();
-        if toll > Duration::ZERO {
-            self.clock.sleep(toll).await;
+        let latency = self.next_latency();
+        if latency > Duration::ZERO {
+            self.clock.sleep(latency).await;
             self.check()?;
         }
         Ok(())
@@ -63,9 +63,9 @@ pub(super) struct NetworkLink {
 }
 
 impl NetworkLink {
-    pub(super) fn new(api: Arc<dyn Client>, clock: Arc<dyn Clock>, dice: SeededRng, jitter: Duration) -> Self {
+    pub(super) fn new(api: Arc<dyn Client>, clock: Arc<dyn Clock>, rng: SeededRng, jitter: Duration) -> Self {
         let quality = Mutex::new(LinkQuality { delay: Duration::ZERO, jitter });
-        NetworkLink { api, shared: Arc::new(Shared { quality, up: watch::Sender::new(true), dice, clock }) }
+        NetworkLink { api, shared: Arc::new(Shared { quality, up: watch::Sender::new(true), rng, clock }) }
     }
 
     /// Cuts or restores the link.
@@ -82,26 +82,26 @@ impl NetworkLink {
 #[async_trait::async_trait]
 impl Client for NetworkLink {
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
-        self.shared.pass().await?;
+        self.shared.transmit().await?;
         self.api.get(key).await
     }
 
     async fn list(&self, selection: &Selection) -> Result<ListPage, ApiError> {
-        self.shared.pass().await?;
+        self.shared.transmit().await?;
         self.api.list(selection).await
     }
 
     async fn watch(&self, selection: &Selection, after: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
-        self.shared.pass().await?;
+        self.shared.transmit().await?;
         let inner = self.api.watch(selection, after).await?;
         let (up, delivered) = (self.shared.up.subscribe(), inner.progress());
-        Ok(Box::new(LineWatch { inner, up, shared: self.shared.clone(), held: None, delivered }))
+        Ok(Box::new(LinkWatch { inner, up, shared: self.shared.clone(), in_flight: None, delivered }))
     }
 
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
-        match self.shared.pass().await {
+        match self.shared.transmit().await {
             Ok(()) => self.api.write(writes, options).await,
-            Err(cut) => writes.iter().map(|_| Err(cut.clone())).collect(),
+            Err(error) => writes.iter().map(|_| Err(error.clone())).collect(),
         }
     }
 }
@@ -113,45 +113,45 @@ struct InFlightChanges {
     progress: Revision,
 }
 
-struct LineWatch {
+struct LinkWatch {
     inner: Box<dyn WatchStream>,
     up: watch::Receiver<bool>,
     shared: Arc<Shared>,
-    held: Option<InFlightChanges>,
+    in_flight: Option<InFlightChanges>,
     delivered: Revision,
 }
 
-impl LineWatch {
+impl LinkWatch {
     /// Cancel safe: changes that were read stay buffered until they are delivered.
-    async fn arrival(&mut self) -> Result<Vec<Change>, StoreError> {
-        if self.held.is_none() {
+    async fn receive(&mut self) -> Result<Vec<Change>, StoreError> {
+        if self.in_flight.is_none() {
             let changes = self.inner.next().await?;
             let due = self.shared.clock.monotonic() + self.shared.next_latency();
-            self.held = Some(InFlightChanges { due, changes, progress: self.inner.progress() });
+            self.in_flight = Some(InFlightChanges { due, changes, progress: self.inner.progress() });
         }
-        let due = self.held.as_ref().map_or(Duration::ZERO, |held| held.due);
+        let due = self.in_flight.as_ref().map_or(Duration::ZERO, |in_flight| in_flight.due);
         let wait = due.saturating_sub(self.shared.clock.monotonic());
         if wait > Duration::ZERO {
             self.shared.clock.sleep(wait).await;
         }
-        let held = self.held.take().expect("the changes were buffered just before");
-        self.delivered = held.progress;
-        Ok(held.changes)
+        let in_flight = self.in_flight.take().expect("the changes were buffered just before");
+        self.delivered = in_flight.progress;
+        Ok(in_flight.changes)
     }
 }
 
 #[async_trait::async_trait]
-impl WatchStream for LineWatch {
+impl WatchStream for LinkWatch {
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
         let mut up = self.up.clone();
         tokio::select! {
             biased;
             _ = up.wait_for(|up| !*up) => Err(StoreError::Unavailable("the network link to the API is down".into())),
-            changes = self.arrival() => changes,
+            changes = self.receive() => changes,
         }
     }
 
     fn progress(&self) -> Revision {
-        if self.held.is_some() { self.delivered } else { self.inner.progress() }
+        if self.in_flight.is_some() { self.delivered } else { self.inner.progress() }
     }
 }

@@ -1,9 +1,9 @@
 //! Access to the API: a server certificate for its names and addresses, and a kubeconfig. Both are
 //! renewed while the server runs.
 
+use super::addresses::{host_address, local_address};
 use super::core::Core;
 use super::kubeconfig::Kubeconfig;
-use super::reach::{host_address, reachable};
 use super::{ApiEndpoint, ApiListener, ClusterBuilder, DataDirLease, StartError};
 use crate::certificates::{CertificateEndpoint, Certificates};
 use crate::nodes::machine;
@@ -17,77 +17,77 @@ use steersman_http::serve::SniRouter;
 /// The server certificate of the API.
 struct ApiCertificate {
     authority: Arc<Authority>,
-    doors: Arc<SniRouter<ApiService>>,
+    router: Arc<SniRouter<ApiService>>,
     service: ApiService,
     /// The listen address, and the IP address by which other hosts reach this one.
-    place: (SocketAddr, IpAddr),
+    location: (SocketAddr, IpAddr),
     /// ClusterIP of the Service `kubernetes`.
     cluster_ip: IpAddr,
     /// IP addresses in the certificate.
-    named: BTreeSet<IpAddr>,
+    ip_sans: BTreeSet<IpAddr>,
 }
 
 /// Returns all IP addresses by which clients can reach a server that listens there.
-fn reached_by((listen, host): (SocketAddr, IpAddr)) -> BTreeSet<IpAddr> {
-    let own = if listen.ip().is_unspecified() { machine::addresses() } else { Vec::new() };
-    own.into_iter().chain([IpAddr::V4(Ipv4Addr::LOCALHOST), listen.ip(), host]).collect()
+fn reachable_ips((listen, host): (SocketAddr, IpAddr)) -> BTreeSet<IpAddr> {
+    let local = if listen.ip().is_unspecified() { machine::addresses() } else { Vec::new() };
+    local.into_iter().chain([IpAddr::V4(Ipv4Addr::LOCALHOST), listen.ip(), host]).collect()
 }
 
 impl ApiCertificate {
     /// Issues a new certificate and presents it to new connections.
-    fn show(&mut self) -> Result<String, PkiError> {
-        let mut named = reached_by(self.place);
-        named.insert(self.cluster_ip);
-        let addresses: Vec<IpAddr> = named.iter().copied().collect();
+    fn issue(&mut self) -> Result<String, PkiError> {
+        let mut ip_sans = reachable_ips(self.location);
+        ip_sans.insert(self.cluster_ip);
+        let addresses: Vec<IpAddr> = ip_sans.iter().copied().collect();
         let hostname = machine::hostname();
-        let of_service =
+        let service_names =
             ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
-        let names: Vec<&str> = ["localhost", &hostname].into_iter().chain(of_service).collect();
+        let names: Vec<&str> = ["localhost", &hostname].into_iter().chain(service_names).collect();
         let identity = self.authority.server(&names, &addresses)?;
-        self.doors.open(Arc::new(self.authority.serve(&identity)?), self.service.clone());
-        self.named = named;
+        self.router.open(Arc::new(self.authority.serve(&identity)?), self.service.clone());
+        self.ip_sans = ip_sans;
         Ok(identity.certificate)
     }
 }
 
 impl CertificateEndpoint for ApiCertificate {
     fn renew(&mut self) -> Result<String, String> {
-        self.show().map_err(|error| error.to_string())
+        self.issue().map_err(|error| error.to_string())
     }
 
     /// Returns whether the host has an address that the certificate lacks. The server may have
     /// started before its network.
     fn is_outdated(&self) -> bool {
-        !reached_by(self.place).is_subset(&self.named)
+        !reachable_ips(self.location).is_subset(&self.ip_sans)
     }
 }
 
 /// Serves the API and writes the kubeconfig.
 pub(super) fn open(
     (options, core): (&ClusterBuilder, &Core),
-    home: Option<&DataDirLease>,
+    data_dir: Option<&DataDirLease>,
     (service, authority): (&ApiService, &Arc<Authority>),
-    front: ApiListener,
+    listener: ApiListener,
     certificates: &mut Certificates,
 ) -> Result<(ApiEndpoint, Arc<Kubeconfig>), StartError> {
-    let address = front.address;
+    let address = listener.address;
     let host = options.address.unwrap_or_else(|| host_address(address));
-    let path = home.map(|home| home.data_dir.path().join("kubeconfig"));
-    let server = format!("https://{}", reachable(address));
+    let path = data_dir.map(|data_dir| data_dir.dir.path().join("kubeconfig"));
+    let server = format!("https://{}", local_address(address));
     let kubeconfig = Arc::new(Kubeconfig::new(authority.clone(), server, path.clone())?);
-    let (authority, doors) = (authority.clone(), front.doors.clone());
-    let named = BTreeSet::new();
+    let (authority, router) = (authority.clone(), listener.router.clone());
+    let ip_sans = BTreeSet::new();
     let cluster_ip = core.config.service_cidr.of_api().into();
-    let place = (address, host);
-    let mut api = ApiCertificate { authority, doors, service: service.clone(), place, cluster_ip, named };
-    let certificate = api.show()?;
+    let location = (address, host);
+    let mut api = ApiCertificate { authority, router, service: service.clone(), location, cluster_ip, ip_sans };
+    let certificate = api.issue()?;
     certificates.add("api", &certificate, api);
     if path.is_some() {
         let renewed = kubeconfig.clone();
         let renew = move || renewed.renew().map_err(|error| error.to_string());
         certificates.add("kubeconfig", &kubeconfig.certificate(), renew);
     }
-    Ok((ApiEndpoint { host, kubeconfig: kubeconfig.text(), kubeconfig_path: path, front }, kubeconfig))
+    Ok((ApiEndpoint { host, kubeconfig: kubeconfig.text(), kubeconfig_path: path, listener }, kubeconfig))
 }
 
 #[cfg(all(test, feature = "cli"))]
@@ -151,9 +151,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_running_server_renews_its_certificates() {
-        let home = tempfile::tempdir().expect("a directory");
+        let data_dir = tempfile::tempdir().expect("a directory");
         let clock = Arc::new(AdjustableClock { system: SystemClock::new(), ahead: watch::Sender::new(Duration::ZERO) });
-        let mut builder = Cluster::builder().data_dir(home.path()).storage(Storage::Memory).nodes(0);
+        let mut builder = Cluster::builder().data_dir(data_dir.path()).storage(Storage::Memory).nodes(0);
         builder.clock = Some(HostClock(clock.clone()));
         let cluster = builder.listen((Ipv4Addr::LOCALHOST, 0).into()).start().await.expect("it starts");
         assert!(is_trusted(&cluster, clock.clone()).await);

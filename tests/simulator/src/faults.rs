@@ -1,0 +1,140 @@
+//! Types and times of failures. Each seed has its own mixture: some failures are frequent, some
+//! never occur, and some runs have time to recover in between.
+
+use crate::machines::{COUNT, FIRST_ADDRESS, Machines};
+use crate::network::{LinkQuality, bridge, partition};
+use crate::servers::Servers;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use steersman_domain::ports::Clock as _;
+use steersman_driver::virtual_time::SeededRng;
+use steersman_raft::testing::Fault;
+
+/// A failure or a repair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FaultKind {
+    /// A server loses power.
+    Crash,
+    /// All servers lose power.
+    Outage,
+    /// All servers without power restart.
+    PowerOn,
+    /// The network splits into two partitions, sometimes with contact in one direction.
+    Partition,
+    /// The network splits into two partitions, with one server that reaches both.
+    Bridge,
+    /// The network is repaired.
+    Reconnect,
+    /// The network error rates change.
+    LinkQuality,
+    /// A disk fails during an operation, and the server restarts.
+    Disk,
+    /// A server pauses for a while.
+    Pause,
+    /// A server restarts with an older copy of its disk.
+    OlderDisk,
+    /// A wall clock changes.
+    Clock,
+    /// A new server replaces another.
+    Replacement,
+    /// A node loses power.
+    Node,
+    /// The agent of a node crashes; its pods keep running.
+    Agent,
+}
+
+/// Maximum relative frequency of each failure.
+const MAX_WEIGHTS: [(FaultKind, usize); 14] = [
+    (FaultKind::Crash, 4),
+    (FaultKind::Outage, 2),
+    (FaultKind::PowerOn, 0),
+    (FaultKind::Partition, 3),
+    (FaultKind::Bridge, 3),
+    (FaultKind::Reconnect, 0),
+    (FaultKind::LinkQuality, 2),
+    (FaultKind::Disk, 3),
+    (FaultKind::Pause, 3),
+    (FaultKind::Clock, 2),
+    (FaultKind::Replacement, 2),
+    (FaultKind::Node, 2),
+    (FaultKind::Agent, 2),
+    (FaultKind::OlderDisk, 2),
+];
+
+/// The failure mixture of a run.
+pub(crate) struct FaultMix {
+    /// Each failure as often as its weight.
+    weighted: Vec<FaultKind>,
+    /// Maximum time between failures.
+    max_interval: Duration,
+}
+
+impl FaultMix {
+    /// Creates a random mixture. Repairs are as likely as failures.
+    pub(crate) fn new(rng: &SeededRng) -> Self {
+        let mut weighted = Vec::new();
+        for (kind, max) in MAX_WEIGHTS {
+            weighted.extend(std::iter::repeat_n(kind, rng.below(max + 1)));
+        }
+        let repairs = weighted.len().div_ceil(2).max(1);
+        weighted.extend(std::iter::repeat_n(FaultKind::PowerOn, repairs));
+        weighted.extend(std::iter::repeat_n(FaultKind::Reconnect, repairs.div_ceil(2)));
+        let max_interval = [1, 2, 4, 8][rng.below(4)];
+        FaultMix { weighted, max_interval: Duration::from_secs(max_interval) }
+    }
+}
+
+/// Injects failures for the duration in the plan.
+pub(crate) async fn inject_faults(servers: &mut Servers) {
+    let mix = FaultMix::new(&servers.rng);
+    let clock = servers.sim.clock.clone();
+    let end = clock.monotonic() + servers.plan.fault_period;
+    while clock.monotonic() < end && servers.sim.oracle().violations.is_empty() {
+        clock.sleep(servers.rng.duration(mix.max_interval)).await;
+        let kind = mix.weighted[servers.rng.below(mix.weighted.len())];
+        inject(servers, kind).await;
+    }
+}
+
+async fn inject(servers: &mut Servers, kind: FaultKind) {
+    let (id, addresses) = (servers.random_id(), servers.addresses());
+    let machine = FIRST_ADDRESS + servers.rng.below(COUNT as usize) as u64;
+    let subset = |rng: &SeededRng| addresses.iter().copied().filter(|_| rng.below(2) == 0).collect::<BTreeSet<_>>();
+    match kind {
+        FaultKind::Crash => servers.crash(id),
+        FaultKind::Outage => servers.ids.clone().into_iter().for_each(|id| servers.crash(id)),
+        FaultKind::PowerOn => {
+            Machines::addresses().for_each(|address| servers.machines.start(address));
+            servers.start_all().await;
+        }
+        FaultKind::Partition => {
+            let symmetric = servers.rng.below(3) > 0;
+            servers.network.cut(partition(&addresses, &subset(&servers.rng), symmetric));
+        }
+        FaultKind::Bridge => servers.network.cut(bridge(&addresses, &subset(&servers.rng), id)),
+        FaultKind::Reconnect => servers.network.cut(BTreeSet::new()),
+        FaultKind::LinkQuality => {
+            let delay = servers.rng.duration(Duration::from_millis(150));
+            let (loss, duplication) = (servers.rng.below(20), servers.rng.below(20));
+            servers.network.set_quality(LinkQuality { delay, loss, duplication });
+        }
+        FaultKind::Disk => {
+            let after = servers.rng.below(6);
+            let fault = match servers.rng.below(5) {
+                0 => Fault::FailingSync,
+                1 => Fault::FailingWrite,
+                2 => Fault::Full(after * 100),
+                _ => Fault::PowerLoss(after as u64),
+            };
+            servers.fail_disk(id, fault);
+            servers.sim.clock.sleep(servers.rng.duration(Duration::from_secs(1))).await;
+            servers.crash(id);
+        }
+        FaultKind::Pause => servers.pause(id, servers.rng.duration(Duration::from_secs(6))),
+        FaultKind::OlderDisk => servers.roll_back_disk(id).await,
+        FaultKind::Clock => servers.set_clock(id),
+        FaultKind::Replacement => servers.replace_server().await,
+        FaultKind::Node => servers.machines.crash(machine),
+        FaultKind::Agent => servers.machines.kill_agent(machine),
+    }
+}
