@@ -176,10 +176,10 @@ impl FromStr for IdempotencyKey {
         let Some((id, secs)) = text.split_once(RETRY_SEPARATOR) else {
             return Ok(IdempotencyKey { id: text.parse()?, told: None });
         };
-        let wrong = |_| format!("invalid number of seconds since the first attempt: {secs:?}");
+        let invalid = |_| format!("invalid number of seconds since the first attempt: {secs:?}");
         Ok(IdempotencyKey {
             id: id.parse()?,
-            told: Some(Duration::from_secs(secs.parse::<u32>().map_err(wrong)?.into())),
+            told: Some(Duration::from_secs(secs.parse::<u32>().map_err(invalid)?.into())),
         })
     }
 }
@@ -307,14 +307,19 @@ pub trait Client: Send + Sync + 'static {
     }
 
     /// Like [`Client::delete`], with write options.
-    async fn delete_as(&self, key: &Key, options: &DeleteOptions, how: &WriteOptions) -> Result<Arc<Stored>, ApiError> {
-        only(self.write(vec![Write::Delete(key.clone(), options.clone())], how).await)
+    async fn delete_as(
+        &self,
+        key: &Key,
+        options: &DeleteOptions,
+        write_options: &WriteOptions,
+    ) -> Result<Arc<Stored>, ApiError> {
+        only(self.write(vec![Write::Delete(key.clone(), options.clone())], write_options).await)
     }
 }
 
 /// Returns the result of a request with a single write.
-pub fn only(mut answers: Vec<Result<Arc<Stored>, ApiError>>) -> Result<Arc<Stored>, ApiError> {
-    answers.pop().unwrap_or_else(|| Err(ApiError::Unavailable("no response from the server".into())))
+pub fn only(mut results: Vec<Result<Arc<Stored>, ApiError>>) -> Result<Arc<Stored>, ApiError> {
+    results.pop().unwrap_or_else(|| Err(ApiError::Unavailable("no response from the server".into())))
 }
 
 /// Former name.

@@ -101,7 +101,7 @@ impl<K: Hash + Eq, V> Lookup<K, V> {
 pub(crate) struct HashIndex(hashbrown::HashTable<(u32, u32)>);
 
 /// Half of the hash is stored with the number, so that the key is only compared if it matches.
-fn spread((half, _): &(u32, u32)) -> u64 {
+fn table_hash((half, _): &(u32, u32)) -> u64 {
     // The table takes the bucket from the low bits and the tag from the high bits.
     u64::from(*half) << 32 | u64::from(*half)
 }
@@ -111,32 +111,32 @@ impl HashIndex {
         (hash >> 32 ^ hash) as u32
     }
 
-    pub(crate) fn get(&self, hash: u64, is: impl Fn(u32) -> bool) -> Option<u32> {
+    pub(crate) fn get(&self, hash: u64, is_match: impl Fn(u32) -> bool) -> Option<u32> {
         let half = Self::half(hash);
-        self.0.find(spread(&(half, 0)), |(h, number)| *h == half && is(*number)).map(|(_, number)| *number)
+        self.0.find(table_hash(&(half, 0)), |(h, number)| *h == half && is_match(*number)).map(|(_, number)| *number)
     }
 
     /// Inserts a number whose key is not present.
     pub(crate) fn insert(&mut self, hash: u64, number: u32) {
         let entry = (Self::half(hash), number);
-        self.0.insert_unique(spread(&entry), entry, spread);
+        self.0.insert_unique(table_hash(&entry), entry, table_hash);
     }
 
     /// Inserts a number unless its key is present. Returns whether it was inserted.
-    pub(crate) fn insert_new(&mut self, hash: u64, number: u32, is: impl Fn(u32) -> bool) -> bool {
+    pub(crate) fn insert_new(&mut self, hash: u64, number: u32, is_match: impl Fn(u32) -> bool) -> bool {
         let entry = (Self::half(hash), number);
-        match self.0.entry(spread(&entry), |(h, number)| *h == entry.0 && is(*number), spread) {
+        match self.0.entry(table_hash(&entry), |(h, number)| *h == entry.0 && is_match(*number), table_hash) {
             hashbrown::hash_table::Entry::Occupied(_) => false,
-            hashbrown::hash_table::Entry::Vacant(place) => {
-                place.insert(entry);
+            hashbrown::hash_table::Entry::Vacant(vacant) => {
+                vacant.insert(entry);
                 true
             }
         }
     }
 
-    pub(crate) fn remove(&mut self, hash: u64, is: impl Fn(u32) -> bool) -> Option<u32> {
+    pub(crate) fn remove(&mut self, hash: u64, is_match: impl Fn(u32) -> bool) -> Option<u32> {
         let half = Self::half(hash);
-        let found = self.0.find_entry(spread(&(half, 0)), |(h, number)| *h == half && is(*number));
+        let found = self.0.find_entry(table_hash(&(half, 0)), |(h, number)| *h == half && is_match(*number));
         found.ok().map(|entry| entry.remove().0.1)
     }
 

@@ -36,7 +36,7 @@ pub struct Snapshot {
 #[derive(Clone, Debug)]
 struct Dependent {
     object: Object,
-    /// Whether the owner is its controller.
+    /// True if the owner is its controller.
     is_managed: bool,
 }
 
@@ -165,9 +165,9 @@ impl Snapshot {
     }
 
     /// Returns the controller of an object, if it exists and is of this kind.
-    pub fn manager<T: Resource>(&self, of: &ObjectMeta) -> Option<&Arc<T>> {
-        let reference = of.controller().filter(|reference| reference.kind == T::KIND.info().kind)?;
-        T::from_object(self.owner(&of.namespace, reference)?)
+    pub fn manager<T: Resource>(&self, meta: &ObjectMeta) -> Option<&Arc<T>> {
+        let reference = meta.controller().filter(|reference| reference.kind == T::KIND.info().kind)?;
+        T::from_object(self.owner(&meta.namespace, reference)?)
     }
 
     /// Returns the keys of the objects with an owner reference to this uid, in key order.
@@ -241,8 +241,8 @@ fn claim_of(object: &Object) -> Option<(Str, Str)> {
 /// adopted.
 fn adoptable(object: &Object) -> Option<(Kind, Str)> {
     let (kind, meta) = (object.kind(), object.meta());
-    let can_be = matches!(kind, Kind::Pod | Kind::ReplicaSet) && meta.controller().is_none();
-    can_be.then(|| (kind, meta.namespace.clone()))
+    let is_adoptable = matches!(kind, Kind::Pod | Kind::ReplicaSet) && meta.controller().is_none();
+    is_adoptable.then(|| (kind, meta.namespace.clone()))
 }
 
 fn link<K: Ord + Clone>(index: &mut OrdMap<K, OrdSet<Key>>, at: K, key: &Key) {
@@ -298,7 +298,7 @@ mod tests {
         assert!(snapshot.manager::<Deployment>(&pod.metadata).is_none());
         assert_eq!((snapshot.unmanaged::<Pod>("ns").count(), snapshot.unmanaged::<ReplicaSet>("ns").count()), (0, 1));
         assert_eq!(snapshot.pods_on("n1").count(), 1);
-        assert_eq!((before.pods_on("n1").count(), before.revision()), (0, Revision(2)), "a snapshot stands still");
+        assert_eq!((before.pods_on("n1").count(), before.revision()), (0, Revision(2)), "a snapshot is immutable");
         let changed = snapshot.changed_since::<Pod>(&before);
         assert_eq!(changed.len(), 1);
         assert_eq!(changed[0].1.as_ref().map(|pod| pod.spec.node_name.as_str()), Some("n1"));

@@ -23,9 +23,9 @@ pub(super) struct LimitedReplicas {
 }
 
 /// Applies all limits to the replicas that the metrics request.
-pub(super) fn apply_limits(question: &ScaleInput<'_>, desired: i32) -> LimitedReplicas {
-    let (current, history, now) = (question.spec_replicas, question.history, question.now);
-    let spec = &question.autoscaler.spec;
+pub(super) fn apply_limits(input: &ScaleInput<'_>, desired: i32) -> LimitedReplicas {
+    let (current, history, now) = (input.spec_replicas, input.history, input.now);
+    let spec = &input.autoscaler.spec;
     let (up, down) = match &spec.behavior {
         Some(behavior) => (behavior.scale_up.as_ref(), behavior.scale_down.as_ref()),
         None => (None, None),
@@ -44,17 +44,17 @@ pub(super) fn apply_limits(question: &ScaleInput<'_>, desired: i32) -> LimitedRe
             "recent recommendations were lower than current one, applying the lowest recent recommendation",
         ),
     };
-    let bounds = (question.autoscaler.min_replicas(), spec.max_replicas);
-    let (replicas, limited) = if question.autoscaler.goes_by_steps() {
-        by_steps(question, stable, bounds, (up, down))
+    let bounds = (input.autoscaler.min_replicas(), spec.max_replicas);
+    let (replicas, limited) = if input.autoscaler.goes_by_steps() {
+        limit_by_steps(input, stable, bounds, (up, down))
     } else if spec.behavior.is_some() {
-        by_rules(current, stable, bounds, (up, down), (history, now))
+        limit_by_policies(current, stable, bounds, (up, down), (history, now))
     } else {
         let limit = (current.saturating_mul(UP_FACTOR)).max(MIN_UP_LIMIT);
         if stable > limit.min(bounds.1) && limit < bounds.1 {
             (limit, (true, "ScaleUpLimit", TOO_FAST_UP.to_owned()))
         } else {
-            within(stable, bounds)
+            clamp_to_bounds(stable, bounds)
         }
     };
     LimitedReplicas { replicas, able, limited }
@@ -63,7 +63,7 @@ pub(super) fn apply_limits(question: &ScaleInput<'_>, desired: i32) -> LimitedRe
 const TOO_FAST_UP: &str = "the desired replica count is increasing faster than the maximum scale rate";
 const TOO_FAST_DOWN: &str = "the desired replica count is decreasing faster than the maximum scale rate";
 
-fn within(replicas: i32, (min, max): (i32, i32)) -> (i32, (bool, &'static str, String)) {
+fn clamp_to_bounds(replicas: i32, (min, max): (i32, i32)) -> (i32, (bool, &'static str, String)) {
     if replicas < min {
         let message = "the desired replica count is less than the minimum replica count";
         return (min, (true, "TooFewReplicas", message.to_owned()));
@@ -77,7 +77,7 @@ fn within(replicas: i32, (min, max): (i32, i32)) -> (i32, (bool, &'static str, S
 
 /// Returns whether a time lies within this many seconds. A time in the future dates from before the
 /// clock was set back and is ignored.
-fn after(time: Time, seconds: i32, now: Time) -> bool {
+fn is_recent(time: Time, seconds: i32, now: Time) -> bool {
     time <= now && now.since(time) < Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
 }
 
@@ -90,10 +90,10 @@ fn stabilize(
 ) -> i32 {
     let (mut lowest, mut highest) = (desired, desired);
     for (at, recommendation) in &history.recommendations {
-        if after(*at, up_window, now) {
+        if is_recent(*at, up_window, now) {
             lowest = lowest.min(*recommendation);
         }
-        if after(*at, down_window, now) {
+        if is_recent(*at, down_window, now) {
             highest = highest.max(*recommendation);
         }
     }
@@ -108,7 +108,7 @@ fn stabilize(
     }
 }
 
-fn by_rules(
+fn limit_by_policies(
     current: i32,
     stable: i32,
     (min, max): (i32, i32),
@@ -126,20 +126,20 @@ fn by_rules(
             return (limit.min(max), (true, "ScaleDownLimit", TOO_FAST_DOWN.to_owned()));
         }
     }
-    within(stable, (min, max))
+    clamp_to_bounds(stable, (min, max))
 }
 
 /// KubernetesOrchestrator compatibility: one replica per step, and no step in either direction
 /// before the cooldown has ended. The cooldown of a direction is the longest period of its
 /// policies.
-fn by_steps(
-    question: &ScaleInput<'_>,
+fn limit_by_steps(
+    input: &ScaleInput<'_>,
     stable: i32,
     bounds: (i32, i32),
     (up, down): (Option<&ScalingRules>, Option<&ScalingRules>),
 ) -> (i32, (bool, &'static str, String)) {
-    let (current, history) = (question.spec_replicas, question.history);
-    let wanted = within(stable, bounds);
+    let (current, history) = (input.spec_replicas, input.history);
+    let wanted = clamp_to_bounds(stable, bounds);
     let (rules, next, reason, message) = match wanted.0.cmp(&current) {
         Ordering::Equal => return wanted,
         Ordering::Greater => (up, current + 1, "ScaleUpLimit", TOO_FAST_UP),
@@ -148,16 +148,16 @@ fn by_steps(
     let cooldown = rules.and_then(|rules| rules.policies.iter().map(|policy| policy.period_seconds).max()).unwrap_or(0);
     // After a change of leader, the last step is only known from the status.
     let steps = history.ups.iter().chain(&history.downs).map(|(at, _)| *at);
-    let mut steps = steps.chain(question.autoscaler.status.last_scale_time);
-    let rests = selects(rules) == "Disabled" || steps.any(|at| after(at, cooldown, question.now));
-    match if rests { current } else { next } {
+    let mut steps = steps.chain(input.autoscaler.status.last_scale_time);
+    let is_blocked = select_policy(rules) == "Disabled" || steps.any(|at| is_recent(at, cooldown, input.now));
+    match if is_blocked { current } else { next } {
         next if next == wanted.0 => wanted,
         next => (next, (true, reason, message.to_owned())),
     }
 }
 
-fn changed(list: &[(Time, i32)], period: i32, now: Time) -> i32 {
-    list.iter().filter(|(at, _)| after(*at, period, now)).map(|(_, change)| *change).sum()
+fn change_in_period(list: &[(Time, i32)], period: i32, now: Time) -> i32 {
+    list.iter().filter(|(at, _)| is_recent(*at, period, now)).map(|(_, change)| *change).sum()
 }
 
 fn policy(kind: &str, value: i32, period_seconds: i32) -> ScalingPolicy {
@@ -168,35 +168,35 @@ fn policies(rules: Option<&ScalingRules>, default: Vec<ScalingPolicy>) -> Vec<Sc
     rules.map(|r| &r.policies).filter(|p| !p.is_empty()).cloned().unwrap_or(default)
 }
 
-fn selects(rules: Option<&ScalingRules>) -> &str {
+fn select_policy(rules: Option<&ScalingRules>) -> &str {
     rules.map_or("", |r| r.select_policy.as_str())
 }
 
 fn up_limit(current: i32, rules: Option<&ScalingRules>, (history, now): (&ScaleHistory, Time)) -> i32 {
-    if selects(rules) == "Disabled" {
+    if select_policy(rules) == "Disabled" {
         return current;
     }
     let default = vec![policy("Pods", 4, 15), policy("Percent", 100, 15)];
     let limits = policies(rules, default).into_iter().map(|policy| {
-        let added = changed(&history.ups, policy.period_seconds, now);
-        let removed = changed(&history.downs, policy.period_seconds, now);
+        let added = change_in_period(&history.ups, policy.period_seconds, now);
+        let removed = change_in_period(&history.downs, policy.period_seconds, now);
         let start = current - added + removed;
         match policy.kind.as_str() {
             "Pods" => start.saturating_add(policy.value),
             _ => (f64::from(start) * (1.0 + f64::from(policy.value) / 100.0)).ceil() as i32,
         }
     });
-    let limit = if selects(rules) == "Min" { limits.min() } else { limits.max() };
+    let limit = if select_policy(rules) == "Min" { limits.min() } else { limits.max() };
     limit.unwrap_or(current)
 }
 
 fn down_limit(current: i32, rules: Option<&ScalingRules>, (history, now): (&ScaleHistory, Time)) -> i32 {
-    if selects(rules) == "Disabled" {
+    if select_policy(rules) == "Disabled" {
         return current;
     }
     let limits = policies(rules, vec![policy("Percent", 100, 15)]).into_iter().map(|policy| {
-        let added = changed(&history.ups, policy.period_seconds, now);
-        let removed = changed(&history.downs, policy.period_seconds, now);
+        let added = change_in_period(&history.ups, policy.period_seconds, now);
+        let removed = change_in_period(&history.downs, policy.period_seconds, now);
         let start = current + removed - added;
         match policy.kind.as_str() {
             "Pods" => start.saturating_sub(policy.value),
@@ -204,13 +204,13 @@ fn down_limit(current: i32, rules: Option<&ScalingRules>, (history, now): (&Scal
             _ => (f64::from(start) * (1.0 - f64::from(policy.value) / 100.0)) as i32,
         }
     });
-    let limit = if selects(rules) == "Min" { limits.max() } else { limits.min() };
+    let limit = if select_policy(rules) == "Min" { limits.max() } else { limits.min() };
     limit.unwrap_or(current)
 }
 
 /// Returns how long past events are relevant.
-pub(super) fn history_window(question: &ScaleInput<'_>) -> Duration {
-    let behavior = question.autoscaler.spec.behavior.as_ref();
+pub(super) fn history_window(input: &ScaleInput<'_>) -> Duration {
+    let behavior = input.autoscaler.spec.behavior.as_ref();
     let rules = behavior.into_iter().flat_map(|b| b.scale_up.iter().chain(&b.scale_down));
     let seconds = rules.flat_map(|r| r.policies.iter().map(|p| p.period_seconds).chain(r.stabilization_window_seconds));
     let longest = seconds.max().unwrap_or(0).max(DOWN_WINDOW);

@@ -105,24 +105,24 @@ impl MetricQuery<'_> {
         let requests = self.requests()?;
         let ratio = |measured: &[(usize, i64)]| {
             let used: i64 = measured.iter().map(|(_, used)| used).sum();
-            let asked: i64 = measured.iter().map(|(at, _)| requests[*at]).sum();
-            let utilization = if asked > 0 { used.saturating_mul(100) / asked } else { 0 };
-            (utilization as f64 / f64::from(target.max(1)), utilization, mean(measured), asked)
+            let requested: i64 = measured.iter().map(|(at, _)| requests[*at]).sum();
+            let utilization = if requested > 0 { used.saturating_mul(100) / requested } else { 0 };
+            (utilization as f64 / f64::from(target.max(1)), utilization, mean(measured), requested)
         };
-        let (usage_ratio, utilization, average, asked) = ratio(&groups.measured);
-        if asked == 0 {
+        let (usage_ratio, utilization, average, requested) = ratio(&groups.measured);
+        if requested == 0 {
             return Err("no metrics returned matched known pods".to_owned());
         }
-        let answer = |replicas| MetricResult {
+        let result = |replicas| MetricResult {
             replicas,
             utilization: i32::try_from(utilization).unwrap_or(i32::MAX),
             average,
             at: groups.at,
         };
         if let Some(replicas) = self.replicas_if_measured(usage_ratio, &groups) {
-            return Ok(answer(replicas));
+            return Ok(result(replicas));
         }
-        let at = answer(0);
+        let at = result(0);
         if usage_ratio < 1.0 {
             // Pods without metrics are assumed to use all of their requests, so that missing
             // metrics never cause a scale-down.
@@ -144,16 +144,16 @@ impl MetricQuery<'_> {
         };
         let (usage_ratio, average) = ratio(&groups.measured);
         let at = groups.at;
-        let answer = |replicas| MetricResult { replicas, utilization: 0, average, at };
+        let result = |replicas| MetricResult { replicas, utilization: 0, average, at };
         if let Some(replicas) = self.replicas_if_measured(usage_ratio, &groups) {
-            return Ok(answer(replicas));
+            return Ok(result(replicas));
         }
         if usage_ratio < 1.0 {
             for at in std::mem::take(&mut groups.missing) {
                 groups.measured.push((at, target));
             }
         }
-        Ok(answer(self.replicas_with_assumptions(usage_ratio, groups, |measured| ratio(measured).0)))
+        Ok(result(self.replicas_with_assumptions(usage_ratio, groups, |measured| ratio(measured).0)))
     }
 
     /// Returns the result if every relevant pod is measured.
@@ -199,7 +199,7 @@ impl MetricQuery<'_> {
                 continue;
             }
             let known = self.metrics.get(at).copied().flatten();
-            let Some((metrics, used)) = known.and_then(|m| Some((m, self.used(m)?))) else {
+            let Some((metrics, used)) = known.and_then(|m| Some((m, self.usage(m)?))) else {
                 groups.missing.push(at);
                 continue;
             };
@@ -230,7 +230,7 @@ impl MetricQuery<'_> {
     }
 
     /// Returns the usage of a pod; `None`: unknown.
-    fn used(&self, metrics: &PodMetrics) -> Option<i64> {
+    fn usage(&self, metrics: &PodMetrics) -> Option<i64> {
         let mut sum = None;
         for (name, cpu, memory) in &metrics.containers {
             if self.container.is_none_or(|wanted| wanted == name.as_str()) {

@@ -23,12 +23,12 @@ use steersman_domain::{
 pub struct HorizontalAutoScaler;
 
 impl AutoScaler for HorizontalAutoScaler {
-    fn decide(&self, question: &ScaleInput<'_>) -> ScaleDecision {
-        decide(question)
+    fn decide(&self, input: &ScaleInput<'_>) -> ScaleDecision {
+        decide(input)
     }
 }
 
-fn nothing(reason: &str) -> ScaleDecision {
+fn no_change(reason: &str) -> ScaleDecision {
     ScaleDecision {
         replicas: None,
         recommendation: None,
@@ -39,23 +39,23 @@ fn nothing(reason: &str) -> ScaleDecision {
     }
 }
 
-fn decide(question: &ScaleInput<'_>) -> ScaleDecision {
-    let (spec, current) = (&question.autoscaler.spec, question.spec_replicas);
-    let min = question.autoscaler.min_replicas();
+fn decide(input: &ScaleInput<'_>) -> ScaleDecision {
+    let (spec, current) = (&input.autoscaler.spec, input.spec_replicas);
+    let min = input.autoscaler.min_replicas();
     if current == 0 && min != 0 {
         let message = "scaling is disabled since the replica count of the target is zero";
         let conditions = vec![("ScalingActive", false, "ScalingDisabled", message.to_owned())];
-        return ScaleDecision { replicas: Some(0), conditions, ..nothing("") };
+        return ScaleDecision { replicas: Some(0), conditions, ..no_change("") };
     }
     if current > spec.max_replicas {
         let reason = "Current number of replicas above Spec.MaxReplicas";
-        return ScaleDecision { replicas: Some(spec.max_replicas), ..nothing(reason) };
+        return ScaleDecision { replicas: Some(spec.max_replicas), ..no_change(reason) };
     }
     if current < min {
         let reason = "Current number of replicas below Spec.MinReplicas";
-        return ScaleDecision { replicas: Some(min), ..nothing(reason) };
+        return ScaleDecision { replicas: Some(min), ..no_change(reason) };
     }
-    by_metrics(question)
+    by_metrics(input)
 }
 
 /// Reason and message for a failed metric.
@@ -68,23 +68,23 @@ struct Proposal {
     status: MetricStatus,
 }
 
-fn by_metrics(question: &ScaleInput<'_>) -> ScaleDecision {
-    let current = question.spec_replicas;
+fn by_metrics(input: &ScaleInput<'_>) -> ScaleDecision {
+    let current = input.spec_replicas;
     let mut failures: Vec<(&'static str, String)> = Vec::new();
     let mut proposals: Vec<Proposal> = Vec::new();
-    let mut untold = None;
-    for metric in &question.autoscaler.spec.metrics {
-        if is_unavailable(question, metric) {
-            untold = Some(("FailedGetResourceMetric", MEMORY_UNAVAILABLE.to_owned()));
+    let mut unavailable = None;
+    for metric in &input.autoscaler.spec.metrics {
+        if is_unavailable(input, metric) {
+            unavailable = Some(("FailedGetResourceMetric", MEMORY_UNAVAILABLE.to_owned()));
             continue;
         }
-        match propose(question, metric) {
+        match propose(input, metric) {
             Ok(proposal) => proposals.push(proposal),
             Err(failure) => failures.push(failure),
         }
     }
     // Other metrics decide without it. If there are none, it counts as missing.
-    failures.extend(untold.filter(|_| proposals.is_empty()));
+    failures.extend(unavailable.filter(|_| proposals.is_empty()));
     let statuses: Vec<MetricStatus> = proposals.iter().map(|p| p.status.clone()).collect();
     let best = proposals.into_iter().reduce(|best, next| if next.replicas > best.replicas { next } else { best });
     // If a metric is missing, the others may scale up, but not down.
@@ -94,13 +94,13 @@ fn by_metrics(question: &ScaleInput<'_>) -> ScaleDecision {
             let (reason, message) =
                 failures.first().cloned().unwrap_or(("InvalidMetricSourceType", "no metric".into()));
             let text = format!("the HPA was unable to compute the replica count: {message}");
-            let mut told = failures;
-            told.push(("FailedComputeMetricsReplicas", format!("invalid metrics: {message}")));
+            let mut all_failures = failures;
+            all_failures.push(("FailedComputeMetricsReplicas", format!("invalid metrics: {message}")));
             let conditions = vec![("ScalingActive", false, reason, text)];
-            return ScaleDecision { conditions, current: statuses, failures: told, ..nothing("") };
+            return ScaleDecision { conditions, current: statuses, failures: all_failures, ..no_change("") };
         }
     };
-    let bounded = behavior::apply_limits(question, proposal.replicas);
+    let bounded = behavior::apply_limits(input, proposal.replicas);
     let active = format!("the HPA was able to successfully calculate a replica count from {}", proposal.name);
     let (able_reason, able_message) = bounded.able;
     let (limited, limit_reason, limit_message) = bounded.limited;
@@ -128,35 +128,35 @@ const MEMORY_UNAVAILABLE: &str = "the memory of functions cannot be separated fr
 
 /// Returns whether these pods never have this metric: functions share the memory of their host.
 /// Kubernetes has no such pods. Waiting for the metric would prevent every scale-down.
-fn is_unavailable(question: &ScaleInput<'_>, metric: &MetricSpec) -> bool {
-    let (own, of_container) = (&metric.resource, &metric.container_resource);
-    let name = own.as_ref().map(|m| &m.name).or(of_container.as_ref().map(|m| &m.name));
-    let mut measured = question.metrics.iter().flatten().flat_map(|metrics| &metrics.containers).peekable();
+fn is_unavailable(input: &ScaleInput<'_>, metric: &MetricSpec) -> bool {
+    let (of_pod, of_container) = (&metric.resource, &metric.container_resource);
+    let name = of_pod.as_ref().map(|m| &m.name).or(of_container.as_ref().map(|m| &m.name));
+    let mut measured = input.metrics.iter().flatten().flat_map(|metrics| &metrics.containers).peekable();
     name.is_some_and(|name| name == "memory")
         && measured.peek().is_some()
         && measured.all(|(.., memory)| memory.is_none())
 }
 
-fn propose(question: &ScaleInput<'_>, metric: &MetricSpec) -> Result<Proposal, Failure> {
+fn propose(input: &ScaleInput<'_>, metric: &MetricSpec) -> Result<Proposal, Failure> {
     match (metric.kind.as_str(), &metric.pods, &metric.object, &metric.external) {
-        ("Pods", Some(source), ..) => return reported::pods(question, source),
-        ("Object", _, Some(source), _) => return reported::object(question, source),
-        ("External", .., Some(source)) => return reported::external(question, source),
+        ("Pods", Some(source), ..) => return reported::pods(input, source),
+        ("Object", _, Some(source), _) => return reported::object(input, source),
+        ("External", .., Some(source)) => return reported::external(input, source),
         _ => {}
     }
     match (metric.kind.as_str(), &metric.resource, &metric.container_resource) {
         ("Resource", Some(source), _) => {
-            let (answer, value, name) =
-                resource(question, (&source.name, None), &source.target).map_err(|e| ("FailedGetResourceMetric", e))?;
+            let (result, value, name) = resource_metric(input, (&source.name, None), &source.target)
+                .map_err(|e| ("FailedGetResourceMetric", e))?;
             let current =
                 ResourceMetricStatus { name: source.name.clone(), current: value, ..ResourceMetricStatus::default() };
             let status = MetricStatus { kind: metric.kind.clone(), resource: Some(current), ..MetricStatus::default() };
-            Ok(Proposal { replicas: answer.replicas, name, status })
+            Ok(Proposal { replicas: result.replicas, name, status })
         }
         ("ContainerResource", _, Some(source)) => {
-            let what = (source.name.as_str(), Some(source.container.as_str()));
-            let (answer, value, name) =
-                resource(question, what, &source.target).map_err(|e| ("FailedGetContainerResourceMetric", e))?;
+            let metric_key = (source.name.as_str(), Some(source.container.as_str()));
+            let (result, value, name) = resource_metric(input, metric_key, &source.target)
+                .map_err(|e| ("FailedGetContainerResourceMetric", e))?;
             let current = ContainerResourceMetricStatus {
                 name: source.name.clone(),
                 container: source.container.clone(),
@@ -168,30 +168,30 @@ fn propose(question: &ScaleInput<'_>, metric: &MetricSpec) -> Result<Proposal, F
                 container_resource: Some(current),
                 ..MetricStatus::default()
             };
-            Ok(Proposal { replicas: answer.replicas, name, status })
+            Ok(Proposal { replicas: result.replicas, name, status })
         }
         (kind, ..) => Err(("InvalidMetricSourceType", format!("a metric of type {kind:?} has no source"))),
     }
 }
 
 /// Returns replicas, status and name of a resource metric.
-fn resource(
-    question: &ScaleInput<'_>,
+fn resource_metric(
+    input: &ScaleInput<'_>,
     (name, container): (&str, Option<&str>),
     target: &MetricTarget,
 ) -> Result<(MetricResult, MetricValueStatus, String), String> {
     let resource = Resource::parse(name)
         .ok_or_else(|| format!("unable to get metric {name}: only cpu and memory are supported"))?;
-    let ask = MetricQuery {
-        current: question.spec_replicas,
+    let query = MetricQuery {
+        current: input.spec_replicas,
         resource,
         container,
-        tolerances: tolerances(question),
-        pods: question.pods,
-        metrics: question.metrics,
-        now: question.now,
+        tolerances: tolerances(input),
+        pods: input.pods,
+        metrics: input.metrics,
+        now: input.now,
     };
-    let place = container.map_or_else(String::new, |c| format!("container {c} "));
+    let prefix = container.map_or_else(String::new, |c| format!("container {c} "));
     let failed = |error: String| {
         format!(
             "failed to get {name} {}: {error}",
@@ -202,14 +202,14 @@ fn resource(
         Resource::Cpu => Quantity::from_milli(value),
         Resource::Memory | Resource::Reported => Quantity::from_units(value),
     };
-    let (answer, label) = match (&target.average_value, target.average_utilization) {
+    let (result, label) = match (&target.average_value, target.average_utilization) {
         (Some(average), _) => {
             let wanted = if resource == Resource::Cpu { average.milli() } else { average.value() };
-            (ask.by_average(wanted).map_err(failed)?, format!("{name} {place}resource"))
+            (query.by_average(wanted).map_err(failed)?, format!("{name} {prefix}resource"))
         }
         (None, Some(utilization)) => {
-            let label = format!("{name} {place}resource utilization (percentage of request)");
-            (ask.by_utilization(utilization).map_err(failed)?, label)
+            let label = format!("{name} {prefix}resource utilization (percentage of request)");
+            (query.by_utilization(utilization).map_err(failed)?, label)
         }
         (None, None) => {
             return Err(
@@ -219,40 +219,40 @@ fn resource(
         }
     };
     let status = MetricValueStatus {
-        average_value: Some(quantity(answer.average)),
-        average_utilization: target.average_value.is_none().then_some(answer.utilization),
+        average_value: Some(quantity(result.average)),
+        average_utilization: target.average_value.is_none().then_some(result.utilization),
         ..MetricValueStatus::default()
     };
-    Ok((answer, status, label))
+    Ok((result, status, label))
 }
 
-fn tolerances(question: &ScaleInput<'_>) -> Tolerances {
-    let behavior = question.autoscaler.spec.behavior.as_ref();
-    let own = |rules: Option<&ScalingRules>, default: f64| {
+fn tolerances(input: &ScaleInput<'_>) -> Tolerances {
+    let behavior = input.autoscaler.spec.behavior.as_ref();
+    let tolerance_of = |rules: Option<&ScalingRules>, default: f64| {
         let tolerance = rules.and_then(|r| r.tolerance.as_ref());
         tolerance.map_or(default, |t| t.milli() as f64 / 1000.0)
     };
     Tolerances {
-        down: own(behavior.and_then(|b| b.scale_down.as_ref()), Tolerances::DEFAULT.down),
-        up: own(behavior.and_then(|b| b.scale_up.as_ref()), Tolerances::DEFAULT.up),
+        down: tolerance_of(behavior.and_then(|b| b.scale_down.as_ref()), Tolerances::DEFAULT.down),
+        up: tolerance_of(behavior.and_then(|b| b.scale_up.as_ref()), Tolerances::DEFAULT.up),
     }
 }
 
 /// Returns the history after a decision: the relevant part of `history`, with the new
 /// recommendation and the scaling.
-pub fn remember(question: &ScaleInput<'_>, decision: &ScaleDecision, applied: bool) -> ScaleHistory {
-    let (now, keep) = (question.now, behavior::history_window(question));
+pub fn remember(input: &ScaleInput<'_>, decision: &ScaleDecision, applied: bool) -> ScaleHistory {
+    let (now, keep) = (input.now, behavior::history_window(input));
     let fresh = |list: &[(Time, i32)]| -> Vec<(Time, i32)> {
         list.iter().filter(|(at, _)| *at <= now && now.since(*at) < keep.max(Duration::from_secs(1))).copied().collect()
     };
-    let history = question.history;
+    let history = input.history;
     let mut next = ScaleHistory {
         recommendations: fresh(&history.recommendations),
         ups: fresh(&history.ups),
         downs: fresh(&history.downs),
     };
     next.recommendations.extend(decision.recommendation.map(|replicas| (now, replicas)));
-    let change = decision.replicas.filter(|_| applied).map_or(0, |replicas| replicas - question.spec_replicas);
+    let change = decision.replicas.filter(|_| applied).map_or(0, |replicas| replicas - input.spec_replicas);
     if change > 0 {
         next.ups.push((now, change));
     } else if change < 0 {

@@ -13,7 +13,7 @@ const NOW: Time = Time::from_secs(100_000);
 
 /// State of a pod.
 #[derive(Clone, Copy)]
-enum Stand {
+enum PodState {
     /// Started long ago and always ready.
     Ready,
     /// Started a minute ago and not ready.
@@ -27,16 +27,16 @@ enum Stand {
     Broken,
 }
 
-use Stand::*;
+use PodState::*;
 
 /// Leaks a value, because questions borrow their data.
-fn keep<T>(value: T) -> &'static T {
+fn leak<T>(value: T) -> &'static T {
     Box::leak(Box::new(value))
 }
 
-fn pod(at: usize, stand: Stand, request: Option<i64>) -> &'static Pod {
+fn pod(at: usize, state: PodState, request: Option<i64>) -> &'static Pod {
     let time = |secs_ago: i64| Time::from_secs(100_000 - secs_ago);
-    let (phase, start, ready, since) = match stand {
+    let (phase, start, ready, since) = match state {
         Ready => ("Running", 10_000, true, 9_990),
         Starting => ("Running", 60, false, 60),
         Fresh => ("Running", 60, true, 10),
@@ -54,10 +54,10 @@ fn pod(at: usize, stand: Stand, request: Option<i64>) -> &'static Pod {
     .expect("a pod");
     pod.status.start_time = Some(time(start));
     pod.status.conditions[0].last_transition_time = Some(time(since));
-    if matches!(stand, Deleting) {
+    if matches!(state, Deleting) {
         pod.metadata.deletion_timestamp = Some(NOW);
     }
-    keep(pod)
+    leak(pod)
 }
 
 /// A test case: states of the pods, their usage (`-1`: unknown), and their requests.
@@ -69,14 +69,14 @@ struct Case {
     tolerances: Tolerances,
 }
 
-fn case(current: i32, stands: &[(Stand, i64)], request: Option<i64>) -> Case {
-    let pods = stands.iter().enumerate().map(|(at, (stand, _))| pod(at, *stand, request)).collect();
+fn case(current: i32, states: &[(PodState, i64)], request: Option<i64>) -> Case {
+    let pods = states.iter().enumerate().map(|(at, (state, _))| pod(at, *state, request)).collect();
     let measured = |used: i64| PodMetrics {
         at: NOW,
         window: Duration::from_secs(60),
         containers: vec![("c".into(), used, Some(used))],
     };
-    let metrics = stands.iter().map(|(_, used)| (*used >= 0).then(|| keep(measured(*used)))).collect();
+    let metrics = states.iter().map(|(_, used)| (*used >= 0).then(|| leak(measured(*used)))).collect();
     Case { pods, metrics, current, resource: Resource::Cpu, tolerances: Tolerances::DEFAULT }
 }
 
@@ -86,7 +86,7 @@ impl Case {
         self
     }
 
-    fn question(&self) -> MetricQuery<'_> {
+    fn query(&self) -> MetricQuery<'_> {
         MetricQuery {
             current: self.current,
             resource: self.resource,
@@ -100,21 +100,21 @@ impl Case {
 
     /// Returns replicas and utilization.
     fn utilization(&self, target: i32) -> Result<(i32, i32), String> {
-        self.question().by_utilization(target).map(|answer| (answer.replicas, answer.utilization))
+        self.query().by_utilization(target).map(|result| (result.replicas, result.utilization))
     }
 
     /// Returns replicas and average.
     fn average(&self, target: i64) -> Result<(i32, i64), String> {
-        self.question().by_average(target).map(|answer| (answer.replicas, answer.average))
+        self.query().by_average(target).map(|result| (result.replicas, result.average))
     }
 }
 
-fn ready(used: &[i64]) -> Vec<(Stand, i64)> {
+fn ready(used: &[i64]) -> Vec<(PodState, i64)> {
     used.iter().map(|used| (Ready, *used)).collect()
 }
 
 /// Name, current replicas, pods, target in percent; expected replicas and utilization.
-type Vector = (&'static str, i32, Vec<(Stand, i64)>, i32, (i32, i32));
+type Vector = (&'static str, i32, Vec<(PodState, i64)>, i32, (i32, i32));
 
 #[test]
 fn utilization_of_requests() {
@@ -153,36 +153,42 @@ fn utilization_of_requests() {
         ("at the edge of it, below", 3, ready(&[900, 900, 900]), 100, (3, 90)),
         ("below it", 3, ready(&[890, 890, 890]), 100, (3, 89)),
         ("one missing, hot", 3, vec![(Ready, 500), (Ready, 700), (Ready, -1)], 30, (4, 60)),
-        ("one missing, it would turn round", 3, vec![(Ready, 1000), (Ready, -1)], 100, (3, 100)),
+        ("one missing, the direction would reverse", 3, vec![(Ready, 1000), (Ready, -1)], 100, (3, 100)),
         ("a great load", 2, ready(&[2000, 2000]), 50, (8, 200)),
         ("nothing is used", 4, ready(&[0, 0, 0, 0]), 50, (0, 0)),
         ("ready for less than its window", 2, vec![(Fresh, 900), (Ready, 300)], 60, (1, 30)),
         ("broken for long, measured", 2, vec![(Broken, 900), (Ready, 300)], 60, (2, 60)),
-        ("missing holds back a shrinking", 4, vec![(Ready, 200), (Ready, 200), (Ready, -1), (Ready, -1)], 50, (4, 20)),
-        ("missing slows a growth", 2, vec![(Ready, 900), (Ready, -1)], 30, (3, 90)),
+        (
+            "missing metrics limit a scale-down",
+            4,
+            vec![(Ready, 200), (Ready, 200), (Ready, -1), (Ready, -1)],
+            50,
+            (4, 20),
+        ),
+        ("missing metrics limit a scale-up", 2, vec![(Ready, 900), (Ready, -1)], 30, (3, 90)),
         ("all wait but one", 3, vec![(Ready, 900), (Pending, -1), (Pending, -1)], 50, (3, 90)),
     ];
-    for (name, current, stands, target, wanted) in cases {
-        assert_eq!(case(current, &stands, Some(1000)).utilization(target), Ok(wanted), "{name}");
+    for (name, current, states, target, wanted) in cases {
+        assert_eq!(case(current, &states, Some(1000)).utilization(target), Ok(wanted), "{name}");
     }
 }
 
 #[test]
-fn utilization_where_some_are_not_known() {
+fn utilization_with_missing_metrics() {
     let cases: [Vector; 12] = [
         ("at the target, one missing", 2, vec![(Ready, 1000), (Ready, -1)], 100, (2, 100)),
-        ("it would turn round: down", 3, vec![(Starting, 100), (Ready, 450), (Ready, -1)], 50, (3, 45)),
-        ("it would turn round: up", 3, vec![(Starting, 100), (Ready, 950), (Ready, -1)], 50, (3, 95)),
+        ("the direction would reverse: down", 3, vec![(Starting, 100), (Ready, 450), (Ready, -1)], 50, (3, 45)),
+        ("the direction would reverse: up", 3, vec![(Starting, 100), (Ready, 950), (Ready, -1)], 50, (3, 95)),
         ("hot enough whatever the others do", 3, vec![(Starting, 100), (Ready, 2000), (Ready, -1)], 50, (4, 200)),
         (
-            "down, with the missing at what they may",
+            "down, missing pods count with their requests",
             4,
             vec![(Starting, 100), (Ready, 100), (Ready, 100), (Ready, -1)],
             50,
             (3, 10),
         ),
         (
-            "the missing may use more than they ask for",
+            "missing pods may exceed their requests",
             4,
             vec![(Ready, 500), (Ready, 500), (Ready, -1), (Ready, -1)],
             200,
@@ -190,19 +196,19 @@ fn utilization_where_some_are_not_known() {
         ),
         ("none is missing, the target is high", 4, ready(&[500, 500, 500, 500]), 200, (1, 50)),
         (
-            "all that is known is unready but one",
+            "only one measured pod is ready",
             4,
             vec![(Starting, 900), (Starting, 900), (Starting, 900), (Ready, 400)],
             40,
             (4, 40),
         ),
-        ("those that go do not count", 3, vec![(Deleting, 900), (Deleting, 900), (Ready, 300)], 30, (3, 30)),
+        ("terminating pods do not count", 3, vec![(Deleting, 900), (Deleting, 900), (Ready, 300)], 30, (3, 30)),
         ("pending and hot", 2, vec![(Pending, -1), (Ready, 600)], 30, (2, 60)),
         ("pending and hotter", 2, vec![(Pending, -1), (Ready, 900)], 30, (3, 90)),
         ("cold and pending", 2, vec![(Pending, -1), (Ready, 100)], 30, (1, 10)),
     ];
-    for (name, current, stands, target, wanted) in cases {
-        assert_eq!(case(current, &stands, Some(1000)).utilization(target), Ok(wanted), "{name}");
+    for (name, current, states, target, wanted) in cases {
+        assert_eq!(case(current, &states, Some(1000)).utilization(target), Ok(wanted), "{name}");
     }
 }
 
@@ -219,12 +225,12 @@ fn one_container_of_each_pod() {
                 serde_json::from_value(container).expect("a container")
             })
             .collect();
-        keep(pod)
+        leak(pod)
     };
     case.pods = case.pods.iter().map(pod).collect();
     for metrics in case.metrics.iter_mut().flatten() {
         let containers = vec![("a".into(), 500, None), ("b".into(), 100, None)];
-        *metrics = keep(PodMetrics { containers, ..PodMetrics::clone(metrics) });
+        *metrics = leak(PodMetrics { containers, ..PodMetrics::clone(metrics) });
     }
     for (container, target, wanted) in [
         (None, 27, (4, 54)),
@@ -233,30 +239,30 @@ fn one_container_of_each_pod() {
         (Some("b"), 50, (4, 100)),
         (Some("b"), 100, (2, 100)),
     ] {
-        let answer = MetricQuery { container, ..case.question() }.by_utilization(target).expect("measured");
-        assert_eq!((answer.replicas, answer.utilization), wanted, "{container:?}");
+        let result = MetricQuery { container, ..case.query() }.by_utilization(target).expect("measured");
+        assert_eq!((result.replicas, result.utilization), wanted, "{container:?}");
     }
-    let none = MetricQuery { container: Some("c"), ..case.question() }.by_utilization(50);
+    let none = MetricQuery { container: Some("c"), ..case.query() }.by_utilization(50);
     assert!(none.is_err_and(|e| e.contains("did not receive metrics")), "no such container");
-    let memory = MetricQuery { resource: Resource::Memory, ..case.question() }.by_average(100);
-    assert!(memory.is_err_and(|e| e.contains("did not receive metrics")), "nobody knows their memory");
+    let memory = MetricQuery { resource: Resource::Memory, ..case.query() }.by_average(100);
+    assert!(memory.is_err_and(|e| e.contains("did not receive metrics")), "their memory usage is unknown");
 }
 
 #[test]
 fn memory_counts_whether_or_not_a_pod_is_ready() {
-    for (name, current, stands, target, wanted) in [
+    for (name, current, states, target, wanted) in [
         ("up", 3, ready(&[300, 500, 700]), 30, (5, 50)),
         ("unready ones count", 3, vec![(Starting, 300), (Ready, 500), (Ready, 700)], 30, (5, 50)),
         ("pending ones do not", 3, vec![(Pending, 300), (Ready, 500), (Ready, 700)], 30, (4, 60)),
         ("down", 5, ready(&[100, 300, 500, 250, 250]), 50, (3, 28)),
     ] {
-        assert_eq!(case(current, &stands, Some(1000)).memory().utilization(target), Ok(wanted), "{name}");
+        assert_eq!(case(current, &states, Some(1000)).memory().utilization(target), Ok(wanted), "{name}");
     }
 }
 
 #[test]
 fn averages() {
-    for (name, current, stands, target, wanted) in [
+    for (name, current, states, target, wanted) in [
         ("up", 3, ready(&[20_000, 10_000, 30_000]), 15_000, (4, 20_000)),
         ("down", 5, ready(&[10_000; 5]), 20_000, (3, 10_000)),
         ("within tolerance", 3, ready(&[20_000, 21_000, 21_000]), 20_000, (3, 20_666)),
@@ -265,7 +271,7 @@ fn averages() {
         ("pending, up", 3, vec![(Ready, 50_000), (Ready, 10_000), (Pending, -1)], 15_000, (4, 30_000)),
         ("failed, up", 3, vec![(Ready, 50_000), (Ready, 10_000), (Failed, -1)], 15_000, (4, 30_000)),
     ] {
-        assert_eq!(case(current, &stands, Some(1000)).average(target), Ok(wanted), "{name}");
+        assert_eq!(case(current, &states, Some(1000)).average(target), Ok(wanted), "{name}");
     }
 }
 
@@ -284,7 +290,7 @@ fn tolerances_of_each_direction() {
 }
 
 #[test]
-fn what_is_not_known_is_an_error() {
+fn missing_metrics_or_requests_are_errors() {
     let none = case(3, &[(Ready, -1), (Ready, -1)], Some(1000)).utilization(50);
     assert!(none.is_err_and(|e| e.contains("did not receive metrics for targeted pods")));
     let unready = case(3, &[(Starting, 500), (Pending, -1)], Some(1000)).utilization(50);

@@ -7,7 +7,7 @@ mod tests;
 
 use super::{Moment, Note, Outcome, Reconciler};
 use crate::client::{Part, Write};
-use crate::controllers::workloads::replica_set::sides;
+use crate::controllers::workloads::replica_set::pod_versions;
 use crate::snapshot::Snapshot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +38,9 @@ impl Reconciler for Disruptions {
         let key = change.key();
         match key.kind {
             Kind::PodDisruptionBudget => vec![key.clone()],
-            Kind::Pod => sides(change).flat_map(|pod| covering(pod, snapshot)).map(|budget| budget.key()).collect(),
+            Kind::Pod => {
+                pod_versions(change).flat_map(|pod| covering(pod, snapshot)).map(|budget| budget.key()).collect()
+            }
             // The desired replicas may have changed.
             Kind::Deployment | Kind::ReplicaSet | Kind::StatefulSet => {
                 snapshot.in_namespace::<PodDisruptionBudget>(&key.namespace).map(|budget| budget.key()).collect()
@@ -56,22 +58,22 @@ impl Reconciler for Disruptions {
             return Outcome::default();
         };
         let mut outcome = Outcome::default();
-        let status = match count(budget, snapshot, now.time, &mut outcome) {
+        let status = match compute_status(budget, snapshot, now.time, &mut outcome) {
             Ok(status) => status,
-            Err(why) => {
-                outcome.why.push(why.clone());
+            Err(error) => {
+                outcome.why.push(error.clone());
                 let uid = budget.metadata.uid.clone();
-                let failed = budget.status.conditions.iter().any(|c| c.reason == "SyncFailed" && c.message == why);
+                let failed = budget.status.conditions.iter().any(|c| c.reason == "SyncFailed" && c.message == error);
                 if !failed {
                     let reason = "CalculateExpectedPodCountFailed";
-                    let message = format!("Failed to calculate the number of expected pods: {why}");
+                    let message = format!("Failed to calculate the number of expected pods: {error}");
                     outcome.notes.push(Note { about: key.clone(), uid, is_warning: true, reason, message });
                 }
-                unknown(budget, &why, now.time)
+                failed_status(budget, &error, now.time)
             }
         };
         if status != budget.status {
-            outcome.notes.extend(unmanaged(budget, snapshot));
+            outcome.notes.extend(unmanaged_pods_event(budget, snapshot));
             let mut changed = PodDisruptionBudget::clone(budget);
             changed.status = status;
             outcome.writes.push(Write::Update(Object::PodDisruptionBudget(Arc::new(changed)), Part::Status));
@@ -82,14 +84,14 @@ impl Reconciler for Disruptions {
 
 /// Returns an event about pods without a controller, which a budget based on controller scale does
 /// not expect.
-fn unmanaged(budget: &PodDisruptionBudget, snapshot: &Snapshot) -> Option<Note> {
-    let (least, most) = (&budget.spec.min_available, &budget.spec.max_unavailable);
-    if matches!((least, most), (Some(IntOrString::Int(_)), _) | (None, None)) {
+fn unmanaged_pods_event(budget: &PodDisruptionBudget, snapshot: &Snapshot) -> Option<Note> {
+    let (min, max) = (&budget.spec.min_available, &budget.spec.max_unavailable);
+    if matches!((min, max), (Some(IntOrString::Int(_)), _) | (None, None)) {
         return None;
     }
     let pods = snapshot.in_namespace::<Pod>(&budget.metadata.namespace);
-    let alone = pods.filter(|pod| budget.covers(pod) && pod.metadata.controller().is_none());
-    let names: Vec<&str> = alone.map(|pod| pod.metadata.name.as_str()).take(MAX_NAMED_PODS).collect();
+    let orphans = pods.filter(|pod| budget.covers(pod) && pod.metadata.controller().is_none());
+    let names: Vec<&str> = orphans.map(|pod| pod.metadata.name.as_str()).take(MAX_NAMED_PODS).collect();
     (!names.is_empty()).then(|| Note {
         about: budget.key(),
         uid: budget.metadata.uid.clone(),
@@ -109,7 +111,7 @@ fn covering<'a>(pod: &'a Pod, snapshot: &'a Snapshot) -> impl Iterator<Item = &'
 }
 
 /// Computes the status of a budget.
-fn count(
+fn compute_status(
     budget: &PodDisruptionBudget,
     snapshot: &Snapshot,
     now: Time,
@@ -135,49 +137,49 @@ fn count(
     status.desired_healthy.0 = desired;
     status.expected_pods.0 = expected;
     let reason = if allowed > 0 { "SufficientPods" } else { "InsufficientPods" };
-    let mut told = Condition::new("DisruptionAllowed", allowed > 0, reason, "", now.truncated());
-    told.observed_generation = budget.metadata.generation;
-    set_condition(&mut status.conditions, told);
+    let mut condition = Condition::new("DisruptionAllowed", allowed > 0, reason, "", now.truncated());
+    condition.observed_generation = budget.metadata.generation;
+    set_condition(&mut status.conditions, condition);
     Ok(status)
 }
 
 /// Returns a status that allows no evictions while the expected number of pods is unknown.
-fn unknown(budget: &PodDisruptionBudget, why: &str, now: Time) -> PodDisruptionBudgetStatus {
+fn failed_status(budget: &PodDisruptionBudget, error: &str, now: Time) -> PodDisruptionBudgetStatus {
     let mut status = budget.status.clone();
     status.disruptions_allowed.0 = 0;
     status.observed_generation = budget.metadata.generation;
-    let mut told = Condition::new("DisruptionAllowed", false, "SyncFailed", why, now.truncated());
-    told.observed_generation = budget.metadata.generation;
-    set_condition(&mut status.conditions, told);
+    let mut condition = Condition::new("DisruptionAllowed", false, "SyncFailed", error, now.truncated());
+    condition.observed_generation = budget.metadata.generation;
+    set_condition(&mut status.conditions, condition);
     status
 }
 
 /// Returns the expected number of pods, and how many of them must be healthy.
 fn expected(budget: &PodDisruptionBudget, pods: &[&Arc<Pod>], snapshot: &Snapshot) -> Result<(i32, i32), String> {
-    let there = i32::try_from(pods.len()).unwrap_or(i32::MAX);
+    let existing = i32::try_from(pods.len()).unwrap_or(i32::MAX);
     match (&budget.spec.min_available, &budget.spec.max_unavailable) {
-        (Some(IntOrString::Int(least)), _) => Ok((there, *least)),
-        (Some(least), _) => {
-            let expected = scale(pods, snapshot)?;
-            Ok((expected, least.scaled(expected, true).unwrap_or(expected)))
+        (Some(IntOrString::Int(min)), _) => Ok((existing, *min)),
+        (Some(min), _) => {
+            let expected = total_scale(pods, snapshot)?;
+            Ok((expected, min.scaled(expected, true).unwrap_or(expected)))
         }
-        (None, Some(most)) => {
-            let expected = scale(pods, snapshot)?;
-            Ok((expected, (expected - most.scaled(expected, true).unwrap_or(0)).max(0)))
+        (None, Some(max)) => {
+            let expected = total_scale(pods, snapshot)?;
+            Ok((expected, (expected - max.scaled(expected, true).unwrap_or(0)).max(0)))
         }
         // If neither limit is set, one pod must be healthy.
-        (None, None) => Ok((there, 1)),
+        (None, None) => Ok((existing, 1)),
     }
 }
 
 /// Returns the desired replicas of all controllers of these pods.
-fn scale(pods: &[&Arc<Pod>], snapshot: &Snapshot) -> Result<i32, String> {
+fn total_scale(pods: &[&Arc<Pod>], snapshot: &Snapshot) -> Result<i32, String> {
     let mut wanted: BTreeMap<Key, i32> = BTreeMap::new();
     for pod in pods {
         let name = format!("{}/{}", pod.metadata.namespace, pod.metadata.name);
         // Reported by an event.
         let Some(owner) = pod.metadata.controller() else { continue };
-        let of = |manager: &Object| match manager {
+        let scale_of = |manager: &Object| match manager {
             Object::ReplicaSet(set) => match snapshot.manager::<Deployment>(&set.metadata) {
                 Some(deployment) => Some((deployment.key(), deployment.replicas())),
                 None => Some((set.key(), set.replicas())),
@@ -189,7 +191,7 @@ fn scale(pods: &[&Arc<Pod>], snapshot: &Snapshot) -> Result<i32, String> {
         match snapshot.owner(&pod.metadata.namespace, owner) {
             None => {}
             Some(manager) => {
-                let (key, replicas) = of(manager).ok_or_else(|| {
+                let (key, replicas) = scale_of(manager).ok_or_else(|| {
                     format!(
                         "pod {name:?} is managed by a {}, which has no scale: set minAvailable to a number instead",
                         owner.kind
@@ -204,13 +206,13 @@ fn scale(pods: &[&Arc<Pod>], snapshot: &Snapshot) -> Result<i32, String> {
 
 /// Returns the pods with an allowed eviction that are not terminating yet.
 fn disrupted(budget: &PodDisruptionBudget, pods: &[&Arc<Pod>], now: Time, outcome: &mut Outcome) -> Map<Time> {
-    let told: &Map<Time> = &budget.status.disrupted_pods;
+    let recorded: &Map<Time> = &budget.status.disrupted_pods;
     let mut left: Vec<(Str, Time)> = Vec::new();
-    for (name, since) in told.iter() {
-        let there = pods.iter().any(|pod| pod.metadata.name == *name && pod.is_active());
+    for (name, since) in recorded.iter() {
+        let is_active = pods.iter().any(|pod| pod.metadata.name == *name && pod.is_active());
         let end = since.after(EVICTION_TIMEOUT);
         // An eviction in the future was allowed before the clock was set back.
-        if there && end > now && *since <= now {
+        if is_active && end > now && *since <= now {
             outcome.look_again(end.since(now));
             left.push((name.clone(), *since));
         }

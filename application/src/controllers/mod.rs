@@ -45,8 +45,8 @@ use workloads::{
 /// driver, the simulation and other hosts use this list: add new controllers only here.
 pub fn all(settings: &Settings) -> Vec<Box<dyn Reconciler>> {
     let (scheduler, profiles, runtime) = settings.placing.clone();
-    let places = NodeFinder::new(scheduler, profiles, &runtime);
-    let (healer, signs) = (settings.healer.clone(), settings.signs.clone());
+    let finder = NodeFinder::new(scheduler, profiles, &runtime);
+    let (healer, heartbeats) = (settings.healer.clone(), settings.signs.clone());
     let (autoscaler, reported) = (settings.autoscaler.clone(), settings.reported.clone());
     let garbage = garbage::GarbageConfig { node_grace: settings.node_grace, ..garbage::GarbageConfig::default() };
     vec![
@@ -64,10 +64,10 @@ pub fn all(settings: &Settings) -> Vec<Box<dyn Reconciler>> {
         Box::new(EphemeralVolumes),
         Box::new(Autoscalers::new(autoscaler, settings.autoscaler_sync, reported)),
         Box::new(endpoints::EndpointsReconciler),
-        Box::new(healing::HealingController::new(healer.clone(), places)),
+        Box::new(healing::HealingController::new(healer.clone(), finder)),
         Box::new(Overdue),
         Box::new(Recoveries::new(settings.recovery)),
-        Box::new(NodeLifecycle::new(settings.node_grace, healer).knowing(signs)),
+        Box::new(NodeLifecycle::new(settings.node_grace, healer).knowing(heartbeats)),
         Box::new(garbage::Garbage::new(garbage)),
         Box::new(JoinTokens),
         Box::new(Housekeeping::default()),

@@ -35,5 +35,5 @@ pub trait Reconciler: Send {
 
     /// Reports the result of the last writes for this key: the first error that was not caused by
     /// stale input, or `None`. For reconcilers that report errors in a status.
-    fn answered(&mut self, _key: &Key, _refusal: Option<&ApiError>) {}
+    fn answered(&mut self, _key: &Key, _error: Option<&ApiError>) {}
 }

@@ -20,7 +20,7 @@ const MAX_ROUNDS: usize = 500;
 /// Image of containers that never become ready.
 pub(crate) const BROKEN: &str = "broken";
 
-type Answer = Result<Arc<Stored>, ApiError>;
+type WriteResult = Result<Arc<Stored>, ApiError>;
 
 /// The test cluster.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub struct TestCluster {
     /// Kind whose create requests are rejected.
     pub forbidden: Option<Kind>,
     /// Number of writes before the simulated crash.
-    pub(crate) allowance: usize,
+    pub(crate) write_limit: usize,
     secs: u64,
     uids: u64,
 }
@@ -45,7 +45,7 @@ impl Default for TestCluster {
             log: Vec::new(),
             notes: Vec::new(),
             forbidden: None,
-            allowance: usize::MAX,
+            write_limit: usize::MAX,
             secs: 0,
             uids: 0,
         }
@@ -94,7 +94,7 @@ impl TestCluster {
     }
 
     /// Applies a write like the API.
-    pub fn write(&mut self, write: &Write) -> Answer {
+    pub fn write(&mut self, write: &Write) -> WriteResult {
         match write {
             Write::Create(object) => self.apply_create(object.clone()),
             Write::Update(object, part) => self.apply_update(object.clone(), *part),
@@ -131,7 +131,7 @@ impl TestCluster {
         last
     }
 
-    fn apply_create(&mut self, mut object: Object) -> Answer {
+    fn apply_create(&mut self, mut object: Object) -> WriteResult {
         let key = key_of(&object);
         if self.forbidden == Some(key.kind) {
             return Err(ApiError::Forbidden { key, message: "exceeded quota".into() });
@@ -148,29 +148,29 @@ impl TestCluster {
         Ok(self.put(object))
     }
 
-    fn apply_update(&mut self, new: Object, part: Part) -> Answer {
+    fn apply_update(&mut self, new: Object, part: Part) -> WriteResult {
         let key = key_of(&new);
         let old = self.stored(&key).ok_or_else(|| ApiError::NotFound(key.clone()))?;
-        let (asked, found) = (new.meta(), old.object.meta());
-        let is_other = !asked.uid.0.is_empty() && asked.uid != found.uid;
-        if is_other || asked.resource_version.0 != 0 && asked.resource_version != old.revision {
+        let (requested, found) = (new.meta(), old.object.meta());
+        let is_other = !requested.uid.0.is_empty() && requested.uid != found.uid;
+        if is_other || requested.resource_version.0 != 0 && requested.resource_version != old.revision {
             return Err(ApiError::Conflict { key, message: "stale".into() });
         }
-        let mut whole = complete(new, &old.object, part);
-        let meta = whole.meta_mut();
+        let mut merged = merge(new, &old.object, part);
+        let meta = merged.meta_mut();
         meta.resource_version = old.revision;
         (meta.uid, meta.creation_timestamp) = (found.uid.clone(), found.creation_timestamp);
         meta.generation = found.generation;
-        if whole == old.object {
+        if merged == old.object {
             return Ok(old);
         }
-        if desired_changed(&whole, &old.object) {
-            whole.meta_mut().generation = found.generation + 1;
+        if desired_changed(&merged, &old.object) {
+            merged.meta_mut().generation = found.generation + 1;
         }
-        Ok(self.put(whole))
+        Ok(self.put(merged))
     }
 
-    fn apply_delete(&mut self, key: &Key, options: &DeleteOptions) -> Answer {
+    fn apply_delete(&mut self, key: &Key, options: &DeleteOptions) -> WriteResult {
         let old = self.stored(key).ok_or_else(|| ApiError::NotFound(key.clone()))?;
         let meta = old.object.meta();
         let stale = options.uid.as_ref().is_some_and(|uid| *uid != meta.uid)
@@ -221,26 +221,26 @@ impl TestCluster {
         });
     }
 
-    /// Reconciles one key and applies the writes. Returns their number. Writes beyond the allowance
+    /// Reconciles one key and applies the writes. Returns their number. Writes beyond the limit
     /// are lost, like in a crash.
-    pub(crate) fn look(&mut self, reconciler: &mut dyn Reconciler, key: &Key) -> usize {
+    pub(crate) fn reconcile(&mut self, reconciler: &mut dyn Reconciler, key: &Key) -> usize {
         let outcome = reconciler.reconcile(&self.snapshot.clone(), key, self.now());
-        let mut refusal = None;
+        let mut first_error = None;
         for (at, write) in outcome.writes.iter().enumerate() {
-            if self.allowance == 0 {
+            if self.write_limit == 0 {
                 return outcome.writes.len();
             }
-            self.allowance -= 1;
+            self.write_limit -= 1;
             match self.write(write) {
                 Ok(_) => {
                     let notes = outcome.notes_of_writes.iter().filter(|(of, _)| *of == at);
                     self.notes.extend(notes.map(|(_, note)| format!("{} {}", note.reason, note.message)));
                 }
-                Err(error @ ApiError::Forbidden { .. }) => refusal = refusal.or(Some(error)),
+                Err(error @ ApiError::Forbidden { .. }) => first_error = first_error.or(Some(error)),
                 Err(_) => {}
             }
         }
-        reconciler.answered(key, refusal.as_ref());
+        reconciler.answered(key, first_error.as_ref());
         outcome.writes.len()
     }
 
@@ -249,18 +249,18 @@ impl TestCluster {
         let mut writes = 0;
         for reconciler in reconcilers {
             for key in reconciler.all(&self.snapshot) {
-                writes += self.look(&mut **reconciler, &key);
+                writes += self.reconcile(&mut **reconciler, &key);
             }
         }
         writes
     }
 
     /// Runs reconcilers and agents until nothing changes.
-    pub(crate) fn run_until_settled(&mut self, reconcilers: &mut [Box<dyn Reconciler>]) {
+    pub(crate) fn converge(&mut self, reconcilers: &mut [Box<dyn Reconciler>]) {
         for _ in 0..MAX_ROUNDS {
             let before = self.snapshot.revision();
             self.agents();
-            if self.round(reconcilers) == 0 && self.snapshot.revision() == before || self.allowance == 0 {
+            if self.round(reconcilers) == 0 && self.snapshot.revision() == before || self.write_limit == 0 {
                 return;
             }
         }
@@ -307,23 +307,23 @@ fn key_of(object: &Object) -> Key {
     Key { kind: object.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() }
 }
 
-fn complete(new: Object, old: &Object, part: Part) -> Object {
+fn merge(new: Object, old: &Object, part: Part) -> Object {
     match (new, old) {
         (Object::Deployment(new), Object::Deployment(old)) => {
-            let mut whole = if part == Part::Main { (*new).clone() } else { (**old).clone() };
-            whole.metadata.annotations = new.metadata.annotations.clone();
-            whole.status = if part == Part::Main { old.status.clone() } else { new.status.clone() };
-            Object::Deployment(Arc::new(whole))
+            let mut merged = if part == Part::Main { (*new).clone() } else { (**old).clone() };
+            merged.metadata.annotations = new.metadata.annotations.clone();
+            merged.status = if part == Part::Main { old.status.clone() } else { new.status.clone() };
+            Object::Deployment(Arc::new(merged))
         }
         (Object::ReplicaSet(new), Object::ReplicaSet(old)) => {
-            let mut whole = if part == Part::Main { (*new).clone() } else { (**old).clone() };
-            whole.status = if part == Part::Main { old.status.clone() } else { new.status.clone() };
-            Object::ReplicaSet(Arc::new(whole))
+            let mut merged = if part == Part::Main { (*new).clone() } else { (**old).clone() };
+            merged.status = if part == Part::Main { old.status.clone() } else { new.status.clone() };
+            Object::ReplicaSet(Arc::new(merged))
         }
         (Object::Pod(new), Object::Pod(old)) => {
-            let mut whole = if part == Part::Main { (*new).clone() } else { (**old).clone() };
-            whole.status = if part == Part::Main { old.status.clone() } else { new.status.clone() };
-            Object::Pod(Arc::new(whole))
+            let mut merged = if part == Part::Main { (*new).clone() } else { (**old).clone() };
+            merged.status = if part == Part::Main { old.status.clone() } else { new.status.clone() };
+            Object::Pod(Arc::new(merged))
         }
         (new, _) => new,
     }

@@ -48,18 +48,18 @@ const MIN_LOST_NODES: usize = 3;
 pub struct DefaultHealer;
 
 impl SelfHealer for DefaultHealer {
-    fn heal(&self, question: &HealInput<'_>) -> HealDecision {
-        let failures = question.failures.len();
-        let decided = match question.pod.healing_rule() {
+    fn heal(&self, input: &HealInput<'_>) -> HealDecision {
+        let failures = input.failures.len();
+        let decided = match input.pod.healing_rule() {
             HealingRule::Founding if failures <= RESTARTS => Err(format!("restart {failures} of {RESTARTS}")),
-            HealingRule::Founding => match (question.elsewhere)() {
+            HealingRule::Founding => match (input.elsewhere)() {
                 Ok(node) => Ok(node),
-                Err(why) => {
-                    let reason = format!("failed {failures} times, and no other node is available: {why}");
+                Err(cause) => {
+                    let reason = format!("failed {failures} times, and no other node is available: {cause}");
                     return HealDecision { remedy: Remedy::GiveUp, reason };
                 }
             },
-            HealingRule::Kubernetes => kubernetes(question),
+            HealingRule::Kubernetes => move_target(input),
         };
         match decided {
             Ok(node) => HealDecision { remedy: Remedy::Move(node), reason: format!("{failures} consecutive failures") },
@@ -69,41 +69,41 @@ impl SelfHealer for DefaultHealer {
 
     fn pace(&self, zone: &ZoneHealth) -> EvictionRate {
         let ZoneHealth { nodes, lost, all_lost } = *zone;
-        let said = |every, reason: String| EvictionRate { every, reason };
+        let rate = |every, reason: String| EvictionRate { every, reason };
         if all_lost {
-            return said(None, "all nodes are lost: probably the control plane is partitioned".into());
+            return rate(None, "all nodes are lost: probably the control plane is partitioned".into());
         }
         if lost == nodes || lost < MIN_LOST_NODES || lost * 100 < nodes * NETWORK_FAILURE_PERCENT {
-            return said(Some(EVICTION_INTERVAL), format!("{lost} of {nodes} nodes in the zone are lost"));
+            return rate(Some(EVICTION_INTERVAL), format!("{lost} of {nodes} nodes in the zone are lost"));
         }
-        let most = format!("{lost} of {nodes} nodes in the zone are lost: probably a network failure");
-        if nodes > LARGE_ZONE_THRESHOLD { said(Some(SLOW_EVICTION_INTERVAL), most) } else { said(None, most) }
+        let reason = format!("{lost} of {nodes} nodes in the zone are lost: probably a network failure");
+        if nodes > LARGE_ZONE_THRESHOLD { rate(Some(SLOW_EVICTION_INTERVAL), reason) } else { rate(None, reason) }
     }
 }
 
 /// Returns the node to which a pod moves under Kubernetes' rule. The error says why it stays.
-fn kubernetes(question: &HealInput<'_>) -> Result<steersman_domain::Str, String> {
-    let failures = question.failures.len();
+fn move_target(input: &HealInput<'_>) -> Result<steersman_domain::Str, String> {
+    let failures = input.failures.len();
     if failures < RESTARTS {
         return Err(format!("{failures} consecutive failures: it may be moved after {RESTARTS}"));
     }
-    if let Some(why) = reason_to_stay(question.pod) {
-        return Err(format!("{failures} consecutive failures; not moved: {why}"));
+    if let Some(cause) = reason_to_stay(input.pod) {
+        return Err(format!("{failures} consecutive failures; not moved: {cause}"));
     }
-    if let Some(last) = question.departures.last() {
-        let rest = move_interval(question.departures.len());
-        let until = last.at.after(rest);
-        if until > question.now {
-            let left = until.since(question.now).as_secs();
+    if let Some(last) = input.departures.last() {
+        let interval = move_interval(input.departures.len());
+        let until = last.at.after(interval);
+        if until > input.now {
+            let left = until.since(input.now).as_secs();
             return Err(format!(
                 "{failures} consecutive failures; moved recently, the next move is possible in {left} s"
             ));
         }
     }
-    if let Err(why) = question.budget {
-        return Err(format!("{failures} consecutive failures; not moved: {why}"));
+    if let Err(cause) = input.budget {
+        return Err(format!("{failures} consecutive failures; not moved: {cause}"));
     }
-    (question.elsewhere)().map_err(|why| format!("{failures} consecutive failures; not moved: {why}"))
+    (input.elsewhere)().map_err(|cause| format!("{failures} consecutive failures; not moved: {cause}"))
 }
 
 /// Returns why a pod must not be moved.

@@ -32,33 +32,33 @@ impl NodeFinder {
         NodeFinder { scheduler, context, nodes: Nodes::default(), seen: Snapshot::default() }
     }
 
-    /// Returns the node that the pod would get, except those in `not`, without preemption. The
+    /// Returns the node that the pod would get, except `excluded` ones, without preemption. The
     /// error is the scheduler's message.
-    pub fn find(&mut self, snapshot: &Snapshot, pod: &Arc<Pod>, not: &BTreeSet<Str>) -> Result<Str, String> {
+    pub fn find(&mut self, snapshot: &Snapshot, pod: &Arc<Pod>, excluded: &BTreeSet<Str>) -> Result<Str, String> {
         self.catch_up(snapshot);
         let key = pod.key();
-        let mut free = Pod::clone(pod);
-        free.spec.node_name = Str::default();
-        free.spec.preemption_policy = Some("Never".into());
-        free.metadata.deletion_timestamp = None;
+        let mut unbound = Pod::clone(pod);
+        unbound.spec.node_name = Str::default();
+        unbound.spec.preemption_policy = Some("Never".into());
+        unbound.metadata.deletion_timestamp = None;
         let hidden: Vec<Arc<Node>> =
-            not.iter().filter_map(|name| self.nodes.get(name).and_then(|info| info.node.clone())).collect();
+            excluded.iter().filter_map(|name| self.nodes.get(name).and_then(|info| info.node.clone())).collect();
         hidden.iter().for_each(|node| self.nodes.remove_node(&node.metadata.name));
         self.nodes.remove_pod(&key);
-        let is_alone = self.nodes.is_empty();
-        let decision = self.scheduler.schedule(&mut self.nodes, &[Arc::new(free)], &self.context).pop();
+        let no_other_node = self.nodes.is_empty();
+        let decision = self.scheduler.schedule(&mut self.nodes, &[Arc::new(unbound)], &self.context).pop();
         // Reverts all changes. If the pod is moved, a later snapshot shows it.
         self.nodes.remove_pod(&key);
         for node in hidden {
             self.nodes.put_node(node);
         }
         self.nodes.put_pod(pod);
-        if is_alone {
+        if no_other_node {
             return Err("there is no other node".into());
         }
         match decision.map(|decision| decision.placement) {
             Some(Placement::Node(node)) => Ok(node),
-            Some(Placement::Unschedulable(why)) => Err(why),
+            Some(Placement::Unschedulable(reason)) => Err(reason),
             Some(Placement::Preempt(preemption)) => Err(preemption.unschedulable),
             None => Err(format!("it belongs to the scheduler {}, which cannot be queried", pod.scheduler_name())),
         }
@@ -157,26 +157,30 @@ mod tests {
     }
 
     #[test]
-    fn the_scheduler_is_asked_of_the_world_as_it_is_and_nothing_stays_of_the_question() {
+    fn dry_run_uses_the_current_snapshot_and_has_no_side_effects() {
         let mut places = NodeFinder::new(Arc::new(DefaultScheduler), default_profiles(), "process");
         let mut snapshot = Snapshot::default();
         for name in ["n1", "n2", "n3"] {
             put(&mut snapshot, node(name));
         }
         let moody = put(&mut snapshot, pod("moody", "n1", "1500m"));
-        let not = |names: &[&str]| names.iter().map(|name| Str::from(*name)).collect::<BTreeSet<_>>();
+        let excluded = |names: &[&str]| names.iter().map(|name| Str::from(*name)).collect::<BTreeSet<_>>();
         for _ in 0..3 {
-            assert_eq!(places.find(&snapshot, &moody, &not(&["n1", "n3"])), Ok("n2".into()));
-            let why = places.find(&snapshot, &moody, &not(&["n1", "n2", "n3"])).expect_err("nowhere");
-            assert_eq!(why, "there is no other node");
+            assert_eq!(places.find(&snapshot, &moody, &excluded(&["n1", "n3"])), Ok("n2".into()));
+            let reason = places.find(&snapshot, &moody, &excluded(&["n1", "n2", "n3"])).expect_err("nowhere");
+            assert_eq!(reason, "there is no other node");
         }
         let other = put(&mut snapshot, pod("other", "n2", "1"));
-        let why = places.find(&snapshot, &moody, &not(&["n1", "n3"])).expect_err("full");
-        assert!(why.contains("Insufficient cpu"), "{why}");
+        let reason = places.find(&snapshot, &moody, &excluded(&["n1", "n3"])).expect_err("full");
+        assert!(reason.contains("Insufficient cpu"), "{reason}");
         let mut ended = Pod::clone(&other);
         ended.status.phase = steersman_domain::PodPhase::Failed;
         put(&mut snapshot, ended);
-        assert_eq!(places.find(&snapshot, &moody, &not(&["n1", "n3"])), Ok("n2".into()));
-        assert_eq!(places.find(&snapshot, &moody, &not(&[])).map(|_| ()), Ok(()), "its own node is as good as others");
+        assert_eq!(places.find(&snapshot, &moody, &excluded(&["n1", "n3"])), Ok("n2".into()));
+        assert_eq!(
+            places.find(&snapshot, &moody, &excluded(&[])).map(|_| ()),
+            Ok(()),
+            "its own node is as good as others"
+        );
     }
 }

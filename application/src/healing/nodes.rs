@@ -1,5 +1,5 @@
 //! Recovery of provisioned nodes: when a node has failed, when its agent is restarted, and when to
-//! give up. `reconcile::recovery` executes the decisions, and `driver::provisioning` performs the
+//! give up. The recovery controller executes the decisions, and `driver::provisioning` performs the
 //! steps.
 
 #[doc(hidden)]
@@ -71,39 +71,41 @@ pub enum RecoveryDecision {
 /// Decides about a node from its last recovery state and the observations. Returns one transition
 /// at a time. After finitely many transitions it returns [`RecoveryDecision::Stays`] until an
 /// observation changes.
-pub fn turn(last: &Recovery, signs: &NodeObservation<'_>, rules: &RecoveryRules) -> RecoveryDecision {
-    let NodeObservation { instance, renewed, ready, now } = *signs;
+pub fn turn(last: &Recovery, observed: &NodeObservation<'_>, rules: &RecoveryRules) -> RecoveryDecision {
+    let NodeObservation { instance, renewed, ready, now } = *observed;
     let started = instance.start == last.start;
     let ended = instance.ended.as_ref().filter(|_| started);
-    let is_heard = matches!(ready, Some("True" | "False"));
-    let speaks = started && ended.is_none() && is_heard && renewed.is_some() && renewed != last.heard;
-    let spent = now.since(last.since.0);
-    let go = |sign, reason: String| next(last, sign, reason, (renewed, now));
+    let is_reachable = matches!(ready, Some("True" | "False"));
+    let has_heartbeat = started && ended.is_none() && is_reachable && renewed.is_some() && renewed != last.heard;
+    let elapsed = now.since(last.since.0);
+    let advance = |event, reason: String| transition(last, event, reason, (renewed, now));
     match last.state {
         NodeLife::Initializing | NodeLife::Recovering => match ended {
-            Some(how) => go(NodeEvent::Lost, format!("its agent {how}")),
-            None if speaks => go(NodeEvent::Heard, "agent running, heartbeats received".into()),
-            None if spent >= rules.patience => {
-                go(NodeEvent::Lost, format!("no heartbeat of the agent within {} s", rules.patience.as_secs()))
+            Some(exit) => advance(NodeEvent::Lost, format!("its agent {exit}")),
+            None if has_heartbeat => advance(NodeEvent::Heard, "agent running, heartbeats received".into()),
+            None if elapsed >= rules.patience => {
+                advance(NodeEvent::Lost, format!("no heartbeat of the agent within {} s", rules.patience.as_secs()))
             }
-            None => RecoveryDecision::Stays(Some(rules.patience - spent)),
+            None => RecoveryDecision::Stays(Some(rules.patience - elapsed)),
         },
         NodeLife::Healthy => match ended {
-            Some(how) => go(NodeEvent::Lost, format!("its agent {how}")),
-            None if ready == Some("Unknown") => go(NodeEvent::Lost, "agent running, but without heartbeats".into()),
+            Some(exit) => advance(NodeEvent::Lost, format!("its agent {exit}")),
+            None if ready == Some("Unknown") => {
+                advance(NodeEvent::Lost, "agent running, but without heartbeats".into())
+            }
             None => RecoveryDecision::Stays(None),
         },
         // A suspended machine or a stopped process has resumed before any recovery step.
-        NodeLife::Failed if speaks => go(NodeEvent::Heard, "heartbeats received again".into()),
+        NodeLife::Failed if has_heartbeat => advance(NodeEvent::Heard, "heartbeats received again".into()),
         NodeLife::Failed if last.attempts >= rules.restarts => {
             let times = times(last.attempts);
-            go(NodeEvent::GivenUp, format!("{}, after being restarted {times}: its pods are moved", last.reason))
+            advance(NodeEvent::GivenUp, format!("{}, after being restarted {times}: its pods are moved", last.reason))
         }
-        NodeLife::Failed => match rules.wait_after(last.attempts).checked_sub(spent).filter(|left| !left.is_zero()) {
+        NodeLife::Failed => match rules.wait_after(last.attempts).checked_sub(elapsed).filter(|left| !left.is_zero()) {
             Some(left) => RecoveryDecision::Stays(Some(left)),
             None => {
                 let attempt = last.attempts + 1;
-                go(
+                advance(
                     NodeEvent::Restarted,
                     format!("{}: restarting its agent, attempt {attempt} of {}", last.reason, rules.restarts),
                 )
@@ -117,18 +119,18 @@ fn times(count: u32) -> String {
     if count == 1 { "once".into() } else { format!("{count} times") }
 }
 
-/// Returns the next state, with the counters updated for the sign.
-fn next(
+/// Returns the next state, with the counters updated for the event.
+fn transition(
     last: &Recovery,
-    sign: NodeEvent,
+    event: NodeEvent,
     reason: String,
     (renewed, now): (Option<MicroTime>, Time),
 ) -> RecoveryDecision {
     // All callers request valid transitions. For an invalid one, doing nothing is the safest
     // result.
-    let Ok(state) = last.state.on(sign) else { return RecoveryDecision::Stays(None) };
+    let Ok(state) = last.state.on(event) else { return RecoveryDecision::Stays(None) };
     let mut next = Recovery { state, since: MicroTime(now), heard: renewed, reason: reason.into(), ..last.clone() };
-    match sign {
+    match event {
         NodeEvent::Lost if last.state == NodeLife::Healthy && now.since(last.since.0) >= RESTART_COUNT_RESET_AFTER => {
             next.attempts = 0
         }
@@ -144,13 +146,13 @@ fn next(
 /// deleted.
 ///
 /// Remains of a node that was initializing or had failed permanently are removed, as are those of
-/// an unknown node. The pods of all other nodes continue under a restarted agent. `goes_on`: a
+/// an unknown node. The pods of all other nodes continue under a restarted agent. `keep_agent`: a
 /// running agent is left alone.
-pub fn begin(name: &str, old: Option<&Node>, found: Option<&ProvisionedNode>, goes_on: bool, now: Time) -> Node {
+pub fn begin(name: &str, old: Option<&Node>, found: Option<&ProvisionedNode>, keep_agent: bool, now: Time) -> Node {
     let before = old.and_then(Node::recovery);
-    let runs = found.filter(|found| goes_on && found.ended.is_none());
+    let running = found.filter(|found| keep_agent && found.ended.is_none());
     let fresh = match before.as_ref().map(|before| before.state) {
-        _ if runs.is_some() => false,
+        _ if running.is_some() => false,
         Some(NodeLife::Initializing | NodeLife::PermanentlyFailed) | None => true,
         Some(NodeLife::Healthy | NodeLife::Failed | NodeLife::Recovering) => false,
     };
@@ -164,7 +166,7 @@ pub fn begin(name: &str, old: Option<&Node>, found: Option<&ProvisionedNode>, go
     node.decide(&Recovery {
         state: NodeLife::Initializing,
         since: MicroTime(now),
-        start: runs.map_or_else(|| starts.unwrap_or(0) + 1, |runs| runs.start),
+        start: running.map_or_else(|| starts.unwrap_or(0) + 1, |running| running.start),
         fresh,
         retired: false,
         attempts: 0,
@@ -214,7 +216,7 @@ pub fn deed(
     (wanted, now): (bool, Time),
 ) -> RecoveryStep {
     let decided = node.and_then(|node| Some((node.recovery()?, node.instance())));
-    let Some((decided, told)) = decided else {
+    let Some((decided, reported)) = decided else {
         return match (wanted, found) {
             (true, _) => RecoveryStep::Enter(Box::new(begin(name, node, found, true, now))),
             (false, Some(_)) => RecoveryStep::Remove,
@@ -226,19 +228,19 @@ pub fn deed(
     }
     let start = decided.start;
     let report = |ended: Option<Str>, removed| {
-        let is = Instance { start, ended, removed };
-        if is == told { RecoveryStep::Rest } else { RecoveryStep::Report(is) }
+        let actual = Instance { start, ended, removed };
+        if actual == reported { RecoveryStep::Rest } else { RecoveryStep::Report(actual) }
     };
     if decided.state == NodeLife::PermanentlyFailed {
-        return if found.is_some() { RecoveryStep::Remove } else { report(told.ended.clone(), true) };
+        return if found.is_some() { RecoveryStep::Remove } else { report(reported.ended.clone(), true) };
     }
     match found {
         Some(found) if found.start == start => report(found.ended.clone(), false),
         // The desired state is outdated.
         Some(found) if found.start > start => RecoveryStep::Rest,
         // The start failed or the instance is gone: the recovery controller decides what follows.
-        _ if told.start == start && told.ended.is_some() => RecoveryStep::Rest,
-        None if told.start == start => report(Some("no longer exists".into()), false),
+        _ if reported.start == start && reported.ended.is_some() => RecoveryStep::Rest,
+        None if reported.start == start => report(Some("no longer exists".into()), false),
         Some(_) if !decided.fresh => RecoveryStep::Restart(start),
         Some(_) | None => RecoveryStep::Provision(start),
     }
@@ -246,8 +248,8 @@ pub fn deed(
 
 /// Returns existing nodes that are no longer wanted, left by an earlier run with more nodes.
 pub fn surplus<'a>(nodes: impl Iterator<Item = &'a Node>, found: &[ProvisionedNode], wanted: &[Str]) -> Vec<Str> {
-    let kept = nodes.filter(|node| node.recovery().is_some()).map(|node| node.key().name);
-    let mut all: Vec<Str> = kept.chain(found.iter().map(|found| found.name.clone())).collect();
+    let provisioned = nodes.filter(|node| node.recovery().is_some()).map(|node| node.key().name);
+    let mut all: Vec<Str> = provisioned.chain(found.iter().map(|found| found.name.clone())).collect();
     all.retain(|name| !wanted.contains(name));
     all.sort();
     all.dedup();

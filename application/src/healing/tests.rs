@@ -16,7 +16,7 @@ fn pod(owner: &str) -> Pod {
     pod
 }
 
-fn founding() -> Pod {
+fn compat_pod() -> Pod {
     let mut pod = pod("");
     pod.metadata.annotations.insert(HEALING, COMPAT.into());
     pod
@@ -38,7 +38,7 @@ impl Default for Case {
     }
 }
 
-fn check(case: Case, expect: Remedy, said: &str) {
+fn check(case: Case, expect: Remedy, reason: &str) {
     let failure = |at: usize| Failure {
         at: Time::from_secs(at as i64),
         container: "main".into(),
@@ -46,12 +46,12 @@ fn check(case: Case, expect: Remedy, said: &str) {
         restart: at as i32 + 1,
     };
     let departure = |ago: &i64| Departure { at: Time::from_secs(NOW.secs() - ago), from: "n9".into(), failed: true };
-    let asked = Cell::new(0);
+    let searches = Cell::new(0);
     let elsewhere = || {
-        asked.set(asked.get() + 1);
+        searches.set(searches.get() + 1);
         case.elsewhere.clone()
     };
-    let question = HealInput {
+    let input = HealInput {
         pod: &Arc::new(case.pod.clone()),
         failures: &(0..case.failures).map(failure).collect::<Vec<_>>(),
         departures: &case.moved.iter().map(departure).collect::<Vec<_>>(),
@@ -59,16 +59,16 @@ fn check(case: Case, expect: Remedy, said: &str) {
         elsewhere: &elsewhere,
         now: NOW,
     };
-    let decision = DefaultHealer.heal(&question);
+    let decision = DefaultHealer.heal(&input);
     assert_eq!(decision.remedy, expect, "{decision:?}");
-    assert!(decision.reason.contains(said), "{decision:?}");
-    let looked = u32::from(expect != Remedy::Restart || case.elsewhere.is_err());
-    assert_eq!(asked.get(), looked, "all nodes are looked at only when it matters: {decision:?}");
-    assert_eq!(DefaultHealer.heal(&question), decision, "equal questions have equal answers");
+    assert!(decision.reason.contains(reason), "{decision:?}");
+    let expected_searches = u32::from(expect != Remedy::Restart || case.elsewhere.is_err());
+    assert_eq!(searches.get(), expected_searches, "nodes are searched only if needed: {decision:?}");
+    assert_eq!(DefaultHealer.heal(&input), decision, "equal inputs give equal decisions");
 }
 
 #[test]
-fn pods_of_controllers_are_moved_after_five_failures_if_there_is_room() {
+fn managed_pods_move_after_five_failures_if_another_node_fits() {
     let to = || Remedy::Move("n2".into());
     check(Case { failures: 4, ..Case::default() }, Remedy::Restart, "4 consecutive failures");
     check(Case::default(), to(), "5 consecutive failures");
@@ -78,11 +78,11 @@ fn pods_of_controllers_are_moved_after_five_failures_if_there_is_room() {
 }
 
 #[test]
-fn other_pods_are_started_again_for_ever() {
-    for (owner, said) in
+fn other_pods_restart_indefinitely() {
+    for (owner, reason) in
         [("", "no controller"), ("DaemonSet", "their node"), ("Job", "its controller handles failures itself")]
     {
-        check(Case { pod: pod(owner), failures: 500, ..Case::default() }, Remedy::Restart, said);
+        check(Case { pod: pod(owner), failures: 500, ..Case::default() }, Remedy::Restart, reason);
     }
     let mut ends = pod("ReplicaSet");
     ends.spec.restart_policy = RestartPolicy::OnFailure;
@@ -90,7 +90,7 @@ fn other_pods_are_started_again_for_ever() {
 }
 
 #[test]
-fn moves_come_further_and_further_apart() {
+fn moves_back_off_exponentially() {
     let check = |moved: &[i64], expect: bool| {
         let moved = moved.to_vec();
         let healing = if expect { Remedy::Move("n2".into()) } else { Remedy::Restart };
@@ -105,8 +105,8 @@ fn moves_come_further_and_further_apart() {
 }
 
 #[test]
-fn founding_pods_are_started_again_five_times_then_moved_then_given_up() {
-    let case = |failures| Case { pod: founding(), failures, ..Case::default() };
+fn compat_pods_restart_five_times_then_move_then_fail() {
+    let case = |failures| Case { pod: compat_pod(), failures, ..Case::default() };
     check(case(5), Remedy::Restart, "restart 5 of 5");
     check(case(6), Remedy::Move("n2".into()), "6 consecutive failures");
     check(Case { moved: vec![1], ..case(6) }, Remedy::Move("n2".into()), "6 consecutive failures");
@@ -114,7 +114,7 @@ fn founding_pods_are_started_again_five_times_then_moved_then_given_up() {
 }
 
 #[test]
-fn the_pace_of_evacuation_is_that_of_kubernetes() {
+fn eviction_rate_matches_kubernetes() {
     let check = |nodes, lost, all_lost, expect: Option<u64>| {
         let pace = DefaultHealer.pace(&ZoneHealth { nodes, lost, all_lost });
         assert_eq!(pace.every.map(|every| every.as_secs()), expect, "{lost} of {nodes}: {pace:?}");

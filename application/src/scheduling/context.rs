@@ -43,8 +43,8 @@ impl SchedulingContext {
     }
 
     /// Returns the profile at an index.
-    pub(super) fn nth(&self, place: usize) -> Option<&Profile> {
-        self.profiles.get(place)
+    pub(super) fn profile_at(&self, index: usize) -> Option<&Profile> {
+        self.profiles.get(index)
     }
 
     /// Returns the RuntimeClass of a pod, if it exists.

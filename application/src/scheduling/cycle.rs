@@ -2,7 +2,7 @@
 //! nodes.
 
 use super::demand::Demand;
-use super::index::candidate::{Candidate, words};
+use super::index::candidate::{Candidate, pack_scores};
 use super::index::class::{Class, Group};
 use super::index::demands::FilterSelection;
 use super::index::node_info::NodeInfo;
@@ -23,109 +23,112 @@ pub(super) struct CycleState<'a> {
     profile: &'a Profile,
     selection: &'a FilterSelection,
     /// Prepared filters with their index in the profile.
-    checks: Vec<(usize, Box<dyn PreparedFilter + 'a>)>,
+    filters: Vec<(usize, Box<dyn PreparedFilter + 'a>)>,
     /// Prepared scores with their index in the profile and their weight.
-    measures: Vec<(usize, i64, Box<dyn PreparedScore + 'a>)>,
+    scores: Vec<(usize, i64, Box<dyn PreparedScore + 'a>)>,
     /// Default topology spreading of the pod, with the index and weight of its score.
     spread: Option<(usize, i64, Spread<'a>)>,
     /// Upper bound for the sum of all scores that do not depend on the node object alone.
-    most: i64,
+    max_score: i64,
 }
 
 impl<'a> CycleState<'a> {
-    pub(super) fn new(profile: &'a Profile, selection: &'a FilterSelection, at: &CycleInput<'a>) -> Self {
-        let (checks, measures) = (Vec::new(), Vec::new());
-        let mut begun = CycleState {
-            demand: at.demand,
+    pub(super) fn new(profile: &'a Profile, selection: &'a FilterSelection, input: &CycleInput<'a>) -> Self {
+        let (filters, scores) = (Vec::new(), Vec::new());
+        let mut cycle = CycleState {
+            demand: input.demand,
             profile,
             selection,
-            checks,
-            measures,
+            filters,
+            scores,
             spread: None,
-            most: profile.room_most,
+            max_score: profile.max_resource_score,
         };
-        if selection.ignores_other_pods && at.nodes.topology.is_idle() {
-            return begun;
+        if selection.ignores_other_pods && input.nodes.topology.is_idle() {
+            return cycle;
         }
-        for (place, filter) in &profile.pods_filters {
-            if let Some(check) = filter.begin(at) {
-                begun.checks.push((*place, check));
+        for (index, filter) in &profile.pods_filters {
+            if let Some(prepared) = filter.begin(input) {
+                cycle.filters.push((*index, prepared));
             }
         }
-        for (place, score, weight) in profile.pods_scores.iter().filter(|(.., weight)| *weight > 0) {
-            if let Some(measure) = score.begin(at) {
-                begun.measures.push((*place, *weight, measure));
-                begun.most += 100 * weight;
+        for (index, score, weight) in profile.pods_scores.iter().filter(|(.., weight)| *weight > 0) {
+            if let Some(prepared) = score.begin(input) {
+                cycle.scores.push((*index, *weight, prepared));
+                cycle.max_score += 100 * weight;
             }
         }
-        begun
+        cycle
     }
 
     /// Adds the score for default topology spreading.
-    pub(super) fn spreading(mut self, spread: Option<Spread<'a>>) -> Self {
+    pub(super) fn with_spread(mut self, spread: Option<Spread<'a>>) -> Self {
         let score = self.profile.default_spread;
-        self.spread = spread.zip(score).map(|(spread, (place, weight))| (place, weight, spread));
-        self.most += self.spread.as_ref().map_or(0, |(_, weight, _)| 100 * weight);
+        self.spread = spread.zip(score).map(|(spread, (index, weight))| (index, weight, spread));
+        self.max_score += self.spread.as_ref().map_or(0, |(_, weight, _)| 100 * weight);
         self
     }
 
     /// Returns whether a score depends on other pods.
-    pub(super) fn measures(&self) -> bool {
-        !self.measures.is_empty()
+    pub(super) fn has_pod_scores(&self) -> bool {
+        !self.scores.is_empty()
     }
 
     /// Returns whether a filter depends on other pods.
-    pub(super) fn checks(&self) -> bool {
-        !self.checks.is_empty()
+    pub(super) fn has_pod_filters(&self) -> bool {
+        !self.filters.is_empty()
     }
 
     /// Returns whether a node is feasible. The caller has checked the filters of the class and the
     /// resources that the node order tracks.
     fn passes(&self, info: &NodeInfo) -> bool {
         self.selection.filters.iter().all(|at| self.profile.filters()[*at].passes(self.demand, info))
-            && self.checks.iter().all(|(_, check)| check.passes(info))
+            && self.filters.iter().all(|(_, prepared)| prepared.passes(info))
     }
 
     /// Returns whether the node stays infeasible even if all its pods terminate.
-    pub(super) fn is_final(&self, info: &NodeInfo) -> bool {
-        self.checks.iter().any(|(_, check)| check.is_final(info))
+    pub(super) fn is_unresolvable(&self, info: &NodeInfo) -> bool {
+        self.filters.iter().any(|(_, prepared)| prepared.is_final(info))
     }
 
     /// Returns why a node is infeasible: the first filter of the profile that rejects it.
     pub(super) fn rejection(&self, info: &NodeInfo) -> Option<(&'static str, Reason)> {
-        self.reject(self.asked(|_| true), info)
+        self.reject(self.active_filters(|_| true), info)
     }
 
     /// Returns the filters to run on a node, in the order of the profile.
-    pub(super) fn asked(&self, which: impl Fn(&dyn Filter) -> bool) -> impl Iterator<Item = ActiveFilter<'_>> {
-        let mut checks = self.checks.iter().peekable();
+    pub(super) fn active_filters(
+        &self,
+        include: impl Fn(&dyn Filter) -> bool,
+    ) -> impl Iterator<Item = ActiveFilter<'_>> {
+        let mut filters = self.filters.iter().peekable();
         self.profile.filters().iter().enumerate().filter_map(move |(n, filter)| {
-            let check = checks.next_if(|(at, _)| *at == n);
+            let prepared = filters.next_if(|(at, _)| *at == n);
             match filter.basis() {
-                Basis::Pods => check.map(|(_, check)| ActiveFilter::Check(filter.name(), &**check)),
-                Basis::Node | Basis::Room => which(&**filter).then_some(ActiveFilter::Filter(&**filter)),
+                Basis::Pods => prepared.map(|(_, prepared)| ActiveFilter::Prepared(filter.name(), &**prepared)),
+                Basis::Node | Basis::Room => include(&**filter).then_some(ActiveFilter::Filter(&**filter)),
             }
         })
     }
 
     pub(super) fn reject<'b>(
         &self,
-        asked: impl IntoIterator<Item = ActiveFilter<'b>>,
+        active: impl IntoIterator<Item = ActiveFilter<'b>>,
         info: &NodeInfo,
     ) -> Option<(&'static str, Reason)> {
-        asked.into_iter().find_map(|asked| match asked {
+        active.into_iter().find_map(|active| match active {
             ActiveFilter::Filter(f) => (!f.passes(self.demand, info)).then(|| (f.name(), f.explain(self.demand, info))),
-            ActiveFilter::Check(name, check) => (!check.passes(info)).then(|| (name, check.explain(info))),
+            ActiveFilter::Prepared(name, prepared) => (!prepared.passes(info)).then(|| (name, prepared.explain(info))),
         })
     }
 
     /// Adds the scores that depend on more than the node object.
     fn score(&self, candidate: &mut Candidate, info: &NodeInfo) {
-        for (n, score, weight) in &self.profile.room_scores {
+        for (n, score, weight) in &self.profile.resource_scores {
             candidate.add(*n, score.of(self.demand, info), *weight);
         }
-        for (n, weight, measure) in &self.measures {
-            candidate.add(*n, measure.of(info), *weight);
+        for (n, weight, prepared) in &self.scores {
+            candidate.add(*n, prepared.of(info), *weight);
         }
         if let Some((n, weight, spread)) = &self.spread {
             candidate.add(*n, spread.points(info.index), *weight);
@@ -157,31 +160,31 @@ impl<'a> CycleState<'a> {
         found: &mut Vec<Candidate>,
     ) -> bool {
         let need = if self.profile.checks_resources() { self.demand.need } else { FreeResources::NOTHING };
-        let all = class.len <= MAX_FULL_SEARCH || self.measures();
+        let all = class.len <= MAX_FULL_SEARCH || self.has_pod_scores();
         let limit = if all { usize::MAX } else { CANDIDATES };
-        let mut most = i64::MIN;
+        let mut best_total = i64::MIN;
         for group in class.groups() {
             // No node of this group or a later one can score higher.
-            if i64::from(group.standing) + self.most < most {
+            if i64::from(group.total) + self.max_score < best_total {
                 break;
             }
-            let (first, among) = (found.len(), GroupSearch { infos, group, need, limit });
-            self.gather(&among, order, |_| true, found);
+            let (first, search) = (found.len(), GroupSearch { infos, group, need, limit });
+            self.gather(&search, order, |_| true, found);
             // The first nodes of the order may have more siblings than others that score hardly
             // worse.
             if let Some((.., spread)) = self.spread.as_ref().filter(|_| !all)
                 && let Some(lowest) =
-                    spread.lowest(found[first..].iter().map(|c| c.node)).filter(|lowest| *lowest > spread.least)
+                    spread.lowest(found[first..].iter().map(|c| c.node)).filter(|lowest| *lowest > spread.min_cost)
             {
                 let before = found.len();
-                self.gather(&among, order, |node| spread.cost(node) <= spread.least, found);
+                self.gather(&search, order, |node| spread.cost(node) <= spread.min_cost, found);
                 if found.len() == before {
-                    self.gather(&among, order, |node| spread.cost(node) < lowest, found);
+                    self.gather(&search, order, |node| spread.cost(node) < lowest, found);
                 }
             }
             for candidate in &mut found[first..] {
                 self.score(candidate, &infos[candidate.node as usize]);
-                most = most.max(candidate.total);
+                best_total = best_total.max(candidate.total);
             }
         }
         all
@@ -190,24 +193,24 @@ impl<'a> CycleState<'a> {
     /// Appends the first nodes of a group, in order, that are wanted and feasible.
     fn gather(
         &self,
-        among: &GroupSearch<'_>,
+        search: &GroupSearch<'_>,
         order: &mut Order,
         wanted: impl Fn(u32) -> bool,
         found: &mut Vec<Candidate>,
     ) {
-        let GroupSearch { infos, group, need, limit } = *among;
-        let (first, scores) = (found.len(), words(group.scores));
+        let GroupSearch { infos, group, need, limit } = *search;
+        let (first, scores) = (found.len(), pack_scores(group.scores));
         let mut take = |node: u32, rank: Rank| {
             let info = &infos[node as usize];
             if need.fits(&info.free()) && self.passes(info) {
-                found.push(Candidate::new(node, rank, group.standing.into(), scores));
+                found.push(Candidate::new(node, rank, group.total.into(), scores));
             }
             found.len() - first < limit
         };
         // If few of many nodes are wanted, checking each is faster than walking the order.
         let members = group.members.len();
         if members > MAX_FULL_SEARCH && members * members > infos.len() {
-            order.search(PackedResources::need(&need), |node| group.has(node) && wanted(node), take);
+            order.search(PackedResources::need(&need), |node| group.contains(node) && wanted(node), take);
         } else {
             for node in group.members.iter().filter(|node| wanted(**node)) {
                 take(*node, order.rank(*node));
@@ -220,7 +223,7 @@ impl<'a> CycleState<'a> {
     }
 }
 
-/// Where candidates are looked for, and how many.
+/// Scope and limit of a search for candidates.
 #[derive(Clone, Copy)]
 struct GroupSearch<'a> {
     infos: &'a [NodeInfo],
@@ -233,5 +236,5 @@ struct GroupSearch<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum ActiveFilter<'a> {
     Filter(&'a dyn Filter),
-    Check(&'static str, &'a dyn PreparedFilter),
+    Prepared(&'static str, &'a dyn PreparedFilter),
 }

@@ -20,7 +20,7 @@ pub struct Load {
     pub host_ports: Vec<Str>,
     /// Pod priority.
     pub priority: i32,
-    /// Whether the pod uses persistent volume claims.
+    /// True if the pod uses persistent volume claims.
     pub has_claims: bool,
 }
 
@@ -56,8 +56,8 @@ pub struct Demand {
     /// Nodes that the required affinity names; `None`: it names none.
     pub pinned: Option<Vec<Str>>,
     pub(super) need: FreeResources,
-    /// Whether it requests resources that the node order does not track.
-    pub(super) beyond: bool,
+    /// True if it requests resources that the node order does not track.
+    pub(super) needs_untracked: bool,
 }
 
 impl Demand {
@@ -70,7 +70,7 @@ impl Demand {
         let load = Arc::new(Load::of(pod));
         Demand {
             need: need(&load.request),
-            beyond: load.request.storage_bytes > 0 || !load.request.extended.is_empty(),
+            needs_untracked: load.request.storage_bytes > 0 || !load.request.extended.is_empty(),
             load,
             handler: runtimes.handler(pod).into(),
             selector,

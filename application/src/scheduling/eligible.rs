@@ -9,9 +9,9 @@ use super::plugin::Filter;
 
 /// Returns the nodes that count for topology spread of pods of a demand.
 pub(super) fn eligible(demand: &Demand, infos: &[NodeInfo]) -> Eligible {
-    let asked = |filter: &dyn Filter| infos.iter().map(|i| i.node.is_some() && filter.passes(demand, i)).collect();
+    let run_filter = |filter: &dyn Filter| infos.iter().map(|i| i.node.is_some() && filter.passes(demand, i)).collect();
     Eligible {
-        affine: asked(&filters::NodeAffinity),
+        affine: run_filter(&filters::NodeAffinity),
         tolerated: infos
             .iter()
             .map(|i| filters::TaintToleration.passes(demand, i) && filters::NodeUnschedulable.passes(demand, i))

@@ -31,38 +31,38 @@ pub(super) fn decide(
     let size = members.iter().filter_map(|pod| pod.gang()).map(|g| g.size).max().unwrap_or(gang.size);
     nodes.flush();
     let bound = nodes.gang_members(gang);
-    let whole = GangRequirement { name: format!("{}/{}", gang.namespace, gang.name), size, bound };
+    let required = GangRequirement { name: format!("{}/{}", gang.namespace, gang.name), size, bound };
     if bound + members.len() < size {
         for pod in &members {
             nodes.unreserve(pod);
         }
-        let why = whole.short(members.len());
+        let reason = required.too_few_message(members.len());
         return members
             .into_iter()
-            .map(|pod| unschedulable_decision(pod, why.clone(), NodeVerdicts::default(), nodes.known()))
+            .map(|pod| unschedulable_decision(pod, reason.clone(), NodeVerdicts::default(), nodes.node_count()))
             .collect();
     }
     nodes.displaced.clear();
     let mut decisions = Vec::with_capacity(members.len());
     let missing = size.saturating_sub(bound);
-    let mut refused = 0;
+    let mut rejected = 0;
     for pod in members {
-        let known = nodes.demands.find_one(pod, context);
-        if attempt::decide(nodes, pod, known, context, &mut decisions) {
+        let index = nodes.demands.find_one(pod, context);
+        if attempt::decide(nodes, pod, index, context, &mut decisions) {
             let last = decisions.last().map(|decision| &decision.placement);
-            refused += usize::from(matches!(last, Some(Placement::Unschedulable(_))));
+            rejected += usize::from(matches!(last, Some(Placement::Unschedulable(_))));
         }
     }
     nodes.flush();
-    if decisions.len() - refused < missing {
-        revert_gang(nodes, &mut decisions, &whole, context);
+    if decisions.len() - rejected < missing {
+        revert_gang(nodes, &mut decisions, &required, context);
     } else if decisions.iter().filter(|d| matches!(d.placement, Placement::Node(_))).count() < missing {
-        reserve_placements(nodes, &mut decisions, &whole, context);
+        reserve_placements(nodes, &mut decisions, &required, context);
     }
     decisions
 }
 
-/// What a gang needs to be placed.
+/// Requirement for placing a gang.
 struct GangRequirement {
     name: String,
     size: usize,
@@ -70,23 +70,23 @@ struct GangRequirement {
 }
 
 impl GangRequirement {
-    fn needs(&self) -> String {
+    fn describe(&self) -> String {
         let placed = if self.bound > 0 { format!(", {} of which are placed", self.bound) } else { String::new() };
         format!("gang {} needs {} pods placed at once{placed}", self.name, self.size)
     }
 
-    fn short(&self, here: usize) -> String {
-        let are = if here == 1 { "is" } else { "are" };
-        format!("{}; {here} {are} waiting here.", self.needs())
+    fn too_few_message(&self, pending: usize) -> String {
+        let are = if pending == 1 { "is" } else { "are" };
+        format!("{}; {pending} {are} waiting here.", self.describe())
     }
 }
 
-fn unschedulable_decision(pod: &Arc<Pod>, why: String, verdicts: NodeVerdicts, nodes: usize) -> Decision {
-    Decision { pod: pod.clone(), placement: Placement::Unschedulable(why), verdicts, nodes }
+fn unschedulable_decision(pod: &Arc<Pod>, reason: String, verdicts: NodeVerdicts, nodes: usize) -> Decision {
+    Decision { pod: pod.clone(), placement: Placement::Unschedulable(reason), verdicts, nodes }
 }
 
 /// Reverts all placements and preemptions, and gives every member the reason.
-fn revert_gang(nodes: &mut Nodes, decisions: &mut [Decision], whole: &GangRequirement, context: &SchedulingContext) {
+fn revert_gang(nodes: &mut Nodes, decisions: &mut [Decision], required: &GangRequirement, context: &SchedulingContext) {
     let mut found = 0;
     for decision in decisions.iter().rev() {
         match &decision.placement {
@@ -102,16 +102,16 @@ fn revert_gang(nodes: &mut Nodes, decisions: &mut [Decision], whole: &GangRequir
     for displaced in std::mem::take(&mut nodes.displaced) {
         nodes.restore(displaced);
     }
-    let refused = decisions.iter().find_map(|d| match &d.placement {
-        Placement::Unschedulable(why) => Some((d.pod.clone(), why.clone(), d.verdicts.clone())),
+    let rejected = decisions.iter().find_map(|d| match &d.placement {
+        Placement::Unschedulable(reason) => Some((d.pod.clone(), reason.clone(), d.verdicts.clone())),
         Placement::Node(_) | Placement::Preempt(_) => None,
     });
-    let Some((first, why, verdicts)) = refused else { return };
-    let room = capacity(nodes, &first, context);
-    let mut text = format!("{}; {found} of {} fit. The others: {why}", whole.needs(), decisions.len());
-    if room < whole.size {
+    let Some((first, reason, verdicts)) = rejected else { return };
+    let max_pods = capacity(nodes, &first, context);
+    let mut text = format!("{}; {found} of {} fit. The others: {reason}", required.describe(), decisions.len());
+    if max_pods < required.size {
         text = format!(
-            "{text} Even without other pods, the matching nodes have room for only {room} such pods: add nodes, or \
+            "{text} Even without other pods, the matching nodes have room for only {max_pods} such pods: add nodes, or \
                 reduce the gang or its requests."
         );
     }
@@ -124,23 +124,23 @@ fn revert_gang(nodes: &mut Nodes, decisions: &mut [Decision], whole: &GangRequir
 /// Returns how many pods like this one would fit on the matching nodes if these were empty.
 fn capacity(nodes: &mut Nodes, pod: &Arc<Pod>, context: &SchedulingContext) -> usize {
     let Some(profile) = context.profile(pod) else { return 0 };
-    let known = nodes.demands.find_one(pod, context);
-    let entry = nodes.demands.at(known);
+    let index = nodes.demands.find_one(pod, context);
+    let entry = nodes.demands.at(index);
     let (Some(demand), mut hint) = (entry.demand.clone(), entry.class) else { return 0 };
     let class = attempt::take_class(nodes, &mut hint, &demand, profile);
     let members = class.groups().flat_map(|group| &group.members);
     let members = members.map(|at| &nodes.infos[*at as usize].allocatable);
-    let room: i64 = members.map(|of| of.fits_times(demand.request())).fold(0, i64::saturating_add);
+    let max_pods: i64 = members.map(|of| of.fits_times(demand.request())).fold(0, i64::saturating_add);
     nodes.classes.put_back(hint, class);
-    nodes.demands.at(known).class = hint;
-    usize::try_from(room).unwrap_or(usize::MAX)
+    nodes.demands.at(index).class = hint;
+    usize::try_from(max_pods).unwrap_or(usize::MAX)
 }
 
 /// Turns placements into reservations while some members wait for their victims to terminate.
 fn reserve_placements(
     nodes: &mut Nodes,
     decisions: &mut [Decision],
-    whole: &GangRequirement,
+    required: &GangRequirement,
     context: &SchedulingContext,
 ) {
     for decision in decisions {
@@ -149,7 +149,7 @@ fn reserve_placements(
             node: node.clone(),
             victims: Vec::new(),
             why: format!("reserves room on {node} until the whole gang fits"),
-            unschedulable: format!("{}; some wait for preempted pods to terminate.", whole.needs()),
+            unschedulable: format!("{}; some wait for preempted pods to terminate.", required.describe()),
         };
         nodes.revert_placement(&decision.pod.key());
         nodes.put_reservation(&decision.pod, node, context);

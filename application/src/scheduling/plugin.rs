@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::fmt::Debug;
 use steersman_domain::Pod;
 
-/// Why a node is infeasible, as counted in the summary of all nodes: `Insufficient cpu`.
+/// The reason that a node is infeasible, as counted in the summary: `Insufficient cpu`.
 pub type Reason = Cow<'static, str>;
 
 /// Input on which the results of a plug-in depend. It determines how long they are cached.
@@ -66,7 +66,7 @@ pub trait Filter: Send + Sync + Debug {
 
     /// Prepares the filter for one decision (PreFilter). Called for `Pods`. `None`: the filter does
     /// not apply to the pod.
-    fn begin<'a>(&'a self, _at: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
+    fn begin<'a>(&'a self, _input: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
         None
     }
 }
@@ -111,7 +111,7 @@ pub trait Score: Send + Sync + Debug {
 
     /// Prepares the score for one decision (PreScore). Called for `Pods`. `None`: all nodes score
     /// the same.
-    fn begin<'a>(&'a self, _at: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
+    fn begin<'a>(&'a self, _input: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
         None
     }
 

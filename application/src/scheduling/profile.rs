@@ -28,19 +28,19 @@ pub struct Profile {
     reads_images: bool,
     /// Indexes of the filters that depend on free resources, except the one that the node order
     /// replaces.
-    room: Vec<usize>,
+    resource_filters: Vec<usize>,
     /// Index of the filter that the node order replaces; `None`: the profile does not check free
     /// resources.
     fit: Option<usize>,
     /// Filters that depend on `Pods`, with their index.
     pub(super) pods_filters: Vec<(usize, Arc<dyn Filter>)>,
     /// Scores that depend on `Room`, with their index and weight.
-    pub(super) room_scores: Vec<Weighted>,
+    pub(super) resource_scores: Vec<Weighted>,
     /// Highest possible sum of these scores.
-    pub(super) room_most: i64,
+    pub(super) max_resource_score: i64,
     /// Scores that depend on `Pods`, with their index and weight.
     pub(super) pods_scores: Vec<Weighted>,
-    /// Whether pods without topology spread constraints get the default ones.
+    /// True if pods without topology spread constraints get the default ones.
     spreads: bool,
     /// Index and weight of the score for default topology spread constraints, if the profile has
     /// it.
@@ -123,11 +123,11 @@ impl Profile {
             names: Arc::from([]),
             preference: Preference::default(),
             reads_images: false,
-            room: Vec::new(),
+            resource_filters: Vec::new(),
             fit: None,
             pods_filters: Vec::new(),
-            room_scores: Vec::new(),
-            room_most: 0,
+            resource_scores: Vec::new(),
+            max_resource_score: 0,
             pods_scores: Vec::new(),
             spreads: false,
             default_spread: None,
@@ -140,20 +140,20 @@ impl Profile {
         self.names = self.scores.iter().map(|(s, _)| s.name()).collect();
         let active = || self.scores.iter().filter(|(_, weight)| *weight > 0);
         self.preference = active().find_map(|(s, _)| s.order()).unwrap_or_default();
-        let placed = self.filters.iter().cloned().enumerate();
-        self.pods_filters = placed.filter(|(_, f)| f.basis() == Basis::Pods).collect();
-        let of = |basis: Basis| {
+        let indexed = self.filters.iter().cloned().enumerate();
+        self.pods_filters = indexed.filter(|(_, f)| f.basis() == Basis::Pods).collect();
+        let with_basis = |basis: Basis| {
             let scores = self.scores.iter().enumerate().filter(move |(_, (s, _))| s.basis() == basis);
             scores.map(|(n, (s, weight))| (n, s.clone(), *weight)).collect::<Vec<Weighted>>()
         };
-        (self.room_scores, self.pods_scores) = (of(Basis::Room), of(Basis::Pods));
-        self.room_most = self.room_scores.iter().map(|(_, _, weight)| 100 * weight).sum();
+        (self.resource_scores, self.pods_scores) = (with_basis(Basis::Room), with_basis(Basis::Pods));
+        self.max_resource_score = self.resource_scores.iter().map(|(_, _, weight)| 100 * weight).sum();
         let spreads = |(_, score, weight): &&Weighted| score.name() == "PodTopologySpread" && *weight > 0;
         let spread = self.pods_scores.iter().filter(|_| self.spreads).find(spreads);
-        self.default_spread = spread.map(|(place, _, weight)| (*place, *weight));
-        let room = (0..self.filters.len()).filter(|at| self.filters[*at].basis() == Basis::Room);
-        let (fit, room): (Vec<usize>, Vec<usize>) = room.partition(|at| self.filters[*at].name() == filters::FIT);
-        (self.room, self.fit) = (room, fit.first().copied());
+        self.default_spread = spread.map(|(index, _, weight)| (*index, *weight));
+        let indexes = (0..self.filters.len()).filter(|at| self.filters[*at].basis() == Basis::Room);
+        let (fit, indexes): (Vec<usize>, Vec<usize>) = indexes.partition(|at| self.filters[*at].name() == filters::FIT);
+        (self.resource_filters, self.fit) = (indexes, fit.first().copied());
         // Custom scores that depend on the node object alone may read images too.
         self.reads_images =
             active().any(|(s, _)| s.basis() == Basis::Node && !matches!(s.name(), "NodeAffinity" | "TaintToleration"));
@@ -230,7 +230,7 @@ impl Profile {
     /// # Errors
     /// If the name is not a DNS subdomain.
     pub fn check_name(&self) -> Result<(), ProfileError> {
-        names::subdomain(&self.name).map_err(|why| ProfileError::Name(self.name.clone(), why.to_string()))
+        names::subdomain(&self.name).map_err(|reason| ProfileError::Name(self.name.clone(), reason.to_string()))
     }
 
     /// Returns the filters in execution order.
@@ -257,13 +257,19 @@ impl Profile {
         self.filters.iter().filter(|f| f.basis() == Basis::Node)
     }
 
-    /// Returns what the profile has to check for pods of a demand. `place` is its own index in the
+    /// Returns what the profile has to check for pods of a demand. `index` is its position in the
     /// context.
-    pub(super) fn select(&self, place: usize, demand: &Demand) -> FilterSelection {
-        let fit = self.fit.iter().filter(|_| demand.beyond);
+    pub(super) fn select(&self, index: usize, demand: &Demand) -> FilterSelection {
+        let fit = self.fit.iter().filter(|_| demand.needs_untracked);
         FilterSelection {
-            profile: place,
-            filters: self.room.iter().filter(|at| self.filters[**at].concerns(demand)).chain(fit).copied().collect(),
+            profile: index,
+            filters: self
+                .resource_filters
+                .iter()
+                .filter(|at| self.filters[**at].concerns(demand))
+                .chain(fit)
+                .copied()
+                .collect(),
             ignores_other_pods: !self.pods_filters.iter().any(|(_, f)| f.concerns(demand))
                 && !self.pods_scores.iter().any(|(_, s, _)| s.concerns(demand)),
         }

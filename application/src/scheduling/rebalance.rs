@@ -30,7 +30,7 @@ const WHOLE: i64 = 10_000;
 
 /// Scale for the share of one pod in the whole cluster: precise enough for the smallest pod in the
 /// largest cluster.
-const FINE: i128 = 1_000_000_000_000;
+const SHARE_SCALE: i128 = 1_000_000_000_000;
 
 /// Settings of rebalancing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,21 +81,21 @@ struct Balance<'a> {
     /// Resources in use by node index, without pods that are about to leave.
     loads: Vec<Weight>,
     /// Capacity of all nodes.
-    whole: Weight,
+    capacity: Weight,
     /// Number of ready pods by owner.
-    kin: Lookup<Uid, usize>,
+    replicas: Lookup<Uid, usize>,
     /// Remaining disruptions of each budget.
     budgets: Vec<i64>,
     tried: usize,
     plan: Plan,
 }
 
-/// Plans up to `most` moves. Restores the nodes afterwards. Equal nodes give equal plans, whatever
+/// Plans up to `max` moves. Restores the nodes afterwards. Equal nodes give equal plans, whatever
 /// their history.
 pub fn rebalance(
     nodes: &mut Nodes,
     (context, settings): (&SchedulingContext, &Rebalancing),
-    most: usize,
+    max: usize,
     now: Time,
 ) -> Plan {
     nodes.update_context(context);
@@ -103,10 +103,10 @@ pub fn rebalance(
     if !balance.is_uneven(nodes) {
         return Plan::default();
     }
-    balance.kin = count_ready_replicas(nodes);
+    balance.replicas = count_ready_replicas(nodes);
     let (improved, changed) = (nodes.improved, nodes.changed);
     let mut moved = Vec::new();
-    while moved.len() < most.min(settings.at_once)
+    while moved.len() < max.min(settings.at_once)
         && let Some(before) = balance.step(nodes)
     {
         moved.push(before);
@@ -120,29 +120,29 @@ pub fn rebalance(
 }
 
 fn count_ready_replicas(nodes: &Nodes) -> Lookup<Uid, usize> {
-    let mut kin = Lookup::default();
+    let mut replicas = Lookup::default();
     let serving = nodes.bound.iter().flatten().filter(|b| b.pod.is_ready() && !b.is_terminating());
     for uid in serving.filter_map(|b| Some(&b.pod.metadata.controller()?.uid)) {
-        match kin.get_mut(uid) {
+        match replicas.get_mut(uid) {
             Some(count) => *count += 1,
-            None => drop(kin.insert(uid.clone(), 1)),
+            None => drop(replicas.insert(uid.clone(), 1)),
         }
     }
-    kin
+    replicas
 }
 
 /// Returns whether a pod may be moved: its owner recreates it, other replicas serve meanwhile, and
 /// no data is lost. An annotation can override this, except for pods that are not recreated on
 /// another node.
-fn is_movable(pod: &Pod, kin: usize) -> bool {
+fn is_movable(pod: &Pod, replicas: usize) -> bool {
     let Some(owner) = pod.metadata.controller() else { return false };
     if owner.kind == "DaemonSet" || pod.gang().is_some() || pod.priority() >= SYSTEM_PRIORITY {
         return false;
     }
     let on_node = || pod.spec.volumes.iter().any(|v| v.empty_dir.is_some() || v.host_path.is_some());
     match pod.metadata.annotations.get(REBALANCE) {
-        Some(asked) => asked == "true",
-        None => owner.kind == "ReplicaSet" && kin > 1 && !on_node() && pod.claims().next().is_none(),
+        Some(value) => value == "true",
+        None => owner.kind == "ReplicaSet" && replicas > 1 && !on_node() && pod.claims().next().is_none(),
     }
 }
 
@@ -152,14 +152,14 @@ impl<'a> Balance<'a> {
         for bound in nodes.bound.iter().flatten().filter(|bound| bound.is_terminating()) {
             loads[bound.node as usize].subtract(bound.load.weight);
         }
-        let mut whole = Weight::default();
+        let mut capacity = Weight::default();
         for info in nodes.infos.iter().filter(|info| info.node.is_some()) {
             let (cpu_milli, memory_bytes) = (info.allocatable.cpu_milli, info.allocatable.memory_bytes);
-            whole.add(Weight { cpu_milli, memory_bytes });
+            capacity.add(Weight { cpu_milli, memory_bytes });
         }
         let budgets = nodes.budgets.values().map(|budget| budget.allowed).collect();
-        let (kin, plan) = (Lookup::default(), Plan::default());
-        Balance { context, settings, now, loads, whole, kin, budgets, tried: 0, plan }
+        let (replicas, plan) = (Lookup::default(), Plan::default());
+        Balance { context, settings, now, loads, capacity, replicas, budgets, tried: 0, plan }
     }
 
     fn margin(&self) -> i64 {
@@ -168,14 +168,14 @@ impl<'a> Balance<'a> {
 
     /// Returns the utilization of cpu and memory of a node with `more` added.
     fn shares(&self, nodes: &Nodes, at: u32, more: Weight) -> [i64; 2] {
-        let (of, taken) = (&nodes.infos[at as usize].allocatable, self.loads[at as usize]);
+        let (allocatable, taken) = (&nodes.infos[at as usize].allocatable, self.loads[at as usize]);
         [
-            share(taken.cpu_milli.saturating_add(more.cpu_milli), of.cpu_milli),
-            share(taken.memory_bytes.saturating_add(more.memory_bytes), of.memory_bytes),
+            share(taken.cpu_milli.saturating_add(more.cpu_milli), allocatable.cpu_milli),
+            share(taken.memory_bytes.saturating_add(more.memory_bytes), allocatable.memory_bytes),
         ]
     }
 
-    fn fullness(&self, nodes: &Nodes, at: u32) -> i64 {
+    fn utilization(&self, nodes: &Nodes, at: u32) -> i64 {
         let [cpu, memory] = self.shares(nodes, at, Weight::default());
         i64::midpoint(cpu, memory)
     }
@@ -183,19 +183,19 @@ impl<'a> Balance<'a> {
     /// Returns the nodes, fullest first.
     fn order(&self, nodes: &Nodes) -> Vec<(i64, u32)> {
         let known = nodes.infos.iter().filter(|info| info.node.is_some());
-        let mut order: Vec<_> = known.map(|info| (self.fullness(nodes, info.index), info)).collect();
-        order.sort_by_key(|(fullness, info)| (Reverse(*fullness), info.order));
-        order.into_iter().map(|(fullness, info)| (fullness, info.index)).collect()
+        let mut order: Vec<_> = known.map(|info| (self.utilization(nodes, info.index), info)).collect();
+        order.sort_by_key(|(utilization, info)| (Reverse(*utilization), info.order));
+        order.into_iter().map(|(utilization, info)| (utilization, info.index)).collect()
     }
 
     /// Returns whether any move can be worthwhile.
     fn is_uneven(&self, nodes: &Nodes) -> bool {
         let known = || nodes.infos.iter().filter(|info| info.node.is_some());
         // Cpu or memory can be unbalanced even if their mean is balanced.
-        (0..2).any(|what| {
-            let shares = known().map(|info| self.shares(nodes, info.index, Weight::default())[what]);
-            let (least, most) = shares.fold((i64::MAX, 0), |(least, most), share| (least.min(share), most.max(share)));
-            most - least.min(most) > self.margin()
+        (0..2).any(|resource| {
+            let shares = known().map(|info| self.shares(nodes, info.index, Weight::default())[resource]);
+            let (min, max) = shares.fold((i64::MAX, 0), |(min, max), share| (min.min(share), max.max(share)));
+            max - min.min(max) > self.margin()
         })
     }
 
@@ -205,20 +205,20 @@ impl<'a> Balance<'a> {
             let mut pods: Vec<&PlacedPod> = nodes.bound_on(&nodes.infos[at as usize]).collect();
             // Lowest priority first, then the largest, so that few pods move.
             pods.sort_by(|a, b| {
-                let standing =
+                let sort_key =
                     |b: &PlacedPod| (b.load.priority, Reverse((b.load.weight.cpu_milli, b.load.weight.memory_bytes)));
                 let name = |b: &'_ PlacedPod| (b.pod.metadata.namespace.clone(), b.pod.metadata.name.clone());
-                standing(a).cmp(&standing(b)).then_with(|| name(a).cmp(&name(b)))
+                sort_key(a).cmp(&sort_key(b)).then_with(|| name(a).cmp(&name(b)))
             });
-            let mut looked: Vec<(Uid, Weight)> = Vec::new();
+            let mut seen: Vec<(Uid, Weight)> = Vec::new();
             let candidates: Vec<Key> = pods
                 .into_iter()
                 .filter(|bound| self.may_move(nodes, bound))
                 .filter(|bound| {
                     // Equal pods of one owner get the same node, so one is tried for all.
-                    let alike = bound.pod.metadata.controller().map(|c| (c.uid.clone(), bound.load.weight));
-                    let first = alike.as_ref().is_some_and(|alike| !looked.contains(alike));
-                    looked.extend(alike);
+                    let class = bound.pod.metadata.controller().map(|c| (c.uid.clone(), bound.load.weight));
+                    let first = class.as_ref().is_some_and(|class| !seen.contains(class));
+                    seen.extend(class);
                     first
                 })
                 .map(|bound| bound.pod.key())
@@ -238,9 +238,9 @@ impl<'a> Balance<'a> {
 
     fn may_move(&mut self, nodes: &Nodes, bound: &PlacedPod) -> bool {
         let pod = &bound.pod;
-        let kin = pod.metadata.controller().and_then(|owner| self.kin.get(&owner.uid)).copied().unwrap_or(0);
+        let replicas = pod.metadata.controller().and_then(|owner| self.replicas.get(&owner.uid)).copied().unwrap_or(0);
         let planned = self.plan.moves.iter().any(|m| m.pod.metadata.uid == pod.metadata.uid);
-        if planned || bound.is_terminating() || !pod.is_ready() || !is_movable(pod, kin) {
+        if planned || bound.is_terminating() || !pod.is_ready() || !is_movable(pod, replicas) {
             return false;
         }
         let mut budgets = nodes.budgets.values().zip(&self.budgets);
@@ -250,8 +250,8 @@ impl<'a> Balance<'a> {
         let since = pod.status.start_time.or(pod.metadata.creation_timestamp).unwrap_or(self.now);
         let left = self.settings.settled.saturating_sub(self.now.since(since));
         if !left.is_zero() {
-            let again = self.plan.look_again.map_or(left, |again| again.min(left));
-            self.plan.look_again = Some(again);
+            let delay = self.plan.look_again.map_or(left, |delay| delay.min(left));
+            self.plan.look_again = Some(delay);
         }
         left.is_zero()
     }
@@ -262,17 +262,17 @@ impl<'a> Balance<'a> {
         let mut fresh = Pod::clone(&before.pod);
         fresh.spec.node_name = Str::default();
         let fresh = Arc::new(fresh);
-        let place = self.context.profile(&fresh).filter(|profile| profile.order() == Preference::Emptiest);
-        let to = place.and_then(|_| {
+        let profile = self.context.profile(&fresh).filter(|profile| profile.order() == Preference::Emptiest);
+        let to = profile.and_then(|_| {
             let demand = nodes.demands.of(&fresh, self.context);
             let found = find_placement(nodes, &fresh, &demand, self.context);
-            found.filter(|to| *to != before.node && self.gains(nodes, before.load.weight, before.node, *to))
+            found.filter(|to| *to != before.node && self.improves_balance(nodes, before.load.weight, before.node, *to))
         });
         let Some(to) = to else {
             nodes.restore(before);
             return None;
         };
-        self.note(nodes, &before, to);
+        self.record_move(nodes, &before, to);
         nodes.place(before.pod.clone(), before.load.clone(), before.terms.clone(), to);
         Some(before)
     }
@@ -280,26 +280,27 @@ impl<'a> Balance<'a> {
     /// Returns whether moving a pod of this weight evens out the load by the margin. Compares the
     /// utilization of both nodes halfway through the move. Cpu and memory are weighted by the pod's
     /// share of the cluster.
-    fn gains(&self, nodes: &Nodes, weight: Weight, from: u32, to: u32) -> bool {
+    fn improves_balance(&self, nodes: &Nodes, weight: Weight, from: u32, to: u32) -> bool {
         let without = Weight { cpu_milli: -weight.cpu_milli, memory_bytes: -weight.memory_bytes };
         let sides = |at, change| {
             let (now, then) = (self.shares(nodes, at, Weight::default()), self.shares(nodes, at, change));
             [now[0] + then[0], now[1] + then[1]]
         };
         let (from, to) = (sides(from, without), sides(to, weight));
-        let part = |of: i64, all: i64| i128::from(of) * FINE / i128::from(all.max(1));
-        let parts = [part(weight.cpu_milli, self.whole.cpu_milli), part(weight.memory_bytes, self.whole.memory_bytes)];
+        let part = |of: i64, all: i64| i128::from(of) * SHARE_SCALE / i128::from(all.max(1));
+        let parts =
+            [part(weight.cpu_milli, self.capacity.cpu_milli), part(weight.memory_bytes, self.capacity.memory_bytes)];
         let sum: i128 = parts.iter().sum();
-        let gain: i128 = (0..2).map(|what| parts[what] * i128::from(from[what] - to[what])).sum();
+        let gain: i128 = (0..2).map(|resource| parts[resource] * i128::from(from[resource] - to[resource])).sum();
         sum > 0 && gain >= 2 * sum * i128::from(self.margin())
     }
 
-    fn note(&mut self, nodes: &Nodes, before: &PlacedPod, to: u32) {
-        let percent = |at| self.fullness(nodes, at) * 100 / WHOLE;
+    fn record_move(&mut self, nodes: &Nodes, before: &PlacedPod, to: u32) {
+        let percent = |at| self.utilization(nodes, at) * 100 / WHOLE;
         let name = |at: u32| nodes.infos[at as usize].name.clone();
         let (from, weight) = (before.node, before.load.weight);
-        let why = format!("{} is {} % full, {} {} %", name(from), percent(from), name(to), percent(to));
-        self.plan.moves.push(Move { pod: before.pod.clone(), from: name(from), to: name(to), why });
+        let reason = format!("{} is {} % full, {} {} %", name(from), percent(from), name(to), percent(to));
+        self.plan.moves.push(Move { pod: before.pod.clone(), from: name(from), to: name(to), why: reason });
         self.loads[from as usize].subtract(weight);
         self.loads[to as usize].add(weight);
         for (budget, left) in nodes.budgets.values().zip(&mut self.budgets) {
@@ -308,11 +309,11 @@ impl<'a> Balance<'a> {
     }
 }
 
-/// Returns a part in units of 0.01%; a whole of 0 counts as full.
-fn share(part: i64, whole: i64) -> i64 {
-    if whole <= 0 {
+/// Returns a part in units of 0.01%; a capacity of 0 counts as full.
+fn share(part: i64, capacity: i64) -> i64 {
+    if capacity <= 0 {
         return WHOLE;
     }
-    let share = i128::from(part) * i128::from(WHOLE) / i128::from(whole);
+    let share = i128::from(part) * i128::from(WHOLE) / i128::from(capacity);
     i64::try_from(share).unwrap_or(i64::MAX)
 }

@@ -11,38 +11,38 @@ use std::sync::Arc;
 use steersman_domain::{Pod, Str};
 
 /// Returns the node for a pod without placing it.
-pub(super) fn place(nodes: &mut Nodes, pod: &Arc<Pod>, context: &SchedulingContext) -> Option<Str> {
+pub(super) fn select_node(nodes: &mut Nodes, pod: &Arc<Pod>, context: &SchedulingContext) -> Option<Str> {
     let profile = context.profile(pod)?;
     let demand = Arc::new(Demand::new(pod, context));
     nodes.track_terms(&demand);
     let eligible = if demand.terms.spread.is_empty() { Eligible::default() } else { eligible(&demand, &nodes.infos) };
-    let suits = |info: &super::NodeInfo| profile.node_filters().all(|f| f.passes(&demand, info));
-    let suiting: Vec<u32> = nodes.iter().filter(|(_, info)| suits(info)).map(|(_, info)| info.index).collect();
+    let is_feasible = |info: &super::NodeInfo| profile.node_filters().all(|f| f.passes(&demand, info));
+    let feasible: Vec<u32> = nodes.iter().filter(|(_, info)| is_feasible(info)).map(|(_, info)| info.index).collect();
     let siblings = siblings(nodes);
-    let reach = siblings.reach(match &demand.pinned {
-        None => suiting.clone(),
+    let summary = siblings.summarize(match &demand.pinned {
+        None => feasible.clone(),
         Some(names) => names.iter().filter_map(|name| nodes.get(name)).map(|info| info.index).collect(),
     });
-    let spread = siblings.spread(pod, &reach).filter(|_| demand.terms.spread.is_empty());
+    let spread = siblings.spread(pod, &summary).filter(|_| demand.terms.spread.is_empty());
     let spread = spread.filter(|_| profile.default_spread.is_some());
     let (selection, input) =
         (context.select(&demand)?, CycleInput { pod, demand: &demand, nodes, eligible: &eligible });
-    let begun = CycleState::new(profile, &selection, &input).spreading(spread);
+    let cycle = CycleState::new(profile, &selection, &input).with_spread(spread);
     // Groups have equal scores that depend on the node object alone.
     let fixed = |c: &Candidate| -> Vec<u8> {
         let scores = profile.scores().iter().zip(c.scores()).filter(|((s, _), _)| s.basis() == Basis::Node);
         scores.map(|(_, points)| points).collect()
     };
     let mut groups: BTreeMap<Vec<u8>, Vec<Candidate>> = BTreeMap::new();
-    for candidate in nodes.iter().filter_map(|(_, info)| begun.evaluate(info).ok()) {
+    for candidate in nodes.iter().filter_map(|(_, info)| cycle.evaluate(info).ok()) {
         groups.entry(fixed(&candidate)).or_default().push(candidate);
     }
-    let close = suiting.len() <= MAX_FULL_SEARCH || begun.measures() || demand.pinned.is_some();
+    let scores_all = feasible.len() <= MAX_FULL_SEARCH || cycle.has_pod_scores() || demand.pinned.is_some();
     let mut candidates = Vec::new();
     for mut group in groups.into_values() {
         group.sort_by_key(|c| c.rank);
-        if !close {
-            group = few(&group, spread.as_ref());
+        if !scores_all {
+            group = shortlist(&group, spread.as_ref());
         }
         candidates.extend(group);
     }
@@ -56,21 +56,21 @@ fn siblings(nodes: &Nodes) -> Siblings {
         siblings.put_node(info.index, info.node.as_ref().and_then(|node| Siblings::zone_label(&node.metadata.labels)));
     }
     for bound in nodes.bound.iter().flatten() {
-        siblings.enter(bound.node, &bound.pod);
+        siblings.add_pod(bound.node, &bound.pod);
     }
     siblings
 }
 
 /// Returns the first node and the first one with the lowest possible number of siblings. If there
 /// is none, returns those with fewer siblings than all before them.
-fn few(group: &[Candidate], spread: Option<&Spread<'_>>) -> Vec<Candidate> {
-    let mut few: Vec<Candidate> = group.iter().take(CANDIDATES).copied().collect();
-    let Some(spread) = spread else { return few };
-    let Some(lowest) = spread.lowest(few.iter().map(|c| c.node)).filter(|lowest| *lowest > spread.least) else {
-        return few;
+fn shortlist(group: &[Candidate], spread: Option<&Spread<'_>>) -> Vec<Candidate> {
+    let mut selected: Vec<Candidate> = group.iter().take(CANDIDATES).copied().collect();
+    let Some(spread) = spread else { return selected };
+    let Some(lowest) = spread.lowest(selected.iter().map(|c| c.node)).filter(|lowest| *lowest > spread.min_cost) else {
+        return selected;
     };
-    let at_most = |most: i64| group.iter().filter(move |c| spread.cost(c.node) <= most).take(CANDIDATES).copied();
-    let least: Vec<Candidate> = at_most(spread.least).collect();
-    few.extend(if least.is_empty() { at_most(lowest - 1).collect() } else { least });
-    few
+    let at_most = |max: i64| group.iter().filter(move |c| spread.cost(c.node) <= max).take(CANDIDATES).copied();
+    let cheapest: Vec<Candidate> = at_most(spread.min_cost).collect();
+    selected.extend(if cheapest.is_empty() { at_most(lowest - 1).collect() } else { cheapest });
+    selected
 }

@@ -36,9 +36,9 @@ impl Scheduler for DefaultScheduler {
 /// Runs the built-in scheduler; see [`Scheduler`]. Skips pods of unknown profiles.
 pub fn schedule(nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision> {
     nodes.update_context(context);
-    let known = nodes.demands.find_all(pods, context);
+    let demands = nodes.demands.find_all(pods, context);
     let gangs = pods.iter().any(|pod| pod.gang().is_some());
-    if let Some(first) = known.first() {
+    if let Some(first) = demands.first() {
         prefetch(nodes, *first, pods.len(), context);
     }
     let mut decisions = Vec::with_capacity(pods.len());
@@ -50,7 +50,7 @@ pub fn schedule(nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContex
             at += members.len();
             continue;
         }
-        decide(nodes, pod, known[at], context, &mut decisions);
+        decide(nodes, pod, demands[at], context, &mut decisions);
         at += 1;
     }
     nodes.flush();

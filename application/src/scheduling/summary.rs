@@ -51,9 +51,9 @@ impl RejectionCounts {
 
     fn advice(&self, demand: &Demand, context: &SchedulingContext) -> Option<String> {
         if !self.reasons.is_empty() && self.reasons.iter().all(|(filter, ..)| *filter == "RuntimeOffered") {
-            let asked = context.handler(&demand.pod);
+            let handler = context.handler(&demand.pod);
             return Some(format!(
-                "No node offers the runtime {asked:?}: set spec.runtimeClassName to an offered one (process runs \
+                "No node offers the runtime {handler:?}: set spec.runtimeClassName to an offered one (process runs \
                     commands on the host), or start the cluster with --default-runtime."
             ));
         }
@@ -66,13 +66,14 @@ impl RejectionCounts {
         }
         self.reasons.iter().any(|(filter, ..)| *filter == FIT).then(|| {
             let request = demand.request();
-            let own = [
+            let standard = [
                 ("cpu", Quantity::from_milli(request.cpu_milli)),
                 ("memory", Quantity::from_bytes(request.memory_bytes)),
                 ("ephemeral-storage", Quantity::from_bytes(request.storage_bytes)),
             ];
-            let own = own.iter().filter(|(_, amount)| amount.milli() > 0);
-            let mut amounts: Vec<String> = own.map(|(name, amount)| format!("{} {name}", amount.as_str())).collect();
+            let standard = standard.iter().filter(|(_, amount)| amount.milli() > 0);
+            let mut amounts: Vec<String> =
+                standard.map(|(name, amount)| format!("{} {name}", amount.as_str())).collect();
             amounts.extend(request.extended.iter().map(|(name, amount)| format!("{amount} {name}")));
             let last = amounts.pop().unwrap_or_default();
             let others = amounts.join(", ");

@@ -19,7 +19,7 @@ const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 /// The node label that volumes refer to.
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// How a claim without a matching volume gets one.
+/// Provisioning method for a claim without a matching volume.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Means {
     /// The node creates a directory, which is this volume.
@@ -34,17 +34,17 @@ impl Means {
     pub fn of(claim: &PersistentVolumeClaim, class: &StorageClass, node: Option<&Node>) -> Option<Self> {
         if class.provisioner == LOCAL_PROVISIONER {
             let node = node.filter(|node| is_possible(claim, class, node))?;
-            return Some(Means::Made(Box::new(made(claim, class, node)?)));
+            return Some(Means::Made(Box::new(local_volume(claim, class, node)?)));
         }
         if class.provisioner == NO_PROVISIONER || node.is_some_and(|node| !is_possible(claim, class, node)) {
             return None;
         }
-        let mut asked = claim.clone();
-        asked.metadata.annotations.insert(PROVISIONER, class.provisioner.clone());
+        let mut annotated = claim.clone();
+        annotated.metadata.annotations.insert(PROVISIONER, class.provisioner.clone());
         if let Some(node) = node {
-            asked.metadata.annotations.insert(SELECTED_NODE, node.metadata.name.clone());
+            annotated.metadata.annotations.insert(SELECTED_NODE, node.metadata.name.clone());
         }
-        Some(Means::Asked(Box::new(asked)))
+        Some(Means::Asked(Box::new(annotated)))
     }
 }
 
@@ -64,7 +64,7 @@ pub fn is_possible(claim: &PersistentVolumeClaim, class: &StorageClass, node: &N
 
 /// Returns a volume for a new directory on a node. Its name is derived from the claim, so that it
 /// is never created twice.
-fn made(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node) -> Option<PersistentVolume> {
+fn local_volume(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node) -> Option<PersistentVolume> {
     let root = node.metadata.annotations.get(VOLUMES_DIRECTORY)?;
     let mut volume = PersistentVolume::default();
     let name = format!("pvc-{}", claim.metadata.uid);
@@ -82,14 +82,14 @@ fn made(claim: &PersistentVolumeClaim, class: &StorageClass, node: &Node) -> Opt
         if class.reclaim_policy.is_empty() { "Delete".into() } else { class.reclaim_policy.clone() };
     volume.spec.storage_class_name = class.metadata.name.clone();
     volume.spec.volume_mode = "Filesystem".into();
-    let required = Some(NodeSelector { node_selector_terms: vec![only(node)], ..NodeSelector::default() });
+    let required = Some(NodeSelector { node_selector_terms: vec![node_term(node)], ..NodeSelector::default() });
     volume.spec.node_affinity = Some(VolumeNodeAffinity { required, ..VolumeNodeAffinity::default() });
     Some(volume)
 }
 
 /// Returns a term that only this node matches.
-fn only(node: &Node) -> NodeSelectorTerm {
-    let is = |key: &str, value: &Str| {
+fn node_term(node: &Node) -> NodeSelectorTerm {
+    let requirement = |key: &str, value: &Str| {
         vec![LabelSelectorRequirement {
             key: key.into(),
             operator: "In".into(),
@@ -98,9 +98,11 @@ fn only(node: &Node) -> NodeSelectorTerm {
         }]
     };
     match node.metadata.labels.get(HOSTNAME) {
-        Some(host) => NodeSelectorTerm { match_expressions: is(HOSTNAME, host), ..NodeSelectorTerm::default() },
+        Some(host) => {
+            NodeSelectorTerm { match_expressions: requirement(HOSTNAME, host), ..NodeSelectorTerm::default() }
+        }
         None => {
-            let match_fields = is("metadata.name", &node.metadata.name);
+            let match_fields = requirement("metadata.name", &node.metadata.name);
             NodeSelectorTerm { match_fields, ..NodeSelectorTerm::default() }
         }
     }

@@ -28,10 +28,10 @@ impl Suitable {
         claim: &PersistentVolumeClaim,
         volumes: impl Iterator<Item = &'a Arc<PersistentVolume>> + Clone,
     ) -> Self {
-        let aside: Vec<&Arc<PersistentVolume>> =
+        let prebound: Vec<&Arc<PersistentVolume>> =
             volumes.clone().filter(|v| v.is_for(claim) && v.lacks(claim).is_none()).collect();
-        if !aside.is_empty() {
-            return Suitable::sorted(aside);
+        if !prebound.is_empty() {
+            return Suitable::sorted(prebound);
         }
         // Validation has rejected invalid selectors.
         let selector = claim.spec.selector.as_ref().map(|s| Selector::from_labels(s).ok());
@@ -48,12 +48,12 @@ impl Suitable {
         volumes.sort_by(|a, b| rank(a).cmp(&rank(b)));
         let mut suitable = Suitable::default();
         for volume in volumes {
-            let reach = VolumeTopology::of(volume);
-            let list = match reach.host() {
+            let topology = VolumeTopology::of(volume);
+            let list = match topology.host() {
                 Some(host) => suitable.by_host.entry(host.clone()).or_default(),
                 None => &mut suitable.others,
             };
-            list.push((volume.clone(), reach));
+            list.push((volume.clone(), topology));
         }
         suitable
     }
@@ -63,21 +63,21 @@ impl Suitable {
         self.by_host.is_empty() && self.others.is_empty()
     }
 
-    /// Returns the best volume that `may` accepts, on any node.
-    pub fn best(&self, may: impl Fn(&PersistentVolume) -> bool) -> Option<&Arc<PersistentVolume>> {
+    /// Returns the best volume that `filter` accepts, on any node.
+    pub fn best(&self, filter: impl Fn(&PersistentVolume) -> bool) -> Option<&Arc<PersistentVolume>> {
         let all = self.by_host.values().flatten().chain(&self.others).map(|(volume, _)| volume);
-        all.filter(|volume| may(volume)).min_by(|a, b| rank(a).cmp(&rank(b)))
+        all.filter(|volume| filter(volume)).min_by(|a, b| rank(a).cmp(&rank(b)))
     }
 
-    /// Returns the best volume that `may` accepts and that a node can reach.
+    /// Returns the best volume that `filter` accepts and that a node can reach.
     pub fn on(
         &self,
         (node, labels): (&Str, &Map<Str>),
-        may: impl Fn(&PersistentVolume) -> bool,
+        filter: impl Fn(&PersistentVolume) -> bool,
     ) -> Option<&Arc<PersistentVolume>> {
-        let own = labels.get("kubernetes.io/hostname").and_then(|host| self.by_host.get(host));
-        let own = own.into_iter().flatten().map(|(volume, _)| volume).find(|volume| may(volume));
-        let others = self.others.iter().find(|(volume, reach)| may(volume) && reach.includes(node, labels));
-        own.into_iter().chain(others.map(|(volume, _)| volume)).min_by(|a, b| rank(a).cmp(&rank(b)))
+        let local = labels.get("kubernetes.io/hostname").and_then(|host| self.by_host.get(host));
+        let local = local.into_iter().flatten().map(|(volume, _)| volume).find(|volume| filter(volume));
+        let others = self.others.iter().find(|(volume, topology)| filter(volume) && topology.includes(node, labels));
+        local.into_iter().chain(others.map(|(volume, _)| volume)).min_by(|a, b| rank(a).cmp(&rank(b)))
     }
 }

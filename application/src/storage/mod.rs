@@ -5,15 +5,15 @@
 
 mod bind;
 mod choice;
-mod reach;
+mod topology;
 
 #[doc(hidden)]
 pub use bind::release_volume as let_go;
 pub use bind::{Means, bound, is_possible, is_settled, release_volume, taken};
 pub use choice::Suitable;
 #[doc(hidden)]
-pub use reach::VolumeTopology as Reach;
-pub use reach::VolumeTopology;
+pub use topology::VolumeTopology as Reach;
+pub use topology::VolumeTopology;
 
 #[cfg(test)]
 mod tests;

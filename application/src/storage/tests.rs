@@ -62,7 +62,7 @@ fn the_smallest_that_fits_is_chosen() {
 }
 
 #[test]
-fn a_node_gets_what_it_can_reach() {
+fn only_volumes_reachable_from_the_node_are_selected() {
     let zone = json!({"nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [
         {"key": "zone", "operator": "In", "values": ["a"]}]}]}}});
     let named = json!({"nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchFields": [
@@ -87,7 +87,7 @@ fn a_node_gets_what_it_can_reach() {
 }
 
 #[test]
-fn classes_say_how_volumes_are_made() {
+fn storage_class_determines_provisioning() {
     let mut node = Node::default();
     node.metadata.name = "n1".into();
     node.metadata.labels = labels("n1");
@@ -110,21 +110,23 @@ fn classes_say_how_volumes_are_made() {
             && !VolumeTopology::of(&made).includes(&"n2".into(), &labels("n2"))
     );
     assert_eq!(Means::of(&claim, &class("kubernetes.io/no-provisioner"), Some(&node)), None);
-    let Some(Means::Asked(asked)) = Means::of(&claim, &class("example.com/disk"), Some(&node)) else { panic!("asked") };
-    let told = |key: &str| asked.metadata.annotations.get(key).map(|v| v.to_string());
-    assert_eq!(told("volume.kubernetes.io/selected-node").as_deref(), Some("n1"));
-    assert_eq!(told("volume.kubernetes.io/storage-provisioner").as_deref(), Some("example.com/disk"));
+    let Some(Means::Asked(annotated)) = Means::of(&claim, &class("example.com/disk"), Some(&node)) else {
+        panic!("not external")
+    };
+    let annotation = |key: &str| annotated.metadata.annotations.get(key).map(|v| v.to_string());
+    assert_eq!(annotation("volume.kubernetes.io/selected-node").as_deref(), Some("n1"));
+    assert_eq!(annotation("volume.kubernetes.io/storage-provisioner").as_deref(), Some("example.com/disk"));
     let mut other = node.clone();
     other.metadata.name = "n2".into();
-    assert!(!is_possible(&asked, &class("example.com/disk"), &other), "it was asked for another node");
+    assert!(!is_possible(&annotated, &class("example.com/disk"), &other), "another node is selected");
 }
 
 #[test]
-fn what_is_let_go_is_as_it_was() {
+fn release_restores_the_unbound_volume() {
     let claim = claim("1Gi", json!({}));
     let free = volume("v", "1Gi", json!({}));
     assert_eq!(release_volume(&taken(&free, &claim)), *free);
     let aside = volume("v", "1Gi", json!({"claimRef": {"name": "c", "namespace": "d"}}));
     let back = release_volume(&taken(&aside, &claim));
-    assert!(back.is_for(&claim) && !back.belongs_to(&claim), "it is still set aside");
+    assert!(back.is_for(&claim) && !back.belongs_to(&claim), "it is still pre-bound");
 }

@@ -1,7 +1,7 @@
 //! Complete decisions: limits, windows, policies and several metrics. Test vectors from Kubernetes'
 //! `horizontal_test.go`.
 
-use super::Stand::*;
+use super::PodState::*;
 use super::*;
 use proptest::prelude::*;
 use serde_json::Value;
@@ -42,7 +42,7 @@ fn decide_when(
 ) -> (ScaleDecision, ScaleHistory) {
     let count = usize::try_from(current).unwrap_or(0);
     let case = case(current, &vec![(Ready, percent * 10); count], Some(1000));
-    let question = ScaleInput {
+    let input = ScaleInput {
         autoscaler,
         spec_replicas: current,
         status_replicas: current,
@@ -52,9 +52,9 @@ fn decide_when(
         history,
         now,
     };
-    let decision = HorizontalAutoScaler.decide(&question);
+    let decision = HorizontalAutoScaler.decide(&input);
     let applied = decision.replicas.is_some_and(|replicas| replicas != current);
-    let next = remember(&question, &decision, applied);
+    let next = remember(&input, &decision, applied);
     (decision, next)
 }
 
@@ -69,16 +69,16 @@ fn without_rules_replicas_double_at_most_and_shrink_after_five_minutes() {
         recommendations: recommendations.iter().map(|(ago, n)| (Time::from_secs(100_000 - ago), *n)).collect(),
         ..ScaleHistory::default()
     };
-    for (name, bounds, current, percent, history, wanted, why) in [
+    for (name, bounds, current, percent, history, wanted, reason) in [
         ("up", (1, 10), 3, 100, past(&[]), 6, ("ReadyForNewScale", "DesiredWithinRange")),
         ("twice at most", (1, 100), 3, 500, past(&[]), 6, ("ReadyForNewScale", "ScaleUpLimit")),
         ("four at least", (1, 100), 1, 900, past(&[]), 4, ("ReadyForNewScale", "ScaleUpLimit")),
-        ("the most", (1, 5), 3, 500, past(&[]), 5, ("ReadyForNewScale", "TooManyReplicas")),
+        ("maximum", (1, 5), 3, 500, past(&[]), 5, ("ReadyForNewScale", "TooManyReplicas")),
         ("down at once", (1, 10), 6, 10, past(&[]), 2, ("ReadyForNewScale", "DesiredWithinRange")),
-        ("the least", (3, 10), 6, 10, past(&[]), 3, ("ReadyForNewScale", "TooFewReplicas")),
+        ("minimum", (3, 10), 6, 10, past(&[]), 3, ("ReadyForNewScale", "TooFewReplicas")),
         ("not yet", (1, 10), 6, 10, past(&[(200, 5)]), 5, ("ScaleDownStabilized", "DesiredWithinRange")),
         (
-            "the highest of late",
+            "highest recent",
             (1, 10),
             6,
             10,
@@ -90,12 +90,12 @@ fn without_rules_replicas_double_at_most_and_shrink_after_five_minutes() {
         ("steady", (1, 10), 4, 50, past(&[(10, 4)]), 4, ("ReadyForNewScale", "DesiredWithinRange")),
     ] {
         let decision = decide_at(&autoscaler(bounds.0, bounds.1, json!({})), current, percent, &history);
-        assert_eq!((decision.replicas, limited(&decision)), (Some(wanted), why), "{name}");
+        assert_eq!((decision.replicas, limited(&decision)), (Some(wanted), reason), "{name}");
     }
 }
 
 #[test]
-fn rules_say_how_fast() {
+fn policies_limit_the_scaling_rate() {
     let up = |rules: Value| json!({"behavior": {"scaleUp": rules}});
     let down = |rules: Value| json!({"behavior": {"scaleDown": rules}});
     let done = |ups: &[(i64, i32)], downs: &[(i64, i32)]| {
@@ -166,18 +166,18 @@ fn rules_say_how_fast() {
 }
 
 #[test]
-fn windows_of_stabilization_hold_both_ways() {
+fn stabilization_windows_apply_in_both_directions() {
     let past = |recommendations: &[(i64, i32)]| ScaleHistory {
         recommendations: recommendations.iter().map(|(ago, n)| (Time::from_secs(100_000 - ago), *n)).collect(),
         ..ScaleHistory::default()
     };
     let window = |up: i32, down: i32| json!({"behavior": {"scaleUp": {"stabilizationWindowSeconds": up}, "scaleDown": {"stabilizationWindowSeconds": down}}});
     for (name, spec, current, load, history, wanted, able) in [
-        ("up, the lowest of late", window(60, 300), 4, 100, past(&[(30, 5)]), 5, "ScaleUpStabilized"),
+        ("up, lowest recent", window(60, 300), 4, 100, past(&[(30, 5)]), 5, "ScaleUpStabilized"),
         ("up, long ago", window(60, 300), 4, 100, past(&[(61, 5)]), 8, "ReadyForNewScale"),
-        ("up, nothing was wanted of late", window(60, 300), 4, 100, past(&[(30, 3)]), 4, "ScaleUpStabilized"),
+        ("up, no recent recommendation", window(60, 300), 4, 100, past(&[(30, 3)]), 4, "ScaleUpStabilized"),
         ("down, no window", window(0, 0), 8, 10, past(&[(1, 8)]), 2, "ReadyForNewScale"),
-        ("down, the highest of late", window(0, 100), 8, 10, past(&[(90, 6), (50, 3)]), 6, "ScaleDownStabilized"),
+        ("down, highest recent", window(0, 100), 8, 10, past(&[(90, 6), (50, 3)]), 6, "ScaleDownStabilized"),
         ("the clock was set back an hour", window(0, 300), 8, 10, past(&[(-3500, 8)]), 2, "ReadyForNewScale"),
         ("the clock was set forward an hour", window(0, 300), 8, 10, past(&[(3610, 8)]), 2, "ReadyForNewScale"),
         ("down, beyond its window", window(0, 100), 8, 10, past(&[(101, 8)]), 2, "ReadyForNewScale"),
@@ -198,11 +198,11 @@ fn bounds_hold_without_any_metric() {
         assert_eq!((decision.replicas, decision.reason.as_str()), (Some(wanted), reason));
     }
     let asleep = decide_at(&autoscaler, 0, 50, &ScaleHistory::default());
-    assert_eq!((asleep.replicas, asleep.conditions[0].2), (Some(0), "ScalingDisabled"), "somebody scaled it to zero");
+    assert_eq!((asleep.replicas, asleep.conditions[0].2), (Some(0), "ScalingDisabled"), "scaled to zero by a user");
 }
 
 #[test]
-fn of_several_metrics_the_one_that_asks_for_the_most_counts_and_a_missing_one_stops_shrinking() {
+fn highest_metric_wins_and_a_missing_one_blocks_scale_down() {
     let cpu = |percent: i32| json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": percent}}});
     let memory = json!({"type": "Resource", "resource": {"name": "memory", "target": {"type": "AverageValue", "averageValue": "100"}}});
     let unknown = json!({"type": "External", "external": {"metric": {"name": "queue"}, "target": {"type": "Value", "value": "1"}}});
@@ -210,20 +210,20 @@ fn of_several_metrics_the_one_that_asks_for_the_most_counts_and_a_missing_one_st
         decide_at(&autoscaler(1, 100, json!({"metrics": metrics})), 4, percent, &ScaleHistory::default())
     };
     // 50% of 1000 is 500: memory usage is five times its target, cpu usage is at its target.
-    let most = decide(&[&cpu(50), &memory], 50);
-    assert_eq!((most.replicas, most.current.len()), (Some(8), 2));
-    assert!(most.reason.starts_with("memory resource above target"), "{}", most.reason);
+    let max = decide(&[&cpu(50), &memory], 50);
+    assert_eq!((max.replicas, max.current.len()), (Some(8), 2));
+    assert!(max.reason.starts_with("memory resource above target"), "{}", max.reason);
     let more = decide(&[&cpu(25), &unknown], 50);
-    assert_eq!(more.replicas, Some(8), "what is known asks for more");
+    assert_eq!(more.replicas, Some(8), "partial metrics can scale up");
     assert_eq!(more.failures[0].0, "FailedGetExternalMetric");
     let less = decide(&[&cpu(100), &unknown], 10);
-    assert_eq!((less.replicas, less.conditions[0].1), (None, false), "but for less only if all is known");
+    assert_eq!((less.replicas, less.conditions[0].1), (None, false), "scaling down needs all metrics");
     let none = decide(&[&unknown], 10);
     assert_eq!((none.replicas, none.failures.len()), (None, 2));
 }
 
 #[test]
-fn what_is_remembered_is_what_still_counts() {
+fn history_drops_expired_entries() {
     let autoscaler = autoscaler(
         1,
         100,
@@ -236,7 +236,7 @@ fn what_is_remembered_is_what_still_counts() {
         downs: Vec::new(),
     };
     let case = case(4, &[(Ready, 1000); 4], Some(1000));
-    let question = ScaleInput {
+    let input = ScaleInput {
         autoscaler: &autoscaler,
         spec_replicas: 4,
         status_replicas: 4,
@@ -246,17 +246,17 @@ fn what_is_remembered_is_what_still_counts() {
         history: &history,
         now: NOW,
     };
-    let decision = HorizontalAutoScaler.decide(&question);
+    let decision = HorizontalAutoScaler.decide(&input);
     assert_eq!(decision.replicas, Some(8));
-    let next = remember(&question, &decision, true);
+    let next = remember(&input, &decision, true);
     assert_eq!(next.recommendations, [(time(500), 2), (NOW, 8)]);
     assert_eq!((next.ups, next.downs.len()), (vec![(time(599), 2), (NOW, 4)], 0));
-    assert_eq!(remember(&question, &decision, false).ups, [(time(599), 2)], "nothing was done");
+    assert_eq!(remember(&input, &decision, false).ups, [(time(599), 2)], "nothing was done");
 }
 
 /// Kubernetes has no such pods: there, a missing metric may return.
 #[test]
-fn memory_that_pods_do_not_have_is_left_to_the_other_metrics() {
+fn unavailable_memory_metric_is_ignored() {
     let metric = |name: &str| {
         json!({"type": "Resource", "resource": {"name": name,
             "target": {"type": "Utilization", "averageUtilization": 50}}})
@@ -267,9 +267,9 @@ fn memory_that_pods_do_not_have_is_left_to_the_other_metrics() {
         for (at, metrics) in case.metrics.iter_mut().flatten().enumerate() {
             let mut without = PodMetrics::clone(metrics);
             without.containers[0].2 = of_one.filter(|_| at == 0);
-            *metrics = keep(without);
+            *metrics = leak(without);
         }
-        let question = ScaleInput {
+        let input = ScaleInput {
             autoscaler: &scaler,
             spec_replicas: 4,
             status_replicas: 4,
@@ -279,7 +279,7 @@ fn memory_that_pods_do_not_have_is_left_to_the_other_metrics() {
             history: &ScaleHistory::default(),
             now: NOW,
         };
-        HorizontalAutoScaler.decide(&question)
+        HorizontalAutoScaler.decide(&input)
     };
     assert_eq!(decide(&["memory", "cpu"], None).replicas, Some(1), "by cpu alone");
     assert_eq!(decide(&["memory", "cpu"], Some(100)).replicas, Some(4), "of a process it is only missing");
@@ -293,7 +293,7 @@ proptest! {
 
     /// Random loads of 15 seconds each, with occasional new leaders that have no history.
     #[test]
-    fn by_the_founding_rule_there_is_one_step_per_cooldown(
+    fn compat_mode_scales_one_step_per_cooldown(
         loads in prop::collection::vec((prop::sample::select(vec![0_i64, 10, 50, 90, 400]), 1_usize..40), 2..20),
         forgets in 5_usize..200,
     ) {
@@ -306,7 +306,7 @@ proptest! {
             let now = NOW.after(Duration::from_secs(15 * at as u64));
             let (decision, next) = decide_when(&scaler, (replicas, percent), &history, now);
             history = if at % forgets == 0 { ScaleHistory::default() } else { next };
-            let wanted = decision.replicas.expect("it can be told");
+            let wanted = decision.replicas.expect("replicas are computed");
             if wanted != replicas {
                 let cooldown = Duration::from_secs(if wanted > replicas { 60 } else { 300 });
                 prop_assert_eq!((wanted - replicas).abs(), 1, "one at a time");
@@ -314,7 +314,7 @@ proptest! {
                 last = Some(now);
                 scaler.status.last_scale_time = last;
             } else if (3..8).contains(&replicas) && last.is_none_or(|last| now.since(last) >= Duration::from_secs(300)) {
-                prop_assert_eq!(percent, 50, "nothing is in the way of a step");
+                prop_assert_eq!(percent, 50, "nothing blocks a step");
             }
             replicas = wanted;
         }

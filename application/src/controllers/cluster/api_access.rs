@@ -30,7 +30,7 @@ const PORT_NAME: &str = "https";
 /// Disables mirroring of the API's Endpoints, which have their own slices.
 pub(crate) const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// Interval at which the server addresses are compared: they change without a change of an object.
-const INTERVAL: Duration = Duration::from_secs(10);
+const SYNC_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Addresses and CA certificate of the API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -112,21 +112,21 @@ fn meta(namespace: &str, name: &str) -> ObjectMeta {
 #[derive(Clone, Debug, Default)]
 pub struct ApiService {
     board: Arc<ApiBoard>,
-    /// Whether the preferred cluster IP was rejected.
-    is_taken: bool,
+    /// True if the preferred cluster IP was rejected.
+    is_ip_taken: bool,
 }
 
 impl ApiService {
     /// Creates a controller that reads this board.
     pub fn new(board: Arc<ApiBoard>) -> Self {
-        ApiService { board, is_taken: false }
+        ApiService { board, is_ip_taken: false }
     }
 
     fn service(&self, access: &ApiAccess) -> Service {
         let (namespace, name) = API_SERVICE;
         let mut service = Service { metadata: meta(namespace, name), ..Service::default() };
         service.metadata.labels = labels(&[("component", "apiserver"), ("provider", "kubernetes")]);
-        let address = access.cluster_ip.filter(|_| !self.is_taken);
+        let address = access.cluster_ip.filter(|_| !self.is_ip_taken);
         service.spec.cluster_ip = address.map(|ip| ip.to_string()).unwrap_or_default().into();
         let target = access.servers.first().map_or(PORT, |server| server.port().into());
         service.spec.ports = vec![ServicePort {
@@ -146,11 +146,11 @@ impl Reconciler for ApiService {
 
     fn triggers(&self, change: &Change, _: &Snapshot) -> Vec<Key> {
         let key = change.key();
-        let is_own = (key.namespace.as_str(), key.name.as_str()) == API_SERVICE;
+        let is_service = (key.namespace.as_str(), key.name.as_str()) == API_SERVICE;
         let is_slice =
             key.kind == Kind::EndpointSlice && key.namespace == API_SERVICE.0 && key.name.starts_with(API_SERVICE.1);
-        let is_own = is_own && matches!(key.kind, Kind::Service | Kind::Endpoints);
-        if is_own || is_slice { vec![service_key()] } else { Vec::new() }
+        let is_service = is_service && matches!(key.kind, Kind::Service | Kind::Endpoints);
+        if is_service || is_slice { vec![service_key()] } else { Vec::new() }
     }
 
     fn all(&self, _: &Snapshot) -> Vec<Key> {
@@ -163,7 +163,7 @@ impl Reconciler for ApiService {
         if access.servers.is_empty() || snapshot.get::<Namespace>("", &key.namespace).is_none() {
             return outcome;
         }
-        outcome.requeue_after = Some(INTERVAL);
+        outcome.requeue_after = Some(SYNC_INTERVAL);
         let Some(service) = snapshot.get::<Service>(&key.namespace, &key.name) else {
             outcome.writes.push(Write::Create(Service::into_object(Arc::new(self.service(&access)))));
             return outcome;
@@ -172,13 +172,13 @@ impl Reconciler for ApiService {
         if service.metadata.is_deleting() || !service.spec.selector.is_empty() {
             return outcome;
         }
-        endpoints(snapshot, &access, &mut outcome);
-        slices(snapshot, &access, &mut outcome);
+        plan_endpoints(snapshot, &access, &mut outcome);
+        plan_slices(snapshot, &access, &mut outcome);
         outcome
     }
 
-    fn answered(&mut self, _: &Key, refusal: Option<&ApiError>) {
-        self.is_taken |= matches!(refusal, Some(ApiError::Invalid { .. }));
+    fn answered(&mut self, _: &Key, error: Option<&ApiError>) {
+        self.is_ip_taken |= matches!(error, Some(ApiError::Invalid { .. }));
     }
 }
 
@@ -203,7 +203,7 @@ fn port(number: u16) -> EndpointPort {
     EndpointPort { name: Some(PORT_NAME.into()), port: Some(number.into()), ..EndpointPort::default() }
 }
 
-fn endpoints(snapshot: &Snapshot, access: &ApiAccess, outcome: &mut Outcome) {
+fn plan_endpoints(snapshot: &Snapshot, access: &ApiAccess, outcome: &mut Outcome) {
     let address = |ip: Ipv4Addr| EndpointAddress { ip: ip.to_string().into(), ..EndpointAddress::default() };
     let subset = |(number, ips): (u16, Vec<Ipv4Addr>)| EndpointSubset {
         addresses: ips.into_iter().map(address).collect(),
@@ -228,18 +228,18 @@ fn endpoints(snapshot: &Snapshot, access: &ApiAccess, outcome: &mut Outcome) {
 
 /// Plans one slice per port, because all endpoints of a slice share their ports. The first slice
 /// has the name of the service.
-fn slices(snapshot: &Snapshot, access: &ApiAccess, outcome: &mut Outcome) {
+fn plan_slices(snapshot: &Snapshot, access: &ApiAccess, outcome: &mut Outcome) {
     let (namespace, name) = API_SERVICE;
     let mut wanted = BTreeSet::new();
     for (at, (number, ips)) in by_port(access).into_iter().enumerate() {
-        let called = if at == 0 { Str::new_static(name) } else { format!("{name}-{number}").into() };
+        let slice_name = if at == 0 { Str::new_static(name) } else { format!("{name}-{number}").into() };
         let endpoint = |ip: Ipv4Addr| Endpoint {
             addresses: vec![ip.to_string().into()],
             conditions: EndpointConditions { ready: Some(true), ..EndpointConditions::default() },
             ..Endpoint::default()
         };
         let (endpoints, ports): (Vec<Endpoint>, _) = (ips.into_iter().map(endpoint).collect(), vec![port(number)]);
-        match snapshot.get::<EndpointSlice>(namespace, &called) {
+        match snapshot.get::<EndpointSlice>(namespace, &slice_name) {
             Some(old) if old.endpoints == endpoints && old.ports == ports || old.metadata.is_deleting() => {}
             Some(old) => {
                 let changed = EndpointSlice { endpoints, ports, ..EndpointSlice::clone(old) };
@@ -248,19 +248,19 @@ fn slices(snapshot: &Snapshot, access: &ApiAccess, outcome: &mut Outcome) {
             None => {
                 let mut new =
                     EndpointSlice { address_type: "IPv4".into(), endpoints, ports, ..EndpointSlice::default() };
-                new.metadata = meta(namespace, &called);
+                new.metadata = meta(namespace, &slice_name);
                 new.metadata.labels = labels(&[(SERVICE_NAME, name)]);
                 outcome.writes.push(Write::Create(EndpointSlice::into_object(Arc::new(new))));
             }
         }
-        wanted.insert(called);
+        wanted.insert(slice_name);
     }
-    let is_own = |slice: &&Arc<EndpointSlice>| {
+    let is_managed = |slice: &&Arc<EndpointSlice>| {
         let labels = &slice.metadata.labels;
         labels.get(SERVICE_NAME).is_some_and(|service| service == name)
             && labels.get(crate::controllers::endpoints::MANAGED_BY).is_none()
     };
-    let spare = snapshot.in_namespace::<EndpointSlice>(namespace).filter(is_own);
+    let spare = snapshot.in_namespace::<EndpointSlice>(namespace).filter(is_managed);
     for slice in spare.filter(|slice| !slice.metadata.is_deleting() && !wanted.contains(&slice.metadata.name)) {
         let options = DeleteOptions { uid: Some(slice.metadata.uid.clone()), ..DeleteOptions::default() };
         outcome.writes.push(Write::Delete(slice.key(), options));
@@ -299,16 +299,16 @@ mod tests {
     fn every_namespace_has_the_certificate_of_the_servers() {
         let mut cluster = cluster(&["default", "shop"]);
         let mut publisher = RootCertificates(board("PEM", &[]));
-        cluster.run_until_settled(&mut publisher);
+        cluster.converge(&mut publisher);
         let read = |cluster: &Cluster| cluster.get::<ConfigMap>("shop", ROOT_CERTIFICATE).data.get("ca.crt").cloned();
         assert_eq!(read(&cluster).as_deref(), Some("PEM"));
         cluster.edit::<ConfigMap>("shop", ROOT_CERTIFICATE, |map| map.data = Map::default());
-        cluster.run_until_settled(&mut publisher);
-        assert_eq!(read(&cluster).as_deref(), Some("PEM"), "a change is taken back");
+        cluster.converge(&mut publisher);
+        assert_eq!(read(&cluster).as_deref(), Some("PEM"), "a change is reverted");
         let key = Key::new(Kind::ConfigMap, "shop", ROOT_CERTIFICATE);
         cluster.remove(&key);
-        cluster.run_until_settled(&mut publisher);
-        assert!(cluster.find::<ConfigMap>("shop", ROOT_CERTIFICATE).is_some(), "it is made again");
+        cluster.converge(&mut publisher);
+        assert!(cluster.find::<ConfigMap>("shop", ROOT_CERTIFICATE).is_some(), "it is recreated");
     }
 
     #[test]
@@ -316,7 +316,7 @@ mod tests {
         let mut cluster = cluster(&["default"]);
         let board = board("PEM", &["10.0.0.1:6443", "10.0.0.2:6443", "10.0.0.2:7443"]);
         let mut controller = ApiService::new(board.clone());
-        cluster.run_until_settled(&mut controller);
+        cluster.converge(&mut controller);
         let service = cluster.get::<Service>("default", "kubernetes");
         assert_eq!((service.spec.cluster_ip.as_str(), service.spec.ports[0].port), ("10.96.0.1", 443));
         let slice = cluster.get::<EndpointSlice>("default", "kubernetes");
@@ -324,16 +324,16 @@ mod tests {
         assert_eq!(cluster.get::<EndpointSlice>("default", "kubernetes-7443").endpoints.len(), 1);
         assert_eq!(cluster.get::<Endpoints>("default", "kubernetes").subsets.len(), 2);
         put(&board, "PEM", &["10.0.0.2:6443"]);
-        cluster.run_until_settled(&mut controller);
+        cluster.converge(&mut controller);
         assert_eq!(cluster.get::<EndpointSlice>("default", "kubernetes").endpoints.len(), 1);
         assert!(cluster.find::<EndpointSlice>("default", "kubernetes-7443").is_none(), "its server is gone");
     }
 
     #[test]
-    fn where_the_api_has_no_address_there_is_no_service() {
+    fn no_service_is_created_without_api_addresses() {
         let mut cluster = cluster(&["default"]);
-        cluster.run_until_settled(&mut ApiService::default());
-        cluster.run_until_settled(&mut RootCertificates(Arc::default()));
+        cluster.converge(&mut ApiService::default());
+        cluster.converge(&mut RootCertificates(Arc::default()));
         assert!(cluster.find::<Service>("default", "kubernetes").is_none());
         assert!(cluster.find::<ConfigMap>("default", ROOT_CERTIFICATE).is_none());
     }

@@ -22,16 +22,16 @@ const MIN_PASS_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Housekeeping {
     event_ttl: Duration,
     /// Monotonic time of the last pass.
-    looked: Option<Duration>,
+    last_pass: Option<Duration>,
 }
 
 impl Housekeeping {
     /// Creates a controller that keeps events for this long.
     pub fn new(event_ttl: Duration) -> Self {
-        Housekeeping { event_ttl, looked: None }
+        Housekeeping { event_ttl, last_pass: None }
     }
 
-    fn events() -> Key {
+    fn events_key() -> Key {
         Key::cluster(Kind::Event, "")
     }
 }
@@ -49,36 +49,36 @@ impl Reconciler for Housekeeping {
 
     /// New events cannot expire before those already seen, but there may be too many healing
     /// events.
-    fn triggers(&self, change: &Change, _world: &Snapshot) -> Vec<Key> {
+    fn triggers(&self, change: &Change, _snapshot: &Snapshot) -> Vec<Key> {
         match change {
             Change::Put { before: None, after }
-                if after.typed::<Event>().is_some_and(|event| tells_of_healing(event)) =>
+                if after.typed::<Event>().is_some_and(|event| is_healing_event(event)) =>
             {
-                vec![Self::events()]
+                vec![Self::events_key()]
             }
             Change::Put { .. } | Change::Delete { .. } => Vec::new(),
         }
     }
 
-    fn all(&self, _world: &Snapshot) -> Vec<Key> {
-        vec![Self::events()]
+    fn all(&self, _snapshot: &Snapshot) -> Vec<Key> {
+        vec![Self::events_key()]
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let mut outcome = Outcome::default();
-        if *key != Self::events() {
+        if *key != Self::events_key() {
             return outcome;
         }
-        if let Some(rest) =
-            self.looked.and_then(|at| (at + MIN_PASS_INTERVAL).checked_sub(now.monotonic)).filter(|r| !r.is_zero())
+        if let Some(remaining) =
+            self.last_pass.and_then(|at| (at + MIN_PASS_INTERVAL).checked_sub(now.monotonic)).filter(|r| !r.is_zero())
         {
-            outcome.look_again(rest);
+            outcome.look_again(remaining);
             return outcome;
         }
-        self.looked = Some(now.monotonic);
+        self.last_pass = Some(now.monotonic);
         let mut next = self.event_ttl;
         let (healing, others): (Vec<_>, Vec<_>) =
-            snapshot.all::<Event>().filter(|e| !e.metadata.is_deleting()).partition(|event| tells_of_healing(event));
+            snapshot.all::<Event>().filter(|e| !e.metadata.is_deleting()).partition(|event| is_healing_event(event));
         outcome.writes.extend(surplus(healing).map(|event| delete(event)));
         if !outcome.writes.is_empty() {
             next = Duration::ZERO;
@@ -104,7 +104,7 @@ impl Reconciler for Housekeeping {
     }
 }
 
-fn tells_of_healing(event: &Event) -> bool {
+fn is_healing_event(event: &Event) -> bool {
     event.metadata.labels.contains_key(HEALING_EVENT)
 }
 
@@ -154,8 +154,8 @@ impl Default for Retention {
 ///
 /// `aged` is the newest retained revision that exceeds the maximum age. The state at that revision
 /// stays readable.
-pub fn compaction(head: Head, aged: Option<Revision>, keep: Retention) -> Option<Revision> {
-    let by_count = Revision(head.revision.0.saturating_sub(keep.revisions));
+pub fn compaction(head: Head, aged: Option<Revision>, retention: Retention) -> Option<Revision> {
+    let by_count = Revision(head.revision.0.saturating_sub(retention.revisions));
     let before = by_count.max(aged.unwrap_or_default()).min(head.revision);
     (before > head.oldest).then_some(before)
 }
@@ -167,7 +167,7 @@ mod tests {
 
     const NOW: Moment = Moment { time: Time::from_secs(100_000), monotonic: Duration::ZERO };
 
-    fn world(ages: impl IntoIterator<Item = i64>) -> Snapshot {
+    fn snapshot_with(ages: impl IntoIterator<Item = i64>) -> Snapshot {
         let mut snapshot = Snapshot::default();
         for (at, age) in ages.into_iter().enumerate() {
             let mut event = Event::default();
@@ -181,13 +181,13 @@ mod tests {
         snapshot
     }
 
-    fn look(snapshot: &Snapshot) -> Outcome {
-        Housekeeping::default().reconcile(snapshot, &Housekeeping::events(), NOW)
+    fn reconcile(snapshot: &Snapshot) -> Outcome {
+        Housekeeping::default().reconcile(snapshot, &Housekeeping::events_key(), NOW)
     }
 
     #[test]
-    fn old_events_go_and_the_next_look_is_when_the_next_is_due() {
-        let outcome = look(&world([3_600, 3_599, 0, 9_999]));
+    fn expired_events_are_deleted_and_the_next_expiry_is_scheduled() {
+        let outcome = reconcile(&snapshot_with([3_600, 3_599, 0, 9_999]));
         let gone: Vec<String> = outcome
             .writes
             .iter()
@@ -198,10 +198,10 @@ mod tests {
             .collect();
         assert_eq!(gone, ["e0 at Some(1)", "e3 at Some(4)"]);
         assert_eq!(outcome.requeue_after, Some(Duration::from_secs(1)));
-        let settled = look(&world([600]));
+        let settled = reconcile(&snapshot_with([600]));
         assert!(settled.is_settled());
         assert_eq!(settled.requeue_after, Some(Duration::from_secs(3_000)));
-        assert_eq!(look(&Snapshot::default()).requeue_after, Some(EVENT_TTL));
+        assert_eq!(reconcile(&Snapshot::default()).requeue_after, Some(EVENT_TTL));
     }
 
     #[test]
@@ -216,35 +216,35 @@ mod tests {
             event.last_timestamp = Some(Time::from_secs(1));
             snapshot.put(&Stored::new(event.key(), Revision(at), Event::into_object(Arc::new(event))));
         }
-        let outcome = look(&snapshot);
+        let outcome = reconcile(&snapshot);
         let gone = outcome.writes.iter().map(|w| match w {
             Write::Delete(key, _) => key.name.to_string(),
             other => panic!("only deletions: {other:?}"),
         });
         assert_eq!(gone.collect::<Vec<_>>(), ["h1999", "h1998", "h1997"]);
         let mut housekeeping = Housekeeping::default();
-        assert_eq!(housekeeping.reconcile(&snapshot, &Housekeeping::events(), NOW).writes.len(), 3);
-        let rests = housekeeping.reconcile(&snapshot, &Housekeeping::events(), NOW);
+        assert_eq!(housekeeping.reconcile(&snapshot, &Housekeeping::events_key(), NOW).writes.len(), 3);
+        let rests = housekeeping.reconcile(&snapshot, &Housekeeping::events_key(), NOW);
         assert_eq!((rests.is_settled(), rests.requeue_after), (true, Some(MIN_PASS_INTERVAL)), "not with every event");
     }
 
     #[test]
     fn a_pass_is_bounded() {
-        let outcome = look(&world(std::iter::repeat_n(4_000, MAX_DELETES_PER_PASS + 1)));
+        let outcome = reconcile(&snapshot_with(std::iter::repeat_n(4_000, MAX_DELETES_PER_PASS + 1)));
         assert_eq!((outcome.writes.len(), outcome.requeue_after), (MAX_DELETES_PER_PASS, Some(MIN_PASS_INTERVAL)));
     }
 
     #[test]
     fn a_time_in_the_future_does_not_keep_an_event_for_ever() {
-        assert_eq!(look(&world([-1_000_000])).writes.len(), 1, "it was created long ago");
+        assert_eq!(reconcile(&snapshot_with([-1_000_000])).writes.len(), 1, "it was created long ago");
     }
 
     #[test]
-    fn the_past_is_kept_for_a_time_or_a_number_whichever_is_less() {
-        let keep = Retention::default();
+    fn history_retention_uses_the_shorter_limit() {
+        let retention = Retention::default();
         let head = |revision, oldest| Head { revision: Revision(revision), oldest: Revision(oldest) };
         let check = |head, aged: Option<u64>, expect: Option<u64>| {
-            assert_eq!(compaction(head, aged.map(Revision), keep), expect.map(Revision));
+            assert_eq!(compaction(head, aged.map(Revision), retention), expect.map(Revision));
         };
         check(head(50, 0), None, None);
         check(head(50, 0), Some(20), Some(20));

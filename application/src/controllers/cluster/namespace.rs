@@ -94,26 +94,26 @@ fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outc
     }
     let mut outcome = Outcome::default();
     if content.total == 0 {
-        let mut free = (**namespace).clone();
-        free.spec.finalizers.retain(|f| f != FINALIZER);
-        if free.spec.finalizers.len() < namespace.spec.finalizers.len() {
+        let mut finalized = (**namespace).clone();
+        finalized.spec.finalizers.retain(|f| f != FINALIZER);
+        if finalized.spec.finalizers.len() < namespace.spec.finalizers.len() {
             outcome.why.push(format!("namespace {name} is empty"));
-            outcome.writes.push(Write::Update(Namespace::into_object(Arc::new(free)), Part::Finalize));
+            outcome.writes.push(Write::Update(Namespace::into_object(Arc::new(finalized)), Part::Finalize));
             return outcome;
         }
     }
     // Terminating pods may still need secrets, services and events.
     let pods = snapshot.objects_in(Kind::Pod, name).next().is_some();
-    let doomed = kinds().filter(|k| !pods || **k == Kind::Pod).flat_map(|k| snapshot.objects_in(*k, name));
-    let doomed = doomed.filter(|o| !o.meta().is_deleting()).take(MAX_DELETES_PER_PASS);
-    outcome.writes.extend(doomed.map(delete));
-    let mut told = (**namespace).clone();
+    let to_delete = kinds().filter(|k| !pods || **k == Kind::Pod).flat_map(|k| snapshot.objects_in(*k, name));
+    let to_delete = to_delete.filter(|o| !o.meta().is_deleting()).take(MAX_DELETES_PER_PASS);
+    outcome.writes.extend(to_delete.map(delete));
+    let mut updated = (**namespace).clone();
     let mut changed = false;
     for condition in conditions(&content, now) {
-        changed |= set_condition(&mut told.status.conditions, condition);
+        changed |= set_condition(&mut updated.status.conditions, condition);
     }
     if changed {
-        outcome.writes.push(Write::Update(Namespace::into_object(Arc::new(told)), Part::Status));
+        outcome.writes.push(Write::Update(Namespace::into_object(Arc::new(updated)), Part::Status));
     }
     if content.total > 0 {
         outcome.why.push(format!("namespace {name} waits for the deletion of {} objects", content.total));
@@ -189,7 +189,7 @@ mod tests {
         let mut held = named::<ConfigMap>("m");
         held.metadata.finalizers = vec!["example.com/wait".into()];
         cluster.put(held);
-        cluster.run_until_settled(&mut NamespaceReconciler);
+        cluster.converge(&mut NamespaceReconciler);
         cluster
     }
 
@@ -197,9 +197,9 @@ mod tests {
         Key::cluster(Kind::Namespace, "ns")
     }
 
-    fn told(cluster: &Cluster, kind: &str) -> (Str, Str) {
+    fn condition_of(cluster: &Cluster, kind: &str) -> (Str, Str) {
         let namespace = cluster.get::<Namespace>("", "ns");
-        let found = condition(&namespace.status.conditions, kind).expect("it is said");
+        let found = condition(&namespace.status.conditions, kind).expect("the condition is set");
         (found.status.clone(), found.message.clone())
     }
 
@@ -208,21 +208,21 @@ mod tests {
         let mut cluster = cluster();
         let account = cluster.get::<ServiceAccount>("ns", ACCOUNT);
         cluster.remove(&account.key());
-        assert_eq!(cluster.react(&mut NamespaceReconciler), 1);
+        assert_eq!(cluster.process_changes(&mut NamespaceReconciler), 1);
         assert!(cluster.find::<ServiceAccount>("ns", ACCOUNT).is_some());
         cluster.edit::<Secret>("ns", "s", |s| s.kind = "Opaque".into());
-        assert_eq!(cluster.react(&mut NamespaceReconciler), 0);
+        assert_eq!(cluster.process_changes(&mut NamespaceReconciler), 0);
     }
 
     #[test]
-    fn pods_go_first_and_with_their_grace_then_the_rest_then_the_namespace() {
+    fn deletes_pods_gracefully_then_other_objects_then_the_namespace() {
         let mut cluster = cluster();
         cluster.write(Write::Delete(key(), DeleteOptions::default())).expect("it is there");
-        cluster.react(&mut NamespaceReconciler);
+        cluster.process_changes(&mut NamespaceReconciler);
         let pod = cluster.get::<Pod>("ns", "p");
         assert_eq!(pod.metadata.deletion_grace_period_seconds, Some(30));
-        assert!(!cluster.get::<Secret>("ns", "s").metadata.is_deleting(), "a pod that is ending may need it");
-        let (status, message) = told(&cluster, "NamespaceContentRemaining");
+        assert!(!cluster.get::<Secret>("ns", "s").metadata.is_deleting(), "a terminating pod may need it");
+        let (status, message) = condition_of(&cluster, "NamespaceContentRemaining");
         assert_eq!(status, "True");
         assert_eq!(
             message,
@@ -231,9 +231,9 @@ mod tests {
         );
 
         cluster.remove(&pod.key());
-        cluster.react(&mut NamespaceReconciler);
+        cluster.process_changes(&mut NamespaceReconciler);
         assert!(cluster.find::<Secret>("ns", "s").is_none());
-        let (status, message) = told(&cluster, "NamespaceFinalizersRemaining");
+        let (status, message) = condition_of(&cluster, "NamespaceFinalizersRemaining");
         assert_eq!(status, "True");
         assert_eq!(
             message,
@@ -241,25 +241,25 @@ mod tests {
         );
 
         cluster.remove(&Key::new(Kind::ConfigMap, "ns", "m"));
-        cluster.react(&mut NamespaceReconciler);
+        cluster.process_changes(&mut NamespaceReconciler);
         assert!(cluster.find::<Namespace>("", "ns").is_none());
     }
 
     #[test]
-    fn what_others_hold_stays_and_says_so() {
+    fn foreign_finalizer_keeps_the_namespace() {
         let mut cluster = cluster();
         cluster.edit::<Namespace>("", "ns", |n| n.spec.finalizers.push("example.com/mine".into()));
         cluster.remove(&Key::new(Kind::Pod, "ns", "p"));
         cluster.remove(&Key::new(Kind::ConfigMap, "ns", "m"));
         cluster.write(Write::Delete(key(), DeleteOptions::default())).expect("it is there");
-        cluster.react(&mut NamespaceReconciler);
+        cluster.process_changes(&mut NamespaceReconciler);
         assert_eq!(cluster.get::<Namespace>("", "ns").spec.finalizers, ["example.com/mine"]);
-        assert_eq!(told(&cluster, "NamespaceContentRemaining").0, "False");
-        assert_eq!(told(&cluster, "NamespaceFinalizersRemaining").0, "False");
+        assert_eq!(condition_of(&cluster, "NamespaceContentRemaining").0, "False");
+        assert_eq!(condition_of(&cluster, "NamespaceFinalizersRemaining").0, "False");
     }
 
     #[test]
-    fn a_pass_is_bounded_and_the_next_goes_on() {
+    fn a_pass_is_bounded_and_the_next_continues() {
         let mut cluster = cluster();
         cluster.remove(&Key::new(Kind::Pod, "ns", "p"));
         cluster.remove(&Key::new(Kind::ConfigMap, "ns", "m"));
@@ -267,7 +267,7 @@ mod tests {
         cluster.write(Write::Delete(key(), DeleteOptions::default())).expect("it is there");
         let outcome = NamespaceReconciler.reconcile(&cluster.snapshot, &key(), cluster.now);
         assert_eq!(outcome.writes.len(), MAX_DELETES_PER_PASS + 1);
-        cluster.react(&mut NamespaceReconciler);
+        cluster.process_changes(&mut NamespaceReconciler);
         assert!(cluster.find::<Namespace>("", "ns").is_none());
     }
 
@@ -279,7 +279,7 @@ mod tests {
         crashing.perform_twice(&outcome);
         crashing.remove(&Key::new(Kind::Pod, "ns", "p"));
         crashing.remove(&Key::new(Kind::ConfigMap, "ns", "m"));
-        crashing.settle_through_crashes(|| NamespaceReconciler);
+        crashing.converge_with_crashes(|| NamespaceReconciler);
         assert!(crashing.find::<Namespace>("", "ns").is_none());
 
         let build = |names: [&str; 3]| {

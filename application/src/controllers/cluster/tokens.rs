@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_go_when_their_time_is_over_and_nothing_else_does() {
+    fn only_expired_tokens_are_deleted() {
         let mut cluster = Cluster::new();
         let soon = START.after(Duration::from_secs(60)).to_string();
         for (name, kind, expiration) in [
@@ -89,11 +89,11 @@ mod tests {
             cluster.put(secret(name, kind, expiration));
         }
         let mut tokens = JoinTokens;
-        assert_eq!(cluster.run_until_settled(&mut tokens), 1);
+        assert_eq!(cluster.converge(&mut tokens), 1);
         let key = Key::new(Kind::Secret, "kube-system", "soon");
         assert_eq!(tokens.reconcile(&cluster.snapshot, &key, cluster.now).requeue_after, Some(Duration::from_secs(60)));
         cluster.advance(60);
-        assert_eq!(cluster.run_until_settled(&mut tokens), 1);
+        assert_eq!(cluster.converge(&mut tokens), 1);
         assert_eq!(cluster.names(Kind::Secret, "kube-system"), ["other"]);
     }
 }

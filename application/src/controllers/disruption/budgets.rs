@@ -24,8 +24,8 @@ impl<'a> RemainingDisruptions<'a> {
         let budgets = self.snapshot.in_namespace::<PodDisruptionBudget>(&pod.metadata.namespace);
         let charged: Vec<_> = budgets.filter(|budget| budget.covers(pod) && budget.is_charged(pod)).collect();
         for budget in &charged {
-            if let Some(why) = budget.refusal() {
-                return Err(why);
+            if let Some(reason) = budget.refusal() {
+                return Err(reason);
             }
             if self.spent.get(&budget.key()).is_some_and(|spent| *spent >= budget.status.disruptions_allowed.0) {
                 return Err(format!("the disruption budget {} is exhausted for now", budget.metadata.name));

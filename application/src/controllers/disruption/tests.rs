@@ -32,7 +32,7 @@ fn cluster(replicas: i32, ready: usize) -> TestCluster {
 
 fn counted(cluster: &mut TestCluster, spec: Value) -> (i32, i32, i32, i32) {
     cluster.create(budget(spec));
-    cluster.look(&mut Disruptions, &Key::new(Kind::PodDisruptionBudget, "d", "b"));
+    cluster.reconcile(&mut Disruptions, &Key::new(Kind::PodDisruptionBudget, "d", "b"));
     let status = &cluster.get::<PodDisruptionBudget>("b").status;
     let numbers = [status.expected_pods, status.desired_healthy, status.current_healthy, status.disruptions_allowed];
     let [expected, desired, current, allowed] = numbers.map(|n| n.0);
@@ -40,7 +40,7 @@ fn counted(cluster: &mut TestCluster, spec: Value) -> (i32, i32, i32, i32) {
 }
 
 #[test]
-fn bounds_are_numbers_or_parts_of_what_is_wanted() {
+fn bounds_are_numbers_or_percentages_of_desired_replicas() {
     for (replicas, ready, spec, wanted) in [
         (4, 4, json!({"minAvailable": 3}), (4, 3, 4, 1)),
         (4, 2, json!({"minAvailable": 3}), (2, 3, 2, 0)),
@@ -55,13 +55,13 @@ fn bounds_are_numbers_or_parts_of_what_is_wanted() {
         (2, 2, json!({"minAvailable": 1, "selector": {"matchLabels": {"app": "other"}}}), (0, 1, 0, 0)),
         (2, 2, json!({"minAvailable": 1, "selector": {}}), (2, 1, 2, 1)),
     ] {
-        let told = format!("{replicas} {ready} {spec}");
-        assert_eq!(counted(&mut cluster(replicas, ready), spec), wanted, "{told}");
+        let case = format!("{replicas} {ready} {spec}");
+        assert_eq!(counted(&mut cluster(replicas, ready), spec), wanted, "{case}");
     }
 }
 
 #[test]
-fn a_pod_without_a_controller_is_told_of_and_holds_up_no_eviction() {
+fn unmanaged_pod_is_reported_and_blocks_no_eviction() {
     let mut cluster = cluster(3, 3);
     let mut alone = Pod::default();
     alone.metadata.name = "alone".into();
@@ -72,7 +72,7 @@ fn a_pod_without_a_controller_is_told_of_and_holds_up_no_eviction() {
     cluster.create(budget(json!({"maxUnavailable": 1})));
     let key = Key::new(Kind::PodDisruptionBudget, "d", "b");
     let outcome = Disruptions.reconcile(&cluster.snapshot.clone(), &key, cluster.now());
-    cluster.look(&mut Disruptions, &key);
+    cluster.reconcile(&mut Disruptions, &key);
     let status = &cluster.get::<PodDisruptionBudget>("b").status;
     assert_eq!((status.expected_pods.0, status.current_healthy.0, status.disruptions_allowed.0), (3, 4, 2));
     let note = &outcome.notes[0];
@@ -80,7 +80,7 @@ fn a_pod_without_a_controller_is_told_of_and_holds_up_no_eviction() {
 }
 
 #[test]
-fn evictions_on_their_way_count_until_they_are_done_or_overdue() {
+fn pending_evictions_count_until_done_or_timed_out() {
     let mut cluster = cluster(3, 3);
     let key = Key::new(Kind::PodDisruptionBudget, "d", "b");
     assert_eq!(counted(&mut cluster, json!({"minAvailable": 2})), (3, 2, 3, 1));
@@ -89,11 +89,11 @@ fn evictions_on_their_way_count_until_they_are_done_or_overdue() {
         b.status.disrupted_pods.insert("p0", now);
         b.status.disrupted_pods.insert("gone", now);
     });
-    cluster.look(&mut Disruptions, &key);
+    cluster.reconcile(&mut Disruptions, &key);
     let status = cluster.get::<PodDisruptionBudget>("b").status.clone();
     assert_eq!((status.current_healthy.0, status.disruptions_allowed.0), (2, 0));
     assert_eq!(status.disrupted_pods.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["p0"]);
     cluster.advance(EVICTION_TIMEOUT.as_secs());
-    cluster.look(&mut Disruptions, &key);
+    cluster.reconcile(&mut Disruptions, &key);
     assert_eq!(cluster.get::<PodDisruptionBudget>("b").status.disruptions_allowed.0, 1, "it was never carried out");
 }

@@ -25,8 +25,8 @@ type EndpointSortKey = (bool, Option<Ipv4Addr>, usize);
 pub(super) fn plan(snapshot: &Snapshot, service: &Service, members: &[PodEndpoint<'_>], outcome: &mut Outcome) {
     let publishes = service.spec.publish_not_ready_addresses;
     let mut shown: Vec<&PodEndpoint<'_>> = members.iter().filter(|m| publishes || !m.terminating).collect();
-    let over = shown.len() > MAX_ADDRESSES;
-    if over {
+    let is_over_capacity = shown.len() > MAX_ADDRESSES;
+    if is_over_capacity {
         // Ready addresses first, then by name.
         shown.sort_by_key(|m| !m.ready);
         shown.truncate(MAX_ADDRESSES);
@@ -43,7 +43,7 @@ pub(super) fn plan(snapshot: &Snapshot, service: &Service, members: &[PodEndpoin
     wanted.metadata.labels = inherited_labels(service);
     wanted.metadata.owner_references = vec![service.controller_reference()];
     wanted.subsets = subsets;
-    if over {
+    if is_over_capacity {
         wanted.metadata.annotations.insert(OVER_CAPACITY, "truncated".into());
     } else {
         wanted.metadata.annotations.remove(OVER_CAPACITY);
@@ -58,27 +58,27 @@ pub(super) fn plan(snapshot: &Snapshot, service: &Service, members: &[PodEndpoin
 fn subsets(service: &Service, members: &[&PodEndpoint<'_>]) -> Vec<EndpointSubset> {
     let mut by_port: BTreeMap<Option<&Port>, Vec<EndpointSortKey>> = BTreeMap::new();
     for (at, member) in members.iter().enumerate() {
-        let place = (!member.ready, member.pod.status.pod_ip.parse().ok(), at);
+        let key = (!member.ready, member.pod.status.pod_ip.parse().ok(), at);
         if service.spec.ports.is_empty() && service.is_headless() {
-            by_port.entry(None).or_default().push(place);
+            by_port.entry(None).or_default().push(key);
         }
         for port in &member.ports {
-            by_port.entry(Some(port)).or_default().push(place);
+            by_port.entry(Some(port)).or_default().push(key);
         }
     }
-    let mut by_places: BTreeMap<Vec<EndpointSortKey>, Vec<&Port>> = BTreeMap::new();
-    for (port, mut places) in by_port {
-        places.sort_unstable();
-        places.dedup();
-        by_places.entry(places).or_default().extend(port);
+    let mut by_keys: BTreeMap<Vec<EndpointSortKey>, Vec<&Port>> = BTreeMap::new();
+    for (port, mut keys) in by_port {
+        keys.sort_unstable();
+        keys.dedup();
+        by_keys.entry(keys).or_default().extend(port);
     }
-    let mut subsets: Vec<(Vec<&Port>, EndpointSubset)> = Vec::with_capacity(by_places.len());
-    for (places, ports) in by_places {
+    let mut subsets: Vec<(Vec<&Port>, EndpointSubset)> = Vec::with_capacity(by_keys.len());
+    for (keys, ports) in by_keys {
         let mut subset = EndpointSubset {
             ports: ports.iter().map(|p| endpoint_port(p, false)).collect(),
             ..EndpointSubset::default()
         };
-        for (not_ready, _, at) in places {
+        for (not_ready, _, at) in keys {
             let address = address(members[at]);
             if not_ready { &mut subset.not_ready_addresses } else { &mut subset.addresses }.push(address);
         }

@@ -18,10 +18,10 @@ pub(super) struct PodEndpoint<'a> {
     pub(super) pod: &'a Pod,
     /// In the order of the service, without named ports that the pod lacks.
     pub(super) ports: Vec<Port>,
-    /// Whether the pod's `Ready` condition is true.
+    /// True if the pod's `Ready` condition is true.
     pub(super) serving: bool,
     pub(super) terminating: bool,
-    /// Whether it receives new connections.
+    /// True if it receives new connections.
     pub(super) ready: bool,
     /// Host name of the pod in the service's DNS domain.
     pub(super) hostname: Option<Str>,
@@ -97,7 +97,7 @@ fn hostname(service: &Service, pod: &Pod) -> Option<Str> {
 }
 
 /// Returns whether two states of a pod give the same endpoints for every service.
-pub(super) fn looks_alike(a: &Pod, b: &Pod) -> bool {
+pub(super) fn has_same_endpoints(a: &Pod, b: &Pod) -> bool {
     let ready = |p: &Pod| condition(&p.status.conditions, "Ready").map(|c| c.is_true()).unwrap_or(false);
     a.metadata.uid == b.metadata.uid
         && a.metadata.labels == b.metadata.labels

@@ -34,10 +34,10 @@ pub(super) fn plan(snapshot: &Snapshot, service: &Service, outcome: &mut Outcome
     let meta = &service.metadata;
     let source = snapshot.get::<Endpoints>(&meta.namespace, &meta.name).filter(|source| is_mirrored(service, source));
     // A service that had a selector keeps its slices of that time, which have the same content.
-    let source = source.filter(|_| labelled(snapshot, &meta.namespace, &meta.name, MANAGER).next().is_none());
-    let mut old: Vec<&Arc<EndpointSlice>> = labelled(snapshot, &meta.namespace, &meta.name, MIRROR).collect();
+    let source = source.filter(|_| managed_slices(snapshot, &meta.namespace, &meta.name, MANAGER).next().is_none());
+    let mut old: Vec<&Arc<EndpointSlice>> = managed_slices(snapshot, &meta.namespace, &meta.name, MIRROR).collect();
     let mut names = Names::new(snapshot, service);
-    for wanted in source.map(|source| wanted(source)).unwrap_or_default() {
+    for wanted in source.map(|source| desired_slices(source)).unwrap_or_default() {
         let Some(source) = source else { break };
         let labels = labels(source, service);
         let same = |slice: &&Arc<EndpointSlice>| {
@@ -71,28 +71,28 @@ pub(super) fn plan(snapshot: &Snapshot, service: &Service, outcome: &mut Outcome
     }
 }
 
-/// Deletes the Endpoints of a deleted service, whoever created them, as in Kubernetes. Garbage
+/// Deletes the Endpoints of a deleted service, regardless of their creator, as in Kubernetes. Garbage
 /// collection deletes their slices.
 pub(super) fn delete_endpoints(snapshot: &Snapshot, service: &Key, outcome: &mut Outcome) {
     let key = Key { kind: Kind::Endpoints, ..service.clone() };
-    let left = snapshot.get::<Endpoints>(&key.namespace, &key.name);
-    let has_slices = labelled(snapshot, &key.namespace, &key.name, MIRROR).next().is_some();
-    if let Some(left) = left.filter(|left| has_slices && !left.metadata.is_deleting()) {
-        let options = DeleteOptions { uid: Some(left.metadata.uid.clone()), ..DeleteOptions::default() };
+    let endpoints = snapshot.get::<Endpoints>(&key.namespace, &key.name);
+    let has_slices = managed_slices(snapshot, &key.namespace, &key.name, MIRROR).next().is_some();
+    if let Some(endpoints) = endpoints.filter(|endpoints| has_slices && !endpoints.metadata.is_deleting()) {
+        let options = DeleteOptions { uid: Some(endpoints.metadata.uid.clone()), ..DeleteOptions::default() };
         outcome.writes.push(Write::Delete(key, options));
     }
 }
 
 /// Returns the slices of a service with this manager.
-fn labelled<'a>(
+fn managed_slices<'a>(
     snapshot: &'a Snapshot,
     namespace: &str,
     service: &'a str,
-    keeper: &'a str,
+    manager: &'a str,
 ) -> impl Iterator<Item = &'a Arc<EndpointSlice>> {
     snapshot.in_namespace::<EndpointSlice>(namespace).filter(move |slice| {
         let has = |key: &str, value: &str| slice.metadata.labels.get(key).is_some_and(|label| label == value);
-        has(SERVICE_NAME, service) && has(MANAGED_BY, keeper)
+        has(SERVICE_NAME, service) && has(MANAGED_BY, manager)
     })
 }
 
@@ -115,7 +115,7 @@ fn labels(source: &Endpoints, service: &Service) -> Map<Str> {
 }
 
 /// Returns the slices with the content of the Endpoints, in their order.
-fn wanted(source: &Endpoints) -> Vec<SliceContent> {
+fn desired_slices(source: &Endpoints) -> Vec<SliceContent> {
     let mut all: Vec<SliceContent> = Vec::new();
     for subset in &source.subsets {
         let ports: Vec<EndpointPort> = subset.ports.iter().map(named).collect();
@@ -123,11 +123,11 @@ fn wanted(source: &Endpoints) -> Vec<SliceContent> {
         for (address, is_ready) in ready.chain(subset.not_ready_addresses.iter().map(|address| (address, false))) {
             let Ok(ip) = address.ip.parse::<IpAddr>() else { continue };
             let address_type = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
-            let has_room = |wanted: &&mut SliceContent| {
+            let has_capacity = |wanted: &&mut SliceContent| {
                 wanted.address_type == address_type && wanted.ports == ports && wanted.endpoints.len() < MAX_ENDPOINTS
             };
             let endpoint = endpoint(address, is_ready);
-            match all.iter_mut().find(has_room) {
+            match all.iter_mut().find(has_capacity) {
                 Some(wanted) => wanted.endpoints.push(endpoint),
                 None => {
                     let (address_type, ports) = (address_type.into(), ports.clone());

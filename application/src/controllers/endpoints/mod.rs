@@ -39,7 +39,7 @@ impl Reconciler for EndpointsReconciler {
     }
 
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
-        let (before, after) = sides(change);
+        let (before, after) = before_and_after(change);
         match change.key().kind {
             Kind::Service => vec![change.key().clone()],
             Kind::Endpoints => {
@@ -79,13 +79,13 @@ impl Reconciler for EndpointsReconciler {
         slices::plan(snapshot, service, &members, &mut outcome);
         legacy::plan(snapshot, service, &members, &mut outcome);
         if members.is_empty() && names::is_by_name(service) && !outcome.is_settled() {
-            outcome.notes.push(no_pod(service));
+            outcome.notes.push(no_endpoints_event(service));
         }
         outcome
     }
 }
 
-fn sides(change: &Change) -> (Option<&Object>, Option<&Object>) {
+fn before_and_after(change: &Change) -> (Option<&Object>, Option<&Object>) {
     match change {
         Change::Put { before, after } => (before.as_ref().map(|s| &s.object), Some(&after.object)),
         Change::Delete { before, .. } => (Some(&before.object), None),
@@ -108,7 +108,7 @@ fn service_of_slice(object: &Object) -> Option<Key> {
 /// Returns the services that select the pod before or after a change, if the change affects
 /// endpoints.
 fn pod_triggers(before: Option<&Arc<Pod>>, after: Option<&Arc<Pod>>, snapshot: &Snapshot) -> Vec<Key> {
-    if before.zip(after).is_some_and(|(old, new)| members::looks_alike(old, new)) {
+    if before.zip(after).is_some_and(|(old, new)| members::has_same_endpoints(old, new)) {
         return Vec::new();
     }
     let Some(pod) = after.or(before) else { return Vec::new() };
@@ -121,11 +121,11 @@ fn selects(service: &Service, pod: &Pod) -> bool {
     let (selector, labels) = (&service.spec.selector, &pod.metadata.labels);
     !selector.is_empty()
         && selector.iter().all(|(key, value)| labels.get(key) == Some(value))
-        && names::suits(service, pod)
+        && names::matches_name(service, pod)
 }
 
 /// Returns an event for a service that selects by name and matches no pod.
-fn no_pod(service: &Service) -> Note {
+fn no_endpoints_event(service: &Service) -> Note {
     Note {
         about: service.key(),
         uid: service.metadata.uid.clone(),
@@ -138,12 +138,12 @@ fn no_pod(service: &Service) -> Note {
 /// Returns the labels of the service for its slices: without those that only slices have, and with
 /// the headless label if it applies.
 fn inherited_labels(service: &Service) -> Map<Str> {
-    let own = |key: &str| key == SERVICE_NAME || key == MANAGED_BY || key == HEADLESS;
+    let is_reserved = |key: &str| key == SERVICE_NAME || key == MANAGED_BY || key == HEADLESS;
     let mut labels: Map<Str> = service
         .metadata
         .labels
         .iter()
-        .filter(|(key, _)| !own(key))
+        .filter(|(key, _)| !is_reserved(key))
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect();
     if service.is_headless() {

@@ -12,7 +12,7 @@ pub(super) fn is_by_name(service: &Service) -> bool {
 
 /// Returns whether the name of a pod matches the pattern of a service; without the annotation every
 /// name matches.
-pub(super) fn suits(service: &Service, pod: &Pod) -> bool {
+pub(super) fn matches_name(service: &Service, pod: &Pod) -> bool {
     let glob = service.metadata.annotations.get(POD_NAMES);
     glob.is_none_or(|glob| matches(glob.as_bytes(), pod.metadata.name.as_bytes()))
 }
@@ -24,7 +24,7 @@ fn matches(glob: &[u8], name: &[u8]) -> bool {
         if glob.get(at) == Some(&b'*') {
             star = Some((at, seen));
             at += 1;
-        } else if let Some(length) = glob.get(at..).and_then(|rest| one(rest, name[seen])) {
+        } else if let Some(length) = glob.get(at..).and_then(|rest| match_element(rest, name[seen])) {
             (at, seen) = (at + length, seen + 1);
         } else if let Some((from, taken)) = star {
             star = Some((from, taken + 1));
@@ -37,7 +37,7 @@ fn matches(glob: &[u8], name: &[u8]) -> bool {
 }
 
 /// Returns the length of the pattern element if it matches this character, else `None`.
-fn one(glob: &[u8], letter: u8) -> Option<usize> {
+fn match_element(glob: &[u8], letter: u8) -> Option<usize> {
     match glob {
         [b'?', ..] => Some(1),
         [b'[', rest @ ..] => {
@@ -47,14 +47,14 @@ fn one(glob: &[u8], letter: u8) -> Option<usize> {
                 return (letter == b'[').then_some(1);
             };
             let length = 2 + usize::from(negated) + end;
-            (holds(&set[..end], letter) != negated).then_some(length)
+            (set_contains(&set[..end], letter) != negated).then_some(length)
         }
-        [own, ..] => (*own == letter).then_some(1),
+        [literal, ..] => (*literal == letter).then_some(1),
         [] => None,
     }
 }
 
-fn holds(mut set: &[u8], letter: u8) -> bool {
+fn set_contains(mut set: &[u8], letter: u8) -> bool {
     while let [first, rest @ ..] = set {
         if let [b'-', last, rest @ ..] = rest {
             if (*first..=*last).contains(&letter) {

@@ -27,7 +27,7 @@ impl Draft<'_> {
         self.old.is_none_or(|old| old.endpoints != self.endpoints)
     }
 
-    fn room(&self) -> usize {
+    fn free_slots(&self) -> usize {
         MAX_ENDPOINTS.saturating_sub(self.endpoints.len())
     }
 }
@@ -43,28 +43,28 @@ pub(super) fn plan(snapshot: &Snapshot, service: &Service, members: &[PodEndpoin
         // One empty slice represents a known service without endpoints.
         wanted.insert(&[], Vec::new());
     }
-    let (mine, foreign) = existing(snapshot, service);
-    let (mut kept, mut drafts) = (BTreeSet::new(), Vec::new());
+    let (owned, foreign) = existing(snapshot, service);
+    let (mut retained, mut drafts) = (BTreeSet::new(), Vec::new());
     for (ports, members) in &wanted {
         let ports: Vec<EndpointPort> = ports.iter().map(|p| endpoint_port(p, true)).collect();
-        let old: Vec<_> = mine.iter().copied().filter(|s| s.ports == ports).collect();
-        kept.extend(old.iter().map(|s| s.metadata.name.clone()));
+        let old: Vec<_> = owned.iter().copied().filter(|s| s.ports == ports).collect();
+        retained.extend(old.iter().map(|s| s.metadata.name.clone()));
         for draft in pack(&old, members) {
             drafts.push((ports.clone(), draft));
         }
     }
     // Slices with unused ports are reused before new ones are created.
-    let mut spare: Vec<_> = mine.iter().rev().copied().filter(|s| !kept.contains(&s.metadata.name)).collect();
+    let mut spare: Vec<_> = owned.iter().rev().copied().filter(|s| !retained.contains(&s.metadata.name)).collect();
     let mut deletes: Vec<Write> = foreign.iter().map(|s| delete(s)).collect();
     let (mut creates, mut updates) = (Vec::new(), Vec::new());
     let mut names = Names::new(snapshot, service);
     let placeholder = members.is_empty();
-    let mut holds = false;
+    let mut has_slice = false;
     for (ports, draft) in drafts {
         match draft.old {
-            Some(old) if draft.endpoints.is_empty() && (holds || !placeholder) => deletes.push(delete(old)),
+            Some(old) if draft.endpoints.is_empty() && (has_slice || !placeholder) => deletes.push(delete(old)),
             Some(old) => {
-                holds = true;
+                has_slice = true;
                 updates.extend(update(service, old, ports, draft.endpoints));
             }
             None => match spare.pop() {
@@ -99,7 +99,7 @@ fn existing<'a>(
 /// Distributes the endpoints with one set of ports over their current slices and as few others as
 /// possible.
 fn pack<'a>(old: &[&'a Arc<EndpointSlice>], members: &[&PodEndpoint<'_>]) -> Vec<Draft<'a>> {
-    let mut open: BTreeMap<&Uid, &PodEndpoint<'_>> = members.iter().map(|m| (&m.pod.metadata.uid, *m)).collect();
+    let mut unassigned: BTreeMap<&Uid, &PodEndpoint<'_>> = members.iter().map(|m| (&m.pod.metadata.uid, *m)).collect();
     let mut drafts = Vec::new();
     for slice in old {
         let mut endpoints = Vec::new();
@@ -107,35 +107,35 @@ fn pack<'a>(old: &[&'a Arc<EndpointSlice>], members: &[&PodEndpoint<'_>]) -> Vec
             let uid = endpoint.target_ref.as_ref().map(|t| &t.uid);
             if endpoints.len() < MAX_ENDPOINTS {
                 // Updated endpoints keep their position.
-                endpoints.extend(uid.and_then(|u| open.remove(u)).map(|m| endpoint_of(m, endpoint)));
+                endpoints.extend(uid.and_then(|u| unassigned.remove(u)).map(|m| endpoint_of(m, endpoint)));
             }
         }
         drafts.push(Draft { old: Some(slice), endpoints });
     }
-    let left = members.iter().filter(|m| open.contains_key(&m.pod.metadata.uid));
+    let left = members.iter().filter(|m| unassigned.contains_key(&m.pod.metadata.uid));
     let mut left: Vec<Endpoint> = left.map(|m| endpoint_of(m, &Endpoint::default())).collect();
     left.reverse();
     for draft in drafts.iter_mut().filter(|d| d.changed()) {
-        take(draft, &mut left);
+        fill(draft, &mut left);
     }
     // One slice with room for the whole rest is better than a new one: use the fullest such slice.
     if !left.is_empty() {
-        let fitting = drafts.iter_mut().filter(|d| d.room() >= left.len()).min_by_key(|d| d.room());
+        let fitting = drafts.iter_mut().filter(|d| d.free_slots() >= left.len()).min_by_key(|d| d.free_slots());
         if let Some(draft) = fitting {
-            take(draft, &mut left);
+            fill(draft, &mut left);
         }
     }
     while !left.is_empty() || drafts.is_empty() {
         let mut draft = Draft { old: None, endpoints: Vec::new() };
-        take(&mut draft, &mut left);
+        fill(&mut draft, &mut left);
         drafts.push(draft);
     }
     drafts
 }
 
 /// Moves endpoints from the end of the (reversed) list into a slice until it is full.
-fn take(draft: &mut Draft<'_>, left: &mut Vec<Endpoint>) {
-    let count = draft.room().min(left.len());
+fn fill(draft: &mut Draft<'_>, left: &mut Vec<Endpoint>) {
+    let count = draft.free_slots().min(left.len());
     draft.endpoints.extend(left.drain(left.len() - count..).rev());
 }
 

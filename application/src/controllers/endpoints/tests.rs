@@ -38,7 +38,7 @@ fn cluster(service: Service, pods: usize) -> Cluster {
     let mut cluster = Cluster::new();
     cluster.put(service);
     (0..pods).for_each(|at| drop(cluster.put(pod(at))));
-    cluster.run_until_settled(&mut EndpointsReconciler);
+    cluster.converge(&mut EndpointsReconciler);
     cluster
 }
 
@@ -53,7 +53,7 @@ fn only(cluster: &Cluster) -> Arc<EndpointSlice> {
 }
 
 fn conditions(slice: &EndpointSlice) -> Vec<(bool, bool, bool)> {
-    let flag = |f: Option<bool>| f.expect("always said");
+    let flag = |f: Option<bool>| f.expect("always set");
     let of = |e: &steersman_domain::Endpoint| {
         (flag(e.conditions.ready), flag(e.conditions.serving), flag(e.conditions.terminating))
     };
@@ -61,7 +61,7 @@ fn conditions(slice: &EndpointSlice) -> Vec<(bool, bool, bool)> {
 }
 
 #[test]
-fn a_slice_says_where_a_pod_answers() {
+fn slice_lists_the_address_and_ports_of_a_pod() {
     let cluster = cluster(simple(), 1);
     let slice = only(&cluster);
     let meta = &slice.metadata;
@@ -90,30 +90,30 @@ fn conditions_follow_the_pod() {
     let mut cluster = cluster(simple(), 3);
     cluster.edit::<Pod>("ns", "p0000", |p| p.status.conditions[0].status = "False".into());
     cluster.edit::<Pod>("ns", "p0001", |p| p.metadata.deletion_timestamp = Some(Time::from_secs(1)));
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     assert_eq!(conditions(&only(&cluster)), [(false, false, false), (false, true, true), (true, true, false)]);
     let subset = &cluster.get::<Endpoints>("ns", "web").subsets[0];
     let ips = |list: &[steersman_domain::EndpointAddress]| list.iter().map(|a| a.ip.to_string()).collect::<Vec<_>>();
     assert_eq!(ips(&subset.addresses), ["10.0.0.3"]);
     assert_eq!(ips(&subset.not_ready_addresses), ["10.0.0.1"]);
     cluster.edit::<Service>("ns", "web", |s| s.spec.publish_not_ready_addresses = true);
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     assert_eq!(conditions(&only(&cluster)), [(true, false, false), (true, true, true), (true, true, false)]);
     assert_eq!(cluster.get::<Endpoints>("ns", "web").subsets[0].addresses.len(), 3);
 }
 
 #[test]
-fn pods_without_an_address_or_at_their_end_are_left_out() {
+fn terminated_pods_and_pods_without_an_address_are_excluded() {
     let mut cluster = cluster(simple(), 3);
     cluster.edit::<Pod>("ns", "p0000", |p| p.status.pod_ip = Str::default());
     cluster.edit::<Pod>("ns", "p0001", |p| p.status.phase = PodPhase::Failed);
     cluster.edit::<Pod>("ns", "p0002", |p| p.metadata.labels = Map::default());
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     let slice = only(&cluster);
     assert!(slice.endpoints.is_empty(), "one empty slice stays");
     assert!(cluster.get::<Endpoints>("ns", "web").subsets.is_empty());
     cluster.edit::<Pod>("ns", "p0002", |p| drop(p.metadata.labels.insert("app", "web".into())));
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     assert_eq!((only(&cluster).metadata.name.as_str(), only(&cluster).ports.len()), (slice.metadata.name.as_str(), 1));
 }
 
@@ -128,7 +128,7 @@ fn named_ports_may_differ_from_pod_to_pod() {
         pod.spec.containers = vec![Shared::new(Container { ports, ..Container::default() })];
         cluster.put(pod);
     }
-    cluster.run_until_settled(&mut EndpointsReconciler);
+    cluster.converge(&mut EndpointsReconciler);
     let mut found: Vec<(Option<i32>, usize)> =
         slices(&cluster).iter().map(|s| (s.ports.first().and_then(|p| p.port), s.endpoints.len())).collect();
     found.sort_unstable();
@@ -148,22 +148,22 @@ fn slices_hold_a_hundred_and_a_change_touches_one() {
     cluster.remove(&pod(120).key());
     cluster.put(pod(300));
     let before: Vec<_> = slices(&cluster).iter().map(|s| s.metadata.resource_version).collect();
-    assert_eq!(cluster.react(&mut EndpointsReconciler), 2, "one slice and the older object");
+    assert_eq!(cluster.process_changes(&mut EndpointsReconciler), 2, "one slice and the older object");
     let after: Vec<_> = slices(&cluster).iter().map(|s| s.metadata.resource_version).collect();
     assert_eq!(before.iter().zip(&after).filter(|(a, b)| a != b).count(), 1);
     // Changes that do not affect endpoints trigger nothing.
     cluster.edit::<Pod>("ns", "p0001", |p| p.status.message = "hello".into());
-    assert_eq!(cluster.react(&mut EndpointsReconciler), 0);
+    assert_eq!(cluster.process_changes(&mut EndpointsReconciler), 0);
     let all: BTreeSet<Str> =
         slices(&cluster).iter().flat_map(|s| s.endpoints.iter()).map(|e| e.addresses[0].clone()).collect();
     assert_eq!(all.len(), 250);
 }
 
 #[test]
-fn slices_that_become_empty_go() {
+fn empty_slices_are_deleted() {
     let mut cluster = cluster(simple(), 150);
     (0..100).for_each(|at| cluster.remove(&pod(at).key()));
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     assert_eq!(only(&cluster).endpoints.len(), 50);
 }
 
@@ -184,19 +184,19 @@ fn without_a_selector_everything_stays() {
     let before = only(&cluster);
     cluster.edit::<Service>("ns", "web", |s| s.spec.selector = Map::default());
     cluster.remove(&pod(0).key());
-    assert_eq!(cluster.react(&mut EndpointsReconciler), 0);
+    assert_eq!(cluster.process_changes(&mut EndpointsReconciler), 0);
     assert_eq!(*only(&cluster), *before);
 }
 
 #[test]
-fn slices_of_an_earlier_service_of_the_name_go() {
+fn slices_of_a_replaced_service_are_deleted() {
     let mut cluster = cluster(simple(), 1);
     let old = only(&cluster).metadata.uid.clone();
     cluster.remove(&simple().key());
     let mut again = simple();
     again.metadata.uid = "another".into();
     cluster.put(again);
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     let slice = only(&cluster);
     assert_ne!(slice.metadata.uid, old);
     assert_eq!(slice.metadata.controller().map(|c| c.uid.as_str()), Some("another"));
@@ -204,7 +204,7 @@ fn slices_of_an_earlier_service_of_the_name_go() {
 }
 
 #[test]
-fn somebody_elses_changes_are_mended() {
+fn external_changes_are_reverted() {
     let mut cluster = cluster(simple(), 3);
     let name = only(&cluster).metadata.name.clone();
     cluster.edit::<EndpointSlice>("ns", &name, |s| {
@@ -214,11 +214,11 @@ fn somebody_elses_changes_are_mended() {
         s.metadata.labels.insert("team", "b".into());
     });
     cluster.edit::<Endpoints>("ns", "web", |e| e.subsets.clear());
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     let slice = only(&cluster);
     assert_eq!((slice.endpoints.len(), slice.metadata.labels.get("team").map(Str::as_str)), (3, Some("a")));
     cluster.remove(&slice.key());
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     assert_eq!(only(&cluster).metadata.name, name, "the name is the same each time");
 }
 
@@ -251,23 +251,23 @@ fn stale_input_and_crashes_do_no_harm() {
     let mut crashing = Cluster::new();
     crashing.put(simple());
     (0..250).for_each(|at| drop(crashing.put(pod(at))));
-    assert_eq!(crashing.settle_through_crashes(|| EndpointsReconciler), 4);
+    assert_eq!(crashing.converge_with_crashes(|| EndpointsReconciler), 4);
     assert_eq!(slices(&crashing).iter().map(|s| s.endpoints.len()).sum::<usize>(), 250);
 }
 
 #[test]
-fn a_service_that_is_being_deleted_makes_no_more() {
+fn terminating_service_gets_no_new_slices() {
     let mut cluster = Cluster::new();
     let mut ending = simple();
     ending.metadata.deletion_timestamp = Some(Time::from_secs(1));
     ending.metadata.finalizers = vec!["foregroundDeletion".into()];
     cluster.put(ending);
     cluster.put(pod(0));
-    assert_eq!(cluster.run_until_settled(&mut EndpointsReconciler), 0);
+    assert_eq!(cluster.converge(&mut EndpointsReconciler), 0);
 }
 
 /// Returns user-defined Endpoints for the service `web`.
-fn written(subsets: serde_json::Value) -> Endpoints {
+fn user_endpoints(subsets: serde_json::Value) -> Endpoints {
     let whole = serde_json::json!({"metadata": {"name": "web", "namespace": "ns", "labels": {"by": "hand"}}, "subsets": subsets});
     serde_json::from_value(whole).expect("endpoints")
 }
@@ -278,11 +278,11 @@ fn endpoints_of_a_service_without_a_selector_are_mirrored() {
     service.spec.selector = Map::default();
     let mut cluster = cluster(service, 0);
     assert!(slices(&cluster).is_empty());
-    cluster.put(written(
+    cluster.put(user_endpoints(
         serde_json::json!([{"ports": [{"port": 8080}], "addresses": [{"ip": "10.1.1.1"}, {"ip": "fd00::1"}],
         "notReadyAddresses": [{"ip": "10.1.1.2"}]}]),
     ));
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     let all = slices(&cluster);
     let of = |kind: &str| all.iter().find(|slice| slice.address_type == kind).expect("a slice");
     let ready: Vec<_> = of("IPv4").endpoints.iter().map(|e| (e.addresses[0].as_str(), e.conditions.ready)).collect();
@@ -293,29 +293,30 @@ fn endpoints_of_a_service_without_a_selector_are_mirrored() {
         endpoints.subsets[0].addresses.truncate(1);
         endpoints.subsets[0].not_ready_addresses.clear();
     });
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     assert_eq!(only(&cluster).endpoints.len(), 1, "a change is followed");
     cluster.edit::<Service>("ns", "web", |service| drop(service.spec.selector.insert("app", "web".into())));
-    cluster.react(&mut EndpointsReconciler);
+    cluster.process_changes(&mut EndpointsReconciler);
     assert!(only(&cluster).endpoints.is_empty(), "now its pods decide");
 }
 
 #[test]
-fn locks_and_endpoints_that_ask_not_to_be_are_not_mirrored() {
+fn locks_and_skip_mirror_endpoints_are_not_mirrored() {
     for (label, annotation) in
         [("endpointslice.kubernetes.io/skip-mirror", ""), ("", "control-plane.alpha.kubernetes.io/leader")]
     {
         let mut service = simple();
         service.spec.selector = Map::default();
         let mut cluster = cluster(service, 0);
-        let mut endpoints = written(serde_json::json!([{"ports": [{"port": 1}], "addresses": [{"ip": "10.1.1.1"}]}]));
+        let mut endpoints =
+            user_endpoints(serde_json::json!([{"ports": [{"port": 1}], "addresses": [{"ip": "10.1.1.1"}]}]));
         for (map, key) in [(&mut endpoints.metadata.labels, label), (&mut endpoints.metadata.annotations, annotation)] {
             if !key.is_empty() {
                 map.insert(key, "true".into());
             }
         }
         cluster.put(endpoints);
-        cluster.react(&mut EndpointsReconciler);
+        cluster.process_changes(&mut EndpointsReconciler);
         assert!(slices(&cluster).is_empty(), "{label}{annotation}");
     }
 }

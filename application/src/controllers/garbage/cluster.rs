@@ -63,18 +63,18 @@ impl Cluster {
     pub(in crate::controllers) fn remove(&mut self, key: &Key) {
         let object = self.snapshot.object(key).cloned().unwrap_or_else(|| panic!("no {key}"));
         let before = Arc::new(Stored::new(key.clone(), object.meta().resource_version, object.clone()));
-        let last = Arc::new(Stored::new(key.clone(), self.next(), object));
+        let last = Arc::new(Stored::new(key.clone(), self.next_revision(), object));
         self.apply(Change::Delete { before, last });
     }
 
-    fn next(&self) -> Revision {
+    fn next_revision(&self) -> Revision {
         Revision(self.snapshot.revision().0 + 1)
     }
 
     fn store(&mut self, key: Key, object: Object) {
         let before = self.snapshot.object(&key).cloned();
         let before = before.map(|o| Arc::new(Stored::new(key.clone(), o.meta().resource_version, o)));
-        let after = Arc::new(Stored::new(key, self.next(), object));
+        let after = Arc::new(Stored::new(key, self.next_revision(), object));
         self.apply(Change::Put { before, after });
     }
 
@@ -109,7 +109,7 @@ impl Cluster {
         if self.snapshot.get::<Namespace>("", &key.namespace).is_some_and(|n| n.is_terminating()) {
             return Err(format!("{} is terminating", key.namespace));
         }
-        let uid = format!("uid-{}-{}-{}", key.kind.info().singular, key.name, self.next());
+        let uid = format!("uid-{}-{}-{}", key.kind.info().singular, key.name, self.next_revision());
         object.meta_mut().uid = uid.as_str().into();
         object.meta_mut().creation_timestamp = Some(self.now.time);
         self.store(key, object);
@@ -123,14 +123,14 @@ impl Cluster {
         if seen != old.meta().resource_version || new.meta().uid != old.meta().uid {
             return Err(format!("{key} has changed"));
         }
-        let whole = merge(&old, &new, part);
-        if whole == old {
+        let merged = merge(&old, &new, part);
+        if merged == old {
             return Ok(());
         }
-        if is_free_to_go(&whole) {
+        if is_removable(&merged) {
             self.remove(&key);
         } else {
-            self.store(key, whole);
+            self.store(key, merged);
         }
         Ok(())
     }
@@ -165,7 +165,7 @@ impl Cluster {
         if let Object::Namespace(namespace) = &mut object {
             Arc::make_mut(namespace).status.phase = "Terminating".into();
         }
-        if is_free_to_go(&object) {
+        if is_removable(&object) {
             self.remove(key);
         } else if object != before {
             self.store(key.clone(), object);
@@ -175,19 +175,19 @@ impl Cluster {
 
     /// Runs a reconciler on all objects, then on the changes it causes, until it writes nothing
     /// more. Returns the number of writes. Then checks that every key it is responsible for is
-    /// settled.
-    pub(in crate::controllers) fn run_until_settled(&mut self, reconciler: &mut dyn Reconciler) -> usize {
+    /// in its desired state.
+    pub(in crate::controllers) fn converge(&mut self, reconciler: &mut dyn Reconciler) -> usize {
         let mut queue: BTreeSet<Key> = reconciler.all(&self.snapshot).into_iter().collect();
         self.changes.clear();
-        self.follow(reconciler, &mut queue)
+        self.drain_queue(reconciler, &mut queue)
     }
 
-    /// Like [`Cluster::run_until_settled`], but only for the changes since the last call.
-    pub(in crate::controllers) fn react(&mut self, reconciler: &mut dyn Reconciler) -> usize {
-        self.follow(reconciler, &mut BTreeSet::new())
+    /// Like [`Cluster::converge`], but only for the changes since the last call.
+    pub(in crate::controllers) fn process_changes(&mut self, reconciler: &mut dyn Reconciler) -> usize {
+        self.drain_queue(reconciler, &mut BTreeSet::new())
     }
 
-    fn follow(&mut self, reconciler: &mut dyn Reconciler, queue: &mut BTreeSet<Key>) -> usize {
+    fn drain_queue(&mut self, reconciler: &mut dyn Reconciler, queue: &mut BTreeSet<Key>) -> usize {
         let mut count = 0;
         loop {
             for change in std::mem::take(&mut self.changes) {
@@ -203,13 +203,13 @@ impl Cluster {
         }
         for key in reconciler.all(&self.snapshot) {
             let outcome = reconciler.reconcile(&self.snapshot, &key, self.now);
-            assert!(outcome.is_settled(), "{key} is not settled: {:?}", outcome.writes);
+            assert!(outcome.is_settled(), "{key} has not converged: {:?}", outcome.writes);
         }
         count
     }
 
     /// Simulates a crash after every write: each time a new reconciler starts from a list.
-    pub(in crate::controllers) fn settle_through_crashes<R: Reconciler>(&mut self, fresh: impl Fn() -> R) -> usize {
+    pub(in crate::controllers) fn converge_with_crashes<R: Reconciler>(&mut self, fresh: impl Fn() -> R) -> usize {
         for count in 0..MAX_WRITES {
             let mut reconciler = fresh();
             let keys = reconciler.all(&self.snapshot);
@@ -245,18 +245,21 @@ fn key(object: &Object) -> Key {
     Key { kind: object.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() }
 }
 
-fn is_free_to_go(object: &Object) -> bool {
-    let held = matches!(object, Object::Namespace(n) if !n.spec.finalizers.is_empty());
+fn is_removable(object: &Object) -> bool {
+    let has_finalizers = matches!(object, Object::Namespace(n) if !n.spec.finalizers.is_empty());
     let meta = object.meta();
-    meta.is_deleting() && meta.finalizers.is_empty() && meta.deletion_grace_period_seconds.unwrap_or(0) == 0 && !held
+    meta.is_deleting()
+        && meta.finalizers.is_empty()
+        && meta.deletion_grace_period_seconds.unwrap_or(0) == 0
+        && !has_finalizers
 }
 
 fn merge(old: &Object, new: &Object, part: Part) -> Object {
-    let (mut whole, from) = match part {
+    let (mut merged, from) = match part {
         Part::Main => (new.clone(), old),
         Part::Status | Part::Finalize => (old.clone(), new),
     };
-    match (&mut whole, from, part) {
+    match (&mut merged, from, part) {
         (Object::Namespace(to), Object::Namespace(from), Part::Main) => {
             let to = Arc::make_mut(to);
             (to.status, to.spec) = (from.status.clone(), from.spec.clone());
@@ -280,9 +283,9 @@ fn merge(old: &Object, new: &Object, part: Part) -> Object {
         (_, _, Part::Status | Part::Finalize) => panic!("{part:?} of {} is not supported here", old.kind()),
     }
     if part == Part::Status {
-        whole.meta_mut().annotations = new.meta().annotations.clone();
+        merged.meta_mut().annotations = new.meta().annotations.clone();
     }
-    whole
+    merged
 }
 
 /// Returns a ready pod on a node with this IP.

@@ -54,9 +54,9 @@ impl Default for GarbageConfig {
 pub struct Garbage {
     config: GarbageConfig,
     /// Monotonic time since which a node with pods is missing.
-    missing: BTreeMap<Str, Duration>,
+    missing_since: BTreeMap<Str, Duration>,
     /// Monotonic time of the last count of terminated pods.
-    counted: Option<Duration>,
+    last_count: Option<Duration>,
 }
 
 impl Garbage {
@@ -80,7 +80,7 @@ impl Reconciler for Garbage {
             }
             Change::Delete { before, .. } => {
                 keys.extend(snapshot.dependents(&before.object.meta().uid).cloned());
-                keys.extend(held_owners(&before.object, snapshot));
+                keys.extend(waiting_owners(&before.object, snapshot));
                 if before.key.kind == Kind::Node {
                     keys.insert(before.key.clone());
                 }
@@ -90,13 +90,13 @@ impl Reconciler for Garbage {
     }
 
     fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
-        let mut keys = BTreeSet::from([pods::ended_key()]);
+        let mut keys = BTreeSet::from([pods::terminated_key()]);
         let named = snapshot.all::<Namespace>().map(|n| n.metadata.name.clone());
         let namespaces: Vec<Str> = std::iter::once(Str::default()).chain(named).collect();
         for kind in Kind::ALL.iter().filter(|k| k.info().served) {
             for namespace in &namespaces {
                 let in_scope = kind.info().namespaced != namespace.is_empty();
-                let objects = snapshot.objects_in(*kind, namespace).filter(|o| in_scope && concerns(o));
+                let objects = snapshot.objects_in(*kind, namespace).filter(|o| in_scope && is_collectable(o));
                 keys.extend(objects.map(key_of));
             }
         }
@@ -107,7 +107,7 @@ impl Reconciler for Garbage {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let mut outcome = Outcome::default();
-        if *key == pods::ended_key() {
+        if *key == pods::terminated_key() {
             self.remove_terminated_pods(snapshot, now, &mut outcome);
             return outcome;
         }
@@ -117,9 +117,9 @@ impl Reconciler for Garbage {
         if let Some(object) = snapshot.object(key) {
             let meta = object.meta();
             if meta.is_deleting() {
-                owner(snapshot, key, object, &mut outcome);
+                finalize_owner(snapshot, key, object, &mut outcome);
             } else if !meta.owner_references.is_empty() {
-                dependent(snapshot, key, object, &mut outcome);
+                collect_dependent(snapshot, key, object, &mut outcome);
             }
         }
         outcome
@@ -132,8 +132,8 @@ fn key_of(object: &Object) -> Key {
 }
 
 /// Returns whether an object can ever need garbage collection by itself.
-fn concerns(object: &Object) -> bool {
-    !object.meta().owner_references.is_empty() || is_held(object)
+fn is_collectable(object: &Object) -> bool {
+    !object.meta().owner_references.is_empty() || awaits_dependents(object)
 }
 
 /// Returns whether an owner of an object is deleted or waits for the object. Other objects need no
@@ -145,7 +145,7 @@ fn lacks_owner(snapshot: &Snapshot, object: &Object) -> bool {
 }
 
 /// Returns whether a terminating object waits for its dependents.
-fn is_held(object: &Object) -> bool {
+fn awaits_dependents(object: &Object) -> bool {
     let meta = object.meta();
     meta.is_deleting() && (meta.has_finalizer(ORPHAN) || meta.has_finalizer(FOREGROUND))
 }
@@ -155,28 +155,28 @@ fn is_missing(snapshot: &Snapshot, node: &Str) -> bool {
 }
 
 /// Returns the owners of an object that wait for their dependents.
-fn held_owners<'a>(object: &'a Object, snapshot: &'a Snapshot) -> impl Iterator<Item = Key> + 'a {
+fn waiting_owners<'a>(object: &'a Object, snapshot: &'a Snapshot) -> impl Iterator<Item = Key> + 'a {
     let meta = object.meta();
     let owners = meta.owner_references.iter().filter_map(|reference| snapshot.owner(&meta.namespace, reference));
-    owners.filter(|owner| is_held(owner)).map(key_of)
+    owners.filter(|owner| awaits_dependents(owner)).map(key_of)
 }
 
 fn put_triggers(key: &Key, before: Option<&Object>, after: &Object, snapshot: &Snapshot, keys: &mut BTreeSet<Key>) {
     let (new, old) = (after.meta(), before.map(Object::meta));
-    let moved = old.is_none_or(|old| {
+    let changed = old.is_none_or(|old| {
         old.owner_references != new.owner_references
             || old.finalizers != new.finalizers
             || old.is_deleting() != new.is_deleting()
     });
-    if moved {
-        if is_held(after) || lacks_owner(snapshot, after) {
+    if changed {
+        if awaits_dependents(after) || lacks_owner(snapshot, after) {
             keys.insert(key.clone());
         }
-        if is_held(after) {
+        if awaits_dependents(after) {
             keys.extend(snapshot.dependents(&new.uid).cloned());
         }
         if let Some(before) = before {
-            keys.extend(held_owners(before, snapshot));
+            keys.extend(waiting_owners(before, snapshot));
         }
     }
     if let Some(old) = old.filter(|old| old.uid != new.uid) {
@@ -193,33 +193,33 @@ fn put_triggers(key: &Key, before: Option<&Object>, after: &Object, snapshot: &S
         }
         let ended = |o: &Object| Pod::from_object(o).is_some_and(|p| p.is_terminal());
         if pod.is_terminal() && !was.is_some_and(ended) {
-            keys.insert(pods::ended_key());
+            keys.insert(pods::terminated_key());
         }
     }
 }
 
 /// Handles a terminating object that waits for its dependents.
-fn owner(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &mut Outcome) {
+fn finalize_owner(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &mut Outcome) {
     let meta = object.meta();
     let dependents = || snapshot.dependents(&meta.uid).filter_map(|k| snapshot.object(k));
     // A reference only counts if its scope allows the owner.
-    let mine = |o: &&Object| {
+    let is_owned = |o: &&Object| {
         o.meta().owner_references.iter().any(|r| r.uid == meta.uid && r.key(&o.meta().namespace).as_ref() == Some(key))
     };
     if meta.has_finalizer(ORPHAN) {
-        let left: Vec<&Object> = dependents().filter(mine).collect();
+        let left: Vec<&Object> = dependents().filter(is_owned).collect();
         if left.is_empty() {
             outcome.writes.push(without_finalizer(object, ORPHAN));
         }
         outcome.why.extend((!left.is_empty()).then(|| format!("orphaning {} dependents", left.len())));
-        let some = left.into_iter().take(MAX_ORPHANS_PER_PASS);
-        outcome.writes.extend(some.map(|o| without_owners(o, &BTreeSet::from([&meta.uid]))));
+        let batch = left.into_iter().take(MAX_ORPHANS_PER_PASS);
+        outcome.writes.extend(batch.map(|o| without_owners(o, &BTreeSet::from([&meta.uid]))));
     } else if meta.has_finalizer(FOREGROUND) {
         let blocks = |o: &&Object| {
             let references = &o.meta().owner_references;
             references.iter().any(|r| r.uid == meta.uid && r.block_owner_deletion == Some(true))
         };
-        let blocking = dependents().filter(mine).filter(blocks).count();
+        let blocking = dependents().filter(is_owned).filter(blocks).count();
         if blocking == 0 {
             outcome.writes.push(without_finalizer(object, FOREGROUND));
         } else {
@@ -229,7 +229,7 @@ fn owner(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &mut Outcome)
 }
 
 /// Handles an object with owners.
-fn dependent(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &mut Outcome) {
+fn collect_dependent(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &mut Outcome) {
     let meta = object.meta();
     let owners = Owners::of(snapshot, object);
     for reference in misplaced(snapshot, object) {
@@ -246,7 +246,7 @@ fn dependent(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &mut Outc
         });
     }
     let gone: BTreeSet<_> = owners.absent.iter().chain(&owners.waiting).copied().collect();
-    if owners.keeps {
+    if owners.has_live {
         if !gone.is_empty() {
             outcome.why.push(format!("{key}: removing {} deleted or terminating owners", gone.len()));
             outcome.writes.push(without_owners(object, &gone));
@@ -257,9 +257,9 @@ fn dependent(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &mut Outc
     if !owners.waiting.is_empty() && dependents().next().is_some() {
         // In a circular ownership each object would wait for the next: the one that closes the
         // circle stops blocking.
-        let circle = dependents().any(|d| d.meta().is_deleting() && d.meta().has_finalizer(FOREGROUND));
+        let is_cycle = dependents().any(|d| d.meta().is_deleting() && d.meta().has_finalizer(FOREGROUND));
         let mut current = object.clone();
-        if circle && meta.owner_references.iter().any(|r| r.block_owner_deletion == Some(true)) {
+        if is_cycle && meta.owner_references.iter().any(|r| r.block_owner_deletion == Some(true)) {
             for reference in &mut current.meta_mut().owner_references {
                 reference.block_owner_deletion = reference.block_owner_deletion.map(|_| false);
             }
@@ -291,13 +291,13 @@ fn delete(key: &Key, object: &Object, policy: Propagation) -> Write {
 }
 
 fn without_finalizer(object: &Object, finalizer: &str) -> Write {
-    let mut free = object.clone();
-    free.meta_mut().finalizers.retain(|f| f != finalizer);
-    Write::Update(free, Part::Main)
+    let mut updated = object.clone();
+    updated.meta_mut().finalizers.retain(|f| f != finalizer);
+    Write::Update(updated, Part::Main)
 }
 
 fn without_owners(object: &Object, gone: &BTreeSet<&Uid>) -> Write {
-    let mut free = object.clone();
-    free.meta_mut().owner_references.retain(|r| !gone.contains(&r.uid));
-    Write::Update(free, Part::Main)
+    let mut updated = object.clone();
+    updated.meta_mut().owner_references.retain(|r| !gone.contains(&r.uid));
+    Write::Update(updated, Part::Main)
 }

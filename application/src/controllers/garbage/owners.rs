@@ -8,8 +8,8 @@ use steersman_domain::{Namespace, Object, OwnerReference, Uid};
 /// Owners of an object by state.
 #[derive(Default)]
 pub(super) struct Owners<'a> {
-    /// Whether an owner exists and stays, or its state is unknown: the object then stays too.
-    pub(super) keeps: bool,
+    /// True if an owner exists and stays, or its state is unknown: the object then stays too.
+    pub(super) has_live: bool,
     /// Deleted owners.
     pub(super) absent: Vec<&'a Uid>,
     /// Owners that wait for the deletion of this object.
@@ -24,9 +24,9 @@ impl<'a> Owners<'a> {
                 Some(owner) if owner.meta().is_deleting() && owner.meta().has_finalizer(FOREGROUND) => {
                     owners.waiting.push(&reference.uid);
                 }
-                Some(_) => owners.keeps = true,
+                Some(_) => owners.has_live = true,
                 // The kind is unknown here, which does not mean that the owner is absent.
-                None if reference.key(namespace).is_none() => owners.keeps = true,
+                None if reference.key(namespace).is_none() => owners.has_live = true,
                 None => owners.absent.push(&reference.uid),
             }
         }

@@ -15,7 +15,7 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(20);
 const MAX_DELETES_PER_PASS: usize = 500;
 
 /// Returns the key that triggers the count of terminated pods; no pod has it.
-pub(super) fn ended_key() -> Key {
+pub(super) fn terminated_key() -> Key {
     Key::cluster(Kind::Pod, "")
 }
 
@@ -29,10 +29,10 @@ impl Garbage {
         outcome: &mut Outcome,
     ) {
         if !is_missing(snapshot, node) || snapshot.pods_on(node).next().is_none() {
-            self.missing.remove(node);
+            self.missing_since.remove(node);
             return;
         }
-        let since = *self.missing.entry(node.clone()).or_insert(now.monotonic);
+        let since = *self.missing_since.entry(node.clone()).or_insert(now.monotonic);
         let left = self.config.node_grace.saturating_sub(now.monotonic.saturating_sub(since));
         if !left.is_zero() {
             outcome.why.push(format!("node {node} no longer exists; its pods are removed in {} s", left.as_secs()));
@@ -40,10 +40,10 @@ impl Garbage {
             return;
         }
         // Pods that are being deleted without grace period only wait for finalizers.
-        let doomed = snapshot
+        let to_delete = snapshot
             .pods_on(node)
             .filter(|p| !p.metadata.is_deleting() || p.metadata.deletion_grace_period_seconds.unwrap_or(0) > 0);
-        outcome.writes.extend(doomed.map(remove));
+        outcome.writes.extend(to_delete.map(remove));
         if !outcome.writes.is_empty() {
             outcome.why.push(format!("node {node} did not return: removing {} pods", outcome.writes.len()));
         }
@@ -51,16 +51,16 @@ impl Garbage {
 
     /// Removes the oldest terminated pods above the limit.
     pub(super) fn remove_terminated_pods(&mut self, snapshot: &Snapshot, now: Moment, outcome: &mut Outcome) {
-        if let Some(at) = self.counted {
+        if let Some(at) = self.last_count {
             let left = COUNT_INTERVAL.saturating_sub(now.monotonic.saturating_sub(at));
             if !left.is_zero() {
                 outcome.look_again(left);
                 return;
             }
         }
-        self.counted = Some(now.monotonic);
-        let ended = |p: &&Arc<Pod>| p.is_terminal() && !p.metadata.is_deleting();
-        let mut pods: Vec<&Arc<Pod>> = snapshot.all::<Pod>().filter(ended).collect();
+        self.last_count = Some(now.monotonic);
+        let is_terminated = |p: &&Arc<Pod>| p.is_terminal() && !p.metadata.is_deleting();
+        let mut pods: Vec<&Arc<Pod>> = snapshot.all::<Pod>().filter(is_terminated).collect();
         let excess = pods.len().saturating_sub(self.config.ended_pods);
         if excess == 0 {
             return;

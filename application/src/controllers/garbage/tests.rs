@@ -41,7 +41,7 @@ fn family() -> Cluster {
     for name in ["p1", "p2"] {
         cluster.put(object::<Pod>("ns", name, &[owner_of::<ReplicaSet>("r", true)]));
     }
-    assert_eq!(cluster.run_until_settled(&mut Garbage::default()), 0);
+    assert_eq!(cluster.converge(&mut Garbage::default()), 0);
     cluster
 }
 
@@ -56,16 +56,16 @@ fn counts(cluster: &Cluster) -> [usize; 3] {
 }
 
 #[test]
-fn in_the_background_dependents_follow_their_owner() {
+fn background_deletion_deletes_dependents_after_the_owner() {
     let mut cluster = family();
     delete_deployment(&mut cluster, Propagation::Background);
     assert_eq!(counts(&cluster), [0, 1, 2]);
-    assert_eq!(cluster.react(&mut Garbage::default()), 3);
+    assert_eq!(cluster.process_changes(&mut Garbage::default()), 3);
     assert_eq!(counts(&cluster), [0, 0, 0]);
 }
 
 #[test]
-fn dependents_are_looked_at_only_when_an_owner_goes() {
+fn dependents_are_checked_only_when_an_owner_is_deleted() {
     let mut cluster = family();
     let added = |cluster: &mut Cluster, name: &str, owner: &str| {
         cluster.put(object::<Pod>("ns", name, &[owner_of::<ReplicaSet>(owner, true)]));
@@ -75,38 +75,38 @@ fn dependents_are_looked_at_only_when_an_owner_goes() {
         Garbage::default().triggers(&Change::Put { before: None, after }, &cluster.snapshot)
     };
     assert_eq!(added(&mut cluster, "p3", "r"), []);
-    assert_eq!(added(&mut cluster, "p4", "nobody"), [Key::new(Kind::Pod, "ns", "p4")]);
-    assert_eq!(cluster.react(&mut Garbage::default()), 1);
+    assert_eq!(added(&mut cluster, "p4", "missing"), [Key::new(Kind::Pod, "ns", "p4")]);
+    assert_eq!(cluster.process_changes(&mut Garbage::default()), 1);
     cluster.remove(&Key::new(Kind::ReplicaSet, "ns", "r"));
-    assert_eq!(cluster.react(&mut Garbage::default()), 3);
+    assert_eq!(cluster.process_changes(&mut Garbage::default()), 3);
     assert_eq!(counts(&cluster), [1, 0, 0]);
 }
 
 #[test]
-fn what_belonged_to_a_pod_that_was_replaced_goes() {
+fn dependents_of_a_replaced_pod_are_deleted() {
     let mut cluster = family();
     let old = cluster.put(object::<Pod>("ns", "moody", &[]));
     let owner = steersman_domain::OwnerReference { uid: old.metadata.uid.clone(), ..owner_of::<Pod>("moody", true) };
     cluster.put(object::<ConfigMap>("ns", "its", &[owner]));
-    assert_eq!(cluster.react(&mut Garbage::default()), 0);
+    assert_eq!(cluster.process_changes(&mut Garbage::default()), 0);
     let mut new = Pod::clone(&old);
     new.metadata.uid = "another".into();
     cluster.put(new);
-    assert_eq!(cluster.react(&mut Garbage::default()), 1);
+    assert_eq!(cluster.process_changes(&mut Garbage::default()), 1);
     assert_eq!(cluster.names(Kind::ConfigMap, "ns"), Vec::<Str>::new());
 }
 
 #[test]
-fn in_the_foreground_dependents_go_first() {
+fn foreground_deletion_deletes_dependents_first() {
     let mut cluster = family();
     cluster.edit::<Pod>("ns", "p2", |p| p.metadata.finalizers = vec!["example.com/wait".into()]);
     delete_deployment(&mut cluster, Propagation::Foreground);
     let mut garbage = Garbage::default();
-    cluster.react(&mut garbage);
+    cluster.process_changes(&mut garbage);
     assert_eq!(counts(&cluster), [1, 1, 1], "all wait for the pod that is held");
     assert!(cluster.get::<ReplicaSet>("ns", "r").metadata.has_finalizer(FOREGROUND));
     cluster.remove(&Key::new(Kind::Pod, "ns", "p2"));
-    cluster.react(&mut garbage);
+    cluster.process_changes(&mut garbage);
     assert_eq!(counts(&cluster), [0, 0, 0]);
 }
 
@@ -118,7 +118,7 @@ fn dependents_that_do_not_block_are_not_waited_for() {
     held.metadata.finalizers = vec!["example.com/wait".into()];
     cluster.put(held);
     delete_deployment(&mut cluster, Propagation::Foreground);
-    cluster.react(&mut Garbage::default());
+    cluster.process_changes(&mut Garbage::default());
     assert!(cluster.find::<Deployment>("ns", "d").is_none());
     assert!(cluster.get::<ConfigMap>("ns", "m").metadata.is_deleting());
 }
@@ -127,19 +127,19 @@ fn dependents_that_do_not_block_are_not_waited_for() {
 fn orphans_stay_without_their_owner() {
     let mut cluster = family();
     delete_deployment(&mut cluster, Propagation::Orphan);
-    cluster.react(&mut Garbage::default());
+    cluster.process_changes(&mut Garbage::default());
     assert_eq!(counts(&cluster), [0, 1, 2]);
     assert!(cluster.get::<ReplicaSet>("ns", "r").metadata.owner_references.is_empty());
     assert_eq!(cluster.get::<Pod>("ns", "p1").metadata.owner_references.len(), 1);
 }
 
 #[test]
-fn a_finalizer_of_orphans_goes_only_when_none_is_left_to_free() {
+fn orphan_finalizer_is_removed_after_all_dependents_are_orphaned() {
     let mut cluster = family();
     delete_deployment(&mut cluster, Propagation::Orphan);
     let outcome = Garbage::default().reconcile(&cluster.snapshot, &Key::new(Kind::Deployment, "ns", "d"), cluster.now);
     let kinds: Vec<_> = outcome.writes.iter().map(|w| matches!(w, Write::Update(Object::ReplicaSet(_), _))).collect();
-    assert_eq!(kinds, [true], "the owner waits until it is seen that its dependents are free");
+    assert_eq!(kinds, [true], "the owner waits until its dependents are observed as orphans");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn one_owner_that_stays_is_enough() {
     let mut cluster = fresh();
     cluster.put(map("stays", &[]));
     cluster.put(map("m", &[owner_of::<ConfigMap>("gone", true), owner_of::<ConfigMap>("stays", true)]));
-    cluster.run_until_settled(&mut Garbage::default());
+    cluster.converge(&mut Garbage::default());
     let left = cluster.get::<ConfigMap>("ns", "m").metadata.owner_references.clone();
     assert_eq!(left, [owner_of::<ConfigMap>("stays", true)]);
 }
@@ -159,18 +159,18 @@ fn an_owner_of_the_same_name_is_not_the_owner() {
     other.metadata.uid = "another".into();
     cluster.put(other);
     cluster.put(map("m", &[owner_of::<ConfigMap>("o", true)]));
-    cluster.run_until_settled(&mut Garbage::default());
+    cluster.converge(&mut Garbage::default());
     assert_eq!(cluster.names(Kind::ConfigMap, "ns"), ["o"]);
 }
 
 #[test]
-fn an_owner_that_cannot_be_judged_is_not_absent() {
+fn owner_of_an_unknown_kind_counts_as_present() {
     let mut cluster = fresh();
     let unknown = OwnerReference { api_version: "example.com/v1".into(), ..owner_of::<ConfigMap>("x", true) };
     cluster.put(map("m", &[unknown, owner_of::<ConfigMap>("gone", true)]));
     // A cluster-scoped object cannot have an owner in a namespace.
     cluster.put(object::<Node>("", "n", &[owner_of::<ConfigMap>("gone", true)]));
-    cluster.run_until_settled(&mut Garbage::default());
+    cluster.converge(&mut Garbage::default());
     assert_eq!(cluster.get::<ConfigMap>("ns", "m").metadata.owner_references.len(), 1);
     assert!(cluster.find::<Node>("", "n").is_some());
 }
@@ -186,21 +186,21 @@ fn owners_are_cluster_scoped_or_in_the_same_namespace() {
     let key = Key::new(Kind::ConfigMap, "ns", "of-other");
     let outcome = Garbage::default().reconcile(&cluster.snapshot, &key, cluster.now);
     assert_eq!(outcome.notes.iter().map(|n| n.reason).collect::<Vec<_>>(), ["OwnerRefInvalidNamespace"]);
-    cluster.run_until_settled(&mut Garbage::default());
+    cluster.converge(&mut Garbage::default());
     assert_eq!(cluster.names(Kind::ConfigMap, "ns"), ["of-node"]);
     cluster.remove(&Key::cluster(Kind::Node, "n"));
-    cluster.react(&mut Garbage::default());
+    cluster.process_changes(&mut Garbage::default());
     assert!(cluster.names(Kind::ConfigMap, "ns").is_empty());
 }
 
 #[test]
-fn a_circle_of_owners_ends() {
+fn ownership_cycle_does_not_block_deletion() {
     for policy in [Propagation::Foreground, Propagation::Background] {
         let mut cluster = fresh();
         cluster.put(object::<Deployment>("ns", "d", &[owner_of::<ConfigMap>("m", true)]));
         cluster.put(map("m", &[owner_of::<Deployment>("d", true)]));
         delete_deployment(&mut cluster, policy);
-        cluster.react(&mut Garbage::default());
+        cluster.process_changes(&mut Garbage::default());
         assert_eq!((counts(&cluster)[0], cluster.names(Kind::ConfigMap, "ns").len()), (0, 0), "{policy:?}");
     }
 }
@@ -212,8 +212,8 @@ fn crashes_and_stale_input_do_no_harm() {
         for cluster in [&mut calm, &mut crashing] {
             delete_deployment(cluster, policy);
         }
-        calm.run_until_settled(&mut Garbage::default());
-        crashing.settle_through_crashes(Garbage::default);
+        calm.converge(&mut Garbage::default());
+        crashing.converge_with_crashes(Garbage::default);
         assert_eq!(counts(&calm)[0], 0, "{policy:?}");
         assert_eq!(counts(&calm), counts(&crashing), "{policy:?}");
     }
@@ -239,21 +239,21 @@ fn pods_of_a_vanished_node_are_removed_after_a_while() {
     cluster.put(ending);
     let mut garbage = Garbage::default();
     let node = Key::cluster(Kind::Node, "n1");
-    cluster.run_until_settled(&mut garbage);
+    cluster.converge(&mut garbage);
     cluster.remove(&node);
-    assert_eq!(cluster.react(&mut garbage), 0);
+    assert_eq!(cluster.process_changes(&mut garbage), 0);
     cluster.advance(30);
     let outcome = garbage.reconcile(&cluster.snapshot, &node, cluster.now);
     assert_eq!((outcome.is_settled(), outcome.requeue_after), (true, Some(Duration::from_secs(10))));
     // The node returns and disappears again: the grace period restarts.
     cluster.put(object::<Node>("", "n1", &[]));
-    cluster.react(&mut garbage);
+    cluster.process_changes(&mut garbage);
     cluster.remove(&node);
-    cluster.react(&mut garbage);
+    cluster.process_changes(&mut garbage);
     cluster.advance(39);
     assert!(garbage.reconcile(&cluster.snapshot, &node, cluster.now).is_settled());
     cluster.advance(1);
-    assert_eq!(cluster.run_until_settled(&mut garbage), 2);
+    assert_eq!(cluster.converge(&mut garbage), 2);
     assert!(cluster.names(Kind::Pod, "ns").is_empty());
     // A new instance does not know the earlier time and waits for the full grace period.
     cluster.put(running_pod("ns", "c", "n1", "10.0.0.1"));
@@ -262,7 +262,7 @@ fn pods_of_a_vanished_node_are_removed_after_a_while() {
 }
 
 #[test]
-fn the_oldest_of_too_many_ended_pods_go() {
+fn oldest_terminated_pods_above_the_limit_are_deleted() {
     let config = GarbageConfig { ended_pods: 2, ..GarbageConfig::default() };
     let mut cluster = fresh();
     for (name, created, phase) in [
@@ -278,15 +278,15 @@ fn the_oldest_of_too_many_ended_pods_go() {
     }
     cluster.put(object::<Node>("", "n1", &[]));
     let mut garbage = Garbage::new(config);
-    assert_eq!(cluster.run_until_settled(&mut garbage), 2);
+    assert_eq!(cluster.converge(&mut garbage), 2);
     assert_eq!(cluster.names(Kind::Pod, "ns"), ["a", "c", "e"]);
     // The next terminated pod is counted with a delay, because every count reads all pods.
     cluster.edit::<Pod>("ns", "e", |p| p.status.phase = PodPhase::Failed);
-    assert_eq!(cluster.react(&mut garbage), 0);
-    let outcome = garbage.reconcile(&cluster.snapshot, &pods::ended_key(), cluster.now);
+    assert_eq!(cluster.process_changes(&mut garbage), 0);
+    let outcome = garbage.reconcile(&cluster.snapshot, &pods::terminated_key(), cluster.now);
     assert_eq!(outcome.requeue_after, Some(Duration::from_secs(20)));
     cluster.advance(20);
-    assert_eq!(cluster.run_until_settled(&mut garbage), 1);
+    assert_eq!(cluster.converge(&mut garbage), 1);
     assert_eq!(cluster.names(Kind::Pod, "ns"), ["a", "c"]);
 }
 

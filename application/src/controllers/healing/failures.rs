@@ -17,10 +17,10 @@ const MAX_FAILURES: usize = 100;
 struct PodFailures {
     uid: Uid,
     /// Number of processed terminations by container.
-    ends: BTreeMap<Str, i32>,
+    terminations: BTreeMap<Str, i32>,
     failures: Vec<Failure>,
-    /// Whether a decision has not taken effect yet.
-    open: bool,
+    /// True if a decision has not taken effect yet.
+    pending: bool,
 }
 
 /// Failures of all pods that had any.
@@ -28,7 +28,7 @@ struct PodFailures {
 pub(super) struct Failures {
     records: BTreeMap<Key, PodFailures>,
     /// Failures from healing events at the first use, by pod.
-    told: Option<BTreeMap<Uid, Vec<Failure>>>,
+    recorded: Option<BTreeMap<Uid, Vec<Failure>>>,
 }
 
 /// Returns the last termination of a container and the number of terminations. A container that
@@ -39,7 +39,7 @@ fn terminations(status: &ContainerStatus) -> Option<(&ContainerStateTerminated, 
 }
 
 /// Returns whether a container has terminated between two states of a pod.
-pub(super) fn moved_on(before: &Pod, after: &Pod) -> bool {
+pub(super) fn has_new_termination(before: &Pod, after: &Pod) -> bool {
     let count = |pod: &Pod| -> i32 {
         pod.status.container_statuses.iter().filter_map(|status| terminations(status).map(|(_, count)| count)).sum()
     };
@@ -47,7 +47,7 @@ pub(super) fn moved_on(before: &Pod, after: &Pod) -> bool {
 }
 
 /// Returns whether any container has ever terminated.
-pub(super) fn is_in_trouble(pod: &Pod) -> bool {
+pub(super) fn has_terminations(pod: &Pod) -> bool {
     pod.is_active() && pod.status.container_statuses.iter().any(|status| terminations(status).is_some())
 }
 
@@ -55,36 +55,36 @@ impl Failures {
     /// Processes the status of a pod. Returns the number of new failures, and whether a decision is
     /// pending.
     pub(super) fn record_status(&mut self, snapshot: &Snapshot, pod: &Pod, now: Time) -> (usize, bool) {
-        let told = self.told.get_or_insert_with(|| recorded_failures(snapshot));
+        let recorded = self.recorded.get_or_insert_with(|| recorded_failures(snapshot));
         let record = self.records.entry(pod.key()).or_default();
         if record.uid != pod.metadata.uid {
-            let failures = told.remove(&pod.metadata.uid).unwrap_or_default();
+            let failures = recorded.remove(&pod.metadata.uid).unwrap_or_default();
             *record = PodFailures { uid: pod.metadata.uid.clone(), failures, ..PodFailures::default() };
         }
         let mut fresh = 0;
         for status in &pod.status.container_statuses {
             let Some((last, count)) = terminations(status) else { continue };
             let at = last.finished_at.unwrap_or(now);
-            let known = record.ends.insert(status.name.clone(), count);
-            let told = record.failures.iter().rev().find(|failure| failure.container == status.name);
-            let new = match (known, told) {
+            let known = record.terminations.insert(status.name.clone(), count);
+            let recorded = record.failures.iter().rev().find(|failure| failure.container == status.name);
+            let new = match (known, recorded) {
                 (Some(known), _) => count - known,
                 // At the first use, failures in events are known, and older ones are ignored.
-                (None, Some(told)) => count - told.restart,
+                (None, Some(recorded)) => count - recorded.restart,
                 (None, None) if now.since(at) > BACKOFF_RESET_AFTER => 0,
                 (None, None) => count,
             };
-            let is_own = last.reason != INTERRUPTED && last.reason != UNKNOWN_END;
-            if new <= 0 || !is_own || !pod.spec.restart_policy.restarts(last.exit_code.0) {
+            let is_container_exit = last.reason != INTERRUPTED && last.reason != UNKNOWN_END;
+            if new <= 0 || !is_container_exit || !pod.spec.restart_policy.restarts(last.exit_code.0) {
                 continue;
             }
             if last.started_at.is_some_and(|started| at.since(started) >= BACKOFF_RESET_AFTER) {
                 record.failures.clear();
             }
-            let most = i32::try_from(MAX_FAILURES).unwrap_or(i32::MAX);
+            let max = i32::try_from(MAX_FAILURES).unwrap_or(i32::MAX);
             let (container, exit_code) = (&status.name, last.exit_code.0);
             // Terminations between two observations are assumed to equal the last one.
-            record.failures.extend((count - new.min(most) + 1..=count).map(|restart| Failure {
+            record.failures.extend((count - new.min(max) + 1..=count).map(|restart| Failure {
                 at,
                 container: container.clone(),
                 exit_code,
@@ -94,7 +94,7 @@ impl Failures {
         }
         let surplus = record.failures.len().saturating_sub(MAX_FAILURES);
         record.failures.drain(..surplus);
-        (fresh, record.open)
+        (fresh, record.pending)
     }
 
     /// Returns the consecutive failures of a pod, oldest first.
@@ -102,9 +102,9 @@ impl Failures {
         self.records.get(key).map_or(&[], |record| &record.failures)
     }
 
-    pub(super) fn set_open(&mut self, key: &Key, open: bool) {
+    pub(super) fn set_pending(&mut self, key: &Key, pending: bool) {
         if let Some(record) = self.records.get_mut(key) {
-            record.open = open;
+            record.pending = pending;
         }
     }
 
@@ -115,7 +115,7 @@ impl Failures {
 
 /// Returns the failures recorded in healing events.
 fn recorded_failures(snapshot: &Snapshot) -> BTreeMap<Uid, Vec<Failure>> {
-    let mut told = BTreeMap::<Uid, Vec<Failure>>::new();
+    let mut recorded = BTreeMap::<Uid, Vec<Failure>>::new();
     for event in snapshot.all::<Event>() {
         let Some(heal) = HealingEvent::of(event).filter(|heal| heal.event_type == HealingKind::PodRestart) else {
             continue;
@@ -128,8 +128,8 @@ fn recorded_failures(snapshot: &Snapshot) -> BTreeMap<Uid, Vec<Failure>> {
             exit_code: number("exit_code"),
             restart: number("restart_count"),
         };
-        told.entry(event.involved_object.uid.clone()).or_default().push(failure);
+        recorded.entry(event.involved_object.uid.clone()).or_default().push(failure);
     }
-    told.values_mut().for_each(|failures| failures.sort_by_key(|failure| failure.at));
-    told
+    recorded.values_mut().for_each(|failures| failures.sort_by_key(|failure| failure.at));
+    recorded
 }

@@ -15,7 +15,7 @@ use crate::client::{Part, Write};
 use crate::controllers::disruption::budgets::RemainingDisruptions;
 use crate::healing::NodeFinder;
 use crate::snapshot::Snapshot;
-use failures::{Failures, is_in_trouble, moved_on};
+use failures::{Failures, has_new_termination, has_terminations};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub const GAVE_UP: &str = "HealingGaveUp";
 /// The healing controller.
 pub struct HealingController {
     healer: Arc<dyn SelfHealer>,
-    places: RefCell<NodeFinder>,
+    finder: RefCell<NodeFinder>,
     failures: Failures,
 }
 
@@ -41,23 +41,24 @@ impl std::fmt::Debug for HealingController {
 
 impl HealingController {
     /// Creates a controller with a healer and a finder for target nodes.
-    pub fn new(healer: Arc<dyn SelfHealer>, places: NodeFinder) -> Self {
-        HealingController { healer, places: RefCell::new(places), failures: Failures::default() }
+    pub fn new(healer: Arc<dyn SelfHealer>, finder: NodeFinder) -> Self {
+        HealingController { healer, finder: RefCell::new(finder), failures: Failures::default() }
     }
 
     /// Returns the healer's decision for a failed pod.
     fn decide(&self, snapshot: &Snapshot, pod: &Arc<Pod>, failures: &[Failure], now: Time) -> HealDecision {
         let departures = pod.departures();
-        let mut not = BTreeSet::from([pod.spec.node_name.clone()]);
+        let mut excluded = BTreeSet::from([pod.spec.node_name.clone()]);
         if pod.healing_rule() == HealingRule::Founding {
-            not.extend(departures.iter().filter(|departure| departure.failed).map(|departure| departure.from.clone()));
+            excluded
+                .extend(departures.iter().filter(|departure| departure.failed).map(|departure| departure.from.clone()));
         }
         self.healer.heal(&HealInput {
             pod,
             failures,
             departures: &departures,
             budget: &RemainingDisruptions::new(snapshot).charge(pod).map(|_| ()),
-            elsewhere: &|| self.places.borrow_mut().find(snapshot, pod, &not),
+            elsewhere: &|| self.finder.borrow_mut().find(snapshot, pod, &excluded),
             now,
         })
     }
@@ -71,14 +72,14 @@ impl HealingController {
             return outcome;
         }
         let failed = pod.departures().iter().filter(|d| d.failed).map(|d| d.from.clone()).collect::<BTreeSet<_>>();
-        let not = failed.into_iter().chain([pod.spec.node_name.clone()]).collect();
+        let excluded = failed.into_iter().chain([pod.spec.node_name.clone()]).collect();
         // The pod has terminated, so it can go to any node, even the same one.
-        let to = self.places.borrow_mut().find(snapshot, pod, &not).unwrap_or_default();
-        let why = match pod.departures().last() {
+        let to = self.finder.borrow_mut().find(snapshot, pod, &excluded).unwrap_or_default();
+        let reason = match pod.departures().last() {
             Some(last) if last.failed => "failed repeatedly",
             Some(_) | None => "its node is lost",
         };
-        replace(pod, successor(pod, &to), why, now, &mut outcome);
+        replace(pod, replacement(pod, &to), reason, now, &mut outcome);
         outcome
     }
 }
@@ -94,13 +95,14 @@ impl Reconciler for HealingController {
         };
         let Some(pod) = after.typed::<Pod>() else { return Vec::new() };
         let before = before.as_ref().and_then(|stored| stored.typed::<Pod>());
-        let concerns = pod.metadata.has_finalizer(MOVE) || before.is_some_and(|before| moved_on(before, pod));
-        if concerns { vec![after.key.clone()] } else { Vec::new() }
+        let is_relevant =
+            pod.metadata.has_finalizer(MOVE) || before.is_some_and(|before| has_new_termination(before, pod));
+        if is_relevant { vec![after.key.clone()] } else { Vec::new() }
     }
 
     fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
-        let concerns = |pod: &&Arc<Pod>| is_in_trouble(pod) || pod.metadata.has_finalizer(MOVE);
-        snapshot.all::<Pod>().filter(concerns).map(|pod| pod.key()).collect()
+        let is_relevant = |pod: &&Arc<Pod>| has_terminations(pod) || pod.metadata.has_finalizer(MOVE);
+        snapshot.all::<Pod>().filter(is_relevant).map(|pod| pod.key()).collect()
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
@@ -118,21 +120,21 @@ impl Reconciler for HealingController {
             self.failures.forget(key);
             return Outcome::default();
         }
-        let (fresh, open) = self.failures.record_status(snapshot, pod, now.time);
-        if fresh == 0 && !open {
+        let (fresh, pending) = self.failures.record_status(snapshot, pod, now.time);
+        if fresh == 0 && !pending {
             return Outcome::default();
         }
         let failures = self.failures.of(key);
         let decision = self.decide(snapshot, pod, failures, now.time);
         let mut outcome = Outcome { why: vec![decision.reason.clone()], ..Outcome::default() };
-        let is_open = act(pod, failures, (fresh, &decision), now.time, &mut outcome);
-        self.failures.set_open(key, is_open);
+        let is_pending = apply_decision(pod, failures, (fresh, &decision), now.time, &mut outcome);
+        self.failures.set_pending(key, is_pending);
         outcome
     }
 }
 
 /// Plans the decision. Returns whether to decide again if it does not take effect.
-fn act(
+fn apply_decision(
     pod: &Arc<Pod>,
     failures: &[Failure],
     (fresh, decision): (usize, &HealDecision),
@@ -143,8 +145,8 @@ fn act(
     match &decision.remedy {
         Remedy::Restart => {
             for failure in &failures[failures.len().saturating_sub(fresh)..] {
-                let done = format!("restarting on {node}: {}", decision.reason);
-                let mut event = healing_event(HealingKind::PodRestart, pod, (&ended(failure), &done), now);
+                let action = format!("restarting on {node}: {}", decision.reason);
+                let mut event = healing_event(HealingKind::PodRestart, pod, (&describe_failure(failure), &action), now);
                 event.metadata.insert("container".into(), failure.container.clone());
                 event.metadata.insert("exit_code".into(), failure.exit_code.to_string().into());
                 event.metadata.insert("restart_count".into(), failure.restart.to_string().into());
@@ -153,13 +155,13 @@ fn act(
             false
         }
         Remedy::Move(to) => {
-            let mut leaving = Pod::clone(pod);
-            leaving.departs(Departure { at: now.truncated(), from: node.clone(), failed: true });
+            let mut moving = Pod::clone(pod);
+            moving.departs(Departure { at: now.truncated(), from: node.clone(), failed: true });
             if pod.metadata.controller().is_some_and(|owner| owner.kind == "ReplicaSet") {
-                replace(pod, successor(&leaving, to), &decision.reason, now, outcome);
+                replace(pod, replacement(&moving, to), &decision.reason, now, outcome);
             } else {
-                leaving.metadata.finalizers.push(MOVE.into());
-                outcome.writes.push(Write::Update(Object::Pod(Arc::new(leaving)), Part::Main));
+                moving.metadata.finalizers.push(MOVE.into());
+                outcome.writes.push(Write::Update(Object::Pod(Arc::new(moving)), Part::Main));
             }
             true
         }
@@ -176,7 +178,7 @@ fn act(
     }
 }
 
-fn ended(failure: &Failure) -> String {
+fn describe_failure(failure: &Failure) -> String {
     format!("container {} exited with code {}", failure.container, failure.exit_code)
 }
 
@@ -186,19 +188,19 @@ fn ended(failure: &Failure) -> String {
 fn delete_marked(snapshot: &Snapshot, pod: &Arc<Pod>) -> Outcome {
     match RemainingDisruptions::new(snapshot).removal_write(pod) {
         Ok(write) => Outcome { writes: vec![write], ..Outcome::default() },
-        Err(why) => {
-            let mut stays = Pod::clone(pod);
-            stays.stays();
-            stays.metadata.finalizers.retain(|finalizer| finalizer != MOVE);
-            let write = Write::Update(Object::Pod(Arc::new(stays)), Part::Main);
-            Outcome { writes: vec![write], why: vec![format!("not moved for now: {why}")], ..Outcome::default() }
+        Err(reason) => {
+            let mut unmarked = Pod::clone(pod);
+            unmarked.stays();
+            unmarked.metadata.finalizers.retain(|finalizer| finalizer != MOVE);
+            let write = Write::Update(Object::Pod(Arc::new(unmarked)), Part::Main);
+            Outcome { writes: vec![write], why: vec![format!("not moved for now: {reason}")], ..Outcome::default() }
         }
     }
 }
 
 /// Returns a new pod with the original spec for a node; an empty name leaves the choice to the
 /// scheduler.
-fn successor(pod: &Pod, to: &Str) -> Pod {
+fn replacement(pod: &Pod, to: &Str) -> Pod {
     let mut new = Pod::default();
     let (meta, old) = (&mut new.metadata, &pod.metadata);
     meta.name = old.name.clone();
@@ -213,25 +215,25 @@ fn successor(pod: &Pod, to: &Str) -> Pod {
     new
 }
 
-fn replace(pod: &Pod, new: Pod, why: &str, now: Time, outcome: &mut Outcome) {
+fn replace(pod: &Pod, new: Pod, reason: &str, now: Time, outcome: &mut Outcome) {
     let (from, to) = (&pod.spec.node_name, new.spec.node_name.clone());
-    let done = if to.is_empty() {
+    let action = if to.is_empty() {
         format!("recreated without a node, because {from} has failed")
     } else {
         format!("recreated on {to}")
     };
-    let mut event = healing_event(HealingKind::PodMove, pod, (why, &done), now);
+    let mut event = healing_event(HealingKind::PodMove, pod, (reason, &action), now);
     if !to.is_empty() {
         event.metadata.insert("to".into(), to);
     }
-    outcome.why.push(done);
+    outcome.why.push(action);
     let write = Some(outcome.writes.len());
     outcome.writes.push(Write::Replace(Object::Pod(Arc::new(new)), pod.metadata.uid.clone()));
     outcome.heals.push(Heal { about: pod.key(), uid: pod.metadata.uid.clone(), write, event });
 }
 
 /// Returns the healing event for a pod: the problem and the action.
-pub(super) fn healing_event(kind: HealingKind, pod: &Pod, (wrong, done): (&str, &str), now: Time) -> HealingEvent {
+pub(super) fn healing_event(kind: HealingKind, pod: &Pod, (problem, action): (&str, &str), now: Time) -> HealingEvent {
     let meta = &pod.metadata;
     HealingEvent {
         event_id: Str::default(),
@@ -239,8 +241,8 @@ pub(super) fn healing_event(kind: HealingKind, pod: &Pod, (wrong, done): (&str, 
         event_type: kind,
         pod_id: format!("{}/{}", meta.namespace, meta.name).into(),
         node_id: pod.spec.node_name.clone(),
-        description: wrong.into(),
-        action_taken: done.into(),
+        description: problem.into(),
+        action_taken: action.into(),
         success: true,
         metadata: [("uid".into(), meta.uid.0.clone())].into_iter().collect(),
     }

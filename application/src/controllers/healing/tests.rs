@@ -79,14 +79,14 @@ fn key(name: &str) -> Key {
     Key::new(Kind::Pod, "ns", name)
 }
 
-fn crashes(cluster: &mut Cluster, healings: &mut HealingController, name: &str, count: i32) -> Vec<Outcome> {
+fn crashes(cluster: &mut Cluster, healing: &mut HealingController, name: &str, count: i32) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     for n in 1..=count {
         crash(cluster, name, n, 1);
-        outcomes.push(healings.reconcile(&cluster.snapshot, &key(name), cluster.now));
+        outcomes.push(healing.reconcile(&cluster.snapshot, &key(name), cluster.now));
         if n < count {
             restart(cluster, name);
-            assert_eq!(healings.reconcile(&cluster.snapshot, &key(name), cluster.now), Outcome::default());
+            assert_eq!(healing.reconcile(&cluster.snapshot, &key(name), cluster.now), Outcome::default());
             cluster.advance(20);
         }
     }
@@ -99,47 +99,47 @@ fn kinds(outcomes: &[Outcome]) -> Vec<HealingKind> {
 
 #[test]
 fn a_pod_of_a_replica_set_moves_at_its_fifth_failure_in_one_step() {
-    let (mut cluster, mut healings) = (cluster(&["n1", "n2"]), controller());
+    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
     let old = cluster.put(pod("web", "ReplicaSet"));
-    let outcomes = crashes(&mut cluster, &mut healings, "web", 5);
+    let outcomes = crashes(&mut cluster, &mut healing, "web", 5);
     let restart = HealingKind::PodRestart;
     assert_eq!(kinds(&outcomes), [restart, restart, restart, restart, HealingKind::PodMove]);
-    let told = &outcomes[1].heals[0].event;
-    assert_eq!((told.pod_id.as_str(), told.node_id.as_str()), ("ns/web", "n1"));
-    assert_eq!(told.description, "container main exited with code 3");
-    assert_eq!(told.metadata.get("restart_count").map(Str::as_str), Some("2"));
+    let event = &outcomes[1].heals[0].event;
+    assert_eq!((event.pod_id.as_str(), event.node_id.as_str()), ("ns/web", "n1"));
+    assert_eq!(event.description, "container main exited with code 3");
+    assert_eq!(event.metadata.get("restart_count").map(Str::as_str), Some("2"));
     let last = &outcomes[4];
     assert_eq!((last.writes.len(), last.heals[0].write), (1, Some(0)));
-    assert!(healings.reconcile(&cluster.snapshot, &key("web"), cluster.now) == *last, "until it has come about");
+    assert!(healing.reconcile(&cluster.snapshot, &key("web"), cluster.now) == *last, "until it has taken effect");
     cluster.perform_twice(last);
     let new = cluster.get::<Pod>("ns", "web");
     assert_eq!((new.spec.node_name.as_str(), new.metadata.uid != old.metadata.uid), ("n2", true));
     assert_eq!(new.metadata.owner_references, old.metadata.owner_references);
     assert_eq!(new.departures().iter().map(|d| (d.from.as_str(), d.failed)).collect::<Vec<_>>(), [("n1", true)]);
-    assert_eq!(cluster.run_until_settled(&mut healings), 0);
+    assert_eq!(cluster.converge(&mut healing), 0);
 }
 
 #[test]
-fn other_pods_end_in_order_before_another_takes_their_place() {
+fn other_pods_terminate_gracefully_before_they_are_recreated() {
     for owner in ["StatefulSet", ""] {
-        let (mut cluster, mut healings) = (cluster(&["n1", "n2"]), controller());
+        let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
         let mut moody = pod("db-0", owner);
         if owner.is_empty() {
             moody.metadata.annotations.insert(HEALING, COMPAT.into());
         }
         let old = cluster.put(moody);
         let count = if owner.is_empty() { 6 } else { 5 };
-        let outcomes = crashes(&mut cluster, &mut healings, "db-0", count);
+        let outcomes = crashes(&mut cluster, &mut healing, "db-0", count);
         cluster.perform_twice(&outcomes[outcomes.len() - 1]);
-        assert!(!cluster.get::<Pod>("ns", "db-0").metadata.is_deleting(), "nothing ends it before it is marked");
-        assert_eq!(cluster.react(&mut healings), 1);
+        assert!(!cluster.get::<Pod>("ns", "db-0").metadata.is_deleting(), "it is not deleted before it is marked");
+        assert_eq!(cluster.process_changes(&mut healing), 1);
         let ending = cluster.get::<Pod>("ns", "db-0");
         assert!(ending.metadata.is_deleting() && ending.metadata.has_finalizer(MOVE) && ending.is_same(&old));
-        assert_eq!(cluster.run_until_settled(&mut healings), 0, "its agent has yet to let it go");
+        assert_eq!(cluster.converge(&mut healing), 0, "its agent has not stopped it yet");
         // The agent of n1 has stopped it.
         let let_go = DeleteOptions { grace_period_seconds: Some(0), ..DeleteOptions::default() };
         cluster.write(Write::Delete(key("db-0"), let_go)).expect("there");
-        assert_eq!(cluster.react(&mut healings), 1);
+        assert_eq!(cluster.process_changes(&mut healing), 1);
         let new = cluster.get::<Pod>("ns", "db-0");
         assert!(!new.is_same(&old) && !new.metadata.is_deleting() && new.metadata.finalizers.is_empty());
         assert_eq!(new.spec.node_name, "n2");
@@ -157,25 +157,25 @@ impl IsSame for Pod {
 }
 
 #[test]
-fn a_founding_pod_that_has_failed_everywhere_is_given_up() {
-    let (mut cluster, mut healings) = (cluster(&["n1", "n2"]), controller());
+fn compat_pod_that_failed_on_every_node_fails_permanently() {
+    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
     let mut moody = pod("moody", "");
     moody.metadata.annotations.insert(HEALING, COMPAT.into());
     moody.departs(Departure { at: cluster.now.time, from: "n2".into(), failed: true });
     cluster.put(moody);
-    let outcomes = crashes(&mut cluster, &mut healings, "moody", 6);
+    let outcomes = crashes(&mut cluster, &mut healing, "moody", 6);
     assert_eq!(kinds(&outcomes).last(), Some(&HealingKind::PodFailure));
     cluster.perform_twice(&outcomes[5]);
     let pod = cluster.get::<Pod>("ns", "moody");
     assert_eq!((pod.status.phase, pod.status.reason.as_str()), (PodPhase::Failed, GAVE_UP));
     assert!(pod.status.message.contains("failed 6 times, and no other node is available"), "{}", pod.status.message);
-    assert_eq!(cluster.run_until_settled(&mut healings), 0);
+    assert_eq!(cluster.converge(&mut healing), 0);
 }
 
 #[test]
-fn a_marked_pod_goes_if_it_does_not_serve_and_stays_if_its_budget_needs_it() {
+fn marked_pod_is_deleted_if_unready_and_stays_if_its_budget_needs_it() {
     for (serves, allowed) in [(false, 0), (true, 1), (true, 0)] {
-        let (mut cluster, mut healings) = (cluster(&["n1", "n2"]), controller());
+        let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
         let mut budget = PodDisruptionBudget::default();
         (budget.metadata.name, budget.metadata.namespace) = ("web".into(), "ns".into());
         budget.spec.selector = Some(steersman_domain::LabelSelector::default());
@@ -189,7 +189,7 @@ fn a_marked_pod_goes_if_it_does_not_serve_and_stays_if_its_budget_needs_it() {
             marked.status.conditions.clear();
         }
         cluster.put(marked);
-        let outcome = healings.reconcile(&cluster.snapshot, &key("db-0"), cluster.now);
+        let outcome = healing.reconcile(&cluster.snapshot, &key("db-0"), cluster.now);
         let is_evicted = matches!(outcome.writes[..], [Write::Evict(..)]);
         cluster.perform_twice(&outcome);
         let pod = cluster.get::<Pod>("ns", "db-0");
@@ -201,49 +201,49 @@ fn a_marked_pod_goes_if_it_does_not_serve_and_stays_if_its_budget_needs_it() {
 
 #[test]
 fn a_pod_stays_while_its_budget_needs_it_and_never_fails_for_good() {
-    let (mut cluster, mut healings) = (cluster(&["n1", "n2"]), controller());
+    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
     let mut budget = PodDisruptionBudget::default();
     (budget.metadata.name, budget.metadata.namespace) = ("web".into(), "ns".into());
     budget.spec.selector = Some(steersman_domain::LabelSelector::default());
     (budget.status.desired_healthy.0, budget.status.current_healthy.0) = (3, 2);
     cluster.put(budget);
     cluster.put(pod("web", "ReplicaSet"));
-    let outcomes = crashes(&mut cluster, &mut healings, "web", 9);
+    let outcomes = crashes(&mut cluster, &mut healing, "web", 9);
     assert!(kinds(&outcomes).iter().all(|kind| *kind == HealingKind::PodRestart));
     assert!(outcomes[8].why[0].contains("web needs 3 healthy pods and has 2"), "{:?}", outcomes[8].why);
     // As with evictions: the policy `AlwaysAllow` permits deleting unready pods.
     cluster.edit::<PodDisruptionBudget>("ns", "web", |b| b.spec.unhealthy_pod_eviction_policy = "AlwaysAllow".into());
     restart(&mut cluster, "web");
     crash(&mut cluster, "web", 10, 1);
-    let outcome = healings.reconcile(&cluster.snapshot, &key("web"), cluster.now);
+    let outcome = healing.reconcile(&cluster.snapshot, &key("web"), cluster.now);
     assert_eq!(kinds(&[outcome]), [HealingKind::PodMove]);
 }
 
 #[test]
-fn ten_minutes_of_running_forgive_and_a_stop_in_order_is_no_failure() {
-    let (mut cluster, mut healings) = (cluster(&["n1", "n2"]), controller());
+fn failures_reset_after_ten_minutes_and_graceful_stops_do_not_count() {
+    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
     cluster.put(pod("web", "ReplicaSet"));
-    crashes(&mut cluster, &mut healings, "web", 4);
+    crashes(&mut cluster, &mut healing, "web", 4);
     restart(&mut cluster, "web");
     cluster.advance(600);
     crash(&mut cluster, "web", 5, 600);
-    let outcome = healings.reconcile(&cluster.snapshot, &key("web"), cluster.now);
-    assert_eq!((outcome.writes.len(), healings.failures.of(&key("web")).len()), (0, 1), "{outcome:?}");
+    let outcome = healing.reconcile(&cluster.snapshot, &key("web"), cluster.now);
+    assert_eq!((outcome.writes.len(), healing.failures.of(&key("web")).len()), (0, 1), "{outcome:?}");
     restart(&mut cluster, "web");
     crash(&mut cluster, "web", 6, 1);
     cluster.edit::<Pod>("ns", "web", |pod| {
         let last = &mut pod.status.container_statuses[0].last_state;
         last.terminated.as_mut().expect("ended").reason = crate::pod::INTERRUPTED.into();
     });
-    assert_eq!(healings.reconcile(&cluster.snapshot, &key("web"), cluster.now), Outcome::default());
+    assert_eq!(healing.reconcile(&cluster.snapshot, &key("web"), cluster.now), Outcome::default());
 }
 
 #[test]
 fn a_new_leader_knows_the_failures_from_their_events() {
-    let (mut cluster, mut healings) = (cluster(&["n1", "n2"]), controller());
+    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
     let old = cluster.put(pod("web", "ReplicaSet"));
-    for (n, outcome) in crashes(&mut cluster, &mut healings, "web", 4).into_iter().enumerate() {
-        let heal = outcome.heals.into_iter().next().expect("told");
+    for (n, outcome) in crashes(&mut cluster, &mut healing, "web", 4).into_iter().enumerate() {
+        let heal = outcome.heals.into_iter().next().expect("a healing event");
         let about = steersman_domain::ObjectReference {
             kind: "Pod".into(),
             uid: heal.uid,
@@ -255,7 +255,7 @@ fn a_new_leader_knows_the_failures_from_their_events() {
     }
     let mut successor = controller();
     let seen = successor.reconcile(&cluster.snapshot, &key("web"), cluster.now);
-    assert_eq!(seen, Outcome::default(), "what was told is not told again");
+    assert_eq!(seen, Outcome::default(), "recorded failures are not reported again");
     restart(&mut cluster, "web");
     crash(&mut cluster, "web", 5, 1);
     let outcome = successor.reconcile(&cluster.snapshot, &key("web"), cluster.now);
@@ -263,7 +263,7 @@ fn a_new_leader_knows_the_failures_from_their_events() {
     // A controller without events, which only knows the restart count, makes the same decision.
     let mut bare = cluster_without_events(&cluster);
     bare.now = cluster.now;
-    assert_eq!(bare.settle_through_crashes(controller), 1);
+    assert_eq!(bare.converge_with_crashes(controller), 1);
     assert!(!bare.get::<Pod>("ns", "web").is_same(&old));
 }
 
@@ -275,8 +275,8 @@ fn cluster_without_events(from: &Cluster) -> Cluster {
 }
 
 #[test]
-fn changes_that_are_no_ends_concern_nobody() {
-    let (mut cluster, healings) = (cluster(&["n1"]), controller());
+fn changes_without_a_termination_trigger_nothing() {
+    let (mut cluster, healing) = (cluster(&["n1"]), controller());
     cluster.put(pod("web", "ReplicaSet"));
     let stored = |cluster: &Cluster| {
         let pod = cluster.get::<Pod>("ns", "web");
@@ -291,7 +291,7 @@ fn changes_that_are_no_ends_concern_nobody() {
     let restarted = stored(&cluster);
     let triggers = |before: &Arc<steersman_domain::Stored>, after: &Arc<steersman_domain::Stored>| {
         let change = Change::Put { before: Some(before.clone()), after: after.clone() };
-        healings.triggers(&change, &cluster.snapshot).len()
+        healing.triggers(&change, &cluster.snapshot).len()
     };
     assert_eq!([(&before, &busy), (&busy, &crashed), (&crashed, &restarted)].map(|(a, b)| triggers(a, b)), [0, 1, 0]);
 }

@@ -42,7 +42,7 @@ struct ParsedHeartbeat {
     lease: Arc<Lease>,
     measured: MetricsByPod,
     /// The pass in which it was the newest.
-    seen: Duration,
+    last_pass: Duration,
 }
 
 /// Parsed heartbeats of all nodes.
@@ -50,7 +50,7 @@ struct ParsedHeartbeat {
 pub(crate) struct Heartbeats {
     /// Indexes of nodes in the parsed heartbeats.
     nodes: Lookup<Str, usize>,
-    read: Vec<ParsedHeartbeat>,
+    parsed: Vec<ParsedHeartbeat>,
 }
 
 impl Heartbeats {
@@ -58,34 +58,36 @@ impl Heartbeats {
     /// with the same value use the same one.
     fn newest(&mut self, snapshot: &Snapshot, node: &Str, pass: Duration) -> Option<usize> {
         let known = self.nodes.get(node).copied();
-        if let Some(at) = known.filter(|at| self.read[*at].seen == pass) {
+        if let Some(at) = known.filter(|at| self.parsed[*at].last_pass == pass) {
             return Some(at);
         }
         let lease = snapshot.get::<Lease>(LEASE_NAMESPACE, node)?;
         match known {
-            Some(at) if Arc::ptr_eq(&self.read[at].lease, lease) => self.read[at].seen = pass,
-            Some(at) => self.read[at] = ParsedHeartbeat { lease: lease.clone(), measured: read(lease)?, seen: pass },
+            Some(at) if Arc::ptr_eq(&self.parsed[at].lease, lease) => self.parsed[at].last_pass = pass,
+            Some(at) => {
+                self.parsed[at] = ParsedHeartbeat { lease: lease.clone(), measured: parse(lease)?, last_pass: pass }
+            }
             None => {
-                self.read.push(ParsedHeartbeat { lease: lease.clone(), measured: read(lease)?, seen: pass });
-                self.nodes.insert(node.clone(), self.read.len() - 1);
+                self.parsed.push(ParsedHeartbeat { lease: lease.clone(), measured: parse(lease)?, last_pass: pass });
+                self.nodes.insert(node.clone(), self.parsed.len() - 1);
             }
         }
-        known.or(Some(self.read.len() - 1))
+        known.or(Some(self.parsed.len() - 1))
     }
 
     /// Returns the metrics of each pod.
     pub(crate) fn metrics(&mut self, snapshot: &Snapshot, pods: &[&Pod], pass: Duration) -> Vec<Option<&PodMetrics>> {
-        let place = |pod: &&Pod| {
+        let index = |pod: &&Pod| {
             let node = Some(&pod.spec.node_name).filter(|node| !node.is_empty())?;
             self.newest(snapshot, node, pass)
         };
-        let places: Vec<Option<usize>> = pods.iter().map(place).collect();
-        let of = |(pod, place): (&&Pod, Option<usize>)| self.read[place?].measured.get(&pod.metadata.uid);
-        pods.iter().zip(places).map(of).collect()
+        let indexes: Vec<Option<usize>> = pods.iter().map(index).collect();
+        let metrics_of = |(pod, index): (&&Pod, Option<usize>)| self.parsed[index?].measured.get(&pod.metadata.uid);
+        pods.iter().zip(indexes).map(metrics_of).collect()
     }
 }
 
-fn read(lease: &Lease) -> Option<MetricsByPod> {
+fn parse(lease: &Lease) -> Option<MetricsByPod> {
     let heartbeat: Heartbeat = serde_json::from_str(lease.metadata.annotations.get(USAGE)?).ok()?;
     let (at, window) = (heartbeat.at.0, Duration::from_millis(heartbeat.window_ms));
     let metrics = |pod: PodUsage| {

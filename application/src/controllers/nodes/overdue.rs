@@ -4,7 +4,7 @@
 //! (`QuotaV1Pod`).
 
 use crate::client::{Part, Write};
-use crate::controllers::workloads::replica_set::sides;
+use crate::controllers::workloads::replica_set::pod_versions;
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use steersman_domain::{Condition, Key, Kind, Object, Pod, QuotaLedger, Resource}
 pub struct Overdue;
 
 /// Returns whether a terminating pod counts for a quota.
-fn concerns(pod: &Pod, snapshot: &Snapshot) -> bool {
+fn holds_quota(pod: &Pod, snapshot: &Snapshot) -> bool {
     pod.metadata.is_deleting()
         && !pod.is_terminal()
         && snapshot.get::<QuotaLedger>("", &pod.metadata.namespace).is_some()
@@ -35,10 +35,10 @@ impl Reconciler for Overdue {
         match change {
             Change::Put { before: None, after } if after.key.kind == Kind::QuotaLedger => {
                 let pods = snapshot.in_namespace::<Pod>(&after.key.name);
-                pods.filter(|pod| concerns(pod, snapshot)).map(|pod| pod.key()).collect()
+                pods.filter(|pod| holds_quota(pod, snapshot)).map(|pod| pod.key()).collect()
             }
             Change::Put { after, .. } if after.key.kind == Kind::Pod => {
-                let pod = sides(change).last().filter(|pod| concerns(pod, snapshot));
+                let pod = pod_versions(change).last().filter(|pod| holds_quota(pod, snapshot));
                 pod.map(|pod| pod.key()).into_iter().collect()
             }
             Change::Put { .. } | Change::Delete { .. } => Vec::new(),
@@ -46,12 +46,12 @@ impl Reconciler for Overdue {
     }
 
     fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
-        snapshot.all::<Pod>().filter(|pod| concerns(pod, snapshot)).map(|pod| pod.key()).collect()
+        snapshot.all::<Pod>().filter(|pod| holds_quota(pod, snapshot)).map(|pod| pod.key()).collect()
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let mut outcome = Outcome::default();
-        let Some(pod) = snapshot.get::<Pod>(&key.namespace, &key.name).filter(|pod| concerns(pod, snapshot)) else {
+        let Some(pod) = snapshot.get::<Pod>(&key.namespace, &key.name).filter(|pod| holds_quota(pod, snapshot)) else {
             return outcome;
         };
         let grace = Duration::from_secs(
@@ -81,7 +81,7 @@ mod tests {
     const NOW: i64 = 1_000;
 
     /// Returns a pod with a termination deadline, in a namespace with or without quotas.
-    fn world(ends_by: Option<i64>, quota: bool) -> Snapshot {
+    fn snapshot_with(ends_by: Option<i64>, quota: bool) -> Snapshot {
         let mut snapshot = Snapshot::default();
         let mut pod = Pod::default();
         (pod.metadata.name, pod.metadata.namespace) = ("p".into(), "n".into());
@@ -99,19 +99,19 @@ mod tests {
     #[test]
     fn a_pod_that_does_not_end_is_released_after_twice_its_grace() {
         let now = Moment { time: Time::from_secs(NOW), monotonic: Duration::ZERO };
-        let look = |snapshot: &Snapshot| Overdue.reconcile(snapshot, &Key::new(Kind::Pod, "n", "p"), now);
-        assert_eq!(look(&world(None, true)), Outcome::default());
-        assert_eq!(look(&world(Some(NOW - 100), false)), Outcome::default(), "nobody counts it");
-        let waits = look(&world(Some(NOW - 20), true));
+        let reconcile = |snapshot: &Snapshot| Overdue.reconcile(snapshot, &Key::new(Kind::Pod, "n", "p"), now);
+        assert_eq!(reconcile(&snapshot_with(None, true)), Outcome::default());
+        assert_eq!(reconcile(&snapshot_with(Some(NOW - 100), false)), Outcome::default(), "no quota counts it");
+        let waits = reconcile(&snapshot_with(Some(NOW - 20), true));
         assert_eq!((waits.writes.len(), waits.requeue_after), (0, Some(Duration::from_secs(11))));
-        let mut late = world(Some(NOW - 31), true);
-        let outcome = look(&late);
+        let mut late = snapshot_with(Some(NOW - 31), true);
+        let outcome = reconcile(&late);
         let [Write::Update(object @ Object::Pod(pod), Part::Status)] = outcome.writes.as_slice() else {
             panic!("one status: {outcome:?}")
         };
         assert!(condition(&pod.status.conditions, RELEASED).is_some_and(Condition::is_true));
         late.put(&Stored::new(pod.key(), Revision(3), object.clone()));
-        assert_eq!(look(&late), Outcome::default(), "once is enough");
+        assert_eq!(reconcile(&late), Outcome::default(), "once is enough");
         assert!(Overdue.all(&late).is_empty());
     }
 }

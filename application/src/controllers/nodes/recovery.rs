@@ -40,16 +40,16 @@ impl Reconciler for Recoveries {
 
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         let key = change.key();
-        let is_kept = |node: &Arc<Node>| node.recovery().is_some();
+        let is_provisioned = |node: &Arc<Node>| node.recovery().is_some();
         // A healthy node changes with every heartbeat; only nodes in recovery are relevant.
-        let waits = |node: &Arc<Node>| {
+        let is_recovering = |node: &Arc<Node>| {
             node.recovery().is_some_and(|it| !matches!(it.state, NodeLife::Healthy | NodeLife::PermanentlyFailed))
         };
         match key.kind {
-            Kind::Node if snapshot.get::<Node>("", &key.name).is_some_and(is_kept) => vec![key.clone()],
+            Kind::Node if snapshot.get::<Node>("", &key.name).is_some_and(is_provisioned) => vec![key.clone()],
             Kind::Lease if key.namespace == LEASE_NAMESPACE => snapshot
                 .get::<Node>("", &key.name)
-                .filter(|node| waits(node))
+                .filter(|node| is_recovering(node))
                 .map(|node| node.key())
                 .into_iter()
                 .collect(),
@@ -70,13 +70,13 @@ impl Reconciler for Recoveries {
             return outcome;
         }
         let lease = snapshot.get::<Lease>(LEASE_NAMESPACE, &key.name);
-        let signs = NodeObservation {
+        let observed = NodeObservation {
             instance: &node.instance(),
             renewed: lease.and_then(|lease| lease.spec.renew_time),
             ready: condition(&node.status.conditions, "Ready").map(|ready| ready.status.as_str()),
             now: now.time,
         };
-        let next = match turn(&last, &signs, &self.rules) {
+        let next = match turn(&last, &observed, &self.rules) {
             RecoveryDecision::To(next) => next,
             RecoveryDecision::Stays(wait) => {
                 wait.into_iter().for_each(|wait| outcome.look_again(wait));
@@ -89,7 +89,7 @@ impl Reconciler for Recoveries {
             return outcome;
         }
         let write = Write::Update(Node::into_object(Arc::new(decided)), Part::Status);
-        match told(node, (&last, &next), now.time) {
+        match notice_of(node, (&last, &next), now.time) {
             Some(RecoveryNotice::Heal(event)) => {
                 outcome.writes.push(write);
                 outcome.heals.push(Heal { about: node.key(), uid: node.metadata.uid.clone(), write: Some(0), event });
@@ -125,7 +125,7 @@ enum RecoveryNotice {
     Note(Note),
 }
 
-fn told(node: &Node, (last, next): (&Recovery, &Recovery), now: Time) -> Option<RecoveryNotice> {
+fn notice_of(node: &Node, (last, next): (&Recovery, &Recovery), now: Time) -> Option<RecoveryNotice> {
     if last.state == next.state {
         return None;
     }
@@ -133,7 +133,7 @@ fn told(node: &Node, (last, next): (&Recovery, &Recovery), now: Time) -> Option<
         let (about, uid, message) = (node.key(), node.metadata.uid.clone(), next.reason.to_string());
         RecoveryNotice::Note(Note { about, uid, is_warning, reason, message })
     };
-    let heal = |kind, done: &str| {
+    let heal = |kind, action: &str| {
         RecoveryNotice::Heal(HealingEvent {
             event_id: Str::default(),
             timestamp: now,
@@ -141,7 +141,7 @@ fn told(node: &Node, (last, next): (&Recovery, &Recovery), now: Time) -> Option<
             pod_id: Str::default(),
             node_id: node.metadata.name.clone(),
             description: next.reason.clone(),
-            action_taken: done.into(),
+            action_taken: action.into(),
             success: true,
             metadata: [("attempts".into(), next.attempts.to_string().into())].into_iter().collect(),
         })
@@ -181,7 +181,7 @@ mod tests {
         cluster.edit::<Node>("", "n1", |node| node.report(&Instance { start, ended, removed: false }));
     }
 
-    fn speak(cluster: &mut Cluster, name: &str) {
+    fn heartbeat(cluster: &mut Cluster, name: &str) {
         let mut lease = Lease::default();
         (lease.metadata.name, lease.metadata.namespace) = (name.into(), LEASE_NAMESPACE.into());
         lease.spec.renew_time = Some(MicroTime(cluster.now.time));
@@ -201,17 +201,17 @@ mod tests {
             cluster.put(node);
         }
         let mut recoveries = Recoveries::new(RULES);
-        assert_eq!(cluster.run_until_settled(&mut recoveries), 0, "nothing has happened yet");
+        assert_eq!(cluster.converge(&mut recoveries), 0, "nothing has happened yet");
         report(&mut cluster, 1, None);
-        speak(&mut cluster, "n1");
-        speak(&mut cluster, "n0");
-        cluster.react(&mut recoveries);
+        heartbeat(&mut cluster, "n1");
+        heartbeat(&mut cluster, "n0");
+        cluster.process_changes(&mut recoveries);
         assert_eq!(state(&cluster), NodeLife::Healthy);
         (cluster, recoveries)
     }
 
     #[test]
-    fn an_agent_that_ended_is_started_again_and_each_step_is_told() {
+    fn exited_agent_is_restarted_and_each_step_is_recorded() {
         let (mut cluster, mut recoveries) = cluster();
         report(&mut cluster, 1, Some("was killed by signal 9"));
         let key = Key::cluster(Kind::Node, "n1");
@@ -221,13 +221,13 @@ mod tests {
         cluster.perform_twice(&outcome);
         let outcome = recoveries.reconcile(&cluster.snapshot, &key, cluster.now);
         assert_eq!(outcome.heals[0].event.event_type, HealingKind::NodeRestart);
-        cluster.react(&mut recoveries);
+        cluster.process_changes(&mut recoveries);
         assert_eq!(state(&cluster), NodeLife::Recovering);
-        assert_eq!(cluster.run_until_settled(&mut recoveries), 0, "it waits for the provisioner");
+        assert_eq!(cluster.converge(&mut recoveries), 0, "it waits for the provisioner");
         report(&mut cluster, 2, None);
         cluster.advance(1);
-        speak(&mut cluster, "n1");
-        cluster.react(&mut recoveries);
+        heartbeat(&mut cluster, "n1");
+        cluster.process_changes(&mut recoveries);
         assert_eq!(state(&cluster), NodeLife::Healthy);
     }
 
@@ -235,12 +235,12 @@ mod tests {
     fn a_crash_after_any_write_changes_nothing() {
         let (mut cluster, _) = cluster();
         report(&mut cluster, 1, Some("ended with 1"));
-        assert_eq!(cluster.settle_through_crashes(|| Recoveries::new(RULES)), 2);
+        assert_eq!(cluster.converge_with_crashes(|| Recoveries::new(RULES)), 2);
         assert_eq!(state(&cluster), NodeLife::Recovering);
     }
 
     #[test]
-    fn pods_of_a_node_that_is_over_are_given_up_at_once_the_unique_too() {
+    fn all_pods_of_a_permanently_failed_node_are_released_at_once() {
         let (mut cluster, mut recoveries) = cluster();
         let mut unique = running_pod("ns", "unique", "n1", "10.0.0.1");
         unique.metadata.annotations.insert(steersman_domain::fencing::UNIQUE, "true".into());
@@ -248,32 +248,32 @@ mod tests {
         cluster.put(running_pod("ns", "plain", "n1", "10.0.0.2"));
         cluster.put(running_pod("ns", "elsewhere", "n0", "10.0.0.3"));
         let mut life = NodeLifecycle::default();
-        cluster.run_until_settled(&mut life);
+        cluster.converge(&mut life);
         for start in 1..=2 {
             report(&mut cluster, start, Some("ended with 1"));
-            cluster.react(&mut recoveries);
+            cluster.process_changes(&mut recoveries);
         }
         assert_eq!(state(&cluster), NodeLife::PermanentlyFailed);
-        assert_eq!(cluster.run_until_settled(&mut life), 0, "something of it may still run");
+        assert_eq!(cluster.converge(&mut life), 0, "something of it may still run");
         cluster.edit::<Node>("", "n1", |node| node.report(&Instance { start: 2, ended: None, removed: true }));
-        cluster.run_until_settled(&mut life);
+        cluster.converge(&mut life);
         assert_eq!(cluster.names(Kind::Pod, "ns"), ["elsewhere"]);
         let node = cluster.get::<Node>("", "n1");
         assert!(!node.is_ready() && node.spec.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE), "{node:?}");
-        assert_eq!(cluster.run_until_settled(&mut recoveries), 0, "it stays as it is");
+        assert_eq!(cluster.converge(&mut recoveries), 0, "it stays as it is");
 
         // The node is no longer wanted: it is deleted, because it has no pods left.
         let mut retired = cluster.get::<Node>("", "n1").recovery().expect("kept");
         retired.retired = true;
         let before = cluster.get::<Node>("", "n1");
         cluster.edit::<Node>("", "n1", |node| assert!(node.decide(&retired)));
-        assert_eq!(cluster.react(&mut recoveries), 1);
+        assert_eq!(cluster.process_changes(&mut recoveries), 1);
         assert!(cluster.find::<Node>("", "n1").is_none());
         cluster.put(Node::clone(&before));
 
         // The node is recreated and accepts pods again.
         cluster.edit::<Node>("", "n1", |node| *node = begin("n1", Some(&node.clone()), None, false, START));
-        cluster.run_until_settled(&mut life);
+        cluster.converge(&mut life);
         let taints = cluster.get::<Node>("", "n1").spec.taints.clone();
         assert!(taints.iter().all(|taint| taint.key != OUT_OF_SERVICE), "{taints:?}");
         assert!(cluster.find::<Pod>("ns", "elsewhere").is_some());

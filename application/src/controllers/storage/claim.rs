@@ -16,22 +16,22 @@ const MAX_NAMED_VOLUMES: usize = 5;
 
 type Claim = Arc<PersistentVolumeClaim>;
 
-fn put(claim: PersistentVolumeClaim, part: Part) -> Write {
+fn update_claim(claim: PersistentVolumeClaim, part: Part) -> Write {
     Write::Update(Object::PersistentVolumeClaim(Arc::new(claim)), part)
 }
 
-fn put_volume(volume: PersistentVolume) -> Write {
+fn update_volume(volume: PersistentVolume) -> Write {
     Write::Update(Object::PersistentVolume(Arc::new(volume)), Part::Main)
 }
 
 impl Storage {
-    pub(super) fn look_at_claim(&mut self, snapshot: &Snapshot, claim: &Claim, _: Moment) -> Outcome {
+    pub(super) fn reconcile_claim(&mut self, snapshot: &Snapshot, claim: &Claim, _: Moment) -> Outcome {
         let mut outcome = Outcome::default();
         if claim.metadata.is_deleting() {
-            let_end(snapshot, claim, &mut outcome);
+            finalize(snapshot, claim, &mut outcome);
         } else if is_settled(claim) {
-            self.told.remove(&claim.key());
-            keep(snapshot, claim, &mut outcome);
+            self.last_events.remove(&claim.key());
+            sync_bound(snapshot, claim, &mut outcome);
         } else {
             self.find_volume(snapshot, claim, &mut outcome);
         }
@@ -39,7 +39,7 @@ impl Storage {
     }
 
     /// Records an event about a pending claim, once.
-    fn tell(
+    fn record_event(
         &mut self,
         claim: &Claim,
         (is_warning, reason): (bool, &'static str),
@@ -48,8 +48,8 @@ impl Storage {
     ) {
         outcome.why.push(message.clone());
         let key = claim.key();
-        if self.told.get(&key) != Some(&message) {
-            self.told.insert(key.clone(), message.clone());
+        if self.last_events.get(&key) != Some(&message) {
+            self.last_events.insert(key.clone(), message.clone());
             outcome.notes.push(note((key, claim.metadata.uid.clone()), is_warning, reason, message));
         }
     }
@@ -60,7 +60,7 @@ impl Storage {
         // Assigned before a crash, or in a write that is not observed yet.
         if let Some(volume) = snapshot.volumes_of(&meta.namespace, &meta.name).find(|v| v.belongs_to(claim)) {
             outcome.why.push(format!("volume {} is reserved for it", volume.metadata.name));
-            outcome.writes.push(put(bound(claim, &volume.metadata.name), Part::Main));
+            outcome.writes.push(update_claim(bound(claim, &volume.metadata.name), Part::Main));
             return;
         }
         if !claim.spec.volume_name.is_empty() {
@@ -69,10 +69,10 @@ impl Storage {
         if claim.spec.storage_class_name.is_none()
             && let Some(class) = default_class(snapshot.all::<StorageClass>())
         {
-            let mut classed = PersistentVolumeClaim::clone(claim);
-            classed.spec.storage_class_name = Some(class.metadata.name.clone());
+            let mut defaulted = PersistentVolumeClaim::clone(claim);
+            defaulted.spec.storage_class_name = Some(class.metadata.name.clone());
             outcome.why.push(format!("no storage class set: using the default, {}", class.metadata.name));
-            outcome.writes.push(put(classed, Part::Main));
+            outcome.writes.push(update_claim(defaulted, Part::Main));
             return;
         }
         self.bind_any(snapshot, claim, outcome);
@@ -81,36 +81,46 @@ impl Storage {
     /// Binds the claim to the volume that it names.
     fn bind_named(&mut self, snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         let name = &claim.spec.volume_name;
-        let refuse = (true, "FailedBinding");
+        let failed = (true, "FailedBinding");
         let Some(volume) = snapshot.get::<PersistentVolume>("", name) else {
-            return self.tell(claim, refuse, format!("waiting for volume {name:?}, which does not exist"), outcome);
+            return self.record_event(
+                claim,
+                failed,
+                format!("waiting for volume {name:?}, which does not exist"),
+                outcome,
+            );
         };
         if volume.spec.claim_ref.is_some() && !volume.is_for(claim) {
-            return self.tell(claim, refuse, format!("volume {name:?} already bound to a different claim."), outcome);
+            return self.record_event(
+                claim,
+                failed,
+                format!("volume {name:?} already bound to a different claim."),
+                outcome,
+            );
         }
         match volume.lacks(claim) {
-            Some(why) => {
-                let message = format!("Cannot bind to requested volume {name:?}: it {why}");
-                self.tell(claim, (true, "VolumeMismatch"), message, outcome);
+            Some(reason) => {
+                let message = format!("Cannot bind to requested volume {name:?}: it {reason}");
+                self.record_event(claim, (true, "VolumeMismatch"), message, outcome);
             }
-            None => self.give(volume, claim, outcome),
+            None => self.assign(volume, claim, outcome),
         }
     }
 
-    fn give(&mut self, volume: &Arc<PersistentVolume>, claim: &Claim, outcome: &mut Outcome) {
+    fn assign(&mut self, volume: &Arc<PersistentVolume>, claim: &Claim, outcome: &mut Outcome) {
         outcome.why.push(format!("binding to volume {}", volume.metadata.name));
-        self.given.1.insert(volume.metadata.name.clone());
-        outcome.writes.push(put_volume(taken(volume, claim)));
+        self.assigned.1.insert(volume.metadata.name.clone());
+        outcome.writes.push(update_volume(taken(volume, claim)));
     }
 
     /// Binds the claim to any suitable volume.
     fn bind_any(&mut self, snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         let meta = &claim.metadata;
         let class = snapshot.get::<StorageClass>("", claim.class());
-        let aside = snapshot.volumes_of(&meta.namespace, &meta.name);
-        let suitable = Suitable::of(claim, aside.chain(snapshot.volumes_of("", "")));
-        let is_set_aside = |volume: &PersistentVolume| volume.is_for(claim);
-        let waits = class.is_some_and(|class| class.waits_for_consumer()) && suitable.best(is_set_aside).is_none();
+        let prebound = snapshot.volumes_of(&meta.namespace, &meta.name);
+        let suitable = Suitable::of(claim, prebound.chain(snapshot.volumes_of("", "")));
+        let is_prebound = |volume: &PersistentVolume| volume.is_for(claim);
+        let waits = class.is_some_and(|class| class.waits_for_consumer()) && suitable.best(is_prebound).is_none();
         // A pod that was created with a node name has bypassed the scheduler.
         let pods = || snapshot.pods_with(&meta.namespace, &meta.name).filter(|pod| pod.is_active());
         let node = pods().find(|pod| !pod.spec.node_name.is_empty()).map(|pod| &pod.spec.node_name);
@@ -120,17 +130,17 @@ impl Storage {
                 Some(pod) => format!("waiting for pod {} to be scheduled", pod.metadata.name),
                 None => "waiting for first consumer to be created before binding".into(),
             };
-            return self.tell(claim, (false, "WaitForFirstConsumer"), message, outcome);
+            return self.record_event(claim, (false, "WaitForFirstConsumer"), message, outcome);
         }
         let node = node.flatten();
-        let may = |volume: &PersistentVolume| !self.given.1.contains(&volume.metadata.name);
+        let is_unassigned = |volume: &PersistentVolume| !self.assigned.1.contains(&volume.metadata.name);
         let found = match node {
-            Some(node) => suitable.on((&node.metadata.name, &node.metadata.labels), may),
-            None => suitable.best(may),
+            Some(node) => suitable.on((&node.metadata.name, &node.metadata.labels), is_unassigned),
+            None => suitable.best(is_unassigned),
         };
         match (found, class) {
-            (Some(volume), _) => self.give(&volume.clone(), claim, outcome),
-            (None, Some(class)) => self.have_made(snapshot, claim, (class, node), outcome),
+            (Some(volume), _) => self.assign(&volume.clone(), claim, outcome),
+            (None, Some(class)) => self.provision(snapshot, claim, (class, node), outcome),
             (None, None) => {
                 let classes =
                     || snapshot.all::<StorageClass>().map(|class| class.metadata.name.as_str()).collect::<Vec<_>>();
@@ -141,13 +151,18 @@ impl Storage {
                     }
                 };
                 let reason = if claim.class().is_empty() { "FailedBinding" } else { "ProvisioningFailed" };
-                self.tell(claim, (true, reason), format!("{message}{}", others(snapshot, claim)), outcome);
+                self.record_event(
+                    claim,
+                    (true, reason),
+                    format!("{message}{}", mismatch_reasons(snapshot, claim)),
+                    outcome,
+                );
             }
         }
     }
 
     /// Provisions a volume for the claim, as its storage class defines.
-    fn have_made(
+    fn provision(
         &mut self,
         snapshot: &Snapshot,
         claim: &Claim,
@@ -155,15 +170,15 @@ impl Storage {
         outcome: &mut Outcome,
     ) {
         let local = class.provisioner == LOCAL_PROVISIONER;
-        let node = node.cloned().or_else(|| if local { freest(snapshot, claim, class) } else { None });
+        let node = node.cloned().or_else(|| if local { least_used_node(snapshot, claim, class) } else { None });
         match Means::of(claim, class, node.as_deref()) {
             Some(Means::Made(volume)) => {
                 outcome.why.push(format!("provisioning volume {} for it", volume.metadata.name));
                 outcome.writes.push(Write::Create(Object::PersistentVolume(Arc::new(*volume))));
             }
-            Some(Means::Asked(asked)) => {
-                if *asked != **claim {
-                    outcome.writes.push(put(*asked, Part::Main));
+            Some(Means::Asked(annotated)) => {
+                if *annotated != **claim {
+                    outcome.writes.push(update_claim(*annotated, Part::Main));
                 }
                 let message = format!(
                     "Waiting for a volume to be created either by the external provisioner '{}' or manually by the system \
@@ -171,7 +186,7 @@ impl Storage {
                      correctly registered.",
                     class.provisioner
                 );
-                self.tell(claim, (false, "ExternalProvisioning"), message, outcome);
+                self.record_event(claim, (false, "ExternalProvisioning"), message, outcome);
             }
             None => {
                 let name = &class.metadata.name;
@@ -182,14 +197,19 @@ impl Storage {
                         provision any"
                     ),
                 };
-                self.tell(claim, (true, "FailedBinding"), format!("{message}{}", others(snapshot, claim)), outcome);
+                self.record_event(
+                    claim,
+                    (true, "FailedBinding"),
+                    format!("{message}{}", mismatch_reasons(snapshot, claim)),
+                    outcome,
+                );
             }
         }
     }
 }
 
 /// Returns why the available volumes do not suit a claim.
-fn others(snapshot: &Snapshot, claim: &Claim) -> String {
+fn mismatch_reasons(snapshot: &Snapshot, claim: &Claim) -> String {
     let free = snapshot.volumes_of("", "");
     let lacking = free.filter_map(|v| Some(format!("{} {}", v.metadata.name, v.lacks(claim)?)));
     let named: Vec<String> = lacking.take(MAX_NAMED_VOLUMES).collect();
@@ -197,8 +217,8 @@ fn others(snapshot: &Snapshot, claim: &Claim) -> String {
 }
 
 /// Returns the node with the fewest volumes among those that can provision one.
-fn freest(snapshot: &Snapshot, claim: &Claim, class: &StorageClass) -> Option<Arc<Node>> {
-    let able = |node: &&Arc<Node>| {
+fn least_used_node(snapshot: &Snapshot, claim: &Claim, class: &StorageClass) -> Option<Arc<Node>> {
+    let can_provision = |node: &&Arc<Node>| {
         node.is_ready()
             && !node.spec.unschedulable
             && node.spec.taints.iter().all(|taint| taint.effect == "PreferNoSchedule")
@@ -207,11 +227,11 @@ fn freest(snapshot: &Snapshot, claim: &Claim, class: &StorageClass) -> Option<Ar
     let volumes = |node: &Node| {
         snapshot.all::<PersistentVolume>().filter(|volume| volume.made_by() == Some(&node.metadata.name)).count()
     };
-    snapshot.all::<Node>().filter(able).min_by_key(|node| (volumes(node), node.metadata.name.clone())).cloned()
+    snapshot.all::<Node>().filter(can_provision).min_by_key(|node| (volumes(node), node.metadata.name.clone())).cloned()
 }
 
 /// Keeps a bound claim consistent with its volume.
-fn keep(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
+fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
     let name = &claim.spec.volume_name;
     let lost = |message: &str, outcome: &mut Outcome| {
         outcome.why.push(message.into());
@@ -219,7 +239,7 @@ fn keep(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
             let mut changed = PersistentVolumeClaim::clone(claim);
             changed.status.phase = "Lost".into();
             let about = (claim.key(), claim.metadata.uid.clone());
-            outcome.write_noting(put(changed, Part::Status), note(about, true, "ClaimLost", message.into()));
+            outcome.write_noting(update_claim(changed, Part::Status), note(about, true, "ClaimLost", message.into()));
         }
     };
     let Some(volume) = snapshot.get::<PersistentVolume>("", name) else {
@@ -230,14 +250,14 @@ fn keep(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
             return lost("Two claims are bound to the same volume, this one is bound incorrectly", outcome);
         }
         outcome.why.push(format!("volume {name} exists again: bound again"));
-        outcome.writes.push(put_volume(taken(volume, claim)));
+        outcome.writes.push(update_volume(taken(volume, claim)));
         return;
     }
     if claim.size() > volume.size() && volume.made_by().is_some() {
         let mut grown = PersistentVolume::clone(volume);
         grown.spec.capacity = claim.spec.resources.requests.clone();
         outcome.why.push(format!("expanded together with volume {name}"));
-        outcome.writes.push(put_volume(grown));
+        outcome.writes.push(update_volume(grown));
         return;
     }
     outcome.why.push(format!("bound to volume {name}"));
@@ -250,9 +270,9 @@ fn keep(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
     if status == claim.status {
         return;
     }
-    let is_news = claim.status.phase != "Bound";
-    let write = put(PersistentVolumeClaim { status, ..PersistentVolumeClaim::clone(claim) }, Part::Status);
-    match volume.made_by().filter(|_| is_news) {
+    let is_newly_bound = claim.status.phase != "Bound";
+    let write = update_claim(PersistentVolumeClaim { status, ..PersistentVolumeClaim::clone(claim) }, Part::Status);
+    match volume.made_by().filter(|_| is_newly_bound) {
         None => outcome.writes.push(write),
         Some(node) => {
             let message =
@@ -264,7 +284,7 @@ fn keep(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
 }
 
 /// Removes the finalizer of a terminating claim when no pod on a node uses it.
-fn let_end(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
+fn finalize(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
     let meta = &claim.metadata;
     if !meta.has_finalizer(CLAIM_PROTECTION) {
         return;
@@ -278,5 +298,5 @@ fn let_end(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
     outcome.why.push("terminating, and no longer used by any pod".into());
     let mut free = PersistentVolumeClaim::clone(claim);
     free.metadata.finalizers.retain(|finalizer| finalizer != CLAIM_PROTECTION);
-    outcome.writes.push(put(free, Part::Main));
+    outcome.writes.push(update_claim(free, Part::Main));
 }

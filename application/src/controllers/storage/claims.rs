@@ -23,17 +23,17 @@ pub(crate) fn controller_reference<T: Resource>(owner: &T) -> OwnerReference {
 }
 
 /// Returns the pods of a controller in name order, including newly adopted ones. Adds adoptions and
-/// releases to the outcome. Considers only pods for which `count` returns `true`.
+/// releases to the outcome. Considers only pods for which `include` returns `true`.
 pub(crate) fn claim<T: Resource>(
     owner: &T,
     selector: &Selector,
     snapshot: &Snapshot,
-    count: impl Fn(&Pod) -> bool,
+    include: impl Fn(&Pod) -> bool,
     outcome: &mut Outcome,
 ) -> Vec<Arc<Pod>> {
     let mut pods = Vec::new();
     let (uid, is_deleting) = (&owner.meta().uid, owner.meta().is_deleting());
-    for pod in snapshot.controlled::<Pod>(uid).filter(|p| count(p)) {
+    for pod in snapshot.controlled::<Pod>(uid).filter(|p| include(p)) {
         if selector.matches(&pod.metadata.labels) {
             pods.push(pod.clone());
         } else if !is_deleting {
@@ -47,7 +47,7 @@ pub(crate) fn claim<T: Resource>(
         return pods;
     }
     for pod in snapshot.unmanaged::<Pod>(&owner.meta().namespace) {
-        if pod.is_active() && count(pod) && selector.matches(&pod.metadata.labels) {
+        if pod.is_active() && include(pod) && selector.matches(&pod.metadata.labels) {
             let mut adopted = Pod::clone(pod);
             adopted.metadata.owner_references.push(controller_reference(owner));
             outcome.why.push(format!("pod {} matches the selector and has no owner: adopted", pod.metadata.name));

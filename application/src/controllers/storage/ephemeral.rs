@@ -14,7 +14,7 @@ use steersman_domain::{Key, Kind, Object, PersistentVolumeClaim, Pod, Resource};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EphemeralVolumes;
 
-fn has_any(pod: &Pod) -> bool {
+fn needs_claims(pod: &Pod) -> bool {
     pod.is_active() && pod.spec.volumes.iter().any(|volume| volume.ephemeral.is_some())
 }
 
@@ -25,25 +25,25 @@ impl Reconciler for EphemeralVolumes {
 
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         match change {
-            Change::Put { before: None, after } if after.typed::<Pod>().is_some_and(|pod| has_any(pod)) => {
+            Change::Put { before: None, after } if after.typed::<Pod>().is_some_and(|pod| needs_claims(pod)) => {
                 vec![after.key.clone()]
             }
             // Its pod needs a new one.
             Change::Delete { before, .. } if before.key.kind == Kind::PersistentVolumeClaim => {
                 let pods = snapshot.pods_with(&before.key.namespace, &before.key.name);
-                pods.filter(|pod| has_any(pod)).map(|pod| pod.key()).collect()
+                pods.filter(|pod| needs_claims(pod)).map(|pod| pod.key()).collect()
             }
             Change::Put { .. } | Change::Delete { .. } => Vec::new(),
         }
     }
 
     fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
-        snapshot.all::<Pod>().filter(|pod| has_any(pod)).map(|pod| pod.key()).collect()
+        snapshot.all::<Pod>().filter(|pod| needs_claims(pod)).map(|pod| pod.key()).collect()
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, _: Moment) -> Outcome {
         let mut outcome = Outcome::default();
-        let Some(pod) = snapshot.get::<Pod>(&key.namespace, &key.name).filter(|pod| has_any(pod)) else {
+        let Some(pod) = snapshot.get::<Pod>(&key.namespace, &key.name).filter(|pod| needs_claims(pod)) else {
             return outcome;
         };
         for volume in &pod.spec.volumes {
@@ -90,7 +90,7 @@ mod tests {
         let volume = json!({"name": "v", "ephemeral": {"volumeClaimTemplate": template}});
         pod.spec.volumes = vec![Arc::new(serde_json::from_value(volume).expect("a volume"))];
         cluster.put(pod.clone());
-        assert_eq!(cluster.react(&mut EphemeralVolumes), 1);
+        assert_eq!(cluster.process_changes(&mut EphemeralVolumes), 1);
         let claim = cluster.get::<PersistentVolumeClaim>("d", "p-v");
         assert_eq!(claim.metadata.controller().map(|owner| owner.name.as_str()), Some("p"));
         assert_eq!((claim.size(), claim.metadata.labels.len()), (1 << 30, 1));

@@ -16,7 +16,7 @@ mod tests;
 mod volume;
 
 use super::{Moment, Note, Outcome, Reconciler};
-use crate::controllers::workloads::replica_set::sides;
+use crate::controllers::workloads::replica_set::pod_versions;
 use crate::snapshot::Snapshot;
 use crate::storage::is_settled;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,13 +30,13 @@ use steersman_domain::{
 #[derive(Debug, Default)]
 pub struct Storage {
     /// Last event message by pending claim, to avoid duplicates.
-    told: BTreeMap<Key, String>,
+    last_events: BTreeMap<Key, String>,
     /// Volumes assigned on the snapshot of this revision, which later claims must not use.
-    given: (Revision, BTreeSet<Str>),
+    assigned: (Revision, BTreeSet<Str>),
 }
 
 /// Returns an object before and after a change.
-fn both<T: Resource>(change: &Change) -> [Option<&std::sync::Arc<T>>; 2] {
+fn before_and_after<T: Resource>(change: &Change) -> [Option<&std::sync::Arc<T>>; 2] {
     match change {
         Change::Put { before, after } => [before.as_ref().and_then(|b| b.typed::<T>()), after.typed::<T>()],
         Change::Delete { before, .. } => [before.typed::<T>(), None],
@@ -52,7 +52,7 @@ fn volume_key(name: &str) -> Key {
 }
 
 /// Returns the unbound claims.
-fn waiting(snapshot: &Snapshot) -> impl Iterator<Item = Key> {
+fn unbound_claims(snapshot: &Snapshot) -> impl Iterator<Item = Key> {
     snapshot.all::<PersistentVolumeClaim>().filter(|claim| !is_settled(claim)).map(|claim| claim.key())
 }
 
@@ -67,39 +67,44 @@ impl Reconciler for Storage {
             Kind::PersistentVolumeClaim => {
                 let mut keys = vec![key.clone()];
                 keys.extend(snapshot.volumes_of(&key.namespace, &key.name).map(|volume| volume.key()));
-                keys.extend(both::<PersistentVolumeClaim>(change).into_iter().flatten().filter_map(|claim| {
-                    let name = &claim.spec.volume_name;
-                    (!name.is_empty()).then(|| volume_key(name))
-                }));
+                keys.extend(before_and_after::<PersistentVolumeClaim>(change).into_iter().flatten().filter_map(
+                    |claim| {
+                        let name = &claim.spec.volume_name;
+                        (!name.is_empty()).then(|| volume_key(name))
+                    },
+                ));
                 keys
             }
             Kind::PersistentVolume => {
-                let [before, after] = both::<PersistentVolume>(change);
+                let [before, after] = before_and_after::<PersistentVolume>(change);
                 let claims = [before, after].into_iter().flatten().filter_map(|volume| volume.spec.claim_ref.as_ref());
                 let mut keys: Vec<Key> = std::iter::once(key.clone()).chain(claims.map(claim_key)).collect();
                 let is_free = |volume: &PersistentVolume| volume.spec.claim_ref.is_none();
-                let is_news = |free: &PersistentVolume| before.is_none_or(|old| !is_free(old) || old.spec != free.spec);
-                if after.is_some_and(|after| is_free(after) && is_news(after)) {
-                    keys.extend(waiting(snapshot));
+                let is_changed =
+                    |free: &PersistentVolume| before.is_none_or(|old| !is_free(old) || old.spec != free.spec);
+                if after.is_some_and(|after| is_free(after) && is_changed(after)) {
+                    keys.extend(unbound_claims(snapshot));
                     // Includes claims that have lost this volume.
-                    let had =
+                    let referring =
                         snapshot.all::<PersistentVolumeClaim>().filter(|claim| claim.spec.volume_name == key.name);
-                    keys.extend(had.map(|claim| claim.key()));
+                    keys.extend(referring.map(|claim| claim.key()));
                 }
                 keys
             }
             Kind::Pod => {
                 let named = |claim: &Str| Key::new(Kind::PersistentVolumeClaim, &key.namespace, claim);
-                sides(change).flat_map(|pod| pod.claims()).map(|(_, claim)| named(&claim)).collect()
+                pod_versions(change).flat_map(|pod| pod.claims()).map(|(_, claim)| named(&claim)).collect()
             }
-            Kind::StorageClass => waiting(snapshot).collect(),
+            Kind::StorageClass => unbound_claims(snapshot).collect(),
             Kind::Node => {
-                let able = |node: Option<&std::sync::Arc<Node>>| {
+                let can_provision = |node: Option<&std::sync::Arc<Node>>| {
                     node.is_some_and(|n| n.is_ready() && n.metadata.annotations.contains_key(VOLUMES_DIRECTORY))
                 };
-                match both::<Node>(change) {
+                match before_and_after::<Node>(change) {
                     [_, None] => volume::waiting_for_node(&key.name, snapshot).collect(),
-                    [before, after] if able(after) && !able(before) => waiting(snapshot).collect(),
+                    [before, after] if can_provision(after) && !can_provision(before) => {
+                        unbound_claims(snapshot).collect()
+                    }
                     [..] => Vec::new(),
                 }
             }
@@ -116,16 +121,16 @@ impl Reconciler for Storage {
         if key.kind == Kind::PersistentVolume {
             return snapshot
                 .get::<PersistentVolume>("", &key.name)
-                .map(|v| volume::look(snapshot, v, now))
+                .map(|v| volume::reconcile(snapshot, v, now))
                 .unwrap_or_default();
         }
-        if self.given.0 != snapshot.revision() {
-            self.given = (snapshot.revision(), BTreeSet::new());
+        if self.assigned.0 != snapshot.revision() {
+            self.assigned = (snapshot.revision(), BTreeSet::new());
         }
         match snapshot.get::<PersistentVolumeClaim>(&key.namespace, &key.name) {
-            Some(claim) => self.look_at_claim(snapshot, claim, now),
+            Some(claim) => self.reconcile_claim(snapshot, claim, now),
             None => {
-                self.told.remove(key);
+                self.last_events.remove(key);
                 Outcome::default()
             }
         }

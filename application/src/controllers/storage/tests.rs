@@ -60,7 +60,7 @@ fn claim_named(name: &str) -> Key {
 }
 
 /// Returns the reasons for the state of a claim.
-fn why(cluster: &Cluster, name: &str) -> String {
+fn reasons(cluster: &Cluster, name: &str) -> String {
     Storage::default().reconcile(&cluster.snapshot, &claim_named(name), cluster.now).why.join("; ")
 }
 
@@ -70,52 +70,52 @@ fn a_claim_gets_a_volume_and_leaves_it_released() {
     cluster.put(volume("v", json!({})));
     cluster.put(claim("c", json!({})));
     let mut storage = Storage::default();
-    cluster.run_until_settled(&mut storage);
+    cluster.converge(&mut storage);
     assert_eq!(phases(&cluster, "c", "v"), ("Bound".into(), "Bound".into()));
     assert_eq!(cluster.get::<PersistentVolumeClaim>("d", "c").status.capacity.len(), 1);
 
     cluster.put(pod("p", "c", "n1"));
     delete(&mut cluster, claim_named("c"));
-    cluster.run_until_settled(&mut storage);
-    assert!(why(&cluster, "c").contains("still used by pod p"), "{}", why(&cluster, "c"));
+    cluster.converge(&mut storage);
+    assert!(reasons(&cluster, "c").contains("still used by pod p"), "{}", reasons(&cluster, "c"));
     cluster.remove(&Key::new(Kind::Pod, "d", "p"));
-    cluster.react(&mut storage);
+    cluster.process_changes(&mut storage);
     assert_eq!(cluster.names(Kind::PersistentVolumeClaim, "d").len(), 0);
     assert_eq!(cluster.get::<PersistentVolume>("", "v").status.phase, "Released");
     // A new claim of the same name does not get the released volume of the first.
     let mut second = claim("c", json!({}));
     second.metadata.uid = "second".into();
     cluster.put(second);
-    cluster.run_until_settled(&mut storage);
+    cluster.converge(&mut storage);
     assert_eq!(phases(&cluster, "c", "v").1, "Released");
     cluster.edit::<PersistentVolume>("", "v", |v| v.spec.claim_ref = None);
-    cluster.react(&mut storage);
+    cluster.process_changes(&mut storage);
     assert_eq!(phases(&cluster, "c", "v"), ("Bound".into(), "Bound".into()));
 }
 
 #[test]
-fn nobody_deletes_what_a_person_has_named() {
+fn user_defined_directory_is_not_deleted() {
     let mut cluster = Cluster::new();
     cluster.put(volume("v", json!({"persistentVolumeReclaimPolicy": "Delete"})));
     cluster.put(claim("c", json!({})));
-    cluster.run_until_settled(&mut Storage::default());
+    cluster.converge(&mut Storage::default());
     delete(&mut cluster, claim_named("c"));
-    cluster.run_until_settled(&mut Storage::default());
+    cluster.converge(&mut Storage::default());
     let volume = cluster.get::<PersistentVolume>("", "v");
     assert_eq!((volume.status.phase.as_str(), volume.status.reason.as_str()), ("Failed", "VolumeFailedDelete"));
 }
 
 #[test]
-fn a_directory_is_made_for_the_node_of_a_pod_and_goes_with_the_claim() {
+fn directory_is_provisioned_on_the_pods_node_and_deleted_with_the_claim() {
     let mut cluster = Cluster::new();
     cluster.put(node("n1"));
     cluster.put(class("local", "steersman.io/local", "WaitForFirstConsumer"));
     cluster.put(claim("c", json!({"storageClassName": "local"})));
     let mut storage = Storage::default();
-    cluster.run_until_settled(&mut storage);
-    assert!(why(&cluster, "c").contains("waiting for first consumer"), "{}", why(&cluster, "c"));
+    cluster.converge(&mut storage);
+    assert!(reasons(&cluster, "c").contains("waiting for first consumer"), "{}", reasons(&cluster, "c"));
     cluster.put(pod("p", "c", "n1"));
-    cluster.react(&mut storage);
+    cluster.process_changes(&mut storage);
     let made = cluster.names(Kind::PersistentVolume, "")[0].clone();
     assert_eq!(phases(&cluster, "c", &made), ("Bound".into(), "Bound".into()));
     // The node creates the directory.
@@ -124,16 +124,16 @@ fn a_directory_is_made_for_the_node_of_a_pod_and_goes_with_the_claim() {
     });
     cluster.remove(&Key::new(Kind::Pod, "d", "p"));
     delete(&mut cluster, claim_named("c"));
-    cluster.run_until_settled(&mut storage);
+    cluster.converge(&mut storage);
     let volume = cluster.get::<PersistentVolume>("", &made);
     assert!(volume.metadata.is_deleting());
-    assert_eq!(volume.metadata.finalizers, [DIRECTORY], "the rest is the node's to do");
+    assert_eq!(volume.metadata.finalizers, [DIRECTORY], "the node does the rest");
     // The node never returns.
     cluster.remove(&Key::cluster(Kind::Node, "n1"));
-    cluster.react(&mut storage);
+    cluster.process_changes(&mut storage);
     assert_eq!(cluster.names(Kind::PersistentVolume, "").len(), 1);
     cluster.advance(61);
-    cluster.run_until_settled(&mut storage);
+    cluster.converge(&mut storage);
     assert_eq!(cluster.names(Kind::PersistentVolume, "").len(), 0);
 }
 
@@ -150,14 +150,14 @@ fn an_immediate_class_takes_the_node_with_the_fewest_volumes() {
     for name in ["a", "b", "c"] {
         cluster.put(claim(name, json!({"storageClassName": "now"})));
     }
-    cluster.run_until_settled(&mut Storage::default());
+    cluster.converge(&mut Storage::default());
     let mut nodes: Vec<Str> = cluster.snapshot.all::<PersistentVolume>().filter_map(|v| v.made_by().cloned()).collect();
     nodes.sort();
     assert_eq!(nodes, ["n1", "n1", "n2"]);
 }
 
 #[test]
-fn why_a_claim_waits_is_told_once() {
+fn reason_for_a_pending_claim_is_recorded_once() {
     let mut cluster = Cluster::new();
     cluster.put(volume("v", json!({})));
     cluster.put(volume("own", json!({"claimRef": {"name": "x", "namespace": "d", "uid": "x"}})));
@@ -190,16 +190,16 @@ fn why_a_claim_waits_is_told_once() {
 }
 
 #[test]
-fn a_lost_volume_is_told_and_may_come_back() {
+fn lost_volume_is_reported_and_can_be_rebound() {
     let mut cluster = Cluster::new();
     let kept = cluster.put(volume("v", json!({})));
     cluster.put(claim("c", json!({})));
-    cluster.run_until_settled(&mut Storage::default());
+    cluster.converge(&mut Storage::default());
     cluster.remove(&volume_key("v"));
-    cluster.react(&mut Storage::default());
+    cluster.process_changes(&mut Storage::default());
     assert_eq!(cluster.get::<PersistentVolumeClaim>("d", "c").status.phase, "Lost");
     cluster.put(PersistentVolume::clone(&kept));
-    cluster.react(&mut Storage::default());
+    cluster.process_changes(&mut Storage::default());
     assert_eq!(phases(&cluster, "c", "v"), ("Bound".into(), "Bound".into()));
 }
 
@@ -210,13 +210,13 @@ fn a_claim_grows_with_its_volume_and_takes_the_default_class() {
     let mut default = class("local", "steersman.io/local", "Immediate");
     default.metadata.annotations.insert(steersman_domain::DEFAULT_CLASS, "true".into());
     cluster.put(claim("c", json!({"storageClassName": null})));
-    cluster.run_until_settled(&mut Storage::default());
+    cluster.converge(&mut Storage::default());
     cluster.put(default);
-    cluster.react(&mut Storage::default());
+    cluster.process_changes(&mut Storage::default());
     cluster.edit::<PersistentVolumeClaim>("d", "c", |c| {
         c.spec.resources.requests.insert("storage", steersman_domain::Quantity::from_bytes(2 << 30));
     });
-    cluster.react(&mut Storage::default());
+    cluster.process_changes(&mut Storage::default());
     let capacity = cluster.get::<PersistentVolumeClaim>("d", "c").status.capacity.get("storage").map(|q| q.to_string());
     assert_eq!(capacity.as_deref(), Some("2Gi"));
 }
@@ -247,7 +247,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// Checks that no two claims share a volume.
-fn nobody_shares(cluster: &Cluster) -> Result<(), TestCaseError> {
+fn check_exclusive(cluster: &Cluster) -> Result<(), TestCaseError> {
     for volume in cluster.snapshot.all::<PersistentVolume>() {
         let has = |claim: &&std::sync::Arc<PersistentVolumeClaim>| {
             is_settled(claim) && claim.status.phase != "Lost" && claim.spec.volume_name == volume.metadata.name
@@ -263,7 +263,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_volume_is_had_by_two_and_none_lies_idle(steps in steps()) {
+    fn no_volume_is_bound_twice_or_left_unused(steps in steps()) {
         let mut cluster = Cluster::new();
         let (mut storage, mut past) = (Storage::default(), cluster.snapshot.clone());
         let size = |gi: i64| json!({"storage": format!("{gi}Gi")});
@@ -293,10 +293,10 @@ proptest! {
                 }
                 Step::See => past = cluster.snapshot.clone(),
             }
-            nobody_shares(&cluster)?;
+            check_exclusive(&cluster)?;
         }
-        cluster.run_until_settled(&mut Storage::default());
-        nobody_shares(&cluster)?;
+        cluster.converge(&mut Storage::default());
+        check_exclusive(&cluster)?;
         // Every pending claim must have a valid reason.
         for claim in cluster.snapshot.all::<PersistentVolumeClaim>().filter(|c| !is_settled(c) && c.spec.volume_name.is_empty()) {
             let free = cluster.snapshot.volumes_of("", "").find(|v| v.lacks(claim).is_none());

@@ -20,29 +20,29 @@ type Volume = Arc<PersistentVolume>;
 
 /// Returns the terminating volumes that wait for a deleted node.
 pub(super) fn waiting_for_node<'a>(node: &'a Str, snapshot: &'a Snapshot) -> impl Iterator<Item = Key> + 'a {
-    let left = move |volume: &&Volume| volume.metadata.is_deleting() && volume.made_by() == Some(node);
-    snapshot.all::<PersistentVolume>().filter(left).map(|volume| volume.key())
+    let is_waiting = move |volume: &&Volume| volume.metadata.is_deleting() && volume.made_by() == Some(node);
+    snapshot.all::<PersistentVolume>().filter(is_waiting).map(|volume| volume.key())
 }
 
-pub(super) fn look(snapshot: &Snapshot, volume: &Volume, now: Moment) -> Outcome {
+pub(super) fn reconcile(snapshot: &Snapshot, volume: &Volume, now: Moment) -> Outcome {
     let mut outcome = Outcome::default();
     let to = volume.spec.claim_ref.as_ref();
     let claim = to.and_then(|to| snapshot.get::<PersistentVolumeClaim>(&to.namespace, &to.name));
     let claim = claim.filter(|claim| volume.belongs_to(claim));
     if volume.metadata.is_deleting() {
-        let_end(snapshot, volume, claim.is_some(), now, &mut outcome);
+        finalize(snapshot, volume, claim.is_some(), now, &mut outcome);
         return outcome;
     }
     let name = &volume.metadata.name;
     match (to, claim) {
-        (None, _) => tell(volume, ("Available", "", ""), now, &mut outcome),
+        (None, _) => set_phase(volume, ("Available", "", ""), now, &mut outcome),
         (Some(to), _) if to.uid.0.is_empty() => {
             outcome.why.push(format!("reserved for claim {}/{}", to.namespace, to.name));
-            tell(volume, ("Available", "", ""), now, &mut outcome);
+            set_phase(volume, ("Available", "", ""), now, &mut outcome);
         }
         (Some(_), Some(claim)) if claim.spec.volume_name == *name => {
             outcome.why.push(format!("bound to claim {}/{}", claim.metadata.namespace, claim.metadata.name));
-            tell(volume, ("Bound", "", ""), now, &mut outcome);
+            set_phase(volume, ("Bound", "", ""), now, &mut outcome);
         }
         // The claim is about to be updated.
         (Some(_), Some(claim)) if claim.spec.volume_name.is_empty() => {
@@ -64,7 +64,7 @@ pub(super) fn look(snapshot: &Snapshot, volume: &Volume, now: Moment) -> Outcome
 }
 
 /// Writes the phase if it has changed.
-fn tell(volume: &Volume, (phase, reason, message): (&str, &str, &str), now: Moment, outcome: &mut Outcome) {
+fn set_phase(volume: &Volume, (phase, reason, message): (&str, &str, &str), now: Moment, outcome: &mut Outcome) {
     let status = &volume.status;
     if status.phase == phase && status.reason == reason && status.message == message {
         return;
@@ -86,39 +86,41 @@ fn delete(volume: &Volume) -> Write {
 
 /// Applies the reclaim policy after the claim was deleted.
 fn reclaim(volume: &Volume, now: Moment, outcome: &mut Outcome) {
-    const KEPT: &str = "directories with a user-defined path are not deleted automatically: delete the directory and \
+    const NOT_DELETED: &str = "directories with a user-defined path are not deleted automatically: delete the directory and \
         then this object, or set persistentVolumeReclaimPolicy to Retain";
-    let by = volume.metadata.annotations.get(PROVISIONED_BY);
-    match (volume.spec.reclaim_policy.as_str(), volume.made_by(), by) {
+    let provisioner = volume.metadata.annotations.get(PROVISIONED_BY);
+    match (volume.spec.reclaim_policy.as_str(), volume.made_by(), provisioner) {
         ("Delete", Some(_), _) => {
             outcome.why.push("its claim no longer exists: deleting it".into());
             outcome.writes.push(delete(volume));
         }
         ("Delete", None, None) => {
-            outcome.why.push(format!("its claim no longer exists: {KEPT}"));
+            outcome.why.push(format!("its claim no longer exists: {NOT_DELETED}"));
             if volume.status.phase != "Failed" {
                 let about = (volume.key(), volume.metadata.uid.clone());
-                outcome.notes.push(note(about, true, "VolumeFailedDelete", KEPT.into()));
+                outcome.notes.push(note(about, true, "VolumeFailedDelete", NOT_DELETED.into()));
             }
-            tell(volume, ("Failed", "VolumeFailedDelete", KEPT), now, outcome);
+            set_phase(volume, ("Failed", "VolumeFailedDelete", NOT_DELETED), now, outcome);
         }
-        (policy, _, by) => {
-            let whose = by.filter(|_| policy == "Delete").map_or("a person".into(), |by| format!("{by:?}"));
-            outcome.why.push(format!("its claim no longer exists: kept until {whose} handles it"));
-            tell(volume, ("Released", "", ""), now, outcome);
+        (policy, _, provisioner) => {
+            let handler = provisioner
+                .filter(|_| policy == "Delete")
+                .map_or("a person".into(), |provisioner| format!("{provisioner:?}"));
+            outcome.why.push(format!("its claim no longer exists: kept until {handler} handles it"));
+            set_phase(volume, ("Released", "", ""), now, outcome);
         }
     }
 }
 
 /// Removes the finalizer of a terminating volume when no claim uses it.
-fn let_end(snapshot: &Snapshot, volume: &Volume, is_taken: bool, now: Moment, outcome: &mut Outcome) {
+fn finalize(snapshot: &Snapshot, volume: &Volume, is_bound: bool, now: Moment, outcome: &mut Outcome) {
     let meta = &volume.metadata;
     let without = |finalizer: &str| {
         let mut free = PersistentVolume::clone(volume);
         free.metadata.finalizers.retain(|f| f != finalizer);
         Write::Update(Object::PersistentVolume(Arc::new(free)), Part::Main)
     };
-    if is_taken {
+    if is_bound {
         outcome.why.push("terminating, but its claim still exists".into());
     } else if meta.has_finalizer(VOLUME_PROTECTION) {
         outcome.why.push("terminating, and no longer used by any claim".into());

@@ -30,13 +30,13 @@ struct CronJobState {
     /// The last scheduled time whose Job name is already taken.
     taken: Option<Time>,
     /// The last reported message, to avoid duplicates.
-    told: String,
+    last_event: String,
 }
 
 /// The CronJob controller.
 #[derive(Clone, Debug, Default)]
 pub struct CronJobs {
-    memory: BTreeMap<Key, CronJobState>,
+    states: BTreeMap<Key, CronJobState>,
 }
 
 impl Reconciler for CronJobs {
@@ -64,22 +64,22 @@ impl Reconciler for CronJobs {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let Some(cron) = snapshot.get::<CronJob>(&key.namespace, &key.name) else {
-            self.memory.remove(key);
+            self.states.remove(key);
             return Outcome::default();
         };
-        let memory = self.memory.entry(key.clone()).or_default();
-        if memory.uid != cron.metadata.uid {
-            *memory = CronJobState { uid: cron.metadata.uid.clone(), ..CronJobState::default() };
+        let states = self.states.entry(key.clone()).or_default();
+        if states.uid != cron.metadata.uid {
+            *states = CronJobState { uid: cron.metadata.uid.clone(), ..CronJobState::default() };
         }
         let mut jobs: Vec<&Arc<Job>> = snapshot.controlled::<Job>(&cron.metadata.uid).collect();
         jobs.sort_by_key(|job| (job.metadata.creation_timestamp, job.metadata.name.clone()));
         let mut outcome = Outcome::default();
-        let work = CronJobPass { cron, key, snapshot, now, jobs: &jobs };
-        let status = work.status(memory);
-        work.report(&status, &mut outcome);
+        let pass = CronJobPass { cron, key, snapshot, now, jobs: &jobs };
+        let status = pass.status(states);
+        pass.update_status(&status, &mut outcome);
         if !cron.metadata.is_deleting() {
-            work.delete_old_jobs(&mut outcome);
-            work.start(&status, memory, &mut outcome);
+            pass.delete_old_jobs(&mut outcome);
+            pass.start(&status, states, &mut outcome);
         }
         outcome
     }
@@ -106,7 +106,7 @@ impl CronJobPass<'_> {
     }
 
     /// Returns the status derived from the Jobs.
-    fn status(&self, memory: &CronJobState) -> CronJobStatus {
+    fn status(&self, state: &CronJobState) -> CronJobStatus {
         let old = &self.cron.status;
         let reference = |job: &Arc<Job>| ObjectReference {
             kind: "Job".into(),
@@ -118,7 +118,7 @@ impl CronJobPass<'_> {
         };
         let due = |job: &&Arc<Job>| job.metadata.annotations.get(CRON_JOB_TIME).and_then(|t| Time::parse(t).ok());
         let ended = |job: &&Arc<Job>| job.finished().filter(|c| c.kind == "Complete").and(job.status.completion_time);
-        let scheduled = self.jobs.iter().filter_map(due).chain(memory.taken).max();
+        let scheduled = self.jobs.iter().filter_map(due).chain(state.taken).max();
         CronJobStatus {
             active: self.active().map(reference).collect(),
             last_schedule_time: old.last_schedule_time.max(scheduled),
@@ -127,7 +127,7 @@ impl CronJobPass<'_> {
         }
     }
 
-    fn report(&self, status: &CronJobStatus, outcome: &mut Outcome) {
+    fn update_status(&self, status: &CronJobStatus, outcome: &mut Outcome) {
         if *status == self.cron.status {
             return;
         }
@@ -156,10 +156,11 @@ impl CronJobPass<'_> {
             ("Failed", spec.failed_jobs_history_limit.unwrap_or(1)),
         ];
         for (kind, keep) in limits {
-            let over = |job: &&&Arc<Job>| !job.metadata.is_deleting() && job.finished().is_some_and(|c| c.kind == kind);
-            let over: Vec<_> = self.jobs.iter().filter(over).collect();
-            let surplus = over.len().saturating_sub(usize::try_from(keep).unwrap_or(0));
-            for job in over.into_iter().take(surplus) {
+            let finished =
+                |job: &&&Arc<Job>| !job.metadata.is_deleting() && job.finished().is_some_and(|c| c.kind == kind);
+            let finished: Vec<_> = self.jobs.iter().filter(finished).collect();
+            let surplus = finished.len().saturating_sub(usize::try_from(keep).unwrap_or(0));
+            for job in finished.into_iter().take(surplus) {
                 self.delete(job, outcome);
             }
         }
@@ -176,50 +177,50 @@ impl CronJobPass<'_> {
     }
 
     /// Creates the Job that is due, or sets a timer for the next one.
-    fn start(&self, status: &CronJobStatus, memory: &mut CronJobState, outcome: &mut Outcome) {
+    fn start(&self, status: &CronJobStatus, state: &mut CronJobState, outcome: &mut Outcome) {
         let spec = &self.cron.spec;
         if spec.suspend == Some(true) {
             return outcome.why.push("suspended".into());
         }
         let zone = time_zone(spec.time_zone.as_deref().unwrap_or_default());
-        let (line, zone) = match (Cron::parse(&spec.schedule), zone) {
-            (Ok(line), Ok(zone)) => (line, zone),
-            (Err(why), _) => return outcome.why.push(format!("invalid schedule: {why}")),
-            (_, Err(why)) => return outcome.why.push(format!("invalid time zone: {why}")),
+        let (schedule, zone) = match (Cron::parse(&spec.schedule), zone) {
+            (Ok(schedule), Ok(zone)) => (schedule, zone),
+            (Err(reason), _) => return outcome.why.push(format!("invalid schedule: {reason}")),
+            (_, Err(reason)) => return outcome.why.push(format!("invalid time zone: {reason}")),
         };
         let now = self.now.time;
         let created = self.cron.metadata.creation_timestamp.unwrap_or(now);
-        let line = line.starting(status.last_schedule_time.unwrap_or(created));
-        self.report_skipped_time(&line, &zone, memory, outcome);
-        match line.next(now, &zone) {
+        let schedule = schedule.starting(status.last_schedule_time.unwrap_or(created));
+        self.report_skipped_time(&schedule, &zone, state, outcome);
+        match schedule.next(now, &zone) {
             Some(next) => outcome.look_again(next.since(now)),
             None => outcome.why.push("the schedule has no future time".into()),
         }
-        let mut after = status.last_schedule_time.unwrap_or(created).max(memory.taken.unwrap_or(created));
+        let mut after = status.last_schedule_time.unwrap_or(created).max(state.taken.unwrap_or(created));
         let deadline = spec.starting_deadline_seconds.map(|s| Duration::from_secs(u64::try_from(s).unwrap_or(0)));
         if let Some(deadline) = deadline {
             // Times beyond the starting deadline are not considered.
             let begin = i64::try_from(deadline.as_micros()).unwrap_or(i64::MAX);
             after = after.max(Time::from_micros(now.micros().saturating_sub(begin).saturating_sub(1)));
         }
-        let Some((due, many)) = line.last(after, now, &zone, MISSED_TIMES_WARNING) else {
+        let Some((due, too_many)) = schedule.last(after, now, &zone, MISSED_TIMES_WARNING) else {
             return outcome.why.push("no Job is due".into());
         };
-        if many {
+        if too_many {
             let message =
                 "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
-            self.record_event("TooManyMissedTimes", (message.into(), due), memory, outcome);
+            self.record_event("TooManyMissedTimes", (message.into(), due), state, outcome);
         }
         if deadline.is_some_and(|deadline| due.after(deadline) < now) {
             let message = format!("Missed scheduled time to start a job: {due}");
-            return self.record_event("MissSchedule", (message, due), memory, outcome);
+            return self.record_event("MissSchedule", (message, due), state, outcome);
         }
         let running: Vec<&Arc<Job>> = self.active().collect();
         match spec.concurrency_policy.as_str() {
             "Forbid" if !running.is_empty() => {
                 outcome.why.push(format!("{} is still running: the Job for {due} waits", running[0].metadata.name));
                 let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
-                return self.record_event("JobAlreadyActive", (message.into(), due), memory, outcome);
+                return self.record_event("JobAlreadyActive", (message.into(), due), state, outcome);
             }
             "Replace" => {
                 running.iter().filter(|job| !job.metadata.is_deleting()).for_each(|job| self.delete(job, outcome))
@@ -235,22 +236,22 @@ impl CronJobPass<'_> {
         outcome.write_noting(Write::Create(Object::Job(Arc::new(job))), note);
         // The new Job triggers the next pass; a rejected write triggers a retry.
         if self.snapshot.get::<Job>(&self.key.namespace, &self.name(due)).is_some() {
-            memory.taken = Some(due);
+            state.taken = Some(due);
         }
         outcome.look_again(Duration::from_secs(10));
     }
 
     /// Reports a scheduled time that does not exist because clocks were put forward, and sets a
     /// timer for the next one.
-    fn report_skipped_time(&self, line: &Cron, zone: &TimeZone, memory: &mut CronJobState, outcome: &mut Outcome) {
+    fn report_skipped_time(&self, schedule: &Cron, zone: &TimeZone, state: &mut CronJobState, outcome: &mut Outcome) {
         let now = self.now.time;
         let created = self.cron.metadata.creation_timestamp.unwrap_or(now);
         let recently = Time::from_micros(now.micros().saturating_sub(SKIPPED_TIME_WINDOW_MICROS)).max(created);
-        if let Some((change, missed)) = line.skipped(recently, now, zone) {
+        if let Some((change, missed)) = schedule.skipped(recently, now, zone) {
             let message = format!("The clock change skipped {missed}: no job is started for that time");
-            self.record_event("SkippedByClockChange", (message, change), memory, outcome);
+            self.record_event("SkippedByClockChange", (message, change), state, outcome);
         }
-        let next = line.next(now, zone).and_then(|next| line.skipped(now, next, zone));
+        let next = schedule.next(now, zone).and_then(|next| schedule.skipped(now, next, zone));
         if let Some((change, _)) = next {
             outcome.look_again(change.since(now));
         }
@@ -278,13 +279,13 @@ impl CronJobPass<'_> {
         &self,
         reason: &'static str,
         (message, due): (String, Time),
-        memory: &mut CronJobState,
+        state: &mut CronJobState,
         outcome: &mut Outcome,
     ) {
         outcome.why.push(message.clone());
-        let told = format!("{reason} {due}");
-        if memory.told != told {
-            memory.told = told;
+        let event = format!("{reason} {due}");
+        if state.last_event != event {
+            state.last_event = event;
             let is_warning = reason != "JobAlreadyActive";
             outcome.notes.push(self.note(is_warning, reason, message));
         }

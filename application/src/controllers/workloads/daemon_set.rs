@@ -2,18 +2,18 @@
 //! other when the template changes. The scheduler binds the pods: each has a node affinity for
 //! exactly one node. Source of the algorithm: Kubernetes `pkg/controller/daemon`.
 
-mod places;
+mod node_pods;
 mod pods;
 mod rolling;
 mod status;
 
-use super::replica_set::{lacks_manager, sides};
+use super::replica_set::{is_owner_gone, pod_versions};
 use super::revisions::Revisions;
 use crate::client::{ApiError, DeleteOptions, Write};
 use crate::controllers::storage::claims::claim;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
-use places::NodePods;
+use node_pods::NodePods;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,13 +37,13 @@ struct DaemonSetState {
     /// yet.
     names: BTreeMap<Str, (u64, Option<Str>)>,
     /// Error of the last rejected create requests.
-    refusal: Option<String>,
+    last_error: Option<String>,
 }
 
 /// The DaemonSet controller.
 #[derive(Clone, Debug, Default)]
 pub struct DaemonSets {
-    memory: BTreeMap<Key, DaemonSetState>,
+    states: BTreeMap<Key, DaemonSetState>,
 }
 
 impl Reconciler for DaemonSets {
@@ -54,8 +54,8 @@ impl Reconciler for DaemonSets {
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         match change.key().kind {
             Kind::DaemonSet => vec![change.key().clone()],
-            Kind::Node if matters(change) => self.all(snapshot),
-            Kind::Pod => sides(change).flat_map(|pod| concerned(pod, snapshot)).collect(),
+            Kind::Node if affects_placement(change) => self.all(snapshot),
+            Kind::Pod => pod_versions(change).flat_map(|pod| affected_sets(pod, snapshot)).collect(),
             Kind::ControllerRevision => owner_of(change, snapshot).into_iter().collect(),
             _ => Vec::new(),
         }
@@ -67,12 +67,12 @@ impl Reconciler for DaemonSets {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let Some(set) = snapshot.get::<DaemonSet>(&key.namespace, &key.name) else {
-            self.memory.remove(key);
+            self.states.remove(key);
             return Outcome::default();
         };
-        let memory = self.memory.entry(key.clone()).or_default();
-        if memory.uid != set.metadata.uid {
-            *memory = DaemonSetState { uid: set.metadata.uid.clone(), ..DaemonSetState::default() };
+        let states = self.states.entry(key.clone()).or_default();
+        if states.uid != set.metadata.uid {
+            *states = DaemonSetState { uid: set.metadata.uid.clone(), ..DaemonSetState::default() };
         }
         let mut outcome = Outcome::default();
         let selector = match Selector::from_labels(&set.spec.selector) {
@@ -84,26 +84,26 @@ impl Reconciler for DaemonSets {
         };
         let claimed = claim(&**set, &selector, snapshot, |_| true, &mut outcome);
         let revisions = Revisions::of(&**set, &set.spec.template, set.status.collision_count, snapshot, &mut outcome);
-        let places = NodePods::all(set, snapshot, &claimed);
-        let work = DaemonSetPass { set, key, snapshot, now, revisions: &revisions };
+        let nodes = NodePods::all(set, snapshot, &claimed);
+        let pass = DaemonSetPass { set, key, snapshot, now, revisions: &revisions };
         if !set.metadata.is_deleting() {
-            work.manage(&places, memory, &mut outcome);
+            pass.manage(&nodes, states, &mut outcome);
             let live = claimed.iter().filter_map(|pod| pod.metadata.labels.get(REVISION_HASH).cloned()).collect();
-            revisions.forget(set.spec.revision_history_limit, &live, &mut outcome);
+            revisions.prune(set.spec.revision_history_limit, &live, &mut outcome);
         }
-        status::report(&work, &places, &mut outcome);
+        status::report(&pass, &nodes, &mut outcome);
         outcome
     }
 
-    fn answered(&mut self, key: &Key, refusal: Option<&ApiError>) {
-        if let Some(memory) = self.memory.get_mut(key) {
-            memory.refusal = refusal.map(ToString::to_string);
+    fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
+        if let Some(states) = self.states.get_mut(key) {
+            states.last_error = error.map(ToString::to_string);
         }
     }
 }
 
 /// Returns whether a change of a node can affect the placement of pods.
-fn matters(change: &Change) -> bool {
+fn affects_placement(change: &Change) -> bool {
     let node = |stored: &Arc<Stored>| stored.typed::<Node>().cloned();
     match change {
         Change::Put { before: Some(before), after } => match (node(before), node(after)) {
@@ -114,7 +114,7 @@ fn matters(change: &Change) -> bool {
     }
 }
 
-fn concerned(pod: &Pod, snapshot: &Snapshot) -> Vec<Key> {
+fn affected_sets(pod: &Pod, snapshot: &Snapshot) -> Vec<Key> {
     if pod.metadata.controller().is_some() {
         return snapshot.manager::<DaemonSet>(&pod.metadata).map(|set| set.key()).into_iter().collect();
     }
@@ -143,71 +143,71 @@ struct DaemonSetPass<'a> {
 }
 
 impl DaemonSetPass<'_> {
-    fn manage(&self, places: &[NodePods<'_>], memory: &mut DaemonSetState, outcome: &mut Outcome) {
-        let mut going: Vec<Arc<Pod>> = Vec::new();
+    fn manage(&self, nodes: &[NodePods<'_>], state: &mut DaemonSetState, outcome: &mut Outcome) {
+        let mut to_delete: Vec<Arc<Pod>> = Vec::new();
         let mut missing: Vec<Str> = Vec::new();
-        for place in places {
-            self.look(place, memory, (&mut going, &mut missing), outcome);
+        for node in nodes {
+            self.plan_node(node, state, (&mut to_delete, &mut missing), outcome);
         }
-        let known: BTreeSet<&Str> = places.iter().map(|place| &place.name).collect();
-        memory.failures.retain(|node, _| known.contains(node));
-        memory.names.retain(|node, _| known.contains(node));
+        let known: BTreeSet<&Str> = nodes.iter().map(|node| &node.name).collect();
+        state.failures.retain(|node, _| known.contains(node));
+        state.names.retain(|node, _| known.contains(node));
         if self.set.spec.update_strategy.kind != "OnDelete" {
-            let gone: BTreeSet<Uid> = going.iter().map(|pod| pod.metadata.uid.clone()).collect();
-            let step = rolling::step(self, places, &gone);
-            going.extend(step.going);
+            let gone: BTreeSet<Uid> = to_delete.iter().map(|pod| pod.metadata.uid.clone()).collect();
+            let step = rolling::step(self, nodes, &gone);
+            to_delete.extend(step.to_delete);
             missing.extend(step.missing);
         }
-        self.delete(&going, outcome);
-        self.create(missing, memory, outcome);
+        self.delete(&to_delete, outcome);
+        self.create(missing, state, outcome);
     }
 
     /// Determines missing and surplus pods of a node.
-    fn look(
+    fn plan_node(
         &self,
-        place: &NodePods<'_>,
-        memory: &mut DaemonSetState,
-        (going, missing): (&mut Vec<Arc<Pod>>, &mut Vec<Str>),
+        node: &NodePods<'_>,
+        state: &mut DaemonSetState,
+        (to_delete, missing): (&mut Vec<Arc<Pod>>, &mut Vec<Str>),
         outcome: &mut Outcome,
     ) {
-        if let Some((used, offered)) = memory.names.get_mut(&place.name)
-            && place.pods.iter().any(|pod| Some(&pod.metadata.name) == offered.as_ref())
+        if let Some((used, offered)) = state.names.get_mut(&node.name)
+            && node.pods.iter().any(|pod| Some(&pod.metadata.name) == offered.as_ref())
         {
             (*used, *offered) = (*used + 1, None);
         }
-        let staying = || place.pods.iter().copied().filter(|pod| !pod.metadata.is_deleting());
-        if !place.may_stay {
-            going.extend(staying().cloned());
+        let remaining = || node.pods.iter().copied().filter(|pod| !pod.metadata.is_deleting());
+        if !node.may_stay {
+            to_delete.extend(remaining().cloned());
             return;
         }
-        let (ended, running): (Vec<&Arc<Pod>>, Vec<&Arc<Pod>>) = staying().partition(|pod| pod.is_terminal());
+        let (ended, running): (Vec<&Arc<Pod>>, Vec<&Arc<Pod>>) = remaining().partition(|pod| pod.is_terminal());
         for pod in ended {
-            if self.may_replace(pod, &place.name, memory, outcome) {
-                outcome.why.push(format!("pod {} on {} has terminated: replacing it", pod.metadata.name, place.name));
-                going.push(pod.clone());
+            if self.may_replace(pod, &node.name, state, outcome) {
+                outcome.why.push(format!("pod {} on {} has terminated: replacing it", pod.metadata.name, node.name));
+                to_delete.push(pod.clone());
             }
         }
-        if place.pods.is_empty() && place.wanted {
-            missing.push(place.name.clone());
+        if node.pods.is_empty() && node.should_run {
+            missing.push(node.name.clone());
         }
         if running.iter().any(|pod| pod.is_ready()) {
-            memory.failures.remove(&place.name);
+            state.failures.remove(&node.name);
         }
         // At most one pod of each template; the oldest stays.
         let update = &self.revisions.update.hash;
         let (new, old): (Vec<&Arc<Pod>>, Vec<&Arc<Pod>>) =
             running.into_iter().partition(|pod| pod.metadata.labels.get(REVISION_HASH) == Some(update));
-        for mut alike in [new, old] {
-            alike.sort_by_key(|pod| {
+        for mut same_revision in [new, old] {
+            same_revision.sort_by_key(|pod| {
                 (pod.spec.node_name.is_empty(), pod.metadata.creation_timestamp, pod.metadata.name.clone())
             });
-            going.extend(alike.into_iter().skip(1).cloned());
+            to_delete.extend(same_revision.into_iter().skip(1).cloned());
         }
     }
 
-    fn may_replace(&self, pod: &Pod, node: &Str, memory: &mut DaemonSetState, outcome: &mut Outcome) -> bool {
+    fn may_replace(&self, pod: &Pod, node: &Str, state: &mut DaemonSetState, outcome: &mut Outcome) -> bool {
         let now = self.now.monotonic;
-        let (count, last, due) = memory.failures.entry(node.clone()).or_default();
+        let (count, last, due) = state.failures.entry(node.clone()).or_default();
         if *last != pod.metadata.uid {
             let wait = match *count {
                 0 => Duration::ZERO,
@@ -231,12 +231,12 @@ impl DaemonSetPass<'_> {
         }
     }
 
-    fn create(&self, nodes: Vec<Str>, memory: &mut DaemonSetState, outcome: &mut Outcome) {
+    fn create(&self, nodes: Vec<Str>, state: &mut DaemonSetState, outcome: &mut Outcome) {
         if nodes.is_empty() {
-            memory.refusal = None;
+            state.last_error = None;
             return;
         }
-        if lacks_manager(&self.set.metadata, self.snapshot) {
+        if is_owner_gone(&self.set.metadata, self.snapshot) {
             outcome.why.push("its owner no longer exists: waiting for garbage collection".into());
             return;
         }
@@ -245,10 +245,10 @@ impl DaemonSetPass<'_> {
             return;
         }
         // After a rejection, a single pod tests whether the cause is resolved.
-        let most = if memory.refusal.is_some() { 1 } else { MAX_CHANGES_PER_PASS };
-        outcome.why.push(format!("{} nodes have no pod: creating {}", nodes.len(), nodes.len().min(most)));
-        for node in nodes.into_iter().take(most) {
-            let (used, offered) = memory.names.entry(node.clone()).or_default();
+        let max = if state.last_error.is_some() { 1 } else { MAX_CHANGES_PER_PASS };
+        outcome.why.push(format!("{} nodes have no pod: creating {}", nodes.len(), nodes.len().min(max)));
+        for node in nodes.into_iter().take(max) {
+            let (used, offered) = state.names.entry(node.clone()).or_default();
             let pod = pods::for_node(self.set, &self.revisions.update, (&node, *used), self.snapshot);
             *offered = Some(pod.metadata.name.clone());
             let note = self.note("SuccessfulCreate", format!("Created pod: {}", pod.metadata.name));

@@ -26,7 +26,7 @@ use steersman_domain::{Deployment, Key, Kind, Object, Pod, ReplicaSet, Resource,
 /// The Deployment controller. It remembers rejected create requests, to report them in the status.
 #[derive(Clone, Debug, Default)]
 pub struct Deployments {
-    refusals: BTreeMap<Key, String>,
+    last_errors: BTreeMap<Key, String>,
 }
 
 impl Reconciler for Deployments {
@@ -38,14 +38,14 @@ impl Reconciler for Deployments {
         match change.key().kind {
             Kind::Deployment => vec![change.key().clone()],
             Kind::ReplicaSet => {
-                let sides = sides(change).filter_map(|s| s.typed::<ReplicaSet>());
-                sides.flat_map(|set| concerned(set, snapshot)).collect()
+                let versions = versions(change).filter_map(|s| s.typed::<ReplicaSet>());
+                versions.flat_map(|set| affected_deployments(set, snapshot)).collect()
             }
             // Only the `Recreate` strategy waits for the deletion of pods. Otherwise the
             // ReplicaSets report all relevant changes.
             Kind::Pod => {
-                let sides = sides(change).filter_map(|s| s.typed::<Pod>());
-                sides.filter_map(|pod| recreating(pod, snapshot)).take(1).collect()
+                let versions = versions(change).filter_map(|s| s.typed::<Pod>());
+                versions.filter_map(|pod| recreating(pod, snapshot)).take(1).collect()
             }
             _ => Vec::new(),
         }
@@ -57,7 +57,7 @@ impl Reconciler for Deployments {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let Some(deployment) = snapshot.get::<Deployment>(&key.namespace, &key.name) else {
-            self.refusals.remove(key);
+            self.last_errors.remove(key);
             return Outcome::default();
         };
         let selector = match Selector::from_labels(&deployment.spec.selector) {
@@ -73,7 +73,7 @@ impl Reconciler for Deployments {
             sets: Vec::new(),
             new: None,
             now: now.time,
-            refusal: self.refusals.get(key).map(String::as_str),
+            last_error: self.last_errors.get(key).map(String::as_str),
             outcome: Outcome::default(),
         };
         rollout.claim(&selector);
@@ -81,20 +81,20 @@ impl Reconciler for Deployments {
         rollout.finish()
     }
 
-    fn answered(&mut self, key: &Key, refusal: Option<&ApiError>) {
-        match refusal {
-            Some(error) => self.refusals.insert(key.clone(), error.to_string()),
-            None => self.refusals.remove(key),
+    fn answered(&mut self, key: &Key, last_error: Option<&ApiError>) {
+        match last_error {
+            Some(error) => self.last_errors.insert(key.clone(), error.to_string()),
+            None => self.last_errors.remove(key),
         };
     }
 }
 
-fn explained(why: &str) -> Outcome {
-    Outcome { why: vec![why.to_owned()], ..Outcome::default() }
+fn explained(reason: &str) -> Outcome {
+    Outcome { why: vec![reason.to_owned()], ..Outcome::default() }
 }
 
 /// Returns the object before and after a change.
-fn sides(change: &Change) -> impl Iterator<Item = &Arc<Stored>> {
+fn versions(change: &Change) -> impl Iterator<Item = &Arc<Stored>> {
     let (before, after) = match change {
         Change::Put { before, after } => (before.as_ref(), Some(after)),
         Change::Delete { before, .. } => (Some(before), None),
@@ -103,7 +103,7 @@ fn sides(change: &Change) -> impl Iterator<Item = &Arc<Stored>> {
 }
 
 /// Returns the Deployments affected by a ReplicaSet: its controller, or all that could adopt it.
-fn concerned(set: &ReplicaSet, snapshot: &Snapshot) -> Vec<Key> {
+fn affected_deployments(set: &ReplicaSet, snapshot: &Snapshot) -> Vec<Key> {
     if set.metadata.controller().is_some() {
         return snapshot.manager::<Deployment>(&set.metadata).map(|deployment| deployment.key()).into_iter().collect();
     }
@@ -137,7 +137,7 @@ struct Rollout<'a> {
     new: Option<usize>,
     now: Time,
     /// Error of the last rejected writes.
-    refusal: Option<&'a str>,
+    last_error: Option<&'a str>,
     outcome: Outcome,
 }
 
@@ -145,27 +145,27 @@ impl Rollout<'_> {
     fn sync(&mut self) {
         self.find_new();
         if self.before.metadata.is_deleting() {
-            self.why("terminating: only the status is updated".into());
-            return self.observe();
+            self.explain("terminating: only the status is updated".into());
+            return self.sync_status();
         }
         self.check_paused();
         if self.deployment.spec.paused {
-            self.take_new();
+            self.sync_new();
             self.scale();
             self.clean_up();
-            self.why("paused: template changes are not rolled out".into());
-            return self.observe();
+            self.explain("paused: template changes are not rolled out".into());
+            return self.sync_status();
         }
         if self.is_scaling() {
-            self.take_new();
+            self.sync_new();
             self.scale();
-            return self.observe();
+            return self.sync_status();
         }
         if bounds::is_rolling(&self.deployment) { self.roll() } else { self.recreate() }
     }
 
-    fn why(&mut self, why: String) {
-        self.outcome.why.push(why);
+    fn explain(&mut self, reason: String) {
+        self.outcome.why.push(reason);
     }
 
     fn note(&self, reason: &'static str, message: String) -> Note {

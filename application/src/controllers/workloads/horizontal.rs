@@ -28,8 +28,8 @@ pub const LOOK_NOW: &str = "steersman.io/look-now";
 #[derive(Clone, Debug, Default)]
 struct AutoscalerState {
     history: ScaleHistory,
-    /// Whether the history is initialized.
-    has_begun: bool,
+    /// True if the history is initialized.
+    is_initialized: bool,
     /// Monotonic time of the next sync.
     due: Duration,
     /// Time and previous replicas of the last scaling, until its result is observed.
@@ -47,8 +47,8 @@ impl AutoscalerState {
 
     /// Initializes the history after a start or change of leader: the current size is the first
     /// recommendation and holds for the stabilization window.
-    fn begin(&mut self, replicas: i32, now: Time) {
-        if !std::mem::replace(&mut self.has_begun, true) {
+    fn init(&mut self, replicas: i32, now: Time) {
+        if !std::mem::replace(&mut self.is_initialized, true) {
             self.history.recommendations.push((now, replicas));
         }
     }
@@ -66,15 +66,15 @@ impl AutoscalerState {
 /// The horizontal pod autoscaler controller.
 pub struct Autoscalers {
     scaler: Arc<dyn AutoScaler>,
-    sync: Duration,
+    sync_period: Duration,
     reported: Arc<MetricBoard>,
-    known: BTreeMap<Key, AutoscalerState>,
+    states: BTreeMap<Key, AutoscalerState>,
     heartbeats: Heartbeats,
 }
 
 impl std::fmt::Debug for Autoscalers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Autoscalers").field("known", &self.known.len()).finish_non_exhaustive()
+        f.debug_struct("Autoscalers").field("known", &self.states.len()).finish_non_exhaustive()
     }
 }
 
@@ -86,8 +86,8 @@ impl Default for Autoscalers {
 
 impl Autoscalers {
     /// Creates a controller with an autoscaler, its sync period and the reported metrics.
-    pub fn new(scaler: Arc<dyn AutoScaler>, sync: Duration, reported: Arc<MetricBoard>) -> Self {
-        Autoscalers { scaler, sync, reported, known: BTreeMap::new(), heartbeats: Heartbeats::default() }
+    pub fn new(scaler: Arc<dyn AutoScaler>, sync_period: Duration, reported: Arc<MetricBoard>) -> Self {
+        Autoscalers { scaler, sync_period, reported, states: BTreeMap::new(), heartbeats: Heartbeats::default() }
     }
 }
 
@@ -107,55 +107,55 @@ impl Reconciler for Autoscalers {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let Some(autoscaler) = snapshot.get::<HorizontalPodAutoscaler>(&key.namespace, &key.name) else {
-            self.known.remove(key);
+            self.states.remove(key);
             return Outcome::default();
         };
-        let before = self.known.get(key);
-        let due = before.map_or(Duration::ZERO, |known| known.due);
-        let has_failed = || before.is_some_and(|known| known.has_failed(snapshot, autoscaler));
+        let before = self.states.get(key);
+        let due = before.map_or(Duration::ZERO, |states| states.due);
+        let has_failed = || before.is_some_and(|states| states.has_failed(snapshot, autoscaler));
         let is_new = autoscaler.status.observed_generation != Some(autoscaler.metadata.generation);
-        let is_asked = autoscaler.metadata.annotations.contains_key(LOOK_NOW);
-        if now.monotonic < due && !is_new && !is_asked && !has_failed() {
+        let is_requested = autoscaler.metadata.annotations.contains_key(LOOK_NOW);
+        if now.monotonic < due && !is_new && !is_requested && !has_failed() {
             return Outcome { requeue_after: Some(due - now.monotonic), ..Outcome::default() };
         }
-        let mut known = self.known.get_mut(key).map(std::mem::take).unwrap_or_default();
-        let mut outcome = Outcome { requeue_after: Some(self.sync), ..Outcome::default() };
-        known.due = now.monotonic + self.sync;
+        let mut states = self.states.get_mut(key).map(std::mem::take).unwrap_or_default();
+        let mut outcome = Outcome { requeue_after: Some(self.sync_period), ..Outcome::default() };
+        states.due = now.monotonic + self.sync_period;
         match target(snapshot, &key.namespace, &autoscaler.spec.scale_target_ref) {
             Ok(target) => {
-                known.drop_failed_scaling(target.spec_replicas);
-                known.begin(target.spec_replicas, now.time);
+                states.drop_failed_scaling(target.spec_replicas);
+                states.init(target.spec_replicas, now.time);
                 let (metrics, reported) =
                     (self.heartbeats.metrics(snapshot, &target.pods, now.monotonic), self.reported.read());
-                let question = ScaleInput {
+                let input = ScaleInput {
                     autoscaler,
                     spec_replicas: target.spec_replicas,
                     status_replicas: target.status_replicas,
                     pods: &target.pods,
                     metrics: &metrics,
                     reported: &reported,
-                    history: &known.history,
+                    history: &states.history,
                     now: now.time,
                 };
-                let decision = validate_decision(self.scaler.decide(&question), &question);
+                let decision = validate_decision(self.scaler.decide(&input), &input);
                 let scales = decision.replicas.is_some_and(|replicas| replicas != target.spec_replicas);
-                let history = remember(&question, &decision, scales);
-                act(autoscaler, &target, decision, (&mut outcome, now.time));
-                known.history = history;
-                known.scaled = scales.then_some((now.time, target.spec_replicas));
+                let history = remember(&input, &decision, scales);
+                apply_decision(autoscaler, &target, decision, (&mut outcome, now.time));
+                states.history = history;
+                states.scaled = scales.then_some((now.time, target.spec_replicas));
             }
-            Err(why) => report_missing_target(autoscaler, &why, (&mut outcome, now.time)),
+            Err(reason) => report_missing_target(autoscaler, &reason, (&mut outcome, now.time)),
         }
-        self.known.insert(key.clone(), known);
+        self.states.insert(key.clone(), states);
         outcome
     }
 }
 
 /// Validates a decision, because custom autoscalers may return any value.
-fn validate_decision(decision: ScaleDecision, question: &ScaleInput<'_>) -> ScaleDecision {
-    let most = question.autoscaler.spec.max_replicas.max(question.spec_replicas);
-    let Some(replicas) = decision.replicas.filter(|replicas| !(0..=most).contains(replicas)) else { return decision };
-    let message = format!("the autoscaler returned {replicas} replicas, but 0 to {most} are allowed: not scaled");
+fn validate_decision(decision: ScaleDecision, input: &ScaleInput<'_>) -> ScaleDecision {
+    let max = input.autoscaler.spec.max_replicas.max(input.spec_replicas);
+    let Some(replicas) = decision.replicas.filter(|replicas| !(0..=max).contains(replicas)) else { return decision };
+    let message = format!("the autoscaler returned {replicas} replicas, but 0 to {max} are allowed: not scaled");
     ScaleDecision {
         replicas: None,
         recommendation: None,
@@ -174,10 +174,10 @@ struct Target<'a> {
 }
 
 fn target<'a>(snapshot: &'a Snapshot, namespace: &str, to: &CrossReference) -> Result<Target<'a>, String> {
-    let gone = |plural: &str| format!("{plural} {:?} not found", to.name);
+    let not_found = |plural: &str| format!("{plural} {:?} not found", to.name);
     match to.kind.as_str() {
         "Deployment" => {
-            let found = snapshot.get::<Deployment>(namespace, &to.name).ok_or_else(|| gone("deployments.apps"))?;
+            let found = snapshot.get::<Deployment>(namespace, &to.name).ok_or_else(|| not_found("deployments.apps"))?;
             let sets = snapshot.controlled::<ReplicaSet>(&found.metadata.uid);
             Ok(Target {
                 object: Object::Deployment(found.clone()),
@@ -187,7 +187,7 @@ fn target<'a>(snapshot: &'a Snapshot, namespace: &str, to: &CrossReference) -> R
             })
         }
         "ReplicaSet" => {
-            let found = snapshot.get::<ReplicaSet>(namespace, &to.name).ok_or_else(|| gone("replicasets.apps"))?;
+            let found = snapshot.get::<ReplicaSet>(namespace, &to.name).ok_or_else(|| not_found("replicasets.apps"))?;
             Ok(Target {
                 object: Object::ReplicaSet(found.clone()),
                 spec_replicas: found.spec.replicas.unwrap_or(1),
@@ -196,7 +196,8 @@ fn target<'a>(snapshot: &'a Snapshot, namespace: &str, to: &CrossReference) -> R
             })
         }
         "StatefulSet" => {
-            let found = snapshot.get::<StatefulSet>(namespace, &to.name).ok_or_else(|| gone("statefulsets.apps"))?;
+            let found =
+                snapshot.get::<StatefulSet>(namespace, &to.name).ok_or_else(|| not_found("statefulsets.apps"))?;
             Ok(Target {
                 object: Object::StatefulSet(found.clone()),
                 spec_replicas: found.spec.replicas.unwrap_or(1),
@@ -234,7 +235,7 @@ fn note(autoscaler: &HorizontalPodAutoscaler, is_warning: bool, reason: &'static
 }
 
 /// Scales the target and records the result.
-fn act(
+fn apply_decision(
     autoscaler: &HorizontalPodAutoscaler,
     target: &Target<'_>,
     decision: ScaleDecision,
@@ -250,7 +251,7 @@ fn act(
     conditions.extend(decision.conditions);
     let desired = decision.replicas.unwrap_or(target.spec_replicas);
     if desired == target.spec_replicas {
-        outcome.why.push(format!("{desired} replicas stay: {}", said(&conditions)));
+        outcome.why.push(format!("{desired} replicas stay: {}", summarize(&conditions)));
     } else {
         let message = format!("New size: {desired}; reason: {}", decision.reason);
         outcome.why.push(message.clone());
@@ -270,16 +271,16 @@ fn act(
     write_status(autoscaler, status, conditions, (outcome, now));
 }
 
-fn said(conditions: &[(&'static str, bool, &'static str, String)]) -> String {
+fn summarize(conditions: &[(&'static str, bool, &'static str, String)]) -> String {
     let last = conditions.iter().rfind(|c| c.0 != "ScalingLimited" || c.1);
     last.map_or_else(String::new, |(_, _, reason, message)| format!("{reason}: {message}"))
 }
 
 /// Reports that the target cannot be scaled.
-fn report_missing_target(autoscaler: &HorizontalPodAutoscaler, why: &str, (outcome, now): (&mut Outcome, Time)) {
-    outcome.why.push(format!("FailedGetScale: {why}"));
-    outcome.notes.push(note(autoscaler, true, "FailedGetScale", why.to_owned()));
-    let message = format!("the HPA controller was unable to get the target's current scale: {why}");
+fn report_missing_target(autoscaler: &HorizontalPodAutoscaler, reason: &str, (outcome, now): (&mut Outcome, Time)) {
+    outcome.why.push(format!("FailedGetScale: {reason}"));
+    outcome.notes.push(note(autoscaler, true, "FailedGetScale", reason.to_owned()));
+    let message = format!("the HPA controller was unable to get the target's current scale: {reason}");
     let conditions = vec![("AbleToScale", false, "FailedGetScale", message)];
     write_status(autoscaler, autoscaler.status.clone(), conditions, (outcome, now));
 }
@@ -310,7 +311,7 @@ mod tests {
     use steersman_domain::{Revision, Stored};
 
     #[test]
-    fn one_that_asks_for_a_look_gets_one_at_once() {
+    fn annotation_triggers_an_immediate_sync() {
         let mut scaler: HorizontalPodAutoscaler = serde_json::from_value(json!({
             "metadata": {"name": "web", "namespace": "d", "uid": "u", "generation": 1},
             "spec": {"scaleTargetRef": {"kind": "Deployment", "name": "web"}, "maxReplicas": 3},
@@ -335,13 +336,13 @@ mod tests {
         assert_eq!(look(&scaler, 5), (None, Some(Duration::from_secs(10))), "not before its time");
         scaler.metadata.annotations.insert(LOOK_NOW, "".into());
         let (written, next) = look(&scaler, 6);
-        let written = written.expect("the annotation is taken away");
+        let written = written.expect("the annotation is removed");
         assert_eq!((written.metadata.annotations.is_empty(), next), (true, Some(SYNC)));
         assert_eq!(look(&written, 7), (None, Some(Duration::from_secs(14))), "and that is all");
     }
 
     #[test]
-    fn a_scaling_that_came_to_nothing_is_made_again_at_once() {
+    fn failed_scaling_is_retried_immediately() {
         let mut snapshot = Snapshot::default();
         let meta = |uid: &str| json!({"name": "web", "namespace": "d", "uid": uid, "generation": 1});
         let deployment = |replicas: i32| json!({"metadata": meta("u"), "spec": {"replicas": replicas}});
@@ -360,14 +361,14 @@ mod tests {
         put(&mut snapshot, Kind::Deployment, deployment(2));
         assert!(!scales(&snapshot, 22), "now it has two");
         put(&mut snapshot, Kind::Deployment, deployment(1));
-        assert!(scales(&snapshot, 36), "somebody took it back: that is for the next look");
+        assert!(scales(&snapshot, 36), "an external revert is handled by the next sync");
     }
 
     #[test]
     fn an_empty_history_begins_with_the_current_size() {
         let mut scaler = MockAutoScaler::new();
-        scaler.expect_decide().returning(|question| ScaleDecision {
-            replicas: question.history.recommendations.first().map(|(_, replicas)| *replicas),
+        scaler.expect_decide().returning(|input| ScaleDecision {
+            replicas: input.history.recommendations.first().map(|(_, replicas)| *replicas),
             recommendation: Some(1),
             reason: String::new(),
             conditions: Vec::new(),
@@ -385,8 +386,8 @@ mod tests {
             let outcome = controller.reconcile(&snapshot, &key, now);
             assert!(!outcome.writes.iter().any(|write| matches!(write, Write::Update(Object::Deployment(_), _))));
         }
-        let begun = &controller.known[&key].history.recommendations;
-        assert_eq!(begun.iter().map(|(_, replicas)| *replicas).collect::<Vec<_>>(), [4, 1, 1], "it begins once");
+        let begun = &controller.states[&key].history.recommendations;
+        assert_eq!(begun.iter().map(|(_, replicas)| *replicas).collect::<Vec<_>>(), [4, 1, 1], "initialized only once");
     }
 
     fn put(snapshot: &mut Snapshot, kind: Kind, value: serde_json::Value) -> Key {
@@ -397,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_autoscaler_cannot_mean_changes_nothing() {
+    fn invalid_decision_does_not_scale() {
         for replicas in [-7, 10, i32::MAX] {
             let mut scaler = MockAutoScaler::new();
             scaler.expect_decide().returning(move |_| ScaleDecision {

@@ -1,28 +1,28 @@
 //! The Job controller: runs pods until enough have succeeded or too many have failed. Each
-//! terminated pod counts exactly once, whoever deletes it and when: a finalizer keeps it until the
+//! terminated pod counts exactly once, even if it is deleted: a finalizer keeps it until the
 //! status has recorded it. Source of the algorithm: Kubernetes `pkg/controller/job`.
 
 mod backoff;
-mod end;
+mod counts;
 mod failure;
 mod pods;
 mod status;
-mod tally;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 use super::pod_names::PodNames;
-use super::replica_set::{lacks_manager, sides};
+use super::replica_set::{is_owner_gone, pod_versions};
 use crate::client::{ApiError, DeleteOptions, Part, Write};
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
-use end::Verdict;
+use counts::PodCounts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::Change;
 use steersman_domain::{JOB_TRACKING, Job, Key, Kind, Namespace, Object, Pod, Resource, Uid};
-use tally::PodCounts;
+use verdict::Verdict;
 
 /// Maximum number of pods created or deleted for one Job per pass; the next pass continues.
 const MAX_CHANGES_PER_PASS: usize = 500;
@@ -35,13 +35,13 @@ struct JobState {
     uid: Uid,
     names: PodNames,
     /// Error of the last rejected create requests.
-    refusal: Option<String>,
+    last_error: Option<String>,
 }
 
 /// The Job controller.
 #[derive(Clone, Debug, Default)]
 pub struct Jobs {
-    memory: BTreeMap<Key, JobState>,
+    states: BTreeMap<Key, JobState>,
 }
 
 impl Reconciler for Jobs {
@@ -52,7 +52,7 @@ impl Reconciler for Jobs {
     fn triggers(&self, change: &Change, _: &Snapshot) -> Vec<Key> {
         match change.key().kind {
             Kind::Job => vec![change.key().clone()],
-            Kind::Pod => sides(change).filter_map(|pod| owner(pod)).collect(),
+            Kind::Pod => pod_versions(change).filter_map(|pod| owner(pod)).collect(),
             _ => Vec::new(),
         }
     }
@@ -71,25 +71,25 @@ impl Reconciler for Jobs {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let Some(job) = snapshot.get::<Job>(&key.namespace, &key.name) else {
-            self.memory.remove(key);
-            return orphans(snapshot, key);
+            self.states.remove(key);
+            return release_orphans(snapshot, key);
         };
         if !job.spec.managed_by.is_empty() && job.spec.managed_by != CONTROLLER_NAME {
             return explained(&format!("managed by {}", job.spec.managed_by));
         }
-        let memory = self.memory.entry(key.clone()).or_default();
-        if memory.uid != job.metadata.uid {
-            *memory = JobState { uid: job.metadata.uid.clone(), ..JobState::default() };
+        let states = self.states.entry(key.clone()).or_default();
+        if states.uid != job.metadata.uid {
+            *states = JobState { uid: job.metadata.uid.clone(), ..JobState::default() };
         }
         if let Some(end) = job.finished() {
-            return finished(job, end.last_transition_time, snapshot, now);
+            return sync_finished(job, end.last_transition_time, snapshot, now);
         }
-        JobPass { job, key, snapshot, now }.sync(memory)
+        JobPass { job, key, snapshot, now }.sync(states)
     }
 
-    fn answered(&mut self, key: &Key, refusal: Option<&ApiError>) {
-        if let Some(memory) = self.memory.get_mut(key) {
-            memory.refusal = refusal.map(ToString::to_string);
+    fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
+        if let Some(states) = self.states.get_mut(key) {
+            states.last_error = error.map(ToString::to_string);
         }
     }
 }
@@ -100,8 +100,8 @@ fn owner(pod: &Pod) -> Option<Key> {
     Some(Key { kind: Kind::Job, namespace: pod.metadata.namespace.clone(), name: owner.name.clone() })
 }
 
-fn explained(why: &str) -> Outcome {
-    Outcome { why: vec![why.to_owned()], ..Outcome::default() }
+fn explained(reason: &str) -> Outcome {
+    Outcome { why: vec![reason.to_owned()], ..Outcome::default() }
 }
 
 /// Removes the tracking finalizer of a pod.
@@ -111,16 +111,16 @@ fn release(pod: &Pod) -> Write {
     Write::Update(Object::Pod(Arc::new(released)), Part::Main)
 }
 
-fn is_held(pod: &Pod) -> bool {
+fn is_tracked(pod: &Pod) -> bool {
     pod.metadata.has_finalizer(JOB_TRACKING)
 }
 
 /// Releases the pods of a deleted Job, which need not be counted.
-fn orphans(snapshot: &Snapshot, key: &Key) -> Outcome {
+fn release_orphans(snapshot: &Snapshot, key: &Key) -> Outcome {
     let mut outcome = Outcome::default();
     for pod in snapshot.in_namespace::<Pod>(&key.namespace) {
         let owner = pod.metadata.controller().filter(|o| o.kind == "Job" && o.name == key.name);
-        if is_held(pod) && owner.is_some() && snapshot.manager::<Job>(&pod.metadata).is_none() {
+        if is_tracked(pod) && owner.is_some() && snapshot.manager::<Job>(&pod.metadata).is_none() {
             outcome.why.push(format!("releasing its pod {}", pod.metadata.name));
             outcome.writes.push(release(pod));
         }
@@ -129,10 +129,10 @@ fn orphans(snapshot: &Snapshot, key: &Key) -> Outcome {
 }
 
 /// Handles a finished Job: releases its pods, and deletes it after `ttlSecondsAfterFinished`.
-fn finished(job: &Arc<Job>, ended: Option<steersman_domain::Time>, snapshot: &Snapshot, now: Moment) -> Outcome {
+fn sync_finished(job: &Arc<Job>, ended: Option<steersman_domain::Time>, snapshot: &Snapshot, now: Moment) -> Outcome {
     let mut outcome = explained("finished");
-    let held = snapshot.controlled::<Pod>(&job.metadata.uid).filter(|pod| is_held(pod));
-    outcome.writes.extend(held.map(|pod| release(pod)));
+    let tracked = snapshot.controlled::<Pod>(&job.metadata.uid).filter(|pod| is_tracked(pod));
+    outcome.writes.extend(tracked.map(|pod| release(pod)));
     let Some(ttl) = job.spec.ttl_seconds_after_finished.filter(|_| !job.metadata.is_deleting()) else { return outcome };
     let due = ended.unwrap_or(now.time).after(Duration::from_secs(u64::try_from(ttl).unwrap_or(0)));
     if due > now.time {
@@ -159,34 +159,34 @@ struct JobPass<'a> {
 }
 
 impl JobPass<'_> {
-    fn sync(&self, memory: &mut JobState) -> Outcome {
+    fn sync(&self, state: &mut JobState) -> Outcome {
         let mut outcome = Outcome::default();
-        let mut tally = PodCounts::of(self.job, self.snapshot);
-        outcome.writes.extend(tally.to_release.iter().map(|pod| release(pod)));
-        let verdict = end::verdict(self.job, &tally, self.now, &mut outcome);
+        let mut counts = PodCounts::of(self.job, self.snapshot);
+        outcome.writes.extend(counts.to_release.iter().map(|pod| release(pod)));
+        let verdict = verdict::verdict(self.job, &counts, self.now, &mut outcome);
         if !self.job.metadata.is_deleting() {
             match &verdict {
-                Verdict::Fails(_) => self.end_all(&mut tally, false, &mut outcome),
-                Verdict::Succeeds(_) => self.end_all(&mut tally, true, &mut outcome),
-                Verdict::GoesOn if self.job.is_suspended() => self.end_all(&mut tally, true, &mut outcome),
-                Verdict::GoesOn => self.manage(memory, &mut tally, &mut outcome),
+                Verdict::Failed(_) => self.delete_active(&mut counts, false, &mut outcome),
+                Verdict::Succeeded(_) => self.delete_active(&mut counts, true, &mut outcome),
+                Verdict::Running if self.job.is_suspended() => self.delete_active(&mut counts, true, &mut outcome),
+                Verdict::Running => self.manage(state, &mut counts, &mut outcome),
             }
         }
-        status::report(self, &tally, &verdict, &mut outcome);
+        status::report(self, &counts, &verdict, &mut outcome);
         outcome
     }
 
     /// Deletes all running pods. If the Job has succeeded, they do not count as failures.
-    fn end_all(&self, tally: &mut PodCounts<'_>, uncounted: bool, outcome: &mut Outcome) {
-        let pods = std::mem::take(&mut tally.active);
+    fn delete_active(&self, counts: &mut PodCounts<'_>, uncounted: bool, outcome: &mut Outcome) {
+        let pods = std::mem::take(&mut counts.active);
         for pod in pods.into_iter().take(MAX_CHANGES_PER_PASS) {
-            self.end(pod, uncounted, outcome);
-            tally.terminating += 1;
+            self.delete_pod(pod, uncounted, outcome);
+            counts.terminating += 1;
         }
     }
 
-    fn end(&self, pod: &Pod, uncounted: bool, outcome: &mut Outcome) {
-        if uncounted && is_held(pod) {
+    fn delete_pod(&self, pod: &Pod, uncounted: bool, outcome: &mut Outcome) {
+        if uncounted && is_tracked(pod) {
             outcome.writes.push(release(pod));
         }
         let options = DeleteOptions { uid: Some(pod.metadata.uid.clone()), ..DeleteOptions::default() };
@@ -195,26 +195,28 @@ impl JobPass<'_> {
     }
 
     /// Creates or deletes pods until the desired number runs.
-    fn manage(&self, memory: &mut JobState, tally: &mut PodCounts<'_>, outcome: &mut Outcome) {
-        memory.names.seen(self.snapshot, &self.key.namespace);
-        let surplus = tally.surplus(self.job);
+    fn manage(&self, state: &mut JobState, counts: &mut PodCounts<'_>, outcome: &mut Outcome) {
+        state.names.skip_observed(self.snapshot, &self.key.namespace);
+        let surplus = counts.surplus(self.job);
         if !surplus.is_empty() {
             outcome.why.push(format!("deleting {} surplus pods", surplus.len()));
             for pod in surplus.into_iter().take(MAX_CHANGES_PER_PASS) {
-                self.end(pod, true, outcome);
-                tally.active.retain(|p| p.metadata.uid != pod.metadata.uid);
-                tally.terminating += 1;
+                self.delete_pod(pod, true, outcome);
+                counts.active.retain(|p| p.metadata.uid != pod.metadata.uid);
+                counts.terminating += 1;
             }
             return;
         }
-        let missing = tally.missing(self.job);
-        let running = tally.active.len();
+        let missing = counts.missing(self.job);
+        let running = counts.active.len();
         if missing == 0 {
-            memory.refusal = None;
-            outcome.why.push(format!("{running} pods running, {} succeeded, {} failed", tally.succeeded, tally.failed));
+            state.last_error = None;
+            outcome
+                .why
+                .push(format!("{running} pods running, {} succeeded, {} failed", counts.succeeded, counts.failed));
             return;
         }
-        if lacks_manager(&self.job.metadata, self.snapshot) {
+        if is_owner_gone(&self.job.metadata, self.snapshot) {
             outcome.why.push("its owner no longer exists: waiting for garbage collection".into());
             return;
         }
@@ -223,12 +225,12 @@ impl JobPass<'_> {
             return;
         }
         // After a rejection, a single pod tests whether the cause is resolved.
-        let most = if memory.refusal.is_some() { 1 } else { missing.min(MAX_CHANGES_PER_PASS) };
-        let made = pods::missing(self, &mut memory.names, tally, most, outcome);
-        if !made.is_empty() {
-            outcome.why.push(format!("{missing} pods are missing: creating {}", made.len()));
+        let max = if state.last_error.is_some() { 1 } else { missing.min(MAX_CHANGES_PER_PASS) };
+        let new_pods = pods::missing(self, &mut state.names, counts, max, outcome);
+        if !new_pods.is_empty() {
+            outcome.why.push(format!("{missing} pods are missing: creating {}", new_pods.len()));
         }
-        for pod in made {
+        for pod in new_pods {
             let note = self.note(false, "SuccessfulCreate", format!("Created pod: {}", pod.metadata.name));
             outcome.write_noting(Write::Create(Object::Pod(Arc::new(pod))), note);
         }

@@ -13,37 +13,37 @@ pub(crate) struct PodNames {
     /// Numbers below this were used by observed pods, and are not reused.
     next: u64,
     /// The last returned names whose pods have not been observed yet.
-    offered: Vec<(u64, Str)>,
+    pending: Vec<(u64, Str)>,
 }
 
 impl PodNames {
     /// Skips the names whose pods are in the snapshot.
-    pub(crate) fn seen(&mut self, snapshot: &Snapshot, namespace: &str) {
+    pub(crate) fn skip_observed(&mut self, snapshot: &Snapshot, namespace: &str) {
         let next = &mut self.next;
-        self.offered.retain(|(number, name)| {
-            let is_there = snapshot.get::<Pod>(namespace, name).is_some();
-            if is_there {
+        self.pending.retain(|(number, name)| {
+            let exists = snapshot.get::<Pod>(namespace, name).is_some();
+            if exists {
                 *next = (*next).max(number + 1);
             }
-            !is_there
+            !exists
         });
     }
 
     /// Returns the next names that no pod has. Returns the same names until their pods are
     /// observed.
-    pub(crate) fn offer(&mut self, meta: &ObjectMeta, snapshot: &Snapshot, count: usize) -> Vec<Str> {
+    pub(crate) fn next_names(&mut self, meta: &ObjectMeta, snapshot: &Snapshot, count: usize) -> Vec<Str> {
         let mut number = self.next;
         let prefix = format!("{}-", meta.name);
-        let mut given = BTreeSet::new();
-        self.offered.clear();
-        while self.offered.len() < count {
+        let mut unique = BTreeSet::new();
+        self.pending.clear();
+        while self.pending.len() < count {
             let random = fnv64(&[meta.uid.as_str(), &number.to_string()]);
             let name = Str::from(names::generated(&prefix, &names::suffix(random)));
-            if snapshot.get::<Pod>(&meta.namespace, &name).is_none() && given.insert(name.clone()) {
-                self.offered.push((number, name));
+            if snapshot.get::<Pod>(&meta.namespace, &name).is_none() && unique.insert(name.clone()) {
+                self.pending.push((number, name));
             }
             number += 1;
         }
-        self.offered.iter().map(|(_, name)| name.clone()).collect()
+        self.pending.iter().map(|(_, name)| name.clone()).collect()
     }
 }

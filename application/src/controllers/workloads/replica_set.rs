@@ -41,15 +41,15 @@ struct ReplicaSetState {
     uid: Uid,
     names: PodNames,
     /// Error of the last rejected create or delete requests.
-    refusal: Option<String>,
+    last_error: Option<String>,
     /// Monotonic time of the next pass, and the generation of the last one.
-    rest: Option<(Duration, i64)>,
+    next_pass: Option<(Duration, i64)>,
 }
 
 /// The ReplicaSet controller.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaSets {
-    memory: BTreeMap<Key, ReplicaSetState>,
+    states: BTreeMap<Key, ReplicaSetState>,
 }
 
 impl Reconciler for ReplicaSets {
@@ -60,7 +60,7 @@ impl Reconciler for ReplicaSets {
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         match change.key().kind {
             Kind::ReplicaSet => vec![change.key().clone()],
-            Kind::Pod => sides(change).flat_map(|pod| concerned(pod, snapshot)).collect(),
+            Kind::Pod => pod_versions(change).flat_map(|pod| affected_sets(pod, snapshot)).collect(),
             _ => Vec::new(),
         }
     }
@@ -71,10 +71,10 @@ impl Reconciler for ReplicaSets {
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         let Some(set) = snapshot.get::<ReplicaSet>(&key.namespace, &key.name) else {
-            self.memory.remove(key);
+            self.states.remove(key);
             return Outcome::default();
         };
-        if let Some(owner) = set.metadata.controller().filter(|_| lacks_manager(&set.metadata, snapshot)) {
+        if let Some(owner) = set.metadata.controller().filter(|_| is_owner_gone(&set.metadata, snapshot)) {
             // Further writes would be useless and would invalidate the snapshot on which the
             // garbage collection depends.
             return explained(&format!(
@@ -82,13 +82,15 @@ impl Reconciler for ReplicaSets {
                 owner.kind, owner.name
             ));
         }
-        let memory = self.memory.entry(key.clone()).or_default();
-        if memory.uid != set.metadata.uid {
-            *memory = ReplicaSetState { uid: set.metadata.uid.clone(), ..ReplicaSetState::default() };
+        let states = self.states.entry(key.clone()).or_default();
+        if states.uid != set.metadata.uid {
+            *states = ReplicaSetState { uid: set.metadata.uid.clone(), ..ReplicaSetState::default() };
         }
         let mut outcome = Outcome::default();
-        let rest = memory.rest.filter(|(until, of)| *until > now.monotonic && *of == set.metadata.generation);
-        if let Some((until, _)) = rest.filter(|_| !set.metadata.is_deleting()) {
+        let next_pass = states
+            .next_pass
+            .filter(|(until, generation)| *until > now.monotonic && *generation == set.metadata.generation);
+        if let Some((until, _)) = next_pass.filter(|_| !set.metadata.is_deleting()) {
             outcome.look_again(until.saturating_sub(now.monotonic));
             return outcome;
         }
@@ -99,40 +101,41 @@ impl Reconciler for ReplicaSets {
         };
         let mut pods = claim(&**set, &selector, snapshot, Pod::is_active, &mut outcome);
         if !set.metadata.is_deleting() {
-            let (work, many) =
+            let (pass, count) =
                 (ReplicaSetPass { set, key, snapshot, pods: &pods }, u32::try_from(pods.len()).unwrap_or(u32::MAX));
-            if pods.len() >= LARGE_SET_THRESHOLD && pods.len() == work.wanted() {
-                memory.rest = Some((now.monotonic + MIN_INTERVAL_PER_POD * many, set.metadata.generation));
+            if pods.len() >= LARGE_SET_THRESHOLD && pods.len() == pass.wanted() {
+                states.next_pass = Some((now.monotonic + MIN_INTERVAL_PER_POD * count, set.metadata.generation));
             }
-            let going = work.manage(memory, &mut outcome);
+            let deleted = pass.manage(states, &mut outcome);
             // The status excludes pods that are about to be deleted, because a rollout relies on
             // it.
-            pods.retain(|pod| !going.contains(&pod.metadata.name));
+            pods.retain(|pod| !deleted.contains(&pod.metadata.name));
         }
-        status::report(set, &pods, memory.refusal.as_deref(), now.time, &mut outcome);
+        status::report(set, &pods, states.last_error.as_deref(), now.time, &mut outcome);
         outcome
     }
 
-    fn answered(&mut self, key: &Key, refusal: Option<&ApiError>) {
-        if let Some(memory) = self.memory.get_mut(key) {
-            memory.refusal = refusal.map(ToString::to_string);
+    fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
+        if let Some(states) = self.states.get_mut(key) {
+            states.last_error = error.map(ToString::to_string);
         }
     }
 }
 
-fn explained(why: &str) -> Outcome {
-    Outcome { why: vec![why.to_owned()], ..Outcome::default() }
+fn explained(reason: &str) -> Outcome {
+    Outcome { why: vec![reason.to_owned()], ..Outcome::default() }
 }
 
 /// Returns whether the controller of an object no longer exists. Unknown kinds count as existing.
-pub(crate) fn lacks_manager(of: &ObjectMeta, snapshot: &Snapshot) -> bool {
-    let gone =
-        |owner: &OwnerReference| owner.key(&of.namespace).is_some() && snapshot.owner(&of.namespace, owner).is_none();
-    of.controller().is_some_and(gone)
+pub(crate) fn is_owner_gone(meta: &ObjectMeta, snapshot: &Snapshot) -> bool {
+    let gone = |owner: &OwnerReference| {
+        owner.key(&meta.namespace).is_some() && snapshot.owner(&meta.namespace, owner).is_none()
+    };
+    meta.controller().is_some_and(gone)
 }
 
 /// Returns the pod before and after a change.
-pub(crate) fn sides(change: &Change) -> impl Iterator<Item = &Arc<Pod>> {
+pub(crate) fn pod_versions(change: &Change) -> impl Iterator<Item = &Arc<Pod>> {
     let (before, after): (Option<&Arc<Stored>>, Option<&Arc<Stored>>) = match change {
         Change::Put { before, after } => (before.as_ref(), Some(after)),
         Change::Delete { before, .. } => (Some(before), None),
@@ -141,7 +144,7 @@ pub(crate) fn sides(change: &Change) -> impl Iterator<Item = &Arc<Pod>> {
 }
 
 /// Returns the ReplicaSets affected by a pod: its controller, or all that could adopt it.
-fn concerned(pod: &Pod, snapshot: &Snapshot) -> Vec<Key> {
+fn affected_sets(pod: &Pod, snapshot: &Snapshot) -> Vec<Key> {
     if pod.metadata.controller().is_some() {
         return snapshot.manager::<ReplicaSet>(&pod.metadata).map(|set| set.key()).into_iter().collect();
     }
@@ -170,21 +173,21 @@ impl ReplicaSetPass<'_> {
     }
 
     /// Creates or deletes pods. Returns the names of the deleted ones.
-    fn manage(&self, memory: &mut ReplicaSetState, outcome: &mut Outcome) -> BTreeSet<Str> {
-        let (wanted, has) = (self.wanted(), self.pods.len());
-        memory.names.seen(self.snapshot, &self.set.metadata.namespace);
-        if has == wanted {
-            memory.refusal = None;
-            outcome.why.push(format!("{has} of {wanted} pods exist"));
-        } else if has < wanted {
-            self.create(wanted - has, memory, outcome);
+    fn manage(&self, state: &mut ReplicaSetState, outcome: &mut Outcome) -> BTreeSet<Str> {
+        let (wanted, current) = (self.wanted(), self.pods.len());
+        state.names.skip_observed(self.snapshot, &self.set.metadata.namespace);
+        if current == wanted {
+            state.last_error = None;
+            outcome.why.push(format!("{current} of {wanted} pods exist"));
+        } else if current < wanted {
+            self.create(wanted - current, state, outcome);
         } else {
-            return self.delete(has - wanted, outcome);
+            return self.delete(current - wanted, outcome);
         }
         BTreeSet::new()
     }
 
-    fn create(&self, missing: usize, memory: &mut ReplicaSetState, outcome: &mut Outcome) {
+    fn create(&self, missing: usize, state: &mut ReplicaSetState, outcome: &mut Outcome) {
         let namespace = &self.set.metadata.namespace;
         if self.snapshot.get::<Namespace>("", namespace).is_some_and(|n| n.is_terminating()) {
             outcome.why.push(format!("{missing} pods are missing, but namespace {namespace} is terminating"));
@@ -192,9 +195,9 @@ impl ReplicaSetPass<'_> {
         }
         // After a rejection, a single pod tests whether the cause is resolved; a burst would only
         // repeat the error.
-        let count = if memory.refusal.is_some() { 1 } else { missing.min(MAX_CHANGES_PER_PASS) };
+        let count = if state.last_error.is_some() { 1 } else { missing.min(MAX_CHANGES_PER_PASS) };
         outcome.why.push(format!("{missing} pods are missing: creating {count}"));
-        for name in memory.names.offer(&self.set.metadata, self.snapshot, count) {
+        for name in state.names.next_names(&self.set.metadata, self.snapshot, count) {
             let note = self.note("SuccessfulCreate", format!("Created pod: {name}"));
             outcome.write_noting(
                 Write::Create(Object::Pod(Arc::new(pod_of(&**self.set, &self.set.spec.template, name)))),
@@ -204,16 +207,16 @@ impl ReplicaSetPass<'_> {
     }
 
     fn delete(&self, surplus: usize, outcome: &mut Outcome) -> BTreeSet<Str> {
-        let mut going = BTreeSet::new();
+        let mut deleted = BTreeSet::new();
         let count = surplus.min(MAX_CHANGES_PER_PASS);
         outcome.why.push(format!("{surplus} surplus pods: deleting {count}"));
         for pod in rank::to_delete(self.set, self.pods, self.snapshot).into_iter().take(count) {
             let options = DeleteOptions { uid: Some(pod.metadata.uid.clone()), ..DeleteOptions::default() };
             let note = self.note("SuccessfulDelete", format!("Deleted pod: {}", pod.metadata.name));
             outcome.write_noting(Write::Delete(pod.key(), options), note);
-            going.insert(pod.metadata.name.clone());
+            deleted.insert(pod.metadata.name.clone());
         }
-        going
+        deleted
     }
 
     fn note(&self, reason: &'static str, message: String) -> Note {

@@ -49,18 +49,18 @@ impl Revisions {
         if let Some(at) = known {
             let found = all.remove(at);
             if found.revision < last && !owner.meta().is_deleting() {
-                let mut again = ControllerRevision::clone(&found);
-                again.revision = last + 1;
+                let mut renumbered = ControllerRevision::clone(&found);
+                renumbered.revision = last + 1;
                 outcome.why.push(format!("revision {} matches the template again", found.metadata.name));
-                outcome.writes.push(Write::Update(Object::ControllerRevision(Arc::new(again)), Part::Main));
+                outcome.writes.push(Write::Update(Object::ControllerRevision(Arc::new(renumbered)), Part::Main));
             }
             return Revisions { update: named(owner, &found, template), others: all, collisions };
         }
-        let (made, collisions) = make(owner, template, (last + 1, collisions), snapshot);
-        let update = named(owner, &made, template);
+        let (created, collisions) = new_revision(owner, template, (last + 1, collisions), snapshot);
+        let update = named(owner, &created, template);
         if !owner.meta().is_deleting() {
-            outcome.why.push(format!("new template: revision {}", made.metadata.name));
-            outcome.writes.push(Write::Create(Object::ControllerRevision(Arc::new(made))));
+            outcome.why.push(format!("new template: revision {}", created.metadata.name));
+            outcome.writes.push(Write::Create(Object::ControllerRevision(Arc::new(created))));
         }
         Revisions { update, others: all, collisions }
     }
@@ -77,14 +77,14 @@ impl Revisions {
     }
 
     /// Deletes the oldest unused revisions above the limit. `live` contains names or hashes in use.
-    pub(crate) fn forget(&self, keep: Option<i32>, live: &BTreeSet<Str>, outcome: &mut Outcome) {
+    pub(crate) fn prune(&self, limit: Option<i32>, live: &BTreeSet<Str>, outcome: &mut Outcome) {
         let is_live = |revision: &ControllerRevision| {
             let hash = revision.metadata.labels.get(REVISION_HASH);
             live.contains(&revision.metadata.name) || hash.is_some_and(|hash| live.contains(hash))
         };
-        let idle: Vec<_> = self.others.iter().filter(|revision| !is_live(revision)).collect();
-        let surplus = idle.len().saturating_sub(usize::try_from(keep.unwrap_or(10)).unwrap_or(0));
-        for revision in idle.into_iter().take(surplus) {
+        let unused: Vec<_> = self.others.iter().filter(|revision| !is_live(revision)).collect();
+        let surplus = unused.len().saturating_sub(usize::try_from(limit.unwrap_or(10)).unwrap_or(0));
+        for revision in unused.into_iter().take(surplus) {
             let options = DeleteOptions { uid: Some(revision.metadata.uid.clone()), ..DeleteOptions::default() };
             outcome.writes.push(Write::Delete(revision.key(), options));
         }
@@ -100,7 +100,7 @@ fn named<T: Resource>(owner: &T, revision: &ControllerRevision, template: &Share
 }
 
 /// Creates a revision with a free name.
-fn make<T: Resource>(
+fn new_revision<T: Resource>(
     owner: &T,
     template: &Shared<PodTemplateSpec>,
     (number, mut collisions): (i64, Option<i32>),
@@ -123,7 +123,7 @@ fn make<T: Resource>(
         revision.metadata.annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
         revision.metadata.owner_references = vec![controller_reference(owner)];
         // A template has only string keys, so serialization cannot fail.
-        if let Ok(raw) = serde_json::value::to_raw_value(&data(template)) {
+        if let Ok(raw) = serde_json::value::to_raw_value(&patch_of(template)) {
             revision.extra.insert("data", raw);
         }
         return (revision, collisions);
@@ -133,28 +133,28 @@ fn make<T: Resource>(
 /// Returns the patch that restores the template. It is byte-identical to the patch that `kubectl`
 /// computes, which then detects that there is nothing to undo. Keys are sorted, and structures that
 /// Go never omits are present, even if empty.
-fn data(template: &PodTemplateSpec) -> Value {
+fn patch_of(template: &PodTemplateSpec) -> Value {
     let text = serde_json::to_vec(template).unwrap_or_default();
     let mut template: Value = serde_json::from_slice(&text).unwrap_or_default();
     let spec = &mut template["spec"];
     for list in ["containers", "initContainers"] {
         for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            written(container, "resources");
+            ensure_object(container, "resources");
         }
     }
     for volume in spec.get_mut("volumes").and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(claim) = volume.pointer_mut("/ephemeral/volumeClaimTemplate") {
-            written(claim, "metadata");
-            written(&mut claim["spec"], "resources");
+            ensure_object(claim, "metadata");
+            ensure_object(&mut claim["spec"], "resources");
         }
     }
-    written(&mut template, "metadata");
+    ensure_object(&mut template, "metadata");
     template["$patch"] = json!("replace");
     json!({"spec": {"template": template}})
 }
 
 /// Ensures that an object has a field that is an object.
-fn written(structure: &mut Value, field: &str) {
+fn ensure_object(structure: &mut Value, field: &str) {
     if structure[field].is_null() {
         structure[field] = json!({});
     }
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_data_of_a_revision_is_what_kubectl_writes_of_the_template() {
+    fn revision_data_equals_the_patch_of_kubectl() {
         let template = json!({"metadata": {"labels": {"app": "d"}}, "spec": {"restartPolicy": "Always",
             "containers": [{"name": "main", "image": "i", "env": [{"name": "B", "value": "1"}]}]}});
         let template: PodTemplateSpec = serde_json::from_value(template).expect("a template");
@@ -181,6 +181,6 @@ mod tests {
             r#"{"spec":{"template":{"$patch":"replace","metadata":{"labels":{"app":"d"}},"spec":{"containers":"#,
             r#"[{"env":[{"name":"B","value":"1"}],"image":"i","name":"main","resources":{}}],"restartPolicy":"Always"}}}}"#
         );
-        assert_eq!(data(&template).to_string(), expected);
+        assert_eq!(patch_of(&template).to_string(), expected);
     }
 }

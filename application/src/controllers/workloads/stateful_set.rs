@@ -9,7 +9,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use super::replica_set::{lacks_manager, sides};
+use super::replica_set::{is_owner_gone, pod_versions};
 use super::revisions::{Revision, Revisions};
 use crate::client::{DeleteOptions, Write};
 use crate::controllers::storage::claims::claim;
@@ -37,7 +37,7 @@ impl Reconciler for StatefulSets {
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         match change.key().kind {
             Kind::StatefulSet => vec![change.key().clone()],
-            Kind::Pod => sides(change).flat_map(|pod| concerned(pod, snapshot)).collect(),
+            Kind::Pod => pod_versions(change).flat_map(|pod| affected_sets(pod, snapshot)).collect(),
             Kind::ControllerRevision => {
                 let stored = match change {
                     Change::Put { after, .. } => after,
@@ -46,7 +46,7 @@ impl Reconciler for StatefulSets {
                 let set = snapshot.manager::<StatefulSet>(stored.object.meta());
                 set.map(|set| set.key()).into_iter().collect()
             }
-            Kind::PersistentVolumeClaim => claims::makers(change.key(), snapshot).collect(),
+            Kind::PersistentVolumeClaim => claims::sets_of_claim(change.key(), snapshot).collect(),
             _ => Vec::new(),
         }
     }
@@ -65,27 +65,27 @@ impl Reconciler for StatefulSets {
                 return outcome;
             }
         };
-        let mine = |pod: &Pod| set.ordinal_of(pod).is_some();
-        let claimed = claim(&**set, &selector, snapshot, mine, &mut outcome);
+        let is_member = |pod: &Pod| set.ordinal_of(pod).is_some();
+        let claimed = claim(&**set, &selector, snapshot, is_member, &mut outcome);
         let revisions = Revisions::of(&**set, &set.spec.template, set.status.collision_count, snapshot, &mut outcome);
         let current = revisions.named(&set.status.current_revision).unwrap_or_else(|| revisions.update.clone());
         let pods: BTreeMap<i32, &Arc<Pod>> =
             claimed.iter().filter_map(|pod| Some((set.ordinal_of(pod)?, pod))).collect();
-        let work =
+        let pass =
             StatefulSetPass { set, key, snapshot, now, update: &revisions.update, current: &current, pods: &pods };
         if !set.metadata.is_deleting() {
-            work.manage(&mut outcome);
+            pass.manage(&mut outcome);
             let mut live: BTreeSet<Str> =
                 claimed.iter().filter_map(|p| p.metadata.labels.get(REVISION_HASH).cloned()).collect();
             live.insert(current.name.clone());
-            revisions.forget(set.spec.revision_history_limit, &live, &mut outcome);
+            revisions.prune(set.spec.revision_history_limit, &live, &mut outcome);
         }
-        status::report(&work, revisions.collisions, &mut outcome);
+        status::report(&pass, revisions.collisions, &mut outcome);
         outcome
     }
 }
 
-fn concerned(pod: &Pod, snapshot: &Snapshot) -> Vec<Key> {
+fn affected_sets(pod: &Pod, snapshot: &Snapshot) -> Vec<Key> {
     if pod.metadata.controller().is_some() {
         return snapshot.manager::<StatefulSet>(&pod.metadata).map(|set| set.key()).into_iter().collect();
     }
@@ -109,7 +109,7 @@ struct StatefulSetPass<'a> {
 }
 
 impl StatefulSetPass<'_> {
-    fn wanted(&self) -> std::ops::Range<i32> {
+    fn desired_ordinals(&self) -> std::ops::Range<i32> {
         let first = self.set.first_ordinal();
         first..first.saturating_add(self.set.replicas())
     }
@@ -129,8 +129,8 @@ impl StatefulSetPass<'_> {
     }
 
     fn manage(&self, outcome: &mut Outcome) {
-        let may_shrink = self.reconcile_claims(outcome);
-        if self.grow(outcome) || !may_shrink || self.shrink(outcome) {
+        let may_scale_down = self.reconcile_claims(outcome);
+        if self.scale_up(outcome) || !may_scale_down || self.scale_down(outcome) {
             return;
         }
         if self.set.spec.update_strategy.kind != "OnDelete" {
@@ -139,8 +139,8 @@ impl StatefulSetPass<'_> {
     }
 
     /// Creates missing pods, lowest ordinal first. Returns whether later steps must wait.
-    fn grow(&self, outcome: &mut Outcome) -> bool {
-        for ordinal in self.wanted() {
+    fn scale_up(&self, outcome: &mut Outcome) -> bool {
+        for ordinal in self.desired_ordinals() {
             if outcome.writes.len() >= MAX_CHANGES_PER_PASS {
                 return true;
             }
@@ -189,8 +189,8 @@ impl StatefulSetPass<'_> {
     }
 
     /// Deletes surplus pods, highest ordinal first. Returns whether later steps must wait.
-    fn shrink(&self, outcome: &mut Outcome) -> bool {
-        let wanted = self.wanted();
+    fn scale_down(&self, outcome: &mut Outcome) -> bool {
+        let wanted = self.desired_ordinals();
         let surplus: Vec<_> = self.pods.iter().rev().filter(|(ordinal, _)| !wanted.contains(ordinal)).collect();
         for (_, pod) in &surplus {
             if pod.metadata.is_deleting() {
@@ -210,24 +210,24 @@ impl StatefulSetPass<'_> {
     /// Replaces pods with other templates, highest ordinal first, down to the partition.
     fn roll(&self, outcome: &mut Outcome) {
         let update = self.set.spec.update_strategy.rolling_update.as_ref();
-        let most = update.and_then(|u| u.max_unavailable.as_ref()).unwrap_or(&IntOrString::Int(1));
-        let most = most.scaled(self.set.replicas(), true).and_then(|n| usize::try_from(n).ok()).unwrap_or(1).max(1);
+        let max = update.and_then(|u| u.max_unavailable.as_ref()).unwrap_or(&IntOrString::Int(1));
+        let max = max.scaled(self.set.replicas(), true).and_then(|n| usize::try_from(n).ok()).unwrap_or(1).max(1);
         let is_missing =
             |ordinal: &i32| self.pods.get(ordinal).is_none_or(|pod| !pod.is_active() || !self.available(pod));
-        let mut missing = self.wanted().filter(is_missing).count();
-        for ordinal in self.wanted().rev().take_while(|ordinal| *ordinal >= self.partition()) {
+        let mut missing = self.desired_ordinals().filter(is_missing).count();
+        for ordinal in self.desired_ordinals().rev().take_while(|ordinal| *ordinal >= self.partition()) {
             let Some(pod) = self.pods.get(&ordinal) else { continue };
             let is_old = pod.metadata.labels.get(REVISION_HASH) != Some(&self.update.name);
             if !is_old || pod.metadata.is_deleting() {
                 continue;
             }
             // Deleting an unready pod does not reduce availability.
-            let serves = !is_missing(&ordinal);
-            if serves && missing >= most {
+            let is_available = !is_missing(&ordinal);
+            if is_available && missing >= max {
                 outcome.why.push(format!("{missing} pods are not ready: pod {} stays for now", pod.metadata.name));
                 return;
             }
-            missing += usize::from(serves);
+            missing += usize::from(is_available);
             outcome.why.push(format!("pod {} has another template: replacing it", pod.metadata.name));
             self.delete(pod, outcome);
         }
@@ -235,7 +235,7 @@ impl StatefulSetPass<'_> {
 
     /// Creates a pod. Returns whether the following ordinals must wait.
     fn create(&self, ordinal: i32, outcome: &mut Outcome) -> bool {
-        if lacks_manager(&self.set.metadata, self.snapshot) {
+        if is_owner_gone(&self.set.metadata, self.snapshot) {
             outcome.why.push("its owner no longer exists: waiting for garbage collection".into());
             return true;
         }
@@ -249,7 +249,7 @@ impl StatefulSetPass<'_> {
             outcome.why.push(format!("pod {} exists already and belongs to another owner", other.metadata.name));
             return true;
         }
-        if !self.has_claims(ordinal, None, outcome) {
+        if !self.ensure_claims(ordinal, None, outcome) {
             return true;
         }
         let message = format!("create Pod {} in StatefulSet {} successful", pod.metadata.name, self.set.metadata.name);

@@ -11,9 +11,9 @@ const RULES: RecoveryRules =
 struct Model {
     node: Option<Node>,
     found: Option<ProvisionedNode>,
-    /// Whether agents exit immediately after their start.
+    /// True if agents exit immediately after their start.
     broken: bool,
-    /// Whether the agent process is suspended: it runs without heartbeats.
+    /// True if the agent process is suspended: it runs without heartbeats.
     stopped: bool,
     renewed: Option<MicroTime>,
     now: Time,
@@ -35,7 +35,7 @@ impl Model {
     }
 
     /// Executes steps and decisions until neither changes anything.
-    fn settle(&mut self) {
+    fn converge(&mut self) {
         for _ in 0..100 {
             match deed("n", self.node.as_ref(), self.found.as_ref(), (true, self.now)) {
                 RecoveryStep::Enter(node) => self.node = Some(*node),
@@ -51,7 +51,7 @@ impl Model {
                 },
             }
         }
-        panic!("never at rest: {self:#?}");
+        panic!("does not converge: {self:#?}");
     }
 
     fn ready(&self) -> Option<&str> {
@@ -70,7 +70,7 @@ impl Model {
     }
 
     /// Advances the time. Running agents send heartbeats; missing ones are detected.
-    fn pass(&mut self, secs: u64) {
+    fn advance(&mut self, secs: u64) {
         self.now = self.now.after(Duration::from_secs(secs));
         let speaks = !self.stopped && self.found.as_ref().is_some_and(|found| found.ended.is_none());
         if speaks {
@@ -84,7 +84,7 @@ impl Model {
                 set_condition(&mut node.status.conditions, ready);
             }
         }
-        self.settle();
+        self.converge();
     }
 
     fn state(&self) -> NodeLife {
@@ -95,41 +95,41 @@ impl Model {
         if let Some(found) = &mut self.found {
             found.ended = Some("was killed".into());
         }
-        self.settle();
+        self.converge();
     }
 }
 
 fn healthy() -> Model {
     let mut model = Model::new();
-    model.settle();
+    model.converge();
     assert_eq!(model.state(), NodeLife::Initializing);
-    model.pass(1);
+    model.advance(1);
     assert_eq!(model.state(), NodeLife::Healthy);
     model.lives.clear();
     model
 }
 
 #[test]
-fn a_killed_agent_is_started_again_at_once_and_is_well_when_it_speaks() {
+fn killed_agent_restarts_immediately_and_is_healthy_after_a_heartbeat() {
     let mut model = healthy();
     model.kill();
     assert_eq!(model.lives, [NodeLife::Failed, NodeLife::Recovering]);
     let recovery = model.node.as_ref().and_then(Node::recovery).expect("kept");
     assert_eq!(recovery.reason, "its agent was killed: restarting its agent, attempt 1 of 3");
     assert_eq!((model.found.as_ref().map(|found| found.start), recovery.fresh), (Some(2), false));
-    model.pass(1);
+    model.advance(1);
     assert_eq!(model.state(), NodeLife::Healthy);
 }
 
 #[test]
-fn restarts_are_further_and_further_apart_and_come_to_an_end() {
+fn restarts_back_off_and_are_limited() {
     let mut model = healthy();
     model.broken = true;
     model.kill();
     let mut waits = vec![0];
     let mut started = 2;
     for second in 1..100 {
-        model.pass(1);
+        model.advance(1);
         let start = model.node.as_ref().and_then(Node::recovery).expect("kept").start;
         if start > started {
             (started, waits) = (start, [waits, vec![second]].concat());
@@ -137,61 +137,61 @@ fn restarts_are_further_and_further_apart_and_come_to_an_end() {
     }
     assert_eq!(waits, [0, 10, 30], "after none, 10 and another 20 seconds");
     assert_eq!((model.state(), model.found.as_ref()), (NodeLife::PermanentlyFailed, None));
-    let node = model.node.as_ref().expect("it stays to be seen");
+    let node = model.node.as_ref().expect("it remains visible");
     assert!(node.is_over());
-    let why = node.recovery().expect("kept").reason;
-    assert_eq!(why, "its agent ended with 1, after being restarted 3 times: its pods are moved");
+    let reason = node.recovery().expect("kept").reason;
+    assert_eq!(reason, "its agent ended with 1, after being restarted 3 times: its pods are moved");
 
     // A deleted node is recreated.
     (model.node, model.broken) = (None, false);
-    model.settle();
-    model.pass(1);
+    model.converge();
+    model.advance(1);
     assert_eq!(model.state(), NodeLife::Healthy);
 }
 
 #[test]
-fn ten_good_minutes_forgive_the_past() {
+fn restart_count_resets_after_ten_healthy_minutes() {
     for (rest, attempts) in [(599, 2), (600, 1)] {
         let mut model = healthy();
         model.kill();
-        model.pass(1);
-        model.pass(rest);
+        model.advance(1);
+        model.advance(rest);
         model.kill();
-        model.pass(10);
+        model.advance(10);
         assert_eq!(model.node.as_ref().and_then(Node::recovery).expect("kept").attempts, attempts);
     }
 }
 
 #[test]
-fn a_silent_agent_is_started_again_unless_it_speaks_first() {
+fn silent_agent_is_restarted_unless_heartbeats_resume() {
     let mut model = healthy();
     model.stopped = true;
-    model.pass(40);
+    model.advance(40);
     assert_eq!((model.lives.as_slice(), model.stopped), (&[NodeLife::Failed, NodeLife::Recovering][..], false));
-    model.pass(1);
+    model.advance(1);
     assert_eq!(model.state(), NodeLife::Healthy);
     // The second restart is delayed, and the agent resumes by itself meanwhile.
     model.stopped = true;
-    model.pass(40);
+    model.advance(40);
     assert_eq!(model.state(), NodeLife::Failed);
     model.stopped = false;
-    model.pass(1);
+    model.advance(1);
     assert_eq!((model.state(), model.found.as_ref().map(|found| found.start)), (NodeLife::Healthy, Some(2)));
 }
 
 #[test]
-fn an_agent_that_is_never_heard_of_has_failed() {
+fn agent_without_a_first_heartbeat_fails() {
     let mut model = Model::new();
-    model.settle();
+    model.converge();
     model.stopped = true;
-    model.pass(59);
+    model.advance(59);
     assert_eq!(model.state(), NodeLife::Initializing);
-    model.pass(1);
+    model.advance(1);
     assert_eq!(model.lives, [NodeLife::Failed, NodeLife::Recovering]);
 }
 
 #[test]
-fn a_start_cleans_up_what_was_initializing_and_takes_over_the_rest() {
+fn startup_recreates_initializing_nodes_and_adopts_the_others() {
     let now = Time::from_secs(2_000_000);
     let begun = |model: &Model| {
         let node = begin("n", model.node.as_ref(), model.found.as_ref(), false, now);
@@ -201,23 +201,23 @@ fn a_start_cleans_up_what_was_initializing_and_takes_over_the_rest() {
     };
     let mut model = Model::new();
     assert_eq!(begun(&model), RecoveryStep::Provision(1));
-    model.settle();
+    model.converge();
     assert_eq!(begun(&model), RecoveryStep::Provision(2), "it was initializing");
-    model.pass(1);
+    model.advance(1);
     assert_eq!(begun(&model), RecoveryStep::Restart(2), "it may have pods");
     model.broken = true;
     model.kill();
-    (0..3).for_each(|_| model.pass(40));
+    (0..3).for_each(|_| model.advance(40));
     assert_eq!(model.state(), NodeLife::PermanentlyFailed);
     assert_eq!(begun(&model), RecoveryStep::Provision(5), "another start is another try");
 }
 
 #[test]
-fn nodes_that_nobody_wants_any_more_go_with_all_that_is_left() {
+fn surplus_nodes_are_removed_completely() {
     let model = healthy();
     let (node, found) = (model.node.expect("there"), model.found.expect("there"));
     let names = surplus([&node, &Node::default()].into_iter(), std::slice::from_ref(&found), &["m".into()]);
-    assert_eq!(names, ["n"], "nodes without a provisioner are none of its");
+    assert_eq!(names, ["n"], "nodes without a provisioner are ignored");
     let unwanted = |node: Option<&Node>, found| deed("n", node, found, (false, model.now));
     let RecoveryStep::Enter(mut retired) = unwanted(Some(&node), Some(&found)) else { panic!("its pods are to move") };
     assert_eq!(unwanted(Some(&retired), Some(&found)), RecoveryStep::Remove);
@@ -256,9 +256,9 @@ proptest! {
     /// After any events, every pass converges, restarts are limited, and finally the node is
     /// healthy, or has failed permanently without remains.
     #[test]
-    fn every_life_comes_to_a_good_or_a_clean_end(events in prop::collection::vec(event(), 0..40), broken: bool) {
+    fn every_node_ends_healthy_or_cleaned_up(events in prop::collection::vec(event(), 0..40), broken: bool) {
         let mut model = Model::new();
-        model.settle();
+        model.converge();
         for event in events {
             match event {
                 Event::Killed => model.kill(),
@@ -267,19 +267,19 @@ proptest! {
                 Event::Vanished => model.found = None,
                 Event::Deleted => model.node = None,
                 Event::Broken(broken) => model.broken = broken,
-                Event::Time(secs) => model.pass(secs),
+                Event::Time(secs) => model.advance(secs),
             }
-            model.settle();
+            model.converge();
             let recovery = model.node.as_ref().and_then(Node::recovery).expect("kept");
             prop_assert!(recovery.attempts <= RULES.restarts);
             let gave_up = recovery.state == NodeLife::PermanentlyFailed;
-            prop_assert!(!gave_up || recovery.attempts == RULES.restarts, "it was tried as often as it may be");
+            prop_assert!(!gave_up || recovery.attempts == RULES.restarts, "all restarts were used");
         }
         model.broken = broken;
         if broken {
             model.kill();
         }
-        (0..20).for_each(|_| model.pass(60));
+        (0..20).for_each(|_| model.advance(60));
         match model.state() {
             NodeLife::Healthy => prop_assert!(!broken && model.found.is_some_and(|found| found.ended.is_none())),
             NodeLife::PermanentlyFailed => prop_assert!(model.found.is_none() && model.node.is_some_and(|n| n.is_over())),

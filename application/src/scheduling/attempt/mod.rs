@@ -6,9 +6,9 @@
 //! score lower on the resource score that defines the order. Pods whose scores depend on other pods
 //! are the exception: every feasible node is scored for them.
 
+mod diagnosis;
 mod preemption;
 mod preemption_plan;
-mod refusal;
 
 use super::context::SchedulingContext;
 use super::cycle::{CycleState, MAX_FULL_SEARCH};
@@ -48,7 +48,7 @@ struct Attempt<'a> {
     /// Cache position of the pod's equivalence class.
     class: &'a Cell<Hint>,
     profile: &'a Profile,
-    /// What the profile has to check for the pod.
+    /// Filters of the profile that apply to the pod.
     selection: &'a FilterSelection,
     context: &'a SchedulingContext,
 }
@@ -59,24 +59,24 @@ struct Attempt<'a> {
 pub(super) fn decide(
     nodes: &mut Nodes,
     pod: &Arc<Pod>,
-    place: usize,
+    index: usize,
     context: &SchedulingContext,
     decisions: &mut Vec<Decision>,
 ) -> bool {
-    let known = nodes.demands.at(place);
-    let Some(demand) = known.demand.take() else { return false };
-    let (class, mut failure) = (Cell::new(known.class), known.failure.take());
-    let selection = known.selection.take().or_else(|| context.select(&demand).map(Box::new));
-    let selected = selection.as_deref().and_then(|selection| Some((selection, context.nth(selection.profile)?)));
+    let cached = nodes.demands.at(index);
+    let Some(demand) = cached.demand.take() else { return false };
+    let (class, mut failure) = (Cell::new(cached.class), cached.failure.take());
+    let selection = cached.selection.take().or_else(|| context.select(&demand).map(Box::new));
+    let selected = selection.as_deref().and_then(|selection| Some((selection, context.profile_at(selection.profile)?)));
     if let Some((selection, profile)) = selected {
         let attempt = Attempt { pod, demand: &demand, class: &class, profile, selection, context };
         attempt.decide(nodes, &mut failure, decisions);
     }
     let is_ours = selected.is_some();
-    let known = nodes.demands.at(place);
-    (known.demand, known.selection, known.failure) = (Some(demand), selection, failure);
-    if known.class != class.get() {
-        known.class = class.get();
+    let cached = nodes.demands.at(index);
+    (cached.demand, cached.selection, cached.failure) = (Some(demand), selection, failure);
+    if cached.class != class.get() {
+        cached.class = class.get();
     }
     is_ours
 }
@@ -89,7 +89,7 @@ pub(super) fn find_placement(
     context: &SchedulingContext,
 ) -> Option<u32> {
     let (class, selection) = (Cell::new(Hint::default()), context.select(demand)?);
-    let profile = context.nth(selection.profile)?;
+    let profile = context.profile_at(selection.profile)?;
     Attempt { pod, demand, class: &class, profile, selection: &selection, context }.find(nodes).node
 }
 
@@ -100,34 +100,34 @@ pub(super) fn take_class(nodes: &mut Nodes, hint: &mut Hint, demand: &Arc<Demand
 }
 
 impl Attempt<'_> {
-    fn decide(&self, nodes: &mut Nodes, known: &mut Option<Box<Failure>>, decisions: &mut Vec<Decision>) {
+    fn decide(&self, nodes: &mut Nodes, cached: &mut Option<Box<Failure>>, decisions: &mut Vec<Decision>) {
         // Reference counts are atomic and stall on earlier writes, so all clones happen here.
-        let (pod, own, load) = (self.pod.clone(), self.pod.clone(), self.demand.load.clone());
-        let count = nodes.known();
+        let (pod, placed, load) = (self.pod.clone(), self.pod.clone(), self.demand.load.clone());
+        let count = nodes.node_count();
         let nominated = nodes.unreserve(&pod);
-        let mut failure = match known.take().filter(|failure| self.is_still_valid(failure, nodes, nominated)) {
+        let mut failure = match cached.take().filter(|failure| self.is_still_valid(failure, nodes, nominated)) {
             Some(failure) => failure,
             None => {
                 let found = self.find(nodes);
                 if let Some(at) = found.node {
                     let terms = (!self.demand.terms.is_empty()).then(|| self.demand.clone());
-                    nodes.place_deferred(own, load, terms, at);
+                    nodes.place_deferred(placed, load, terms, at);
                     let placement = Placement::Node(nodes.infos[at as usize].name.clone());
                     decisions.push(Decision { pod, placement, verdicts: found.verdicts, nodes: count });
                     return;
                 }
-                self.refuse(nodes)
+                self.diagnose(nodes)
             }
         };
         nodes.flush();
-        let preemption = if failure.hopeless { None } else { self.preempt(nodes, nominated, &failure.summary) };
-        failure.hopeless = preemption.is_none();
+        let preemption = if failure.is_unresolvable { None } else { self.preempt(nodes, nominated, &failure.summary) };
+        failure.is_unresolvable = preemption.is_none();
         let placement = match preemption {
             Some(preemption) => Placement::Preempt(Box::new(preemption)),
             None => Placement::Unschedulable(failure.summary.clone()),
         };
         let verdicts = failure.verdicts.clone();
-        *known = Some(failure);
+        *cached = Some(failure);
         decisions.push(Decision { pod, placement, verdicts, nodes: count });
     }
 
@@ -146,8 +146,8 @@ impl Attempt<'_> {
     }
 
     /// Prepares the filters and scores of the profile for the pod.
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> CycleState<'a> {
-        CycleState::new(self.profile, self.selection, at)
+    fn prepare<'a>(&'a self, input: &CycleInput<'a>) -> CycleState<'a> {
+        CycleState::new(self.profile, self.selection, input)
     }
 
     /// Returns the nodes that count for topology spread of the pod, if it has constraints.
@@ -174,55 +174,55 @@ impl Attempt<'_> {
     fn find(&self, nodes: &mut Nodes) -> SearchResult {
         nodes.track_terms(self.demand);
         if self.demand.pinned.is_some() {
-            return self.among_pinned(nodes);
+            return self.find_pinned(nodes);
         }
         let mut class = self.take_class(nodes);
         let weights = || self.profile.scores().iter().map(|(_, weight)| *weight).collect();
-        let legend = nodes.legends.of(self.selection.profile, self.profile.score_names(), weights);
+        let names = nodes.name_tables.of(self.selection.profile, self.profile.score_names(), weights);
         let mut ranking = nodes.rankings.take(self.profile.order(), &nodes.infos);
-        let mut candidates = std::mem::take(&mut nodes.found);
+        let mut candidates = std::mem::take(&mut nodes.candidates);
         let eligible = if self.demand.terms.spread.is_empty() {
             None
         } else {
             Some(class.eligible(|demand| eligible(demand, &nodes.infos)))
         };
-        let reach = self.spreads().then(|| class.feasible_nodes(&nodes.siblings));
+        let feasible = self.uses_default_spread().then(|| class.feasible_nodes(&nodes.siblings));
         let empty = Eligible::default();
-        let situation =
+        let input =
             CycleInput { pod: self.pod, demand: self.demand, nodes, eligible: eligible.as_deref().unwrap_or(&empty) };
-        let spread = reach.and_then(|reach| nodes.siblings.spread(self.pod, &reach));
-        let begun = self.begin(&situation).spreading(spread);
-        let all = begun.candidates(&nodes.infos, &class, &mut ranking.order, &mut candidates);
+        let spread = feasible.and_then(|feasible| nodes.siblings.spread(self.pod, &feasible));
+        let cycle = self.prepare(&input).with_spread(spread);
+        let all = cycle.candidates(&nodes.infos, &class, &mut ranking.order, &mut candidates);
         let best = best(&candidates).map(|c| c.node);
         let verdicts = match best {
             None => NodeVerdicts::default(),
-            Some(_) if nodes.known() <= MAX_FULL_SEARCH => self.every_verdict(nodes, &begun),
-            Some(_) => self.verdicts(nodes, &mut candidates, legend, all),
+            Some(_) if nodes.node_count() <= MAX_FULL_SEARCH => self.every_verdict(nodes, &cycle),
+            Some(_) => self.verdicts(nodes, &mut candidates, names, all),
         };
-        drop(begun);
+        drop(cycle);
         candidates.clear();
-        nodes.found = candidates;
+        nodes.candidates = candidates;
         self.put_class(nodes, class);
         nodes.rankings.put_back(self.profile.order(), ranking);
         SearchResult { node: best, verdicts }
     }
 
     /// Returns whether the pod gets the default topology spread constraints.
-    fn spreads(&self) -> bool {
+    fn uses_default_spread(&self) -> bool {
         self.demand.terms.spread.is_empty() && controller(self.pod).is_some() && self.profile.default_spread.is_some()
     }
 
     /// Like [`Attempt::find`], for a pod whose affinity names its nodes.
-    fn among_pinned(&self, nodes: &Nodes) -> SearchResult {
+    fn find_pinned(&self, nodes: &Nodes) -> SearchResult {
         let eligible = self.eligible(nodes);
-        let situation = CycleInput { pod: self.pod, demand: self.demand, nodes, eligible: &eligible };
+        let input = CycleInput { pod: self.pod, demand: self.demand, nodes, eligible: &eligible };
         let named = || self.demand.pinned.iter().flatten().filter_map(|name| nodes.get(name));
-        let reach = self.spreads().then(|| nodes.siblings.reach(named().map(|info| info.index)));
-        let spread = reach.and_then(|reach| nodes.siblings.spread(self.pod, &reach));
-        let begun = self.begin(&situation).spreading(spread);
-        let looked: Vec<_> = named().map(|info| (info, begun.evaluate(info))).collect();
-        let candidates: Vec<Candidate> = looked.iter().filter_map(|(_, l)| l.as_ref().ok().copied()).collect();
-        let verdicts = looked.into_iter().map(|(info, looked)| self.verdict(info, looked));
+        let feasible = self.uses_default_spread().then(|| nodes.siblings.summarize(named().map(|info| info.index)));
+        let spread = feasible.and_then(|feasible| nodes.siblings.spread(self.pod, &feasible));
+        let cycle = self.prepare(&input).with_spread(spread);
+        let evaluated: Vec<_> = named().map(|info| (info, cycle.evaluate(info))).collect();
+        let candidates: Vec<Candidate> = evaluated.iter().filter_map(|(_, l)| l.as_ref().ok().copied()).collect();
+        let verdicts = evaluated.into_iter().map(|(info, evaluated)| self.verdict(info, evaluated));
         SearchResult { node: best(&candidates).map(|c| c.node), verdicts: NodeVerdicts::each(verdicts.collect()) }
     }
 
@@ -232,11 +232,11 @@ impl Attempt<'_> {
         &self,
         nodes: &Nodes,
         candidates: &mut Vec<Candidate>,
-        legend: Arc<NameTable>,
+        names: Arc<NameTable>,
         all: bool,
     ) -> NodeVerdicts {
         if candidates.len() > MAX_EXPLAINED_NODES {
-            candidates.sort_unstable_by_key(|c| Reverse(c.standing()));
+            candidates.sort_unstable_by_key(|c| Reverse(c.sort_key()));
             candidates.truncate(if all { MAX_VERDICTS } else { MAX_EXPLAINED_NODES });
         }
         if candidates.len() > MAX_EXPLAINED_NODES || self.profile.scores().len() > MAX_COMPACT_SCORES {
@@ -244,13 +244,13 @@ impl Attempt<'_> {
             candidates.sort_unstable_by_key(|c| info(c).order);
             return NodeVerdicts::each(candidates.iter().map(|c| self.verdict(info(c), Ok(*c))).collect());
         }
-        let few = |c: &Candidate| c.scores().first_chunk().copied().unwrap_or_default();
-        NodeVerdicts::best(legend, candidates.iter().map(|c| ScoredNode { node: c.node, scores: few(c) }))
+        let compact = |c: &Candidate| c.scores().first_chunk().copied().unwrap_or_default();
+        NodeVerdicts::best(names, candidates.iter().map(|c| ScoredNode { node: c.node, scores: compact(c) }))
     }
 
-    fn verdict(&self, info: &NodeInfo, looked: Result<Candidate, (&'static str, Reason)>) -> NodeVerdict {
+    fn verdict(&self, info: &NodeInfo, evaluated: Result<Candidate, (&'static str, Reason)>) -> NodeVerdict {
         let node = info.name.clone();
-        match looked {
+        match evaluated {
             Err(rejected) => NodeVerdict { node, rejected: Some(rejected), scores: Scores::default(), total: 0 },
             Ok(candidate) => NodeVerdict {
                 node,
@@ -262,7 +262,7 @@ impl Attempt<'_> {
     }
 
     /// Returns the verdict of every node, in name order.
-    fn every_verdict(&self, nodes: &Nodes, begun: &CycleState<'_>) -> NodeVerdicts {
-        NodeVerdicts::each(nodes.iter().map(|(_, info)| self.verdict(info, begun.evaluate(info))).collect())
+    fn every_verdict(&self, nodes: &Nodes, cycle: &CycleState<'_>) -> NodeVerdicts {
+        NodeVerdicts::each(nodes.iter().map(|(_, info)| self.verdict(info, cycle.evaluate(info))).collect())
     }
 }

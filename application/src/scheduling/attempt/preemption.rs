@@ -8,11 +8,11 @@
 //! has a lower priority than its preemptor.
 
 use super::Attempt;
-use super::preemption_plan::{Level, PreemptionPlan, RankedCandidate, broken, remaining};
+use super::preemption_plan::{PreemptionLevel, PreemptionPlan, RankedCandidate, budget_violations, remaining_ports};
 use crate::scheduling::cycle::CycleState;
 use crate::scheduling::index::node_info::NodeInfo;
 use crate::scheduling::index::nodes::Nodes;
-use crate::scheduling::index::order::room;
+use crate::scheduling::index::order::free_resources;
 use crate::scheduling::index::placed_pod::PlacedPod;
 use crate::scheduling::index::topology::Eligible;
 use crate::scheduling::index::victim::VictimCandidate;
@@ -24,43 +24,43 @@ use steersman_domain::{Key, Pod, Resource as _, Str};
 
 /// Maximum number of nodes whose cost is computed exactly. The priority that must be preempted is
 /// known for all.
-const MAX_PRICED_NODES: usize = 32;
+const MAX_COSTED_NODES: usize = 32;
 /// The same limit if rules between pods apply: on most of those nodes, resources may not be the
 /// obstacle.
-const MAX_PRICED_NODES_WITH_RULES: usize = 256;
+const MAX_COSTED_NODES_WITH_RULES: usize = 256;
 /// Maximum number of victims named in the reason.
 const MAX_NAMED_VICTIMS: usize = 5;
 
 impl Attempt<'_> {
     /// Selects a node and victims for the pod, and reserves the freed resources for it. `None`:
     /// preemption does not help or is not allowed.
-    pub(super) fn preempt(&self, nodes: &mut Nodes, nominated: Option<u32>, why: &str) -> Option<Preemption> {
+    pub(super) fn preempt(&self, nodes: &mut Nodes, nominated: Option<u32>, summary: &str) -> Option<Preemption> {
         if let Some(at) = nominated.filter(|at| self.has_live_victims(nodes, *at)) {
             let node = nodes.infos[at as usize].name.clone();
             self.reserve(nodes, at);
             let reason = format!("waiting for the preempted pods on {node} to terminate");
-            return Some(Preemption { node, victims: Vec::new(), why: reason, unschedulable: why.to_owned() });
+            return Some(Preemption { node, victims: Vec::new(), why: reason, unschedulable: summary.to_owned() });
         }
-        if !self.pod.preempts() || nodes.lowest().is_none_or(|lowest| lowest >= self.demand.load.priority) {
+        if !self.pod.preempts() || nodes.lowest_priority().is_none_or(|lowest| lowest >= self.demand.load.priority) {
             return None;
         }
         let eligible = self.eligible(nodes);
-        let levels = self.levels(nodes, &eligible);
+        let levels = self.candidate_nodes(nodes, &eligible);
         levels.iter().for_each(|level| nodes.list_victim_candidates(level.node));
-        let mut offers: Vec<PreemptionPlan> =
+        let mut plans: Vec<PreemptionPlan> =
             levels.iter().filter_map(|level| self.plan_preemption(nodes, &nodes.infos[level.node as usize])).collect();
-        offers.sort_by_key(|offer| offer.price);
+        plans.sort_by_key(|plan| plan.cost);
         let mut best: Option<PreemptionPlan> = None;
-        for offer in offers {
+        for plan in plans {
             // The cost by resources alone is a lower bound.
-            if best.as_ref().is_some_and(|best| best.price <= offer.price) {
+            if best.as_ref().is_some_and(|best| best.cost <= plan.cost) {
                 break;
             }
-            let fits = self.would_fit(nodes, &offer, &eligible);
-            let tried = if fits { Some(offer) } else { self.plan_with_filters(nodes, offer.node, &eligible) };
-            best = best.into_iter().chain(tried).min_by_key(|offer| offer.price);
+            let fits = self.would_fit(nodes, &plan, &eligible);
+            let tried = if fits { Some(plan) } else { self.plan_with_filters(nodes, plan.node, &eligible) };
+            best = best.into_iter().chain(tried).min_by_key(|plan| plan.cost);
         }
-        Some(self.accept(nodes, best?, why))
+        Some(self.accept(nodes, best?, summary))
     }
 
     /// Returns whether victims of this pod still exist.
@@ -70,27 +70,27 @@ impl Attempt<'_> {
     }
 
     /// Returns the nodes with the lowest priority that must be preempted, as far as resources go.
-    fn levels(&self, nodes: &mut Nodes, eligible: &Eligible) -> Vec<Level> {
+    fn candidate_nodes(&self, nodes: &mut Nodes, eligible: &Eligible) -> Vec<PreemptionLevel> {
         let class = self.take_class(nodes);
-        let (lowest, mut levels, mut cheapest) = (nodes.lowest(), Vec::new(), 0);
-        let most = self.asks(nodes, eligible, |begun| {
-            let most = if begun.checks() { MAX_PRICED_NODES_WITH_RULES } else { MAX_PRICED_NODES };
-            let suits = |info: &&NodeInfo| class.suits(info.index) && !begun.is_final(info);
-            for info in nodes.iter().map(|(_, info)| info).filter(suits) {
-                let Some(level) = Level::of(self.demand, info) else { continue };
+        let (lowest, mut levels, mut cheapest) = (nodes.lowest_priority(), Vec::new(), 0);
+        let max = self.with_cycle(nodes, eligible, |cycle| {
+            let max = if cycle.has_pod_filters() { MAX_COSTED_NODES_WITH_RULES } else { MAX_COSTED_NODES };
+            let is_feasible = |info: &&NodeInfo| class.is_feasible(info.index) && !cycle.is_unresolvable(info);
+            for info in nodes.iter().map(|(_, info)| info).filter(is_feasible) {
+                let Some(level) = PreemptionLevel::of(self.demand, info) else { continue };
                 levels.push(level);
                 cheapest += usize::from(Some(level.priority) == lowest);
                 // Nodes later in name order are no better.
-                if cheapest == most {
+                if cheapest == max {
                     break;
                 }
             }
-            most
+            max
         });
         self.put_class(nodes, class);
-        if levels.len() > most {
-            levels.select_nth_unstable(most);
-            levels.truncate(most);
+        if levels.len() > max {
+            levels.select_nth_unstable(max);
+            levels.truncate(max);
         }
         levels.sort_unstable();
         levels
@@ -99,31 +99,38 @@ impl Attempt<'_> {
     /// Returns the fewest and least important pods of a node that must go for this pod to fit.
     fn plan_preemption(&self, nodes: &Nodes, info: &NodeInfo) -> Option<PreemptionPlan> {
         let (demand, ports) = (self.demand, &self.demand.load.host_ports);
-        let gives_way = |leaver: &&VictimCandidate| leaver.going || leaver.load.priority < demand.load.priority;
+        let is_evictable =
+            |candidate: &&VictimCandidate| candidate.is_terminating || candidate.load.priority < demand.load.priority;
         let mut taken = info.taken.allocated.clone();
-        info.victim_candidates().iter().filter(gives_way).for_each(|leaver| taken.subtract(&leaver.load.request));
-        let fits = |taken: &Resources| match demand.beyond {
+        info.victim_candidates()
+            .iter()
+            .filter(is_evictable)
+            .for_each(|candidate| taken.subtract(&candidate.load.request));
+        let fits = |taken: &Resources| match demand.needs_untracked {
             true => taken.shortages(&info.allocatable, demand.request()).is_empty(),
-            false => demand.need.fits(&room(&info.allocatable, taken)),
+            false => demand.need.fits(&free_resources(&info.allocatable, taken)),
         };
         let conflicts = |taken: &[Str]| ports.iter().any(|port| host_port_conflict(taken, port));
-        if !fits(&taken) || !ports.is_empty() && conflicts(&remaining(info, gives_way)) {
+        if !fits(&taken) || !ports.is_empty() && conflicts(&remaining_ports(info, is_evictable)) {
             return None;
         }
         let exclusive = if demand.load.has_claims { nodes.volumes.exclusive(self.pod) } else { Vec::new() };
-        let rivals = |leaver: &VictimCandidate| {
+        let shares_claim = |candidate: &VictimCandidate| {
             let has = |other: &Pod, (namespace, claim): &(Str, Str)| {
                 *namespace == other.metadata.namespace && other.claims().any(|(_, name)| name == *claim)
             };
-            nodes.pod_in(leaver.slot).is_some_and(|other| exclusive.iter().any(|claim| has(other, claim)))
+            nodes.pod_in(candidate.slot).is_some_and(|other| exclusive.iter().any(|claim| has(other, claim)))
         };
         let mut victims = Vec::new();
-        for asked in self.rank_candidates(nodes, info.victim_candidates()) {
-            let leaver = asked.leaver;
-            taken.add(&leaver.load.request);
-            if !fits(&taken) || conflicts(&leaver.load.host_ports) || !exclusive.is_empty() && rivals(leaver) {
-                taken.subtract(&leaver.load.request);
-                victims.extend(nodes.key_of(leaver.slot).map(|key| (asked, key)));
+        for ranked in self.rank_candidates(nodes, info.victim_candidates()) {
+            let candidate = ranked.candidate;
+            taken.add(&candidate.load.request);
+            if !fits(&taken)
+                || conflicts(&candidate.load.host_ports)
+                || !exclusive.is_empty() && shares_claim(candidate)
+            {
+                taken.subtract(&candidate.load.request);
+                victims.extend(nodes.key_of(candidate.slot).map(|key| (ranked, key)));
             }
         }
         Some(PreemptionPlan::new(info, victims))
@@ -131,36 +138,42 @@ impl Attempt<'_> {
 
     /// Returns the potential victims in the order in which they are spared: the most important
     /// first, before all pods without disruption budget left.
-    fn rank_candidates<'l>(&self, nodes: &Nodes, leavers: &'l [VictimCandidate]) -> Vec<RankedCandidate<'l>> {
-        let gives_way = |leaver: &&VictimCandidate| !leaver.going && leaver.load.priority < self.demand.load.priority;
-        let lower: Vec<&VictimCandidate> = leavers.iter().filter(gives_way).collect();
-        let breaks = broken(nodes, &lower);
-        let asked = |leaver: &'l VictimCandidate| RankedCandidate { leaver, is_spent: breaks.contains(&leaver.slot) };
-        let mut asked: Vec<RankedCandidate<'_>> = lower.into_iter().map(asked).collect();
-        if !breaks.is_empty() {
-            asked.sort_by_key(|asked| Reverse(asked.is_spent));
+    fn rank_candidates<'l>(&self, nodes: &Nodes, candidates: &'l [VictimCandidate]) -> Vec<RankedCandidate<'l>> {
+        let is_evictable = |candidate: &&VictimCandidate| {
+            !candidate.is_terminating && candidate.load.priority < self.demand.load.priority
+        };
+        let lower: Vec<&VictimCandidate> = candidates.iter().filter(is_evictable).collect();
+        let violating = budget_violations(nodes, &lower);
+        let ranked = |candidate: &'l VictimCandidate| RankedCandidate {
+            candidate,
+            violates_budget: violating.contains(&candidate.slot),
+        };
+        let mut ranked: Vec<RankedCandidate<'_>> = lower.into_iter().map(ranked).collect();
+        if !violating.is_empty() {
+            ranked.sort_by_key(|ranked| Reverse(ranked.violates_budget));
         }
-        asked
+        ranked
     }
 
     /// Verifies a plan: runs every filter on the nodes without the victims and the terminating
     /// pods. Restores the nodes afterwards.
-    fn would_fit(&self, nodes: &mut Nodes, offer: &PreemptionPlan, eligible: &Eligible) -> bool {
-        let leavers = nodes.infos[offer.node as usize].victim_candidates().iter();
-        let is_out =
-            |l: &&VictimCandidate| l.going || nodes.key_of(l.slot).is_some_and(|key| offer.victims.contains(&key));
-        let out: Vec<VictimCandidate> = leavers.filter(is_out).cloned().collect();
-        let fits_alone = self.asks(nodes, eligible, |begun| {
+    fn would_fit(&self, nodes: &mut Nodes, plan: &PreemptionPlan, eligible: &Eligible) -> bool {
+        let candidates = nodes.infos[plan.node as usize].victim_candidates().iter();
+        let is_evicted = |l: &&VictimCandidate| {
+            l.is_terminating || nodes.key_of(l.slot).is_some_and(|key| plan.victims.contains(&key))
+        };
+        let evicted: Vec<VictimCandidate> = candidates.filter(is_evicted).cloned().collect();
+        let fits_alone = self.with_cycle(nodes, eligible, |cycle| {
             // Pods on other nodes do not matter, so a copy of this node suffices.
-            (!begun.checks()).then(|| {
-                let mut info = nodes.infos[offer.node as usize].clone();
-                out.iter().for_each(|leaver| info.leave(&leaver.load));
-                begun.evaluate(&info).is_ok()
+            (!cycle.has_pod_filters()).then(|| {
+                let mut info = nodes.infos[plan.node as usize].clone();
+                evicted.iter().for_each(|candidate| info.remove_load(&candidate.load));
+                cycle.evaluate(&info).is_ok()
             })
         });
         fits_alone.unwrap_or_else(|| {
-            let keys: Vec<Key> = out.iter().filter_map(|leaver| nodes.key_of(leaver.slot)).collect();
-            with_pods_removed(nodes, keys, |nodes, _| self.fits(nodes, offer.node, eligible))
+            let keys: Vec<Key> = evicted.iter().filter_map(|candidate| nodes.key_of(candidate.slot)).collect();
+            with_pods_removed(nodes, keys, |nodes, _| self.fits(nodes, plan.node, eligible))
         })
     }
 
@@ -169,22 +182,26 @@ impl Attempt<'_> {
     /// feasible. Restores the nodes afterwards.
     fn plan_with_filters(&self, nodes: &mut Nodes, node: u32, eligible: &Eligible) -> Option<PreemptionPlan> {
         nodes.list_victim_candidates(node);
-        let leavers = nodes.infos[node as usize].victim_candidates().to_vec();
-        let asked = self.rank_candidates(nodes, &leavers);
-        let going = leavers.iter().filter(|leaver| leaver.going);
-        let out = asked.iter().map(|asked| asked.leaver).chain(going).filter_map(|leaver| nodes.key_of(leaver.slot));
-        let victims = with_pods_removed(nodes, out.collect(), |nodes, removed| {
+        let candidates = nodes.infos[node as usize].victim_candidates().to_vec();
+        let ranked = self.rank_candidates(nodes, &candidates);
+        let terminating = candidates.iter().filter(|candidate| candidate.is_terminating);
+        let evicted = ranked
+            .iter()
+            .map(|ranked| ranked.candidate)
+            .chain(terminating)
+            .filter_map(|candidate| nodes.key_of(candidate.slot));
+        let victims = with_pods_removed(nodes, evicted.collect(), |nodes, removed| {
             if !self.fits(nodes, node, eligible) {
                 return None;
             }
             let mut victims = Vec::new();
-            for (asked, place) in asked.iter().zip(removed) {
-                let Some(bound) = place.take() else { continue };
+            for (ranked, slot) in ranked.iter().zip(removed) {
+                let Some(bound) = slot.take() else { continue };
                 let key = bound.pod.key();
                 nodes.restore(bound);
                 if !self.fits(nodes, node, eligible) {
-                    *place = nodes.take_pod(&key);
-                    victims.push((*asked, key));
+                    *slot = nodes.take_pod(&key);
+                    victims.push((*ranked, key));
                 }
             }
             Some(victims)
@@ -194,20 +211,20 @@ impl Attempt<'_> {
 
     /// Returns whether every filter accepts the node.
     fn fits(&self, nodes: &Nodes, node: u32, eligible: &Eligible) -> bool {
-        self.asks(nodes, eligible, |begun| begun.evaluate(&nodes.infos[node as usize]).is_ok())
+        self.with_cycle(nodes, eligible, |cycle| cycle.evaluate(&nodes.infos[node as usize]).is_ok())
     }
 
-    fn asks<T>(&self, nodes: &Nodes, eligible: &Eligible, ask: impl FnOnce(&CycleState<'_>) -> T) -> T {
-        ask(&self.begin(&CycleInput { pod: self.pod, demand: self.demand, nodes, eligible }))
+    fn with_cycle<T>(&self, nodes: &Nodes, eligible: &Eligible, run: impl FnOnce(&CycleState<'_>) -> T) -> T {
+        run(&self.prepare(&CycleInput { pod: self.pod, demand: self.demand, nodes, eligible }))
     }
 
-    fn accept(&self, nodes: &mut Nodes, offer: PreemptionPlan, why: &str) -> Preemption {
+    fn accept(&self, nodes: &mut Nodes, plan: PreemptionPlan, summary: &str) -> Preemption {
         let mut victims = Vec::new();
         // A gang reverts its changes as a whole. Single pods revert nothing.
         if self.pod.gang().is_none() {
             nodes.displaced.clear();
         }
-        for key in offer.victims {
+        for key in plan.victims {
             match nodes.is_reserved(&key) {
                 // The pod only has a reservation: it searches for another node.
                 true => {
@@ -220,8 +237,8 @@ impl Attempt<'_> {
                 }
             }
         }
-        self.reserve(nodes, offer.node);
-        let node = nodes.infos[offer.node as usize].name.clone();
+        self.reserve(nodes, plan.node);
+        let node = nodes.infos[plan.node as usize].name.clone();
         let reason = match victims.len() {
             0 => format!("uses the room of terminating pods on {node}"),
             count => {
@@ -232,7 +249,7 @@ impl Attempt<'_> {
                 format!("preempts {pods} of lower priority on {node}: {}{more}", named.join(", "))
             }
         };
-        Preemption { node, victims, why: reason, unschedulable: why.to_owned() }
+        Preemption { node, victims, why: reason, unschedulable: summary.to_owned() }
     }
 
     fn reserve(&self, nodes: &mut Nodes, at: u32) {
@@ -249,8 +266,8 @@ fn with_pods_removed<T>(
 ) -> T {
     let (improved, changed) = (nodes.improved, nodes.changed);
     let mut removed: Vec<Option<PlacedPod>> = pods.iter().map(|key| nodes.take_pod(key)).collect();
-    let done = work(nodes, &mut removed);
+    let result = work(nodes, &mut removed);
     removed.into_iter().flatten().for_each(|bound| nodes.restore(bound));
     (nodes.improved, nodes.changed) = (improved, changed);
-    done
+    result
 }

@@ -1,4 +1,4 @@
-//! What a preemption on one node takes, and what it costs.
+//! Victims and cost of a preemption on one node.
 
 use crate::scheduling::budget::Budget;
 use crate::scheduling::demand::Demand;
@@ -14,9 +14,9 @@ pub(super) type PreemptionCost = (usize, i32, i64, usize, Reverse<Option<Time>>,
 /// A potential victim.
 #[derive(Clone, Copy)]
 pub(super) struct RankedCandidate<'a> {
-    pub(super) leaver: &'a VictimCandidate,
-    /// Whether evicting it would violate a disruption budget.
-    pub(super) is_spent: bool,
+    pub(super) candidate: &'a VictimCandidate,
+    /// True if evicting it would violate a disruption budget.
+    pub(super) violates_budget: bool,
 }
 
 /// The pods to preempt on one node.
@@ -24,40 +24,41 @@ pub(super) struct PreemptionPlan {
     pub(super) node: u32,
     /// Lowest priority first.
     pub(super) victims: Vec<Key>,
-    pub(super) price: PreemptionCost,
+    pub(super) cost: PreemptionCost,
 }
 
 impl PreemptionPlan {
     pub(super) fn new(info: &NodeInfo, mut victims: Vec<(RankedCandidate<'_>, Key)>) -> Self {
         victims.sort_by(|(a, a_key), (b, b_key)| {
-            let standing = |asked: &RankedCandidate<'_>| (asked.leaver.load.priority, Reverse(asked.leaver.started));
-            standing(a).cmp(&standing(b)).then_with(|| a_key.cmp(b_key))
+            let sort_key =
+                |ranked: &RankedCandidate<'_>| (ranked.candidate.load.priority, Reverse(ranked.candidate.started));
+            sort_key(a).cmp(&sort_key(b)).then_with(|| a_key.cmp(b_key))
         });
-        let leavers = || victims.iter().map(|(asked, _)| asked.leaver);
-        let highest = leavers().next_back().map(|leaver| leaver.load.priority);
-        let price = (
-            victims.iter().filter(|(asked, _)| asked.is_spent).count(),
+        let candidates = || victims.iter().map(|(ranked, _)| ranked.candidate);
+        let highest = candidates().next_back().map(|candidate| candidate.load.priority);
+        let cost = (
+            victims.iter().filter(|(ranked, _)| ranked.violates_budget).count(),
             highest.unwrap_or(i32::MIN),
             // Priorities may be negative. They are shifted, so that fewer victims never cost more.
-            leavers().map(|leaver| i64::from(leaver.load.priority) - i64::from(i32::MIN)).sum(),
+            candidates().map(|candidate| i64::from(candidate.load.priority) - i64::from(i32::MIN)).sum(),
             victims.len(),
-            Reverse(leavers().filter(|l| Some(l.load.priority) == highest).filter_map(|l| l.started).min()),
+            Reverse(candidates().filter(|l| Some(l.load.priority) == highest).filter_map(|l| l.started).min()),
             info.order,
         );
-        PreemptionPlan { node: info.index, victims: victims.into_iter().map(|(_, key)| key).collect(), price }
+        PreemptionPlan { node: info.index, victims: victims.into_iter().map(|(_, key)| key).collect(), cost }
     }
 }
 
 /// A node that would have enough resources without its pods of lower priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Level {
+pub(super) struct PreemptionLevel {
     /// Highest priority that must be preempted.
     pub(super) priority: i32,
     order: u64,
     pub(super) node: u32,
 }
 
-impl Level {
+impl PreemptionLevel {
     /// Returns `None` if the resources do not suffice even then. Ports and other resources than
     /// cpu, memory and pods are checked with the cost.
     pub(super) fn of(demand: &Demand, info: &NodeInfo) -> Option<Self> {
@@ -67,7 +68,7 @@ impl Level {
             free.memory = free.memory.saturating_add(sum.memory_bytes);
             free.pods = free.pods.saturating_add(i32::try_from(sum.pods).unwrap_or(i32::MAX));
             if demand.need.fits(&free) {
-                return Some(Level { priority, order: info.order, node: info.index });
+                return Some(PreemptionLevel { priority, order: info.order, node: info.index });
             }
         }
         None
@@ -75,9 +76,9 @@ impl Level {
 }
 
 /// Returns the host ports that stay in use on a node once these pods are gone.
-pub(super) fn remaining(info: &NodeInfo, leaves: impl Fn(&&VictimCandidate) -> bool) -> Vec<Str> {
+pub(super) fn remaining_ports(info: &NodeInfo, is_evicted: impl Fn(&&VictimCandidate) -> bool) -> Vec<Str> {
     let mut ports = info.taken.host_ports.clone();
-    for port in info.victim_candidates().iter().filter(leaves).flat_map(|leaver| &leaver.load.host_ports) {
+    for port in info.victim_candidates().iter().filter(is_evicted).flat_map(|candidate| &candidate.load.host_ports) {
         if let Ok(at) = ports.binary_search(port) {
             ports.remove(at);
         }
@@ -87,19 +88,19 @@ pub(super) fn remaining(info: &NodeInfo, leaves: impl Fn(&&VictimCandidate) -> b
 
 /// Returns the slots of the pods whose eviction would violate a disruption budget, if all of these
 /// were evicted.
-pub(super) fn broken(nodes: &Nodes, pods: &[&VictimCandidate]) -> Vec<u32> {
+pub(super) fn budget_violations(nodes: &Nodes, pods: &[&VictimCandidate]) -> Vec<u32> {
     if nodes.budgets.is_empty() {
         return Vec::new();
     }
     let mut left: Vec<(&Budget, i64)> = nodes.budgets.values().map(|b| (b, b.allowed)).collect();
     let mut list = Vec::new();
-    for (slot, pod) in pods.iter().filter_map(|leaver| Some((leaver.slot, nodes.pod_in(leaver.slot)?))) {
-        let mut spent = false;
+    for (slot, pod) in pods.iter().filter_map(|candidate| Some((candidate.slot, nodes.pod_in(candidate.slot)?))) {
+        let mut violates = false;
         for (_, allowed) in left.iter_mut().filter(|(budget, _)| budget.covers(pod)) {
             *allowed -= 1;
-            spent |= *allowed < 0;
+            violates |= *allowed < 0;
         }
-        if spent {
+        if violates {
             list.push(slot);
         }
     }

@@ -26,27 +26,27 @@ impl Filter for InterPodAffinity {
         !demand.terms.required.is_empty() || !demand.terms.anti_required.is_empty()
     }
 
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
-        let (terms, topology) = (&at.demand.terms, &at.nodes.topology);
-        let held: Vec<TermCounts<'a>> = topology
-            .terms_matching(at.pod)
-            .filter(|h| h.says == TermEffect::StayAway)
-            .filter_map(|h| TermCounts::new(at.nodes, &h.term, &h.tally))
+    fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
+        let (terms, topology) = (&input.demand.terms, &input.nodes.topology);
+        let existing_anti: Vec<TermCounts<'a>> = topology
+            .terms_matching(input.pod)
+            .filter(|h| h.effect == TermEffect::Forbid)
+            .filter_map(|h| TermCounts::new(input.nodes, &h.term, &h.counts))
             .collect();
-        if held.is_empty() && terms.required.is_empty() && terms.anti_required.is_empty() {
+        if existing_anti.is_empty() && terms.required.is_empty() && terms.anti_required.is_empty() {
             return None;
         }
         let counted =
-            |term: &'a Term| topology.tally(&term.query).and_then(|tally| TermCounts::new(at.nodes, term, tally));
+            |term: &'a Term| topology.counts(&term.query).and_then(|counts| TermCounts::new(input.nodes, term, counts));
         let required: Vec<TermCounts<'a>> = terms.required.iter().filter_map(counted).collect();
         // The first pod of a group with affinity to itself has no match yet.
-        let nobody = terms.required.first().is_some_and(|t| topology.tally(&t.query).is_none_or(|t| t.total == 0));
-        let first = nobody && terms.required.iter().all(|t| topology.matches(&t.query, at.pod));
+        let no_match = terms.required.first().is_some_and(|t| topology.counts(&t.query).is_none_or(|t| t.total == 0));
+        let first = no_match && terms.required.iter().all(|t| topology.matches(&t.query, input.pod));
         Some(Box::new(Rules {
-            held,
+            existing_anti,
             required,
             first,
-            unanswered: terms.required.len(),
+            required_count: terms.required.len(),
             anti: terms.anti_required.iter().filter_map(counted).collect(),
         }))
     }
@@ -54,53 +54,55 @@ impl Filter for InterPodAffinity {
 
 /// A term with the number of matching pods per topology domain.
 struct TermCounts<'a> {
-    places: &'a TopologyDomains,
+    domains: &'a TopologyDomains,
     count: Vec<u32>,
 }
 
 impl<'a> TermCounts<'a> {
-    fn new(nodes: &'a Nodes, term: &'a Term, tally: &QueryCounts) -> Option<Self> {
-        let places = nodes.topology.places(&term.key)?;
-        Some(TermCounts { places, count: tally.by_place(places) })
+    fn new(nodes: &'a Nodes, term: &'a Term, counts: &QueryCounts) -> Option<Self> {
+        let domains = nodes.topology.domains(&term.key)?;
+        Some(TermCounts { domains, count: counts.by_domain(domains) })
     }
 
     /// Returns the number of matching pods in the domain of a node; `None`: the node lacks the
     /// topology label.
     fn at(&self, node: u32) -> Option<u32> {
-        self.places.of(node).map(|place| self.count.get(place).copied().unwrap_or(0))
+        self.domains.of(node).map(|domain| self.count.get(domain).copied().unwrap_or(0))
     }
 }
 
 struct Rules<'a> {
-    held: Vec<TermCounts<'a>>,
+    existing_anti: Vec<TermCounts<'a>>,
     required: Vec<TermCounts<'a>>,
-    /// Whether the pod is the first of a group with affinity to itself.
+    /// True if the pod is the first of a group with affinity to itself.
     first: bool,
     /// Number of required terms.
-    unanswered: usize,
+    required_count: usize,
     anti: Vec<TermCounts<'a>>,
 }
 
 impl Rules<'_> {
-    fn together(&self, node: u32) -> bool {
-        self.required.len() == self.unanswered
+    fn has_affinity(&self, node: u32) -> bool {
+        self.required.len() == self.required_count
             && self.required.iter().all(|c| c.at(node).is_some_and(|count| count > 0 || self.first))
     }
 
-    fn apart(list: &[TermCounts<'_>], node: u32) -> bool {
+    fn has_no_match(list: &[TermCounts<'_>], node: u32) -> bool {
         list.iter().all(|c| c.at(node).is_none_or(|count| count == 0))
     }
 }
 
 impl PreparedFilter for Rules<'_> {
     fn passes(&self, node: &NodeInfo) -> bool {
-        Rules::apart(&self.held, node.index) && Rules::apart(&self.anti, node.index) && self.together(node.index)
+        Rules::has_no_match(&self.existing_anti, node.index)
+            && Rules::has_no_match(&self.anti, node.index)
+            && self.has_affinity(node.index)
     }
 
     fn explain(&self, node: &NodeInfo) -> Reason {
-        if !self.together(node.index) {
+        if !self.has_affinity(node.index) {
             "node(s) didn't match pod affinity rules".into()
-        } else if !Rules::apart(&self.anti, node.index) {
+        } else if !Rules::has_no_match(&self.anti, node.index) {
             "node(s) didn't match pod anti-affinity rules".into()
         } else {
             "node(s) didn't satisfy existing pods anti-affinity rules".into()

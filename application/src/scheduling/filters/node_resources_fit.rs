@@ -23,24 +23,24 @@ impl Filter for NodeResourcesFit {
         if !pod.need.fits(&node.free()) {
             return false;
         }
-        if !pod.beyond {
+        if !pod.needs_untracked {
             return true;
         }
         let storage = node.allocatable.storage_bytes.saturating_sub(node.taken.allocated.storage_bytes);
         let enough = pod.request().storage_bytes <= 0 || pod.request().storage_bytes <= storage;
         enough
             && pod.request().extended.iter().all(|(name, amount)| {
-                let of = node.allocatable.extended.get(name).copied().unwrap_or(0);
+                let allocatable = node.allocatable.extended.get(name).copied().unwrap_or(0);
                 let taken = node.taken.allocated.extended.get(name).copied().unwrap_or(0);
-                *amount <= 0 || *amount <= of.saturating_sub(taken)
+                *amount <= 0 || *amount <= allocatable.saturating_sub(taken)
             })
     }
 
     fn explain(&self, pod: &Demand, node: &NodeInfo) -> Reason {
         let (need, free) = (pod.need, node.free());
         let short = [need.pods > free.pods, need.cpu > free.cpu, need.memory > free.memory];
-        let known = WORDS[usize::from(short[0]) | usize::from(short[1]) << 1 | usize::from(short[2]) << 2];
-        if !pod.beyond {
+        let known = MESSAGES[usize::from(short[0]) | usize::from(short[1]) << 1 | usize::from(short[2]) << 2];
+        if !pod.needs_untracked {
             return if known.is_empty() { "Insufficient resources".into() } else { known.into() };
         }
         let others = node.taken.allocated.shortages(&node.allocatable, pod.request()).into_iter();
@@ -52,7 +52,7 @@ impl Filter for NodeResourcesFit {
 }
 
 /// Messages by bit set of the missing resources: pods 1, cpu 2, memory 4.
-const WORDS: [&str; 8] = [
+const MESSAGES: [&str; 8] = [
     "",
     "Too many pods",
     "Insufficient cpu",

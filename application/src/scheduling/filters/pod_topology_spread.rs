@@ -27,19 +27,19 @@ impl Filter for PodTopologySpread {
         demand.terms.spread.iter().any(|s| s.hard)
     }
 
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
-        let hard: Vec<&Spread> = at.demand.terms.spread.iter().filter(|s| s.hard).collect();
+    fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
+        let hard: Vec<&Spread> = input.demand.terms.spread.iter().filter(|s| s.hard).collect();
         if hard.is_empty() {
             return None;
         }
-        let keys: Vec<_> = hard.iter().filter_map(|s| at.nodes.topology.places(&s.key)).collect();
-        let rules = hard.iter().zip(&keys).map(|(spread, places)| {
-            let count = at.nodes.topology.spread_counts(at.eligible, spread, &keys);
-            let there = count.iter().flatten();
-            let least = there.clone().min().copied().unwrap_or(0);
-            let least = if there.count() < spread.min_domains { 0 } else { least };
-            let own = i64::from(at.nodes.topology.matches(&spread.query, at.pod));
-            Rule { spread, places, most: spread.max_skew + i64::from(least) - own, count }
+        let keys: Vec<_> = hard.iter().filter_map(|s| input.nodes.topology.domains(&s.key)).collect();
+        let rules = hard.iter().zip(&keys).map(|(spread, domains)| {
+            let count = input.nodes.topology.spread_counts(input.eligible, spread, &keys);
+            let counts = count.iter().flatten();
+            let min = counts.clone().min().copied().unwrap_or(0);
+            let min = if counts.count() < spread.min_domains { 0 } else { min };
+            let self_match = i64::from(input.nodes.topology.matches(&spread.query, input.pod));
+            Rule { spread, domains, max_count: spread.max_skew + i64::from(min) - self_match, count }
         });
         Some(Box::new(Rules(rules.collect())))
     }
@@ -47,11 +47,11 @@ impl Filter for PodTopologySpread {
 
 struct Rule<'a> {
     spread: &'a Spread,
-    places: &'a TopologyDomains,
+    domains: &'a TopologyDomains,
     /// Matching pods by domain; `None`: no node of the domain counts.
     count: Vec<Option<u32>>,
     /// Maximum number of matching pods that a domain may already have.
-    most: i64,
+    max_count: i64,
 }
 
 struct Rules<'a>(Vec<Rule<'a>>);
@@ -59,13 +59,13 @@ struct Rules<'a>(Vec<Rule<'a>>);
 impl PreparedFilter for Rules<'_> {
     fn passes(&self, node: &NodeInfo) -> bool {
         self.0.iter().all(|rule| {
-            let place = rule.places.of(node.index);
-            place.is_some_and(|at| i64::from(rule.count[at].unwrap_or(0)) <= rule.most)
+            let domain = rule.domains.of(node.index);
+            domain.is_some_and(|at| i64::from(rule.count[at].unwrap_or(0)) <= rule.max_count)
         })
     }
 
     fn explain(&self, node: &NodeInfo) -> Reason {
-        let missing = self.0.iter().find(|rule| rule.places.of(node.index).is_none());
+        let missing = self.0.iter().find(|rule| rule.domains.of(node.index).is_none());
         match missing {
             Some(rule) => {
                 let key = &rule.spread.key;

@@ -9,7 +9,7 @@ use steersman_domain::Taint;
 pub struct TaintToleration;
 
 /// Returns the first taint that the pod does not tolerate. Cordons are left to `NodeUnschedulable`.
-fn repels<'a>(pod: &Demand, node: &'a NodeInfo) -> Option<&'a Taint> {
+fn untolerated_taint<'a>(pod: &Demand, node: &'a NodeInfo) -> Option<&'a Taint> {
     let taints = node.node.iter().flat_map(|n| &n.spec.taints).filter(|t| t.key != CORDON);
     taints
         .filter(|t| t.effect == "NoSchedule" || t.effect == "NoExecute")
@@ -26,11 +26,11 @@ impl Filter for TaintToleration {
     }
 
     fn passes(&self, pod: &Demand, node: &NodeInfo) -> bool {
-        repels(pod, node).is_none()
+        untolerated_taint(pod, node).is_none()
     }
 
     fn explain(&self, pod: &Demand, node: &NodeInfo) -> Reason {
-        match repels(pod, node) {
+        match untolerated_taint(pod, node) {
             Some(t) if t.value.is_empty() => format!("node(s) had untolerated taint {{{}: }}", t.key).into(),
             Some(t) => format!("node(s) had untolerated taint {{{}: {}}}", t.key, t.value).into(),
             None => "node(s) had untolerated taints".into(),

@@ -26,21 +26,21 @@ impl Filter for VolumeBinding {
         demand.load.has_claims
     }
 
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
-        let wants = if at.demand.load.has_claims { at.nodes.volumes.wants(at.pod) } else { None };
-        wants.map(|wants| -> Box<dyn PreparedFilter + 'a> { Box::new(wants) })
+    fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
+        let required = if input.demand.load.has_claims { input.nodes.volumes.requirements(input.pod) } else { None };
+        required.map(|required| -> Box<dyn PreparedFilter + 'a> { Box::new(required) })
     }
 }
 
 impl PreparedFilter for VolumeRequirements<'_> {
     fn passes(&self, node: &NodeInfo) -> bool {
-        self.obstacle.is_none() && self.reaches(node) && self.finds(node)
+        self.obstacle.is_none() && self.is_reachable(node) && self.can_bind(node)
     }
 
     fn explain(&self, node: &NodeInfo) -> Reason {
         match &self.obstacle {
-            Some(why) => why.clone().into(),
-            None if !self.reaches(node) => "node(s) had volume node affinity conflict".into(),
+            Some(reason) => reason.clone().into(),
+            None if !self.is_reachable(node) => "node(s) had volume node affinity conflict".into(),
             None => "node(s) didn't find available persistent volumes to bind".into(),
         }
     }

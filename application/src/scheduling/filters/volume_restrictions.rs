@@ -3,7 +3,7 @@
 
 use crate::scheduling::{Basis, CycleInput, Demand, Filter, NodeInfo, PreparedFilter, Reason};
 
-const WORDS: &str = "node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode";
+const MESSAGE: &str = "node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode";
 
 /// The `VolumeRestrictions` filter.
 #[derive(Clone, Copy, Debug)]
@@ -19,16 +19,17 @@ impl Filter for VolumeRestrictions {
     }
 
     fn explain(&self, _: &Demand, _: &NodeInfo) -> Reason {
-        WORDS.into()
+        MESSAGE.into()
     }
 
     fn concerns(&self, demand: &Demand) -> bool {
         demand.load.has_claims
     }
 
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
-        let rivals = if at.demand.load.has_claims { at.nodes.volumes.nodes_in_conflict(at.pod) } else { Vec::new() };
-        (!rivals.is_empty()).then(|| -> Box<dyn PreparedFilter + 'a> { Box::new(ConflictingNodes(rivals)) })
+    fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
+        let conflicts =
+            if input.demand.load.has_claims { input.nodes.volumes.nodes_in_conflict(input.pod) } else { Vec::new() };
+        (!conflicts.is_empty()).then(|| -> Box<dyn PreparedFilter + 'a> { Box::new(ConflictingNodes(conflicts)) })
     }
 }
 
@@ -41,7 +42,7 @@ impl PreparedFilter for ConflictingNodes {
     }
 
     fn explain(&self, _: &NodeInfo) -> Reason {
-        WORDS.into()
+        MESSAGE.into()
     }
 
     fn is_final(&self, node: &NodeInfo) -> bool {

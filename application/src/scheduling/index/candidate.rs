@@ -28,7 +28,7 @@ impl Candidate {
     }
 
     /// Returns the sort key of the candidate: greater is better.
-    pub(crate) fn standing(&self) -> (i64, Reverse<Rank>) {
+    pub(crate) fn sort_key(&self) -> (i64, Reverse<Rank>) {
         (self.total, Reverse(self.rank))
     }
 
@@ -41,20 +41,20 @@ impl Candidate {
     }
 
     /// Adds a score. Its byte must still be 0.
-    pub(crate) fn add(&mut self, place: usize, points: i64, weight: i64) {
+    pub(crate) fn add(&mut self, index: usize, points: i64, weight: i64) {
         let points = points.clamp(0, 100);
-        self.scores[place / 8 % 2] |= points.unsigned_abs() << (place % 8 * 8);
+        self.scores[index / 8 % 2] |= points.unsigned_abs() << (index % 8 * 8);
         self.total += points * weight;
     }
 }
 
 /// Packs scores into integers.
-pub(crate) fn words(scores: [u8; MAX_SCORES]) -> PackedScores {
+pub(crate) fn pack_scores(scores: [u8; MAX_SCORES]) -> PackedScores {
     let word = |bytes: Option<&[u8; 8]>| bytes.map_or(0, |bytes| u64::from_le_bytes(*bytes));
     [word(scores.first_chunk()), word(scores.last_chunk())]
 }
 
 /// Returns the best candidate.
 pub(crate) fn best(candidates: &[Candidate]) -> Option<&Candidate> {
-    candidates.iter().max_by_key(|c| c.standing())
+    candidates.iter().max_by_key(|c| c.sort_key())
 }

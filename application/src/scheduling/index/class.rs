@@ -19,16 +19,16 @@ const MAX_ENTRIES: usize = 4 << 20;
 const MIN_CLASSES: usize = 8;
 const MAX_CLASSES: usize = 256;
 
-/// What of a scheduler profile distinguishes classes.
+/// The parts of a scheduler profile that distinguish classes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClassRules<'a> {
     /// Name of the profile.
     pub(crate) profile: &'a Str,
-    /// Whether its scores read the images of pods.
+    /// True if its scores read the images of pods.
     pub(crate) reads_images: bool,
 }
 
-/// What all pods of a class have in common.
+/// Properties that all pods of a class share.
 #[derive(Clone, Debug)]
 struct ClassKey {
     profile: Str,
@@ -54,7 +54,7 @@ impl ClassKey {
         }
     }
 
-    fn is(&self, demand: &Demand, rules: &ClassRules<'_>) -> bool {
+    fn matches(&self, demand: &Demand, rules: &ClassRules<'_>) -> bool {
         let spec = &demand.pod.spec;
         let affinity = spec.affinity.as_ref().and_then(|a| a.node_affinity.as_ref());
         let same_affinity = match (&self.affinity, affinity) {
@@ -80,7 +80,7 @@ pub(crate) type StaticScore = (i32, [u8; MAX_SCORES]);
 /// Nodes with equal static scores.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
-    pub(crate) standing: i32,
+    pub(crate) total: i32,
     /// Scores that depend on the node object alone, in the order of the profile; the others are 0.
     pub(crate) scores: [u8; MAX_SCORES],
     /// Sorted node indexes.
@@ -90,12 +90,12 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    fn new(standing: i32, scores: [u8; MAX_SCORES], nodes: usize) -> Self {
-        Group { standing, scores, members: Vec::new(), bits: vec![0; nodes.div_ceil(64)] }
+    fn new(total: i32, scores: [u8; MAX_SCORES], nodes: usize) -> Self {
+        Group { total, scores, members: Vec::new(), bits: vec![0; nodes.div_ceil(64)] }
     }
 
     /// Returns whether the group contains a node.
-    pub(crate) fn has(&self, node: u32) -> bool {
+    pub(crate) fn contains(&self, node: u32) -> bool {
         self.bits.get(node as usize / 64).copied().unwrap_or(0) >> (node % 64) & 1 == 1
     }
 
@@ -118,8 +118,8 @@ impl Group {
     }
 
     /// Returns the sort key: the best group first.
-    fn turn(&self) -> (Reverse<i32>, [u8; MAX_SCORES]) {
-        (Reverse(self.standing), self.scores)
+    fn sort_key(&self) -> (Reverse<i32>, [u8; MAX_SCORES]) {
+        (Reverse(self.total), self.scores)
     }
 }
 
@@ -132,36 +132,36 @@ pub(crate) struct Class {
     key: ClassKey,
     demand: Arc<Demand>,
     /// Group index by node, or [`INFEASIBLE`].
-    of: Vec<u32>,
+    group_of: Vec<u32>,
     /// Groups by index. Empty groups are free for reuse.
     groups: Vec<Group>,
     /// Indexes of the groups that have members, best first.
     best_first: Vec<u32>,
     pub(crate) len: usize,
     eligible: Option<Arc<Eligible>>,
-    reach: Option<Arc<FeasibleNodes>>,
+    feasible: Option<Arc<FeasibleNodes>>,
     /// Nodes to reevaluate.
     dirty: Vec<u32>,
     /// Unique identifier of the class.
-    stamp: u64,
-    used: u64,
+    id: u64,
+    last_used: u64,
 }
 
 impl Class {
     /// Creates a class without any evaluated node.
-    fn new(demand: &Arc<Demand>, rules: &ClassRules<'_>, infos: &[NodeInfo], stamp: u64) -> Self {
+    fn new(demand: &Arc<Demand>, rules: &ClassRules<'_>, infos: &[NodeInfo], id: u64) -> Self {
         Class {
             key: ClassKey::of(demand, rules),
             demand: demand.clone(),
-            of: Vec::new(),
+            group_of: Vec::new(),
             groups: Vec::new(),
             best_first: Vec::new(),
             len: 0,
             eligible: None,
-            reach: None,
+            feasible: None,
             dirty: infos.iter().map(|i| i.index).collect(),
-            stamp,
-            used: stamp,
+            id,
+            last_used: id,
         }
     }
 
@@ -170,43 +170,43 @@ impl Class {
         if self.dirty.is_empty() {
             return;
         }
-        (self.eligible, self.reach) = (None, None);
-        self.of.resize(infos.len(), INFEASIBLE);
+        (self.eligible, self.feasible) = (None, None);
+        self.group_of.resize(infos.len(), INFEASIBLE);
         for node in std::mem::take(&mut self.dirty) {
             let new = score(&self.demand, &infos[node as usize]);
             self.put(node, new);
         }
     }
 
-    fn put(&mut self, node: u32, opinion: Option<StaticScore>) {
-        let old = self.of[node as usize];
+    fn put(&mut self, node: u32, score: Option<StaticScore>) {
+        let old = self.group_of[node as usize];
         if old != INFEASIBLE {
             let group = &mut self.groups[old as usize];
-            if opinion == Some((group.standing, group.scores)) {
+            if score == Some((group.total, group.scores)) {
                 return;
             }
             group.remove(node);
             if group.members.is_empty() {
-                self.best_first.retain(|place| *place != old);
+                self.best_first.retain(|index| *index != old);
             }
             self.len -= 1;
-            self.of[node as usize] = INFEASIBLE;
+            self.group_of[node as usize] = INFEASIBLE;
         }
-        let Some((standing, scores)) = opinion else { return };
-        let turn = (Reverse(standing), scores);
-        let found = self.best_first.binary_search_by_key(&turn, |place| self.groups[*place as usize].turn());
-        let place = match found {
+        let Some((total, scores)) = score else { return };
+        let sort_key = (Reverse(total), scores);
+        let found = self.best_first.binary_search_by_key(&sort_key, |index| self.groups[*index as usize].sort_key());
+        let index = match found {
             Ok(at) => self.best_first[at],
             Err(at) => {
-                let place = self.vacant();
-                self.groups[place as usize] = Group::new(standing, scores, self.of.len());
-                self.best_first.insert(at, place);
-                place
+                let index = self.vacant();
+                self.groups[index as usize] = Group::new(total, scores, self.group_of.len());
+                self.best_first.insert(at, index);
+                index
             }
         };
-        self.groups[place as usize].add(node);
+        self.groups[index as usize].add(node);
         self.len += 1;
-        self.of[node as usize] = place;
+        self.group_of[node as usize] = index;
     }
 
     fn vacant(&mut self) -> u32 {
@@ -219,12 +219,12 @@ impl Class {
 
     /// Returns the groups of feasible nodes, best first.
     pub(crate) fn groups(&self) -> impl Iterator<Item = &Group> {
-        self.best_first.iter().map(|place| &self.groups[*place as usize])
+        self.best_first.iter().map(|index| &self.groups[*index as usize])
     }
 
     /// Returns whether a node is feasible for the class.
-    pub(crate) fn suits(&self, node: u32) -> bool {
-        self.of.get(node as usize).is_some_and(|place| *place != INFEASIBLE)
+    pub(crate) fn is_feasible(&self, node: u32) -> bool {
+        self.group_of.get(node as usize).is_some_and(|index| *index != INFEASIBLE)
     }
 
     /// Returns the nodes that count for topology spread of the class.
@@ -234,8 +234,8 @@ impl Class {
 
     /// Returns the feasible nodes as default spreading needs them.
     pub(crate) fn feasible_nodes(&mut self, siblings: &Siblings) -> Arc<FeasibleNodes> {
-        let suiting = (0..).zip(&self.of).filter(|(_, place)| **place != INFEASIBLE).map(|(node, _)| node);
-        self.reach.get_or_insert_with(|| Arc::new(siblings.reach(suiting))).clone()
+        let feasible = (0..).zip(&self.group_of).filter(|(_, index)| **index != INFEASIBLE).map(|(node, _)| node);
+        self.feasible.get_or_insert_with(|| Arc::new(siblings.summarize(feasible))).clone()
     }
 }
 
@@ -243,7 +243,7 @@ impl Class {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Hint {
     at: usize,
-    stamp: u64,
+    id: u64,
 }
 
 /// Cache of all equivalence classes.
@@ -266,29 +266,29 @@ impl Classes {
         score: impl Fn(&Demand, &NodeInfo) -> Option<StaticScore>,
     ) -> Box<Class> {
         self.uses += 1;
-        let is_known = self.list.get(hint.at).is_some_and(|c| c.as_ref().is_some_and(|c| c.stamp == hint.stamp));
+        let is_known = self.list.get(hint.at).is_some_and(|c| c.as_ref().is_some_and(|c| c.id == hint.id));
         if !is_known {
-            let is = |class: &Option<Box<Class>>| class.as_ref().is_some_and(|c| c.key.is(demand, rules));
-            hint.at = self.list.iter().position(is).unwrap_or_else(|| self.add(demand, rules, infos));
+            let matches = |class: &Option<Box<Class>>| class.as_ref().is_some_and(|c| c.key.matches(demand, rules));
+            hint.at = self.list.iter().position(matches).unwrap_or_else(|| self.add(demand, rules, infos));
         }
         let mut class =
             self.list[hint.at].take().unwrap_or_else(|| Box::new(Class::new(demand, rules, infos, self.uses)));
         if !is_known {
-            hint.stamp = class.stamp;
+            hint.id = class.id;
         }
-        class.used = self.uses;
+        class.last_used = self.uses;
         class.catch_up(infos, score);
         class
     }
 
     fn add(&mut self, demand: &Arc<Demand>, rules: &ClassRules<'_>, infos: &[NodeInfo]) -> usize {
-        let room = (MAX_ENTRIES / infos.len().max(1)).clamp(MIN_CLASSES, MAX_CLASSES);
+        let capacity = (MAX_ENTRIES / infos.len().max(1)).clamp(MIN_CLASSES, MAX_CLASSES);
         let class = Some(Box::new(Class::new(demand, rules, infos, self.uses)));
-        if self.list.len() < room {
+        if self.list.len() < capacity {
             self.list.push(class);
             return self.list.len() - 1;
         }
-        let oldest = self.list.iter().enumerate().min_by_key(|(_, c)| c.as_ref().map(|c| c.used));
+        let oldest = self.list.iter().enumerate().min_by_key(|(_, c)| c.as_ref().map(|c| c.last_used));
         let at = oldest.map_or(0, |(at, _)| at);
         self.list[at] = class;
         at
@@ -305,7 +305,7 @@ impl Classes {
         for class in self.list.iter_mut().flatten() {
             class.dirty.push(node);
             // A class that was not used for long records each node only once.
-            if class.dirty.len() > class.of.len().max(64) * 2 {
+            if class.dirty.len() > class.group_of.len().max(64) * 2 {
                 class.dirty.sort_unstable();
                 class.dirty.dedup();
             }
@@ -313,7 +313,7 @@ impl Classes {
     }
 
     /// Clears the cache.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.list.clear();
     }
 }

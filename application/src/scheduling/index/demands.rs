@@ -15,21 +15,21 @@ const MAX_DEMANDS: usize = 8192;
 
 /// Hashes the parts of a pod that define its demand; shared parts by their address.
 fn fingerprint(pod: &Pod) -> u64 {
-    let mut mixer = FoldHasher::default();
+    let mut hasher = FoldHasher::default();
     let spec = &pod.spec;
-    let mut at = |address: usize| mixer.write_usize(address);
+    let mut at = |address: usize| hasher.write_usize(address);
     spec.containers.iter().chain(&spec.init_containers).for_each(|c| at(address(c)));
     spec.affinity.iter().for_each(|a| at(address(a)));
     spec.topology_spread_constraints.iter().for_each(|c| at(address(c)));
     spec.tolerations.iter().for_each(|t| at(address(t)));
     for text in spec.node_selector.iter().flat_map(|(key, value)| [key, value]) {
-        mixer.text(text);
+        hasher.text(text);
     }
-    mixer.text(&spec.runtime_class_name);
-    mixer.text(&pod.metadata.namespace);
-    mixer.write_u64(u64::from(pod.priority().unsigned_abs()));
-    pod.claims().for_each(|(_, claim)| mixer.write(claim.as_bytes()));
-    mixer.finish()
+    hasher.text(&spec.runtime_class_name);
+    hasher.text(&pod.metadata.namespace);
+    hasher.write_u64(u64::from(pod.priority().unsigned_abs()));
+    pod.claims().for_each(|(_, claim)| hasher.write(claim.as_bytes()));
+    hasher.finish()
 }
 
 fn address<T>(part: &Shared<T>) -> usize {
@@ -58,7 +58,7 @@ fn is_same_demand(a: &Pod, b: &Pod) -> bool {
         && a.claims().map(|(_, claim)| claim).eq(b.claims().map(|(_, claim)| claim))
 }
 
-/// What a profile has to check for all pods of a demand.
+/// Filters of a profile that apply to all pods of a demand.
 #[derive(Clone, Debug)]
 pub(crate) struct FilterSelection {
     /// Index of the profile in the context.
@@ -66,18 +66,18 @@ pub(crate) struct FilterSelection {
     /// Indexes of the filters to run on nodes that are feasible for the class and have enough of
     /// the tracked resources.
     pub(crate) filters: Vec<usize>,
-    /// Whether the result is independent of other pods, as long as no placed pod has rules about
+    /// True if the result is independent of other pods, as long as no placed pod has rules about
     /// others.
     pub(crate) ignores_other_pods: bool,
 }
 
-/// Why no node is feasible for pods of a demand.
+/// The reason that no node is feasible for pods of a demand.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub(crate) summary: String,
     pub(crate) verdicts: NodeVerdicts,
-    /// Whether preemption cannot help either.
-    pub(crate) hopeless: bool,
+    /// True if preemption cannot help either.
+    pub(crate) is_unresolvable: bool,
     /// Change counter at which the failure was computed.
     pub(crate) at: u64,
 }
@@ -97,7 +97,7 @@ pub(crate) struct DemandEntry {
 /// Cache of demands.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Demands {
-    places: HashIndex,
+    by_hash: HashIndex,
     list: Vec<DemandEntry>,
     /// Index of the demand last found for each mark.
     recent: Vec<u32>,
@@ -115,7 +115,7 @@ fn mark(pod: &Pod) -> u8 {
 
 impl Demands {
     /// Returns the index of each pod's demand; equal pods share one. Indexes are valid until
-    /// [`Demands::tidy`].
+    /// [`Demands::trim`].
     pub(crate) fn find_all(&mut self, pods: &[Arc<Pod>], runtimes: &RuntimeClasses) -> Vec<usize> {
         // A separate short loop, so that the memory of many pods is loaded in parallel.
         let marks: Vec<u8> = pods.iter().map(|pod| mark(pod)).collect();
@@ -134,23 +134,23 @@ impl Demands {
             is_same_demand(&demand.pod, pod)
                 && (demand.terms.is_empty() || demand.pod.metadata.labels == pod.metadata.labels)
         };
-        let fits = |known: &DemandEntry| known.demand.as_ref().is_some_and(same);
+        let fits = |entry: &DemandEntry| entry.demand.as_ref().is_some_and(same);
         self.recent.resize(MARKS, 0);
         let recent = self.recent[usize::from(mark)] as usize;
         if self.list.get(recent).is_some_and(fits) {
             return recent;
         }
-        let (print, list) = (fingerprint(pod), &self.list);
-        let found = self.places.get(print, |at| fits(&list[at as usize]));
-        let place = found.unwrap_or_else(|| self.add(print, Arc::new(Demand::new(pod, runtimes))));
-        self.recent[usize::from(mark)] = place;
-        place as usize
+        let (hash, list) = (fingerprint(pod), &self.list);
+        let found = self.by_hash.get(hash, |at| fits(&list[at as usize]));
+        let index = found.unwrap_or_else(|| self.add(hash, Arc::new(Demand::new(pod, runtimes))));
+        self.recent[usize::from(mark)] = index;
+        index as usize
     }
 
-    fn add(&mut self, print: u64, demand: Arc<Demand>) -> u32 {
+    fn add(&mut self, hash: u64, demand: Arc<Demand>) -> u32 {
         let at = u32::try_from(self.list.len()).unwrap_or(u32::MAX);
         self.list.push(DemandEntry { demand: Some(demand), class: Hint::default(), selection: None, failure: None });
-        self.places.insert(print, at);
+        self.by_hash.insert(hash, at);
         at
     }
 
@@ -161,20 +161,20 @@ impl Demands {
     }
 
     /// Returns the cache entry at an index.
-    pub(crate) fn at(&mut self, place: usize) -> &mut DemandEntry {
-        &mut self.list[place]
+    pub(crate) fn at(&mut self, index: usize) -> &mut DemandEntry {
+        &mut self.list[index]
     }
 
     /// Clears the cache if it is over its limit.
-    pub(crate) fn tidy(&mut self) {
+    pub(crate) fn trim(&mut self) {
         if self.list.len() >= MAX_DEMANDS {
-            self.forget();
+            self.clear();
         }
     }
 
     /// Clears the cache after a change of the context.
-    pub(crate) fn forget(&mut self) {
-        self.places.clear();
+    pub(crate) fn clear(&mut self) {
+        self.by_hash.clear();
         self.list.clear();
     }
 }

@@ -10,41 +10,41 @@ use steersman_domain::ports::NameTable;
 pub(crate) struct NameTables {
     nodes: Vec<Arc<Vec<Str>>>,
     /// By profile index; `None`: not built since a node was added.
-    made: Vec<Option<Arc<NameTable>>>,
+    tables: Vec<Option<Arc<NameTable>>>,
 }
 
 impl NameTables {
     /// Sets the name for a node index.
-    pub(crate) fn name(&mut self, node: u32, name: &Str) {
-        let (piece, at) = (node as usize / NameTable::NAMES_PER_CHUNK, node as usize % NameTable::NAMES_PER_CHUNK);
-        if self.nodes.len() <= piece {
-            self.nodes.resize_with(piece + 1, Arc::default);
+    pub(crate) fn set_name(&mut self, node: u32, name: &Str) {
+        let (chunk, at) = (node as usize / NameTable::NAMES_PER_CHUNK, node as usize % NameTable::NAMES_PER_CHUNK);
+        if self.nodes.len() <= chunk {
+            self.nodes.resize_with(chunk + 1, Arc::default);
         }
-        let names = Arc::make_mut(&mut self.nodes[piece]);
+        let names = Arc::make_mut(&mut self.nodes[chunk]);
         if names.len() <= at {
             names.resize(at + 1, Str::default());
         }
         names[at] = name.clone();
-        self.made.clear();
+        self.tables.clear();
     }
 
     /// Returns the table of a profile, given by its index and the names and weights of its scores.
     pub(crate) fn of(
         &mut self,
-        place: usize,
+        profile: usize,
         scores: &Arc<[&'static str]>,
         weights: impl Fn() -> Vec<i64>,
     ) -> Arc<NameTable> {
-        if self.made.len() <= place {
-            self.made.resize(place + 1, None);
+        if self.tables.len() <= profile {
+            self.tables.resize(profile + 1, None);
         }
         let nodes = &self.nodes;
         let new = || Arc::new(NameTable { scores: scores.clone(), weights: weights(), nodes: nodes.clone() });
-        self.made[place].get_or_insert_with(new).clone()
+        self.tables[profile].get_or_insert_with(new).clone()
     }
 
     /// Drops the tables after a change of the profiles.
-    pub(crate) fn forget(&mut self) {
-        self.made.clear();
+    pub(crate) fn clear(&mut self) {
+        self.tables.clear();
     }
 }

@@ -1,6 +1,6 @@
 //! Resource accounting of one node.
 
-use super::order::{FreeResources, room};
+use super::order::{FreeResources, free_resources};
 use super::victim::VictimCandidate;
 use crate::scheduling::demand::Load;
 use crate::scheduling::weight::Weight;
@@ -27,7 +27,7 @@ pub struct NodeInfo {
     pub(crate) order: u64,
     pub(crate) index: u32,
     /// The priority of its pods while all have the same.
-    sole: i32,
+    sole_priority: i32,
     /// `None` if only pods that name the node are known.
     pub node: Option<Arc<Node>>,
     /// Sum of its pods' requests as scores count them.
@@ -51,7 +51,7 @@ struct Levels {
     /// Occupied resources by priority, lowest first; empty while all pods have the same.
     by_priority: Vec<(i32, Resources)>,
     /// One entry per pod; empty if the pods changed since it was built.
-    leavers: Vec<VictimCandidate>,
+    candidates: Vec<VictimCandidate>,
 }
 
 impl NodeInfo {
@@ -59,7 +59,7 @@ impl NodeInfo {
         NodeInfo {
             order,
             index,
-            sole: 0,
+            sole_priority: 0,
             weight: Weight::default(),
             allocatable: Resources::default(),
             taken: AllocatedResources::default(),
@@ -73,40 +73,40 @@ impl NodeInfo {
     /// Returns free cpu, memory and pod capacity. Negative if the node shrank below what its pods
     /// occupy.
     pub(crate) fn free(&self) -> FreeResources {
-        room(&self.allocatable, &self.taken.allocated)
+        free_resources(&self.allocatable, &self.taken.allocated)
     }
 
     /// Returns occupied resources by priority, lowest first.
     pub(crate) fn by_priority(&self) -> impl Iterator<Item = (i32, &Resources)> {
         let levels = self.levels.as_ref().map_or(&[][..], |levels| &levels.by_priority);
-        let sole = levels.is_empty() && self.taken.allocated.pods > 0;
-        let sole = sole.then_some((self.sole, &self.taken.allocated));
-        sole.into_iter().chain(levels.iter().map(|(priority, sum)| (*priority, sum)))
+        let sole_priority = levels.is_empty() && self.taken.allocated.pods > 0;
+        let sole_priority = sole_priority.then_some((self.sole_priority, &self.taken.allocated));
+        sole_priority.into_iter().chain(levels.iter().map(|(priority, sum)| (*priority, sum)))
     }
 
     /// Returns its pods as preemption needs them; empty if they changed since the list was built.
     pub(crate) fn victim_candidates(&self) -> &[VictimCandidate] {
-        self.levels.as_ref().map_or(&[], |levels| &levels.leavers)
+        self.levels.as_ref().map_or(&[], |levels| &levels.candidates)
     }
 
-    pub(crate) fn set_victim_candidates(&mut self, leavers: Vec<VictimCandidate>) {
-        self.levels.get_or_insert_default().leavers = leavers;
+    pub(crate) fn set_victim_candidates(&mut self, candidates: Vec<VictimCandidate>) {
+        self.levels.get_or_insert_default().candidates = candidates;
     }
 
     pub(crate) fn clear_victim_candidates(&mut self) {
         if let Some(levels) = &mut self.levels {
-            levels.leavers.clear();
+            levels.candidates.clear();
         }
     }
 
     /// Adds the resources of a pod.
-    pub(crate) fn enter(&mut self, load: &Load) {
+    pub(crate) fn add_load(&mut self, load: &Load) {
         if self.taken.allocated.pods == 0 {
-            self.sole = load.priority;
-        } else if self.sole != load.priority {
+            self.sole_priority = load.priority;
+        } else if self.sole_priority != load.priority {
             let levels = &mut self.levels.get_or_insert_default().by_priority;
             if levels.is_empty() {
-                levels.push((self.sole, self.taken.allocated.clone()));
+                levels.push((self.sole_priority, self.taken.allocated.clone()));
             }
         }
         self.taken.allocated.add(&load.request);
@@ -116,7 +116,7 @@ impl NodeInfo {
         }
         self.weight.add(load.weight);
         let Some(levels) = &mut self.levels else { return };
-        levels.leavers.clear();
+        levels.candidates.clear();
         let levels = &mut levels.by_priority;
         if levels.is_empty() {
             return;
@@ -128,7 +128,7 @@ impl NodeInfo {
     }
 
     /// Subtracts the resources of a pod.
-    pub(crate) fn leave(&mut self, load: &Load) {
+    pub(crate) fn remove_load(&mut self, load: &Load) {
         self.taken.allocated.subtract(&load.request);
         for key in &load.host_ports {
             if let Ok(at) = self.taken.host_ports.binary_search(key) {
@@ -137,7 +137,7 @@ impl NodeInfo {
         }
         self.weight.subtract(load.weight);
         let Some(levels) = &mut self.levels else { return };
-        levels.leavers.clear();
+        levels.candidates.clear();
         let levels = &mut levels.by_priority;
         if let Ok(at) = levels.binary_search_by_key(&load.priority, |(p, _)| *p) {
             let sum = &mut levels[at].1;
@@ -146,8 +146,8 @@ impl NodeInfo {
                 levels.remove(at);
             }
         }
-        if let [(sole, _)] = levels[..] {
-            self.sole = sole;
+        if let [(sole_priority, _)] = levels[..] {
+            self.sole_priority = sole_priority;
             levels.clear();
         }
         if levels.is_empty() {

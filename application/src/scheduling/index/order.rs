@@ -41,17 +41,17 @@ impl PackedResources {
     /// A request that always passes; as free resources, none at all.
     const NOTHING: PackedResources = PackedResources { cpu: i32::MIN, memory: i32::MIN };
 
-    fn new(room: &FreeResources, rounding: i64) -> Self {
+    fn new(amounts: &FreeResources, rounding: i64) -> Self {
         let clamped = |amount: i64| i32::try_from(amount).unwrap_or(if amount > 0 { i32::MAX } else { i32::MIN });
-        PackedResources { cpu: clamped(room.cpu), memory: clamped(room.memory.saturating_add(rounding) >> 20) }
+        PackedResources { cpu: clamped(amounts.cpu), memory: clamped(amounts.memory.saturating_add(rounding) >> 20) }
     }
 
-    pub(crate) fn free(room: &FreeResources) -> Self {
-        if room.pods > 0 { PackedResources::new(room, (1 << 20) - 1) } else { PackedResources::NOTHING }
+    pub(crate) fn free(amounts: &FreeResources) -> Self {
+        if amounts.pods > 0 { PackedResources::new(amounts, (1 << 20) - 1) } else { PackedResources::NOTHING }
     }
 
-    pub(crate) fn need(room: &FreeResources) -> Self {
-        if room.pods > 0 { PackedResources::new(room, 0) } else { PackedResources::NOTHING }
+    pub(crate) fn need(amounts: &FreeResources) -> Self {
+        if amounts.pods > 0 { PackedResources::new(amounts, 0) } else { PackedResources::NOTHING }
     }
 
     fn passes(self, free: PackedResources) -> bool {
@@ -64,11 +64,11 @@ impl PackedResources {
 }
 
 /// Returns free cpu, memory and pod capacity; negative if more is used than there is.
-pub(crate) fn room(of: &Resources, taken: &Resources) -> FreeResources {
-    let pods = of.pods.saturating_sub(taken.pods).clamp(i64::from(i32::MIN), i64::from(i32::MAX));
+pub(crate) fn free_resources(allocatable: &Resources, taken: &Resources) -> FreeResources {
+    let pods = allocatable.pods.saturating_sub(taken.pods).clamp(i64::from(i32::MIN), i64::from(i32::MAX));
     FreeResources {
-        cpu: of.cpu_milli.saturating_sub(taken.cpu_milli),
-        memory: of.memory_bytes.saturating_sub(taken.memory_bytes),
+        cpu: allocatable.cpu_milli.saturating_sub(taken.cpu_milli),
+        memory: allocatable.memory_bytes.saturating_sub(taken.memory_bytes),
         pods: i32::try_from(pods).unwrap_or(i32::MAX),
     }
 }
@@ -141,7 +141,7 @@ struct Chunk {
     members: [Member; WIDTH],
     len: usize,
     /// Upper bound of the free resources of its nodes.
-    most: PackedResources,
+    max_free: PackedResources,
 }
 
 impl Chunk {
@@ -149,7 +149,7 @@ impl Chunk {
         ranks: Ranks::EMPTY,
         members: [Member { free: PackedResources::NOTHING, node: 0 }; WIDTH],
         len: 0,
-        most: PackedResources::NOTHING,
+        max_free: PackedResources::NOTHING,
     };
 
     fn insert(&mut self, node: u32, entry: &Entry) {
@@ -158,7 +158,7 @@ impl Chunk {
         self.members.copy_within(at..self.len, at + 1);
         self.members[at] = Member { free: entry.free, node };
         self.len += 1;
-        self.most.widen(entry.free);
+        self.max_free.widen(entry.free);
     }
 
     fn remove(&mut self, rank: Rank) {
@@ -175,12 +175,12 @@ impl Chunk {
         self.members[self.len..end].copy_from_slice(&other.members[from..other.len]);
         other.ranks.0[from..].fill(Rank::NONE);
         (self.len, other.len) = (end, other.len - count);
-        self.most.widen(other.most);
+        self.max_free.widen(other.max_free);
     }
 
-    fn sum_up(&mut self) {
-        self.most = PackedResources::NOTHING;
-        self.members[..self.len].iter().for_each(|member| self.most.widen(member.free));
+    fn recompute_max(&mut self) {
+        self.max_free = PackedResources::NOTHING;
+        self.members[..self.len].iter().for_each(|member| self.max_free.widen(member.free));
     }
 }
 
@@ -193,15 +193,15 @@ struct Block {
     #[allow(clippy::vec_box, reason = "chunks are boxed because splitting one moves those behind it")]
     chunks: Vec<Box<Chunk>>,
     /// Upper bound of the free resources of its nodes.
-    most: PackedResources,
+    max_free: PackedResources,
 }
 
 impl Block {
     #[allow(clippy::vec_box, reason = "chunks are boxed because splitting one moves those behind it")]
     fn new(chunks: Vec<Box<Chunk>>, lasts: &[Rank]) -> Self {
-        let mut block = Block { lasts: Ranks::EMPTY, chunks, most: PackedResources::NOTHING };
+        let mut block = Block { lasts: Ranks::EMPTY, chunks, max_free: PackedResources::NOTHING };
         block.lasts.0[..lasts.len()].copy_from_slice(lasts);
-        block.sum_up();
+        block.recompute_max();
         block
     }
 
@@ -216,7 +216,7 @@ impl Block {
         chunk.insert(node, entry);
         let last = self.lasts.0[at].max(entry.rank);
         self.lasts.0[at] = last;
-        self.most.widen(entry.free);
+        self.max_free.widen(entry.free);
         if chunk.len == WIDTH {
             let mut second = Box::new(Chunk::EMPTY);
             second.take(chunk, WIDTH / 2);
@@ -247,9 +247,9 @@ impl Block {
         }
     }
 
-    fn sum_up(&mut self) {
-        self.most = PackedResources::NOTHING;
-        self.chunks.iter().for_each(|chunk| self.most.widen(chunk.most));
+    fn recompute_max(&mut self) {
+        self.max_free = PackedResources::NOTHING;
+        self.chunks.iter().for_each(|chunk| self.max_free.widen(chunk.max_free));
     }
 }
 
@@ -324,9 +324,9 @@ impl Order {
         wanted: impl Fn(u32) -> bool,
         mut found: impl FnMut(u32, Rank) -> bool,
     ) {
-        for block in self.blocks.iter_mut().filter(|b| need.passes(b.most)) {
+        for block in self.blocks.iter_mut().filter(|b| need.passes(b.max_free)) {
             let mut hit = false;
-            for chunk in block.chunks.iter_mut().filter(|c| need.passes(c.most)) {
+            for chunk in block.chunks.iter_mut().filter(|c| need.passes(c.max_free)) {
                 let mut any = false;
                 for (at, member) in chunk.members[..chunk.len].iter().enumerate() {
                     let passes = need.passes(member.free);
@@ -337,12 +337,12 @@ impl Order {
                     }
                 }
                 if !any {
-                    chunk.sum_up();
+                    chunk.recompute_max();
                 }
                 hit |= any;
             }
             if !hit {
-                block.sum_up();
+                block.recompute_max();
             }
         }
     }
@@ -362,7 +362,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whoever_has_room_passes(free in (-9_i64..1 << 40, -9_i64..1 << 60, -2..9), need in (0_i64..1 << 40, 0_i64..1 << 60)) {
+        fn packing_never_rejects_a_fitting_node(free in (-9_i64..1 << 40, -9_i64..1 << 60, -2..9), need in (0_i64..1 << 40, 0_i64..1 << 60)) {
             let free = FreeResources { cpu: free.0, memory: free.1, pods: free.2 };
             let need = FreeResources { cpu: need.0, memory: need.1, pods: 1 };
             prop_assert!(!need.fits(&free) || PackedResources::need(&need).passes(PackedResources::free(&free)));
@@ -370,7 +370,7 @@ mod tests {
         }
 
         #[test]
-        fn finds_what_a_scan_finds(
+        fn search_matches_a_linear_scan(
             start in proptest::collection::vec((0_u64..50, 0_i64..20, 0_i64..20), 0..3000),
             changes in proptest::collection::vec((0_usize..3500, 0_u64..50, 0_i64..20, 0_i64..20), 0..3000),
             needs in proptest::collection::vec((0_i64..24, 0_i64..24), 1..20),

@@ -16,7 +16,7 @@ pub(crate) struct PlacedPod {
     pub(crate) node: u32,
     /// Index in the pod list of the node.
     pub(crate) at: u32,
-    pub(crate) standing: PlacementState,
+    pub(crate) state: PlacementState,
     /// Index of the group in which its siblings are counted.
     pub(crate) siblings: u32,
 }
@@ -24,7 +24,7 @@ pub(crate) struct PlacedPod {
 /// State of a pod on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PlacementState {
-    There,
+    Bound,
     /// The resources are reserved until preempted pods have terminated.
     Reserved,
     /// It terminates, or is about to be preempted.
@@ -39,14 +39,14 @@ impl PlacedPod {
 
     /// Returns whether the pod terminates or is about to be preempted.
     pub(crate) fn is_terminating(&self) -> bool {
-        self.standing == PlacementState::Terminating || self.pod.metadata.is_deleting()
+        self.state == PlacementState::Terminating || self.pod.metadata.is_deleting()
     }
 }
 
 /// Returns the hash by which pods are looked up.
 pub(crate) fn hash_of(namespace: &str, name: &str) -> u64 {
-    let mut mixer = FoldHasher::default();
-    mixer.text(namespace);
-    mixer.text(name);
-    mixer.finish()
+    let mut hasher = FoldHasher::default();
+    hasher.text(namespace);
+    hasher.text(name);
+    hasher.finish()
 }

@@ -77,7 +77,7 @@ impl Rankings {
         self.0.iter_mut().flatten().for_each(|ranking| ranking.mark(node));
     }
 
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.0 = Default::default();
     }
 }
@@ -88,8 +88,8 @@ pub(crate) fn entry(info: &NodeInfo, preference: Preference) -> Entry {
     let order = info.order;
     let rank = match preference {
         Preference::Name => Rank::new(0, 0, order),
-        Preference::Emptiest => Rank::new(share(info), pods, order),
-        Preference::Fullest => Rank::new(WHOLE - share(info), Rank::MAX_PODS - pods, order),
+        Preference::Emptiest => Rank::new(utilization(info), pods, order),
+        Preference::Fullest => Rank::new(WHOLE - utilization(info), Rank::MAX_PODS - pods, order),
     };
     Entry { rank, free: PackedResources::free(&info.free()) }
 }
@@ -97,21 +97,21 @@ pub(crate) fn entry(info: &NodeInfo, preference: Preference) -> Entry {
 const WHOLE: u64 = 10_000;
 
 /// Returns the mean utilization of cpu and memory, as scores count them, in units of 0.01%.
-fn share(info: &NodeInfo) -> u64 {
-    let cpu = part(info.weight.cpu_milli, info.allocatable.cpu_milli);
-    let memory = part(info.weight.memory_bytes, info.allocatable.memory_bytes);
+fn utilization(info: &NodeInfo) -> u64 {
+    let cpu = ratio(info.weight.cpu_milli, info.allocatable.cpu_milli);
+    let memory = ratio(info.weight.memory_bytes, info.allocatable.memory_bytes);
     u64::midpoint(cpu, memory)
 }
 
-fn part(taken: i64, of: i64) -> u64 {
+fn ratio(taken: i64, total: i64) -> u64 {
     const WHOLE: i64 = self::WHOLE.cast_signed();
-    if of <= 0 {
+    if total <= 0 {
         return self::WHOLE;
     }
     // The product fits into 63 bits up to half a petabyte.
     let share = match taken.checked_mul(WHOLE) {
-        Some(product) => product / of,
-        None => taken / (of / WHOLE).max(1),
+        Some(product) => product / total,
+        None => taken / (total / WHOLE).max(1),
     };
     share.clamp(0, WHOLE).unsigned_abs()
 }

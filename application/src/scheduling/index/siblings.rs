@@ -31,38 +31,38 @@ pub(crate) fn controller(pod: &Pod) -> Option<&Uid> {
 #[derive(Clone, Debug)]
 enum Counts {
     /// Sorted by node.
-    Few(Vec<(u32, u32)>),
-    All(Vec<u32>),
+    Sparse(Vec<(u32, u32)>),
+    Dense(Vec<u32>),
 }
 
 impl Counts {
     fn on(&self, node: u32) -> u32 {
         match self {
-            Counts::Few(list) => list.binary_search_by_key(&node, |(at, _)| *at).map_or(0, |at| list[at].1),
-            Counts::All(list) => list.get(node as usize).copied().unwrap_or(0),
+            Counts::Sparse(list) => list.binary_search_by_key(&node, |(at, _)| *at).map_or(0, |at| list[at].1),
+            Counts::Dense(list) => list.get(node as usize).copied().unwrap_or(0),
         }
     }
 
     /// Returns the counter of a node. `nodes` is the number of nodes.
     fn at(&mut self, node: u32, nodes: usize) -> &mut u32 {
-        if let Counts::Few(list) = self
+        if let Counts::Sparse(list) = self
             && list.len() > MAX_LISTED_NODES.max(nodes / MAX_LISTED_NODES)
         {
             // Pods can name nodes that do not exist.
             let known = list.last().map_or(0, |(at, _)| *at as usize + 1);
             let mut all = vec![0; nodes.max(known)];
             list.iter().for_each(|(at, count)| all[*at as usize] = *count);
-            *self = Counts::All(all);
+            *self = Counts::Dense(all);
         }
         match self {
-            Counts::Few(list) => {
+            Counts::Sparse(list) => {
                 let at = list.binary_search_by_key(&node, |(at, _)| *at).unwrap_or_else(|at| {
                     list.insert(at, (node, 0));
                     at
                 });
                 &mut list[at].1
             }
-            Counts::All(list) => {
+            Counts::Dense(list) => {
                 let at = node as usize;
                 if list.len() <= at {
                     list.resize(at + 1, 0);
@@ -78,7 +78,7 @@ impl Counts {
 struct Group {
     controller: Uid,
     pods: usize,
-    on: Counts,
+    by_node: Counts,
     /// Number of nodes with one sibling, with two, and so on.
     levels: Vec<u32>,
     /// Number of siblings by zone. Index 0 stands for nodes without a zone and stays 0.
@@ -90,7 +90,7 @@ impl Group {
         self.zones.get(zone as usize).copied().unwrap_or(0)
     }
 
-    fn count_in_zone(&mut self, zone: u32, pods: u32, comes: bool) {
+    fn count_in_zone(&mut self, zone: u32, pods: u32, is_added: bool) {
         let at = zone as usize;
         if at == 0 {
             return;
@@ -98,16 +98,16 @@ impl Group {
         if self.zones.len() <= at {
             self.zones.resize(at + 1, 0);
         }
-        self.zones[at] = if comes { self.zones[at] + pods } else { self.zones[at].saturating_sub(pods) };
+        self.zones[at] = if is_added { self.zones[at] + pods } else { self.zones[at].saturating_sub(pods) };
     }
 
     /// Moves a node between `count - 1` and `count` siblings: up if a pod was added, else down.
-    fn update_level(&mut self, count: u32, comes: bool) {
+    fn update_level(&mut self, count: u32, is_added: bool) {
         let at = count as usize;
         if self.levels.len() < at {
             self.levels.resize(at, 0);
         }
-        let (up, down) = if comes { (at, at - 1) } else { (at - 1, at) };
+        let (up, down) = if is_added { (at, at - 1) } else { (at - 1, at) };
         if up > 0 {
             self.levels[up - 1] += 1;
         }
@@ -131,7 +131,7 @@ pub(crate) struct FeasibleNodes {
 /// Sibling counts of all controllers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Siblings {
-    places: HashIndex,
+    by_hash: HashIndex,
     groups: Vec<Option<Group>>,
     vacant: Vec<u32>,
     zone_of: Vec<u32>,
@@ -139,15 +139,15 @@ pub(crate) struct Siblings {
 }
 
 fn hash(controller: &Uid) -> u64 {
-    let mut mixer = FoldHasher::default();
-    mixer.text(controller.as_str());
-    mixer.finish()
+    let mut hasher = FoldHasher::default();
+    hasher.text(controller.as_str());
+    hasher.finish()
 }
 
 impl Siblings {
     fn find(&self, controller: &Uid) -> Option<u32> {
-        let is = |at: u32| self.groups[at as usize].as_ref().is_some_and(|group| group.controller == *controller);
-        self.places.get(hash(controller), is)
+        let is_match = |at: u32| self.groups[at as usize].as_ref().is_some_and(|group| group.controller == *controller);
+        self.by_hash.get(hash(controller), is_match)
     }
 
     fn zone(&self, node: u32) -> u32 {
@@ -167,7 +167,7 @@ impl Siblings {
             return;
         }
         for group in self.groups.iter_mut().flatten() {
-            let pods = group.on.on(node);
+            let pods = group.by_node.on(node);
             group.count_in_zone(old, pods, false);
             group.count_in_zone(new, pods, true);
         }
@@ -179,13 +179,13 @@ impl Siblings {
     }
 
     /// Counts a pod on a node. Returns its group.
-    pub(crate) fn enter(&mut self, node: u32, pod: &Pod) -> u32 {
+    pub(crate) fn add_pod(&mut self, node: u32, pod: &Pod) -> u32 {
         let Some(controller) = controller(pod).filter(|_| !pod.metadata.is_deleting()) else { return NO_GROUP };
         let (zone, nodes) = (self.zone(node), self.zone_of.len());
         let at = self.find(controller).unwrap_or_else(|| self.add(controller.clone()));
         if let Some(group) = &mut self.groups[at as usize] {
             group.pods += 1;
-            let count = group.on.at(node, nodes);
+            let count = group.by_node.at(node, nodes);
             *count += 1;
             let count = *count;
             group.update_level(count, true);
@@ -196,21 +196,22 @@ impl Siblings {
 
     fn add(&mut self, controller: Uid) -> u32 {
         let hash = hash(&controller);
-        let group = Group { controller, pods: 0, on: Counts::Few(Vec::new()), levels: Vec::new(), zones: Vec::new() };
+        let group =
+            Group { controller, pods: 0, by_node: Counts::Sparse(Vec::new()), levels: Vec::new(), zones: Vec::new() };
         let at = self.vacant.pop().unwrap_or_else(|| {
             self.groups.push(None);
             u32::try_from(self.groups.len() - 1).unwrap_or(NO_GROUP)
         });
         self.groups[at as usize] = Some(group);
-        self.places.insert(hash, at);
+        self.by_hash.insert(hash, at);
         at
     }
 
     /// Removes a pod of a group from a node.
-    pub(crate) fn leave(&mut self, node: u32, at: u32) {
+    pub(crate) fn remove_pod(&mut self, node: u32, at: u32) {
         let (zone, nodes) = (self.zone(node), self.zone_of.len());
         let Some(Some(group)) = self.groups.get_mut(at as usize) else { return };
-        let count = group.on.at(node, nodes);
+        let count = group.by_node.at(node, nodes);
         let before = *count;
         *count = before.saturating_sub(1);
         if before > 0 {
@@ -220,38 +221,38 @@ impl Siblings {
         group.pods -= 1;
         if group.pods == 0 {
             let hash = hash(&group.controller);
-            self.places.remove(hash, |found| found == at);
+            self.by_hash.remove(hash, |found| found == at);
             self.groups[at as usize] = None;
             self.vacant.push(at);
         }
     }
 
     /// Summarizes the feasible nodes of a pod.
-    pub(crate) fn reach(&self, nodes: impl IntoIterator<Item = u32>) -> FeasibleNodes {
-        let mut reach = FeasibleNodes { hosts: 0, zones: vec![0; self.zones.len() + 1] };
+    pub(crate) fn summarize(&self, nodes: impl IntoIterator<Item = u32>) -> FeasibleNodes {
+        let mut feasible = FeasibleNodes { hosts: 0, zones: vec![0; self.zones.len() + 1] };
         for node in nodes {
-            reach.hosts += 1;
-            reach.zones[self.zone(node) as usize] += 1;
+            feasible.hosts += 1;
+            feasible.zones[self.zone(node) as usize] += 1;
         }
-        reach
+        feasible
     }
 
     /// Returns the distribution of the pod's siblings; `None`: it has none, and all nodes score the
     /// same.
-    pub(crate) fn spread(&self, pod: &Pod, reach: &FeasibleNodes) -> Option<Spread<'_>> {
+    pub(crate) fn spread(&self, pod: &Pod, feasible: &FeasibleNodes) -> Option<Spread<'_>> {
         let group = self.groups[self.find(controller(pod)?)? as usize].as_ref()?;
         let weights =
-            (logarithm(reach.hosts + 2), logarithm(reach.zones.iter().skip(1).filter(|n| **n > 0).count() + 2));
+            (logarithm(feasible.hosts + 2), logarithm(feasible.zones.iter().skip(1).filter(|n| **n > 0).count() + 2));
         let taken: usize = group.levels.iter().map(|nodes| *nodes as usize).sum();
-        let lowest = if reach.hosts > taken { 0 } else { group.levels.iter().take_while(|n| **n == 0).count() + 1 };
-        let zones = || (0..).zip(&reach.zones).filter(|(_, nodes)| **nodes > 0).map(|(zone, _)| group.in_zone(zone));
+        let lowest = if feasible.hosts > taken { 0 } else { group.levels.iter().take_while(|n| **n == 0).count() + 1 };
+        let zones = || (0..).zip(&feasible.zones).filter(|(_, nodes)| **nodes > 0).map(|(zone, _)| group.in_zone(zone));
         let cost = |host: usize, zone: u32| i64::try_from(host).unwrap_or(0) * weights.0 + i64::from(zone) * weights.1;
         Some(Spread {
             siblings: self,
             group,
             weights,
-            least: cost(lowest, zones().min().unwrap_or(0)),
-            most: cost(group.levels.len(), group.zones.iter().max().copied().unwrap_or(0)),
+            min_cost: cost(lowest, zones().min().unwrap_or(0)),
+            max_cost: cost(group.levels.len(), group.zones.iter().max().copied().unwrap_or(0)),
         })
     }
 }
@@ -264,16 +265,16 @@ pub(crate) struct Spread<'a> {
     /// Weights of a sibling on the same host and in the same zone.
     weights: (i64, i64),
     /// Lower bound of the cost of feasible nodes.
-    pub(crate) least: i64,
+    pub(crate) min_cost: i64,
     /// Upper bound of the cost.
-    most: i64,
+    max_cost: i64,
 }
 
 impl Spread<'_> {
     /// Returns the weighted number of siblings on a node and in its zone; lower is better.
     pub(crate) fn cost(&self, node: u32) -> i64 {
         let zone = self.group.in_zone(self.siblings.zone(node));
-        i64::from(self.group.on.on(node)) * self.weights.0 + i64::from(zone) * self.weights.1
+        i64::from(self.group.by_node.on(node)) * self.weights.0 + i64::from(zone) * self.weights.1
     }
 
     /// Returns the lowest cost of some nodes.
@@ -283,7 +284,7 @@ impl Spread<'_> {
 
     /// Returns the score, 0 to 100.
     pub(crate) fn points(&self, node: u32) -> i64 {
-        let most = self.most + SKEWS;
-        100 * (most + self.least - self.cost(node)) / most
+        let max_cost = self.max_cost + SKEWS;
+        100 * (max_cost + self.min_cost - self.cost(node)) / max_cost
     }
 }

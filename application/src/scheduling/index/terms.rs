@@ -26,11 +26,11 @@ impl PodSelector {
     pub(crate) fn matches(&self, pod: &Pod, namespaces: &NamespaceLabels) -> bool {
         let meta = &pod.metadata;
         let Some(selector) = &self.selector else { return false };
-        let there = self.namespaces.binary_search(&meta.namespace).is_ok()
+        let in_namespace = self.namespaces.binary_search(&meta.namespace).is_ok()
             || self.namespace_selector.as_ref().is_some_and(|s| {
                 s.is_empty() || namespaces.get(&meta.namespace).is_some_and(|labels| s.matches(labels))
             });
-        there && selector.matches(&meta.labels)
+        in_namespace && selector.matches(&meta.labels)
     }
 
     /// Returns whether the result depends on labels of namespaces.
@@ -82,16 +82,16 @@ fn parsed(selector: &LabelSelector) -> Selector {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     pub(crate) all: Vec<PodSelector>,
-    /// Whether terminating pods are excluded.
+    /// True if terminating pods are excluded.
     pub(crate) alive: bool,
     pub(crate) hash: u64,
 }
 
 impl Query {
     fn new(all: Vec<PodSelector>, alive: bool) -> Arc<Self> {
-        let mut mixer = FoldHasher::default();
-        mixer.write(format!("{all:?}{alive}").as_bytes());
-        Arc::new(Query { all, alive, hash: mixer.finish() })
+        let mut hasher = FoldHasher::default();
+        hasher.write(format!("{all:?}{alive}").as_bytes());
+        Arc::new(Query { all, alive, hash: hasher.finish() })
     }
 
     /// Returns whether a pod matches.
@@ -124,7 +124,7 @@ pub struct Spread {
     pub key: Str,
     /// Maximum difference to the domain with the fewest pods.
     pub max_skew: i64,
-    /// Whether the constraint is required (`DoNotSchedule`) or preferred (`ScheduleAnyway`).
+    /// True if the constraint is required (`DoNotSchedule`), false if preferred (`ScheduleAnyway`).
     pub hard: bool,
     /// Minimum number of domains. With fewer, the global minimum counts as 0.
     pub min_domains: usize,

@@ -18,43 +18,43 @@ pub(crate) const NO_DOMAIN: u32 = u32::MAX;
 /// Nodes that count for topology spread, by node index.
 #[derive(Clone, Debug, Default)]
 pub struct Eligible {
-    /// Whether the node matches the pod's node selector and affinity.
+    /// True if the node matches the pod's node selector and affinity.
     pub(crate) affine: Vec<bool>,
-    /// Whether the pod tolerates the node's taints.
+    /// True if the pod tolerates the node's taints.
     pub(crate) tolerated: Vec<bool>,
 }
 
 /// Number of pods that match a query, in total and by node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QueryCounts {
-    pub(crate) on: Vec<u32>,
+    pub(crate) by_node: Vec<u32>,
     pub(crate) total: u32,
 }
 
 impl QueryCounts {
     fn add(&mut self, node: u32) {
         let at = node as usize;
-        if self.on.len() <= at {
-            self.on.resize(at + 1, 0);
+        if self.by_node.len() <= at {
+            self.by_node.resize(at + 1, 0);
         }
-        self.on[at] += 1;
+        self.by_node[at] += 1;
         self.total += 1;
     }
 
     fn subtract(&mut self, node: u32) {
-        if let Some(count) = self.on.get_mut(node as usize).filter(|count| **count > 0) {
+        if let Some(count) = self.by_node.get_mut(node as usize).filter(|count| **count > 0) {
             *count -= 1;
             self.total -= 1;
         }
     }
 
     /// Returns the counts by domain.
-    pub(crate) fn by_place(&self, places: &TopologyDomains) -> Vec<u32> {
-        let mut sums = vec![0; places.names.len()];
-        for (count, place) in
-            self.on.iter().zip(&places.of).filter(|(count, place)| **count > 0 && **place != NO_DOMAIN)
+    pub(crate) fn by_domain(&self, domains: &TopologyDomains) -> Vec<u32> {
+        let mut sums = vec![0; domains.names.len()];
+        for (count, domain) in
+            self.by_node.iter().zip(&domains.of).filter(|(count, domain)| **count > 0 && **domain != NO_DOMAIN)
         {
-            sums[*place as usize] += count;
+            sums[*domain as usize] += count;
         }
         sums
     }
@@ -66,7 +66,7 @@ pub(crate) struct TopologyDomains {
     /// Domain by node index.
     pub(crate) of: Vec<u32>,
     pub(crate) names: Vec<Str>,
-    known: BTreeMap<Str, u32>,
+    by_name: BTreeMap<Str, u32>,
 }
 
 impl TopologyDomains {
@@ -77,7 +77,7 @@ impl TopologyDomains {
         }
         self.of[at] = match value {
             None => NO_DOMAIN,
-            Some(value) => *self.known.entry(value.clone()).or_insert_with(|| {
+            Some(value) => *self.by_name.entry(value.clone()).or_insert_with(|| {
                 self.names.push(value.clone());
                 u32::try_from(self.names.len() - 1).unwrap_or(NO_DOMAIN)
             }),
@@ -86,7 +86,7 @@ impl TopologyDomains {
 
     /// Returns the domain of a node, if it has the label.
     pub(crate) fn of(&self, node: u32) -> Option<usize> {
-        self.of.get(node as usize).filter(|place| **place != NO_DOMAIN).map(|place| *place as usize)
+        self.of.get(node as usize).filter(|domain| **domain != NO_DOMAIN).map(|domain| *domain as usize)
     }
 }
 
@@ -94,17 +94,17 @@ impl TopologyDomains {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TermEffect {
     /// Required anti-affinity.
-    StayAway,
+    Forbid,
     /// Preference for the same domain, by weight; negative for anti-affinity.
-    Weighs(i64),
+    Prefer(i64),
 }
 
 /// A term of placed pods.
 #[derive(Clone, Debug)]
 pub(crate) struct PlacedTerm {
     pub(crate) term: Term,
-    pub(crate) says: TermEffect,
-    pub(crate) tally: QueryCounts,
+    pub(crate) effect: TermEffect,
+    pub(crate) counts: QueryCounts,
 }
 
 /// The topology index.
@@ -112,9 +112,9 @@ pub(crate) struct PlacedTerm {
 pub(crate) struct Topology {
     namespaces: NamespaceLabels,
     queries: Vec<(Arc<Query>, QueryCounts)>,
-    known: Lookup<u64, Vec<usize>>,
-    held: Vec<PlacedTerm>,
-    places: BTreeMap<Str, TopologyDomains>,
+    by_hash: Lookup<u64, Vec<usize>>,
+    placed: Vec<PlacedTerm>,
+    domains: BTreeMap<Str, TopologyDomains>,
 }
 
 /// Weight of required affinity of placed pods: kube-scheduler's `hardPodAffinityWeight`.
@@ -122,22 +122,22 @@ const REQUIRED_WEIGHT: i64 = 1;
 
 impl Topology {
     pub(crate) fn is_idle(&self) -> bool {
-        self.queries.is_empty() && self.held.is_empty()
+        self.queries.is_empty() && self.placed.is_empty()
     }
 
     /// Returns the counts of a query, if it is tracked.
-    pub(crate) fn tally(&self, query: &Query) -> Option<&QueryCounts> {
-        let list = self.known.get(&query.hash)?;
-        list.iter().map(|at| &self.queries[*at]).find(|(known, _)| **known == *query).map(|(_, tally)| tally)
+    pub(crate) fn counts(&self, query: &Query) -> Option<&QueryCounts> {
+        let list = self.by_hash.get(&query.hash)?;
+        list.iter().map(|at| &self.queries[*at]).find(|(by_hash, _)| **by_hash == *query).map(|(_, counts)| counts)
     }
 
-    pub(crate) fn places(&self, key: &Str) -> Option<&TopologyDomains> {
-        self.places.get(key)
+    pub(crate) fn domains(&self, key: &Str) -> Option<&TopologyDomains> {
+        self.domains.get(key)
     }
 
     /// Returns the terms of placed pods that match this pod.
     pub(crate) fn terms_matching<'a>(&'a self, pod: &'a Pod) -> impl Iterator<Item = &'a PlacedTerm> {
-        self.held.iter().filter(|h| h.tally.total > 0 && h.term.query.matches(pod, &self.namespaces))
+        self.placed.iter().filter(|h| h.counts.total > 0 && h.term.query.matches(pod, &self.namespaces))
     }
 
     pub(crate) fn matches(&self, query: &Query, pod: &Pod) -> bool {
@@ -155,54 +155,54 @@ impl Topology {
     }
 
     /// Adds a pod to a node.
-    pub(crate) fn enter(&mut self, node: u32, pod: &Pod, terms: &Terms) {
-        for (query, tally) in &mut self.queries {
+    pub(crate) fn add_pod(&mut self, node: u32, pod: &Pod, terms: &Terms) {
+        for (query, counts) in &mut self.queries {
             if query.matches(pod, &self.namespaces) {
-                tally.add(node);
+                counts.add(node);
             }
         }
-        self.each_held(terms, |held| held.tally.add(node));
+        self.update_placed_terms(terms, |placed| placed.counts.add(node));
     }
 
     /// Removes a pod from a node.
-    pub(crate) fn leave(&mut self, node: u32, pod: &Pod, terms: &Terms) {
-        for (query, tally) in &mut self.queries {
+    pub(crate) fn remove_pod(&mut self, node: u32, pod: &Pod, terms: &Terms) {
+        for (query, counts) in &mut self.queries {
             if query.matches(pod, &self.namespaces) {
-                tally.subtract(node);
+                counts.subtract(node);
             }
         }
-        self.each_held(terms, |held| held.tally.subtract(node));
+        self.update_placed_terms(terms, |placed| placed.counts.subtract(node));
     }
 
-    fn each_held(&mut self, terms: &Terms, mut each: impl FnMut(&mut PlacedTerm)) {
+    fn update_placed_terms(&mut self, terms: &Terms, mut each: impl FnMut(&mut PlacedTerm)) {
         if terms.is_empty() {
             return;
         }
-        let away = terms.anti_required.iter().map(|t| (t, TermEffect::StayAway));
-        let near = terms.required.iter().map(|t| (t, TermEffect::Weighs(REQUIRED_WEIGHT)));
-        let rather = terms.preferred.iter().map(|(w, t)| (t, TermEffect::Weighs(*w)));
-        let rather_not = terms.anti_preferred.iter().map(|(w, t)| (t, TermEffect::Weighs(-*w)));
-        for (term, says) in away.chain(near).chain(rather).chain(rather_not) {
-            let at = self.held.iter().position(|h| h.says == says && h.term == *term).unwrap_or_else(|| {
-                self.held.push(PlacedTerm { term: term.clone(), says, tally: QueryCounts::default() });
-                self.held.len() - 1
+        let anti_required = terms.anti_required.iter().map(|t| (t, TermEffect::Forbid));
+        let required = terms.required.iter().map(|t| (t, TermEffect::Prefer(REQUIRED_WEIGHT)));
+        let preferred = terms.preferred.iter().map(|(w, t)| (t, TermEffect::Prefer(*w)));
+        let anti_preferred = terms.anti_preferred.iter().map(|(w, t)| (t, TermEffect::Prefer(-*w)));
+        for (term, effect) in anti_required.chain(required).chain(preferred).chain(anti_preferred) {
+            let at = self.placed.iter().position(|h| h.effect == effect && h.term == *term).unwrap_or_else(|| {
+                self.placed.push(PlacedTerm { term: term.clone(), effect, counts: QueryCounts::default() });
+                self.placed.len() - 1
             });
-            each(&mut self.held[at]);
+            each(&mut self.placed[at]);
         }
     }
 
     /// Sets the labels of a node; `None`: it was removed.
     pub(crate) fn put_node(&mut self, node: u32, labels: Option<&Map<Str>>) {
-        for (key, places) in &mut self.places {
-            places.set(node, labels.and_then(|l| l.get(key)));
+        for (key, domains) in &mut self.domains {
+            domains.set(node, labels.and_then(|l| l.get(key)));
         }
     }
 
     /// Returns whether terms use a query or topology key that is not tracked yet.
     pub(crate) fn is_new(&self, terms: &Terms) -> bool {
-        let held = self.held.iter().map(|h| &h.term.key);
-        terms.uses().any(|(query, key)| self.tally(query).is_none() || !self.places.contains_key(key))
-            || held.into_iter().any(|key| !self.places.contains_key(key))
+        let placed = self.placed.iter().map(|h| &h.term.key);
+        terms.uses().any(|(query, key)| self.counts(query).is_none() || !self.domains.contains_key(key))
+            || placed.into_iter().any(|key| !self.domains.contains_key(key))
     }
 
     /// Starts to track the queries and topology keys of terms. `pods` are all placed pods, `nodes`
@@ -215,33 +215,33 @@ impl Topology {
     ) {
         if self.queries.len() > MAX_QUERIES {
             self.queries.clear();
-            self.known.clear();
-            self.places.clear();
+            self.by_hash.clear();
+            self.domains.clear();
         }
-        let held: Vec<Str> = self.held.iter().map(|h| h.term.key.clone()).collect();
-        for key in terms.uses().map(|(_, key)| key.clone()).chain(held) {
-            self.places.entry(key.clone()).or_insert_with(|| {
-                let mut places = TopologyDomains::default();
-                nodes.clone().for_each(|(node, labels)| places.set(node, labels.get(&key)));
-                places
+        let placed: Vec<Str> = self.placed.iter().map(|h| h.term.key.clone()).collect();
+        for key in terms.uses().map(|(_, key)| key.clone()).chain(placed) {
+            self.domains.entry(key.clone()).or_insert_with(|| {
+                let mut domains = TopologyDomains::default();
+                nodes.clone().for_each(|(node, labels)| domains.set(node, labels.get(&key)));
+                domains
             });
         }
         for (query, _) in terms.uses() {
-            if self.tally(query).is_some() {
+            if self.counts(query).is_some() {
                 continue;
             }
-            let mut tally = QueryCounts::default();
+            let mut counts = QueryCounts::default();
             for (node, pod) in pods.clone() {
                 if query.matches(pod, &self.namespaces) {
-                    tally.add(node);
+                    counts.add(node);
                 }
             }
-            self.queries.push((query.clone(), tally));
+            self.queries.push((query.clone(), counts));
             let at = self.queries.len() - 1;
-            match self.known.get_mut(&query.hash) {
+            match self.by_hash.get_mut(&query.hash) {
                 Some(list) => list.push(at),
                 None => {
-                    self.known.insert(query.hash, vec![at]);
+                    self.by_hash.insert(query.hash, vec![at]);
                 }
             }
         }
@@ -256,25 +256,26 @@ impl Topology {
         spread: &Spread,
         keys: &[&TopologyDomains],
     ) -> Vec<Option<u32>> {
-        let Some(places) = self.places(&spread.key) else { return Vec::new() };
-        let tally = self.tally(&spread.query);
-        let mut count = vec![None; places.names.len()];
-        for (node, place) in places.of.iter().enumerate().filter(|(_, place)| **place != NO_DOMAIN) {
+        let Some(domains) = self.domains(&spread.key) else { return Vec::new() };
+        let counts = self.counts(&spread.query);
+        let mut count = vec![None; domains.names.len()];
+        for (node, domain) in domains.of.iter().enumerate().filter(|(_, domain)| **domain != NO_DOMAIN) {
             let allowed = |list: &[bool], honored: bool| !honored || list.get(node).copied().unwrap_or(false);
-            let counts = allowed(&eligible.affine, spread.honors_affinity)
+            let is_eligible = allowed(&eligible.affine, spread.honors_affinity)
                 && allowed(&eligible.tolerated, spread.honors_taints)
-                && keys.iter().all(|p| p.of.get(node).is_some_and(|place| *place != NO_DOMAIN));
-            if counts {
-                *count[*place as usize].get_or_insert(0) += tally.and_then(|t| t.on.get(node)).copied().unwrap_or(0);
+                && keys.iter().all(|p| p.of.get(node).is_some_and(|domain| *domain != NO_DOMAIN));
+            if is_eligible {
+                *count[*domain as usize].get_or_insert(0) +=
+                    counts.and_then(|t| t.by_node.get(node)).copied().unwrap_or(0);
             }
         }
         count
     }
 
     /// Drops all queries that no placed pod uses. They are counted again when needed.
-    pub(crate) fn forget_queries(&mut self) {
+    pub(crate) fn clear_queries(&mut self) {
         self.queries.clear();
-        self.known.clear();
+        self.by_hash.clear();
     }
 }
 

@@ -10,6 +10,6 @@ pub(crate) struct VictimCandidate {
     pub(crate) slot: u32,
     pub(crate) load: Arc<Load>,
     pub(crate) started: Option<Time>,
-    /// Whether it terminates already, or is about to be preempted.
-    pub(crate) going: bool,
+    /// True if it terminates already, or is about to be preempted.
+    pub(crate) is_terminating: bool,
 }

@@ -18,7 +18,7 @@ pub(crate) struct Volumes {
     claims: BTreeMap<ClaimKey, Arc<PersistentVolumeClaim>>,
     volumes: BTreeMap<Str, Arc<PersistentVolume>>,
     /// Volumes that are not bound to a claim: available or pre-bound.
-    loose: BTreeMap<Str, Arc<PersistentVolume>>,
+    unbound: BTreeMap<Str, Arc<PersistentVolume>>,
     classes: BTreeMap<Str, Arc<StorageClass>>,
     /// Placed pods by claim, each with its node.
     users: BTreeMap<ClaimKey, Vec<(Str, u32)>>,
@@ -31,14 +31,14 @@ pub(crate) struct Volumes {
 #[derive(Debug)]
 pub(crate) struct VolumeRequirements<'a> {
     volumes: &'a Volumes,
-    /// Why every node is infeasible.
+    /// The reason that every node is infeasible.
     pub(crate) obstacle: Option<String>,
     /// Topology of the volumes that are bound to its claims.
-    reaches: Vec<VolumeTopology>,
+    topologies: Vec<VolumeTopology>,
     /// The node on which its claims are about to get volumes for other pods.
     node: Option<u32>,
     /// Claims that are bound with this pod, smallest first.
-    waiting: Vec<PendingClaim<'a>>,
+    pending: Vec<PendingClaim<'a>>,
 }
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl Volumes {
     pub(crate) fn put_claim(&mut self, claim: &Arc<PersistentVolumeClaim>) -> bool {
         let key = (claim.metadata.namespace.clone(), claim.metadata.name.clone());
         if is_settled(claim) {
-            self.take_back(&key);
+            self.drop_promise(&key);
         }
         let old = self.claims.insert(key, claim.clone());
         old.is_none_or(|old| {
@@ -85,11 +85,11 @@ impl Volumes {
     /// Adds or updates a volume. Returns like [`Volumes::put_claim`].
     pub(crate) fn put_volume(&mut self, volume: &Arc<PersistentVolume>) -> bool {
         let name = &volume.metadata.name;
-        let is_loose = volume.spec.claim_ref.as_ref().is_none_or(|claim| claim.uid.0.is_empty());
-        if is_loose && !volume.metadata.is_deleting() {
-            self.loose.insert(name.clone(), volume.clone());
+        let is_unbound = volume.spec.claim_ref.as_ref().is_none_or(|claim| claim.uid.0.is_empty());
+        if is_unbound && !volume.metadata.is_deleting() {
+            self.unbound.insert(name.clone(), volume.clone());
         } else {
-            self.loose.remove(name);
+            self.unbound.remove(name);
         }
         let old = self.volumes.insert(name.clone(), volume.clone());
         old.is_none_or(|old| old.spec != volume.spec || old.metadata.labels != volume.metadata.labels)
@@ -97,7 +97,7 @@ impl Volumes {
 
     pub(crate) fn remove_volume(&mut self, name: &str) {
         self.volumes.remove(name);
-        self.loose.remove(name);
+        self.unbound.remove(name);
     }
 
     /// Adds or updates a storage class. Returns like [`Volumes::put_claim`].
@@ -110,9 +110,9 @@ impl Volumes {
     }
 
     /// Adds a pod on a node, and promises volumes to its claims there.
-    pub(crate) fn enter(&mut self, pod: &Pod, at: u32, node: &NodeInfo) {
-        let plan = self.wants(pod).and_then(|wants| {
-            let plan = wants.plan(node.node.as_deref()?)?;
+    pub(crate) fn add_pod(&mut self, pod: &Pod, at: u32, node: &NodeInfo) {
+        let plan = self.requirements(pod).and_then(|required| {
+            let plan = required.plan(node.node.as_deref()?)?;
             let promised = plan.into_iter().filter_map(|(w, v)| Some((v?.metadata.name.clone(), w.key.clone())));
             Some(promised.collect::<Vec<_>>())
         });
@@ -127,21 +127,21 @@ impl Volumes {
     }
 
     /// Drops the promise of a claim that is bound or has no pod left.
-    fn take_back(&mut self, claim: &ClaimKey) {
+    fn drop_promise(&mut self, claim: &ClaimKey) {
         if let Some(volume) = self.promises.remove(claim) {
             self.promised.remove(&volume);
         }
     }
 
     /// Removes a pod.
-    pub(crate) fn leave(&mut self, pod: &Pod) {
+    pub(crate) fn remove_pod(&mut self, pod: &Pod) {
         for (_, claim) in pod.claims() {
             let key = (pod.metadata.namespace.clone(), claim);
             let Some(users) = self.users.get_mut(&key) else { continue };
             users.retain(|(name, _)| *name != pod.metadata.name);
             if users.is_empty() {
                 self.users.remove(&key);
-                self.take_back(&key);
+                self.drop_promise(&key);
             }
         }
     }
@@ -154,9 +154,9 @@ impl Volumes {
     /// Returns the `ReadWriteOncePod` claims of the pod.
     pub(crate) fn exclusive(&self, pod: &Pod) -> Vec<ClaimKey> {
         let keys = pod.claims().map(|(_, claim)| (pod.metadata.namespace.clone(), claim));
-        let alone =
+        let is_exclusive =
             |claim: &Arc<PersistentVolumeClaim>| claim.spec.access_modes.iter().any(|m| m == "ReadWriteOncePod");
-        keys.filter(|key| self.claims.get(key).is_some_and(alone)).collect()
+        keys.filter(|key| self.claims.get(key).is_some_and(is_exclusive)).collect()
     }
 
     /// Returns the nodes with other pods that use an exclusive claim of this pod.
@@ -165,85 +165,85 @@ impl Volumes {
     }
 
     /// Returns the volume requirements of a pod; `None`: it has none.
-    pub(crate) fn wants<'a>(&'a self, pod: &Pod) -> Option<VolumeRequirements<'a>> {
+    pub(crate) fn requirements<'a>(&'a self, pod: &Pod) -> Option<VolumeRequirements<'a>> {
         let mut claims = pod.claims().peekable();
         claims.peek()?;
-        let mut wants = VolumeRequirements::new(self);
+        let mut required = VolumeRequirements::new(self);
         for (volume, name) in claims {
             let key = (pod.metadata.namespace.clone(), name);
-            if let Err(why) = wants.add(pod, volume, key) {
-                wants.obstacle = Some(why);
+            if let Err(reason) = required.add(pod, volume, key) {
+                required.obstacle = Some(reason);
                 break;
             }
         }
-        wants.sort();
-        Some(wants)
+        required.sort();
+        Some(required)
     }
 
     /// Returns whether a claim of the pod has no volume yet.
-    pub(crate) fn is_due(&self, pod: &Pod) -> bool {
+    pub(crate) fn has_unbound_claims(&self, pod: &Pod) -> bool {
         let claim = |name: Str| self.claims.get(&(pod.metadata.namespace.clone(), name));
         pod.claims().any(|(_, name)| claim(name).is_none_or(|claim| !is_settled(claim)))
     }
 
     /// Returns the writes that give the claims of a pod their volumes on a node; `None`: that is
     /// impossible there.
-    pub(crate) fn due(&self, pod: &Pod, node: &NodeInfo) -> Option<VolumeWrites> {
-        let (mut due, mut wants) = (VolumeWrites::default(), VolumeRequirements::new(self));
+    pub(crate) fn binding_writes(&self, pod: &Pod, node: &NodeInfo) -> Option<VolumeWrites> {
+        let (mut writes, mut required) = (VolumeWrites::default(), VolumeRequirements::new(self));
         for (_, name) in pod.claims() {
             let key = (pod.metadata.namespace.clone(), name);
             let claim = self.claims.get(&key)?;
             if !is_settled(claim) {
-                wants.waiting.push(self.waiting(key, claim)?);
+                required.pending.push(self.pending_claim(key, claim)?);
             }
         }
-        wants.sort();
+        required.sort();
         let object = node.node.as_deref()?;
-        for (waiting, volume) in wants.plan(object)? {
-            let claim = waiting.claim;
+        for (pending, volume) in required.plan(object)? {
+            let claim = pending.claim;
             let (volume, name) = match volume {
                 Some(volume) => {
                     let volume = taken(&volume, claim);
                     let name = volume.metadata.name.clone();
                     (Write::Update(Object::PersistentVolume(Arc::new(volume)), Part::Main), name)
                 }
-                None => match Means::of(claim, waiting.class, Some(object))? {
+                None => match Means::of(claim, pending.class, Some(object))? {
                     Means::Made(volume) => {
                         let name = volume.metadata.name.clone();
                         (Write::Create(Object::PersistentVolume(Arc::new(*volume))), name)
                     }
-                    Means::Asked(asked) => {
-                        let whom =
-                            format!("{} to provision a volume for claim {}", waiting.class.provisioner, waiting.key.1);
-                        let write = Write::Update(Object::PersistentVolumeClaim(Arc::new(*asked)), Part::Main);
-                        due.asked.insert(waiting.key.clone(), (write, whom));
+                    Means::Asked(annotated) => {
+                        let description =
+                            format!("{} to provision a volume for claim {}", pending.class.provisioner, pending.key.1);
+                        let write = Write::Update(Object::PersistentVolumeClaim(Arc::new(*annotated)), Part::Main);
+                        writes.asked.insert(pending.key.clone(), (write, description));
                         continue;
                     }
                 },
             };
             let claim = Object::PersistentVolumeClaim(Arc::new(bound(claim, &name)));
-            due.bound.insert(waiting.key.clone(), [volume, Write::Update(claim, Part::Main)]);
+            writes.bound.insert(pending.key.clone(), [volume, Write::Update(claim, Part::Main)]);
         }
-        Some(due)
+        Some(writes)
     }
 
     /// Returns a claim that is bound with its first pod (`WaitForFirstConsumer`); `None`: the claim
     /// is of another kind.
-    fn waiting<'a>(&'a self, key: ClaimKey, claim: &'a Arc<PersistentVolumeClaim>) -> Option<PendingClaim<'a>> {
+    fn pending_claim<'a>(&'a self, key: ClaimKey, claim: &'a Arc<PersistentVolumeClaim>) -> Option<PendingClaim<'a>> {
         let class = self.classes.get(claim.class()).filter(|class| class.waits_for_consumer())?;
-        let is_chosen = claim.spec.volume_name.is_empty();
-        is_chosen.then(|| PendingClaim { suitable: Suitable::of(claim, self.loose.values()), key, claim, class })
+        let needs_volume = claim.spec.volume_name.is_empty();
+        needs_volume.then(|| PendingClaim { suitable: Suitable::of(claim, self.unbound.values()), key, claim, class })
     }
 }
 
 impl<'a> VolumeRequirements<'a> {
     fn new(volumes: &'a Volumes) -> Self {
-        VolumeRequirements { volumes, obstacle: None, reaches: Vec::new(), node: None, waiting: Vec::new() }
+        VolumeRequirements { volumes, obstacle: None, topologies: Vec::new(), node: None, pending: Vec::new() }
     }
 
     /// Sorts the smallest claims first, so that they leave large volumes to claims that need them.
     fn sort(&mut self) {
-        self.waiting.sort_by(|a, b| (a.claim.size(), &a.key).cmp(&(b.claim.size(), &b.key)));
+        self.pending.sort_by(|a, b| (a.claim.size(), &a.key).cmp(&(b.claim.size(), &b.key)));
     }
 
     fn add(&mut self, pod: &Pod, volume: &steersman_domain::Volume, key: ClaimKey) -> Result<(), String> {
@@ -268,16 +268,16 @@ impl<'a> VolumeRequirements<'a> {
                 let volume = &claim.spec.volume_name;
                 format!("persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}")
             };
-            self.reaches.push(VolumeTopology::of(bound.ok_or_else(missing)?));
+            self.topologies.push(VolumeTopology::of(bound.ok_or_else(missing)?));
             return Ok(());
         }
-        let waiting = volumes.waiting(key.clone(), claim);
-        let waiting = waiting.ok_or_else(|| "pod has unbound immediate PersistentVolumeClaims".to_owned())?;
+        let pending = volumes.pending_claim(key.clone(), claim);
+        let pending = pending.ok_or_else(|| "pod has unbound immediate PersistentVolumeClaims".to_owned())?;
         // If another pod is about to get the claim bound on its node, this pod must go there too.
         match volumes.users(&key).next() {
-            None => self.waiting.push(waiting),
+            None => self.pending.push(pending),
             Some(node) => match volumes.promises.get(&key).and_then(|volume| volumes.volumes.get(volume)) {
-                Some(volume) => self.reaches.push(VolumeTopology::of(volume)),
+                Some(volume) => self.topologies.push(VolumeTopology::of(volume)),
                 None => self.node = Some(node),
             },
         }
@@ -285,51 +285,52 @@ impl<'a> VolumeRequirements<'a> {
     }
 
     /// Returns whether the pod's bound volumes are reachable from a node.
-    pub(crate) fn reaches(&self, node: &NodeInfo) -> bool {
+    pub(crate) fn is_reachable(&self, node: &NodeInfo) -> bool {
         let Some(object) = &node.node else { return false };
         let (name, labels) = (&object.metadata.name, &object.metadata.labels);
-        self.node.is_none_or(|at| at == node.index) && self.reaches.iter().all(|reach| reach.includes(name, labels))
+        self.node.is_none_or(|at| at == node.index)
+            && self.topologies.iter().all(|topology| topology.includes(name, labels))
     }
 
     /// Selects volumes on a node for the pending claims; `None`: there are not enough.
     fn plan(&self, node: &Node) -> Option<Plan<'_>> {
-        let place = (&node.metadata.name, &node.metadata.labels);
-        let mut plan: Plan<'_> = Vec::with_capacity(self.waiting.len());
-        for waiting in &self.waiting {
-            let may = |volume: &PersistentVolume| {
+        let location = (&node.metadata.name, &node.metadata.labels);
+        let mut plan: Plan<'_> = Vec::with_capacity(self.pending.len());
+        for pending in &self.pending {
+            let is_available = |volume: &PersistentVolume| {
                 let name = &volume.metadata.name;
-                self.volumes.promised.get(name).is_none_or(|to| *to == waiting.key)
-                    && !plan.iter().any(|(_, given)| given.as_ref().is_some_and(|v| v.metadata.name == *name))
+                self.volumes.promised.get(name).is_none_or(|to| *to == pending.key)
+                    && !plan.iter().any(|(_, assigned)| assigned.as_ref().is_some_and(|v| v.metadata.name == *name))
             };
-            let found = match self.volumes.promises.get(&waiting.key) {
-                Some(own) => waiting.suitable.on(place, |volume| volume.metadata.name == *own),
-                None => waiting.suitable.on(place, may),
+            let found = match self.volumes.promises.get(&pending.key) {
+                Some(promised) => pending.suitable.on(location, |volume| volume.metadata.name == *promised),
+                None => pending.suitable.on(location, is_available),
             };
-            if found.is_none() && !is_possible(waiting.claim, waiting.class, node) {
+            if found.is_none() && !is_possible(pending.claim, pending.class, node) {
                 return None;
             }
-            plan.push((waiting, found.cloned()));
+            plan.push((pending, found.cloned()));
         }
         Some(plan)
     }
 
     /// Returns whether the pending claims can get volumes on a node.
-    pub(crate) fn finds(&self, node: &NodeInfo) -> bool {
-        self.waiting.is_empty() || node.node.as_deref().is_some_and(|node| self.plan(node).is_some())
+    pub(crate) fn can_bind(&self, node: &NodeInfo) -> bool {
+        self.pending.is_empty() || node.node.as_deref().is_some_and(|node| self.plan(node).is_some())
     }
 
     /// Returns whether nodes can differ in their score for the claims.
-    pub(crate) fn ranks(&self) -> bool {
-        self.waiting.iter().any(|waiting| !waiting.suitable.is_empty())
+    pub(crate) fn affects_score(&self) -> bool {
+        self.pending.iter().any(|pending| !pending.suitable.is_empty())
     }
 
     /// Returns the used share of the capacity of local volumes in percent. Volumes that must be
     /// provisioned count 0.
-    pub(crate) fn used(&self, node: &NodeInfo) -> i64 {
+    pub(crate) fn utilization(&self, node: &NodeInfo) -> i64 {
         let plan = node.node.as_deref().and_then(|node| self.plan(node)).unwrap_or_default();
-        let share = |(waiting, volume): &(&PendingClaim<'_>, Option<Arc<PersistentVolume>>)| {
+        let share = |(pending, volume): &(&PendingClaim<'_>, Option<Arc<PersistentVolume>>)| {
             let size = volume.as_ref().map_or(0, |volume| volume.size());
-            if size > 0 { i128::from(waiting.claim.size()) * 100 / i128::from(size) } else { 0 }
+            if size > 0 { i128::from(pending.claim.size()) * 100 / i128::from(size) } else { 0 }
         };
         let sum: i128 = plan.iter().map(share).sum();
         i64::try_from(sum / i128::try_from(plan.len().max(1)).unwrap_or(1)).unwrap_or(0)

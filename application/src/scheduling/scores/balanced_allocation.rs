@@ -1,6 +1,6 @@
 //! Prefers balanced use of cpu and memory, so that neither is left over alone.
 
-use super::share::used;
+use super::share::utilization;
 use crate::scheduling::{Basis, Demand, NodeInfo, Score};
 
 /// The `BalancedAllocation` score.
@@ -21,7 +21,7 @@ impl Score for BalancedAllocation {
     }
 
     fn of(&self, pod: &Demand, node: &NodeInfo) -> i64 {
-        let (cpu, memory) = used(pod, node);
+        let (cpu, memory) = utilization(pod, node);
         100 - (cpu - memory).abs()
     }
 }

@@ -39,11 +39,11 @@ impl Score for ImageLocality {
         }
         let containers = &pod.pod.spec.containers;
         let size = |image: &Str| {
-            let is = |i: &&ContainerImage| i.names.iter().any(|name| same(name, image));
-            node.status.images.iter().find(is).map_or(0, |i| i.size_bytes)
+            let is_match = |i: &&ContainerImage| i.names.iter().any(|name| same(name, image));
+            node.status.images.iter().find(is_match).map_or(0, |i| i.size_bytes)
         };
-        let there: i64 = containers.iter().map(|c| size(&c.image)).fold(0, i64::saturating_add);
-        let most = MAX_BYTES.saturating_mul(i64::try_from(containers.len()).unwrap_or(1)).max(MIN_BYTES + 1);
-        percent(there.clamp(MIN_BYTES, most) - MIN_BYTES, most - MIN_BYTES)
+        let present: i64 = containers.iter().map(|c| size(&c.image)).fold(0, i64::saturating_add);
+        let max = MAX_BYTES.saturating_mul(i64::try_from(containers.len()).unwrap_or(1)).max(MIN_BYTES + 1);
+        percent(present.clamp(MIN_BYTES, max) - MIN_BYTES, max - MIN_BYTES)
     }
 }

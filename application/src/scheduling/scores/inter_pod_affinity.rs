@@ -28,38 +28,38 @@ impl Score for InterPodAffinity {
         !demand.terms.preferred.is_empty() || !demand.terms.anti_preferred.is_empty()
     }
 
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
-        let (terms, topology) = (&at.demand.terms, &at.nodes.topology);
-        let held: Vec<_> =
-            topology.terms_matching(at.pod).filter(|h| matches!(h.says, TermEffect::Weighs(_))).collect();
-        if terms.preferred.is_empty() && terms.anti_preferred.is_empty() && held.is_empty() {
+    fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
+        let (terms, topology) = (&input.demand.terms, &input.nodes.topology);
+        let placed: Vec<_> =
+            topology.terms_matching(input.pod).filter(|h| matches!(h.effect, TermEffect::Prefer(_))).collect();
+        if terms.preferred.is_empty() && terms.anti_preferred.is_empty() && placed.is_empty() {
             return None;
         }
-        let mut raw = vec![0_i64; at.nodes.infos.len()];
-        let mut weigh = |term: &Term, tally: Option<&QueryCounts>, weight: i64| {
-            let (Some(tally), Some(places)) = (tally, topology.places(&term.key)) else { return };
-            let count = tally.by_place(places);
+        let mut raw = vec![0_i64; input.nodes.infos.len()];
+        let mut weigh = |term: &Term, counts: Option<&QueryCounts>, weight: i64| {
+            let (Some(counts), Some(domains)) = (counts, topology.domains(&term.key)) else { return };
+            let count = counts.by_domain(domains);
             for (node, sum) in (0..).zip(&mut raw) {
-                if let Some(place) = places.of(node) {
-                    *sum += weight * i64::from(count[place]);
+                if let Some(domain) = domains.of(node) {
+                    *sum += weight * i64::from(count[domain]);
                 }
             }
         };
         for (weight, term) in &terms.preferred {
-            weigh(term, topology.tally(&term.query), *weight);
+            weigh(term, topology.counts(&term.query), *weight);
         }
         for (weight, term) in &terms.anti_preferred {
-            weigh(term, topology.tally(&term.query), -weight);
+            weigh(term, topology.counts(&term.query), -weight);
         }
-        for held in held {
-            if let TermEffect::Weighs(weight) = held.says {
-                weigh(&held.term, Some(&held.tally), weight);
+        for placed in placed {
+            if let TermEffect::Prefer(weight) = placed.effect {
+                weigh(&placed.term, Some(&placed.counts), weight);
             }
         }
         // If all nodes have the same value, the score does not apply.
-        let there = at.nodes.infos.iter().zip(&raw).filter(|(info, _)| info.node.is_some()).map(|(_, raw)| *raw);
-        let (least, most) = range(there)?;
-        raw.iter_mut().for_each(|value| *value = 100 * (*value - least) / (most - least));
+        let values = input.nodes.infos.iter().zip(&raw).filter(|(info, _)| info.node.is_some()).map(|(_, raw)| *raw);
+        let (min, max) = range(values)?;
+        raw.iter_mut().for_each(|value| *value = 100 * (*value - min) / (max - min));
         Some(Box::new(Weights(raw)))
     }
 }

@@ -28,28 +28,27 @@ impl Score for PodTopologySpread {
         demand.terms.spread.iter().any(|s| !s.hard)
     }
 
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
-        let soft: Vec<&Spread> = at.demand.terms.spread.iter().filter(|s| !s.hard).collect();
+    fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
+        let soft: Vec<&Spread> = input.demand.terms.spread.iter().filter(|s| !s.hard).collect();
         if soft.is_empty() {
             return None;
         }
-        let keys: Vec<_> = soft.iter().filter_map(|s| at.nodes.topology.places(&s.key)).collect();
-        let mut raw: Vec<Option<i64>> = vec![Some(0); at.nodes.infos.len()];
-        for (spread, places) in soft.iter().zip(&keys) {
-            let count = at.nodes.topology.spread_counts(at.eligible, spread, &keys);
+        let keys: Vec<_> = soft.iter().filter_map(|s| input.nodes.topology.domains(&s.key)).collect();
+        let mut raw: Vec<Option<i64>> = vec![Some(0); input.nodes.infos.len()];
+        for (spread, domains) in soft.iter().zip(&keys) {
+            let count = input.nodes.topology.spread_counts(input.eligible, spread, &keys);
             let weight = logarithm(count.iter().flatten().count() + 2);
             for (node, sum) in (0..).zip(&mut raw) {
-                let there = places.of(node).and_then(|place| count[place]);
-                *sum = match (*sum, there) {
-                    (Some(sum), Some(there)) => Some(sum + i64::from(there) * weight + ((spread.max_skew - 1) << 10)),
+                let pods = domains.of(node).and_then(|domain| count[domain]);
+                *sum = match (*sum, pods) {
+                    (Some(sum), Some(pods)) => Some(sum + i64::from(pods) * weight + ((spread.max_skew - 1) << 10)),
                     // A node without the topology label has no score.
                     _ => None,
                 };
             }
         }
-        let (least, most) = (raw.iter().flatten().min().copied()?, raw.iter().flatten().max().copied()?);
-        let score =
-            |sum: Option<i64>| sum.map_or(0, |sum| if most == 0 { 100 } else { 100 * (most + least - sum) / most });
+        let (min, max) = (raw.iter().flatten().min().copied()?, raw.iter().flatten().max().copied()?);
+        let score = |sum: Option<i64>| sum.map_or(0, |sum| if max == 0 { 100 } else { 100 * (max + min - sum) / max });
         Some(Box::new(Spreads(raw.into_iter().map(score).collect())))
     }
 }

@@ -3,7 +3,7 @@
 use crate::scheduling::{Demand, NodeInfo};
 
 /// Returns the utilization of cpu and memory in percent, with the pod placed on the node.
-pub(super) fn used(demand: &Demand, node: &NodeInfo) -> (i64, i64) {
+pub(super) fn utilization(demand: &Demand, node: &NodeInfo) -> (i64, i64) {
     let (taken, request) = (&node.taken.allocated, demand.request());
     (
         percent(taken.cpu_milli.saturating_add(request.cpu_milli), node.allocatable.cpu_milli),
@@ -11,8 +11,8 @@ pub(super) fn used(demand: &Demand, node: &NodeInfo) -> (i64, i64) {
     )
 }
 
-/// Like [`used`], with requests as scores count them.
-pub(super) fn weighed(demand: &Demand, node: &NodeInfo) -> (i64, i64) {
+/// Like [`utilization`], with requests as scores count them.
+pub(super) fn weighted_utilization(demand: &Demand, node: &NodeInfo) -> (i64, i64) {
     let (taken, added) = (node.weight, demand.load.weight);
     (
         percent(taken.cpu_milli.saturating_add(added.cpu_milli), node.allocatable.cpu_milli),
@@ -39,6 +39,6 @@ pub(super) fn mean((a, b): (i64, i64)) -> i64 {
 /// Returns the minimum and maximum of raw values; `None` if all are equal.
 pub(super) fn range(mut raw: impl Iterator<Item = i64>) -> Option<(i64, i64)> {
     let first = raw.next()?;
-    let (least, most) = raw.fold((first, first), |(least, most), value| (least.min(value), most.max(value)));
-    (least < most).then_some((least, most))
+    let (min, max) = raw.fold((first, first), |(min, max), value| (min.min(value), max.max(value)));
+    (min < max).then_some((min, max))
 }

@@ -27,14 +27,16 @@ impl Score for VolumeLocality {
         demand.load.has_claims
     }
 
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
-        let wants = if at.demand.load.has_claims { at.nodes.volumes.wants(at.pod) } else { None };
-        wants.filter(VolumeRequirements::ranks).map(|wants| -> Box<dyn PreparedScore + 'a> { Box::new(wants) })
+    fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
+        let required = if input.demand.load.has_claims { input.nodes.volumes.requirements(input.pod) } else { None };
+        required
+            .filter(VolumeRequirements::affects_score)
+            .map(|required| -> Box<dyn PreparedScore + 'a> { Box::new(required) })
     }
 }
 
 impl PreparedScore for VolumeRequirements<'_> {
     fn of(&self, node: &NodeInfo) -> i64 {
-        self.used(node)
+        self.utilization(node)
     }
 }

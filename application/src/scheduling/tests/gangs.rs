@@ -28,9 +28,9 @@ fn placed(decisions: &[Decision]) -> usize {
     decisions.iter().filter(|d| matches!(d.placement, Placement::Node(_))).count()
 }
 
-fn why(decision: &Decision) -> &str {
+fn reason_of(decision: &Decision) -> &str {
     match &decision.placement {
-        Placement::Unschedulable(why) => why,
+        Placement::Unschedulable(reason) => reason,
         other => panic!("{other:?}"),
     }
 }
@@ -48,7 +48,7 @@ fn a_gang_that_does_not_fit_leaves_no_trace() {
     assert_eq!(placed(&decisions), 0);
     for decision in &decisions {
         assert_eq!(
-            why(decision),
+            reason_of(decision),
             "gang default/train needs 4 pods placed at once; 2 of 4 fit. The others: 0/2 nodes are \
              available: 2 Insufficient cpu. The pod requests 600m cpu. Even without other pods, the \
              matching nodes have room for only 2 such pods: add nodes, or reduce the gang or its requests."
@@ -60,11 +60,11 @@ fn a_gang_that_does_not_fit_leaves_no_trace() {
 }
 
 #[test]
-fn a_gang_waits_until_enough_of_it_are_there() {
+fn gang_waits_for_enough_members() {
     let mut nodes = cluster(&[4000]);
     let members = gang(3, 100);
     let decisions = schedule(&mut nodes, &members[..2], &context());
-    assert_eq!(why(&decisions[0]), "gang default/train needs 3 pods placed at once; 2 are waiting here.");
+    assert_eq!(reason_of(&decisions[0]), "gang default/train needs 3 pods placed at once; 2 are waiting here.");
     assert_eq!(placed(&schedule(&mut nodes, &members, &context())), 3);
     // A replacement joins the remaining members.
     nodes.remove_pod(&members[0].key());
@@ -73,12 +73,12 @@ fn a_gang_waits_until_enough_of_it_are_there() {
 }
 
 #[test]
-fn more_than_the_gang_needs_are_placed_as_far_as_there_is_room() {
+fn extra_members_are_placed_if_they_fit() {
     let mut nodes = cluster(&[1000]);
     let members: Vec<Arc<Pod>> = (0..5).map(|n| Arc::new(member(&format!("m{n}"), 300, "2"))).collect();
     let decisions = schedule(&mut nodes, &members, &context());
     assert_eq!(placed(&decisions), 3);
-    assert!(why(&decisions[4]).starts_with("0/1 nodes are available"), "{:?}", decisions[4].placement);
+    assert!(reason_of(&decisions[4]).starts_with("0/1 nodes are available"), "{:?}", decisions[4].placement);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn a_gang_preempts_whole_or_not_at_all() {
     nodes.put_pod(&low("b", "n2", 50));
     // Three do not fit even with preemption, so there are no victims.
     let decisions = schedule(&mut nodes, &important(3), &context());
-    assert!(decisions.iter().all(|d| why(d).contains("2 of 3 fit")), "{decisions:?}");
+    assert!(decisions.iter().all(|d| reason_of(d).contains("2 of 3 fit")), "{decisions:?}");
     // Two fit with preemption: one has room, keeps a reservation and waits for the other's victim.
     let members = important(2);
     let preemptions = |decisions: &[Decision]| -> Vec<(Str, usize)> {
@@ -117,7 +117,7 @@ fn a_gang_preempts_whole_or_not_at_all() {
     };
     let wanted = |victims| vec![(Str::from("n1"), victims), (Str::from("n3"), 0)];
     assert_eq!(preemptions(&schedule(&mut nodes, &members, &context())), wanted(1));
-    assert_eq!(preemptions(&schedule(&mut nodes, &members, &context())), wanted(0), "nobody else has to go meanwhile");
+    assert_eq!(preemptions(&schedule(&mut nodes, &members, &context())), wanted(0), "no further victims meanwhile");
     let taker = schedule(&mut nodes, &[Arc::new(pod("taker", 100))], &context());
     assert_eq!(placed(&taker), 0, "the places are kept: {taker:?}");
     nodes.remove_pod(&low("a", "n1", 0).key());
@@ -125,10 +125,10 @@ fn a_gang_preempts_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_gang_as_large_as_it_may_be_is_given_up_in_one_pass() {
+fn gang_of_maximum_size_is_rejected_in_one_pass() {
     let mut nodes = cluster(&[1000; 10]);
     let decisions = schedule(&mut nodes, &gang(1000, 10), &context());
     assert_eq!(placed(&decisions), 0);
-    assert!(why(&decisions[0]).contains("have room for only 100 such pods"), "{}", why(&decisions[0]));
+    assert!(reason_of(&decisions[0]).contains("have room for only 100 such pods"), "{}", reason_of(&decisions[0]));
     assert_eq!(nodes.pods(), 0);
 }

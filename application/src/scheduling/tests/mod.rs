@@ -1,8 +1,8 @@
 //! Scheduling decisions end to end: filters, scores and messages.
 
-mod alike;
+mod equivalence;
 mod gangs;
-mod neighbours;
+mod inter_pod;
 mod preemption;
 mod rebalancing;
 mod siblings;
@@ -54,7 +54,7 @@ fn place(nodes: &[i64], pods: Vec<Pod>) -> Vec<String> {
         .into_iter()
         .map(|d| match d.placement {
             Placement::Node(node) => node.to_string(),
-            Placement::Unschedulable(why) => why,
+            Placement::Unschedulable(reason) => reason,
             Placement::Preempt(preemption) => format!("preempts on {}", preemption.node),
         })
         .collect()
@@ -73,7 +73,7 @@ fn least_allocated_spreads_and_bin_packing_fills() {
 }
 
 #[test]
-fn pods_without_requests_weigh_something_too() {
+fn pods_without_requests_are_scored_with_defaults() {
     let idle = |n: i32| {
         let mut pod = pod(&format!("p{n}"), 0);
         pod.spec.containers = vec![Arc::new(Container::default())];
@@ -93,13 +93,13 @@ fn pods_without_requests_weigh_something_too() {
 fn reasons_are_counted() {
     let mut picky = pod("p", 100);
     picky.spec.node_selector.insert("zone", "c".into());
-    let why = place(&[1000, 1000], vec![picky, pod("big", 1500)]);
-    assert_eq!(why[0], "0/2 nodes are available: 2 node(s) didn't match Pod's node affinity/selector.");
-    assert!(why[1].starts_with("0/2 nodes are available: 2 Insufficient cpu. "), "{}", why[1]);
+    let reason = place(&[1000, 1000], vec![picky, pod("big", 1500)]);
+    assert_eq!(reason[0], "0/2 nodes are available: 2 node(s) didn't match Pod's node affinity/selector.");
+    assert!(reason[1].starts_with("0/2 nodes are available: 2 Insufficient cpu. "), "{}", reason[1]);
 }
 
 #[test]
-fn what_a_runtime_needs_for_itself_counts() {
+fn runtime_overhead_counts() {
     let mut heavy = pod("heavy", 600);
     heavy.spec.overhead = [("cpu", Quantity::from_milli(300))].into_iter().collect();
     let places = place(&[1000], vec![heavy, pod("large", 200), pod("small", 100)]);
@@ -126,11 +126,11 @@ fn a_pod_goes_where_its_image_is() {
 }
 
 #[test]
-fn a_runtime_that_nobody_offers_says_how_to_mend_it() {
+fn unavailable_runtime_is_reported_with_a_hint() {
     let mut container = pod("p", 100);
     container.spec.runtime_class_name = "container".into();
-    let why = place(&[1000], vec![container]);
-    assert!(why[0].contains("No node offers the runtime \"container\": set spec.runtimeClassName"), "{}", why[0]);
+    let reason = place(&[1000], vec![container]);
+    assert!(reason[0].contains("No node offers the runtime \"container\": set spec.runtimeClassName"), "{}", reason[0]);
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn host_ports_taints_and_cordons_repel() {
 }
 
 #[test]
-fn room_is_given_free_when_a_pod_ends() {
+fn resources_are_freed_when_a_pod_terminates() {
     let mut nodes = Nodes::default();
     nodes.put_node(node("n1", 1000));
     let mut first = pod("a", 800);

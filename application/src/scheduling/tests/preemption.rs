@@ -45,7 +45,7 @@ fn names(keys: &[Key]) -> Vec<&str> {
 }
 
 #[test]
-fn the_least_important_pods_go_and_only_as_many_as_must() {
+fn preempts_the_fewest_pods_of_the_lowest_priority() {
     let mut nodes = cluster(&[1000, 1000]);
     for (name, cpu, priority, node) in
         [("a", 500, 5, "n1"), ("b", 500, 1, "n1"), ("c", 300, 3, "n2"), ("d", 300, 0, "n2"), ("e", 400, 0, "n2")]
@@ -60,7 +60,7 @@ fn the_least_important_pods_go_and_only_as_many_as_must() {
 }
 
 #[test]
-fn among_equal_victims_those_that_started_last_go() {
+fn newest_of_equal_victims_is_preempted() {
     let mut nodes = cluster(&[1000, 1000]);
     nodes.put_pod(&on(&ranked("old", 1000, 0), "n1", 100));
     nodes.put_pod(&on(&ranked("young", 1000, 0), "n2", 200));
@@ -68,7 +68,7 @@ fn among_equal_victims_those_that_started_last_go() {
 }
 
 #[test]
-fn nobody_goes_for_a_pod_of_equal_priority_or_one_that_never_preempts() {
+fn no_preemption_with_equal_priority_or_policy_never() {
     let mut nodes = cluster(&[1000]);
     nodes.put_pod(&on(&ranked("there", 1000, 7), "n1", 0));
     let equal = decide(&mut nodes, &ranked("equal", 1000, 7));
@@ -80,7 +80,7 @@ fn nobody_goes_for_a_pod_of_equal_priority_or_one_that_never_preempts() {
 }
 
 #[test]
-fn nobody_goes_in_vain() {
+fn no_preemption_unless_the_pod_then_fits() {
     let mut nodes = cluster(&[1000, 1000]);
     // Preemption would help on n1, but its zone is not selected. On n2 it does not help.
     nodes.put_pod(&on(&ranked("low", 1000, 0), "n1", 0));
@@ -93,7 +93,7 @@ fn nobody_goes_in_vain() {
 }
 
 #[test]
-fn the_place_is_kept_until_the_victims_have_gone() {
+fn reservation_lasts_until_the_victims_have_terminated() {
     let mut nodes = cluster(&[1000]);
     let low = on(&ranked("low", 1000, 0), "n1", 0);
     nodes.put_pod(&low);
@@ -110,7 +110,7 @@ fn the_place_is_kept_until_the_victims_have_gone() {
 }
 
 #[test]
-fn a_restarted_scheduler_keeps_the_place_that_the_status_names() {
+fn restarted_scheduler_reserves_the_nominated_node() {
     let mut nodes = cluster(&[1000]);
     let mut high = Pod::clone(&ranked("high", 800, 10));
     high.status.nominated_node_name = "n1".into();
@@ -122,18 +122,18 @@ fn a_restarted_scheduler_keeps_the_place_that_the_status_names() {
 }
 
 #[test]
-fn a_more_important_pod_takes_a_place_that_is_only_kept() {
+fn higher_priority_pod_displaces_a_reservation() {
     let mut nodes = cluster(&[1000]);
     let low = on(&ranked("low", 1000, 0), "n1", 0);
     nodes.put_pod(&low);
     assert_eq!(names(&preempts(&mut nodes, &ranked("high", 1000, 10)).victims), ["low"]);
     let higher = preempts(&mut nodes, &ranked("higher", 1000, 20));
-    assert_eq!(higher.victims, [], "the one victim ends already: {}", higher.why);
+    assert_eq!(higher.victims, [], "the one victim is already terminating: {}", higher.why);
     assert_eq!(higher.why, "uses the room of terminating pods on n1");
 }
 
 #[test]
-fn a_port_can_be_what_is_in_the_way() {
+fn host_port_conflict_causes_preemption() {
     let with_port = |name: &str, priority| {
         let mut pod = Pod::clone(&ranked(name, 100, priority));
         let mut container = Container::clone(&pod.spec.containers[0]);
@@ -189,7 +189,7 @@ fn hosts(sizes: &[i64]) -> Nodes {
 }
 
 #[test]
-fn a_rule_can_be_all_that_is_in_the_way() {
+fn anti_affinity_alone_causes_preemption() {
     // Resources suffice: the anti-affinity between the two pods is the obstacle, so only the old
     // one is preempted.
     for (there, coming) in [(Some(("new", "host")), None), (None, Some(("old", "host")))] {
@@ -214,7 +214,7 @@ fn a_rule_can_be_all_that_is_in_the_way() {
 }
 
 #[test]
-fn nodes_where_nobody_helps_hide_none_where_somebody_does() {
+fn unresolvable_nodes_do_not_hide_preemptable_ones() {
     let mut nodes = hosts(&[1000; 60]);
     for n in 1..60 {
         // Equal priority; only its anti-affinity is an obstacle.
@@ -227,7 +227,7 @@ fn nodes_where_nobody_helps_hide_none_where_somebody_does() {
 }
 
 #[test]
-fn a_pod_that_ends_already_is_not_told_to_in_the_place_of_another() {
+fn terminating_pod_is_not_selected_as_a_victim() {
     let mut nodes = hosts(&[1000]);
     let mut ends = Pod::clone(&on(&ranked("ends", 100, 3), "n1", 0));
     ends.metadata.deletion_timestamp = Some(Time::from_secs(1));
@@ -237,7 +237,7 @@ fn a_pod_that_ends_already_is_not_told_to_in_the_place_of_another() {
 }
 
 #[test]
-fn budgets_are_spared_where_others_can_go() {
+fn victims_without_budget_violations_are_preferred() {
     let mut nodes = cluster(&[1000, 1000]);
     for (name, node, app) in [("guarded", "n1", "db"), ("free", "n2", "batch")] {
         let mut pod = Pod::clone(&on(&ranked(name, 1000, 0), node, 0));
@@ -258,7 +258,7 @@ proptest! {
     /// With rules between pods: the pod fits once its victims are gone, no victim could have
     /// stayed, and a rejected pod would not fit without all pods of lower priority either.
     #[test]
-    fn rules_are_kept_to_the_end(
+    fn preemption_never_violates_inter_pod_rules(
         sizes in prop::collection::vec(500i64..2000, 1..5),
         pods in prop::collection::vec(((50i64..500, 0i32..4), 0usize..3, prop::option::of((0usize..3, any::<bool>()))), 1..25),
     ) {
@@ -348,7 +348,7 @@ proptest! {
                     Placement::Unschedulable(_) => {
                         prop_assert!(
                             !kept.iter().any(|(key, _)| *key == decision.pod.key()),
-                            "{} was promised a place", decision.pod.key()
+                            "{} had a reservation", decision.pod.key()
                         );
                         waiting.push(decision.pod);
                     }

@@ -39,7 +39,7 @@ fn plan(nodes: &mut Nodes) -> Plan {
     rebalance(nodes, (&context(), &settings), settings.at_once, NOW)
 }
 
-fn told(plan: &Plan) -> Vec<String> {
+fn moves_of(plan: &Plan) -> Vec<String> {
     plan.moves.iter().map(|m| format!("{} {} -> {}", m.pod.metadata.name, m.from, m.to)).collect()
 }
 
@@ -49,10 +49,10 @@ fn crowded() -> Vec<Pod> {
 }
 
 #[test]
-fn a_new_node_takes_its_part_and_then_nothing_moves() {
+fn pods_move_to_a_new_node_until_balanced() {
     let mut nodes = cluster(&[1000, 1000], &crowded());
     let first = plan(&mut nodes);
-    assert_eq!(told(&first), ["web-0 n1 -> n2", "web-1 n1 -> n2"]);
+    assert_eq!(moves_of(&first), ["web-0 n1 -> n2", "web-1 n1 -> n2"]);
     assert!(first.moves[0].why.starts_with("n1 is "), "{}", first.moves[0].why);
     assert_eq!(plan(&mut nodes), first, "planning changes nothing");
     for step in first.moves {
@@ -64,7 +64,7 @@ fn a_new_node_takes_its_part_and_then_nothing_moves() {
 }
 
 #[test]
-fn load_that_shifts_moves_pods_too_and_then_nothing_moves() {
+fn measured_usage_moves_pods_until_balanced() {
     let small = |at: usize| {
         let mut pod = serving("web", at, 10, "n1");
         let requests = &mut Arc::make_mut(&mut pod.spec.containers[0]).resources.requests;
@@ -79,7 +79,7 @@ fn load_that_shifts_moves_pods_too_and_then_nothing_moves() {
     };
     pods.iter().for_each(|pod| busy(&mut nodes, pod));
     let first = plan(&mut nodes);
-    assert_eq!(told(&first), ["web-0 n1 -> n2", "web-1 n1 -> n2"]);
+    assert_eq!(moves_of(&first), ["web-0 n1 -> n2", "web-1 n1 -> n2"]);
     for step in first.moves {
         let mut moved = Pod::clone(&step.pod);
         moved.spec.node_name = step.to;
@@ -89,48 +89,48 @@ fn load_that_shifts_moves_pods_too_and_then_nothing_moves() {
     assert_eq!(plan(&mut nodes), Plan::default());
     let idle = Weight::default();
     pods.iter().for_each(|pod| nodes.put_usage(&pod.key(), &pod.metadata.uid, idle));
-    assert_eq!(nodes.get("n1").map(|info| info.weight.cpu_milli), Some(20), "what is requested is kept for them");
+    assert_eq!(nodes.get("n1").map(|info| info.weight.cpu_milli), Some(20), "requests stay reserved");
     nodes.put_usage(&pods[0].key(), &"another".into(), Weight { cpu_milli: 900, memory_bytes: 0 });
     assert_eq!(nodes.get("n2").map(|info| info.weight.cpu_milli), Some(20), "another pod had its name");
 }
 
 #[test]
-fn pods_that_would_be_missed_stay() {
-    let stays = |why: &str, change: &dyn Fn(&mut Pod)| {
+fn protected_pods_are_not_moved() {
+    let stays = |reason: &str, change: &dyn Fn(&mut Pod)| {
         let mut pods = crowded();
         pods.iter_mut().for_each(change);
-        assert_eq!(told(&plan(&mut cluster(&[1000, 1000], &pods))), [""; 0], "{why}");
+        assert_eq!(moves_of(&plan(&mut cluster(&[1000, 1000], &pods))), [""; 0], "{reason}");
     };
     let owned = |kind: &'static str| move |pod: &mut Pod| pod.metadata.owner_references[0].kind = kind.into();
     let says =
         |answer: &'static str| move |pod: &mut Pod| drop(pod.metadata.annotations.insert(REBALANCE, answer.into()));
-    stays("nobody makes it anew", &|pod| {
+    stays("no controller recreates it", &|pod| {
         pod.metadata.owner_references.clear();
         says("true")(pod);
     });
-    stays("no other serves", &|pod| pod.metadata.owner_references[0].uid = pod.metadata.uid.clone());
-    stays("it has a place of its own", &owned("StatefulSet"));
+    stays("no other replica is ready", &|pod| pod.metadata.owner_references[0].uid = pod.metadata.uid.clone());
+    stays("it has a stable identity", &owned("StatefulSet"));
     stays("it belongs to its node", &|pod| {
         owned("DaemonSet")(pod);
         says("true")(pod);
     });
-    stays("it says so", &says("false"));
-    stays("it does not serve", &|pod| pod.status.conditions.clear());
+    stays("it opts out", &says("false"));
+    stays("it is not ready", &|pod| pod.status.conditions.clear());
     stays("it has data", &|pod| {
         pod.spec.volumes = vec![Arc::new(Volume { empty_dir: Some(Default::default()), ..Volume::default() })];
     });
-    stays("it ends already", &|pod| pod.metadata.deletion_timestamp = Some(NOW));
+    stays("it is terminating", &|pod| pod.metadata.deletion_timestamp = Some(NOW));
     stays("it fills its node on purpose", &|pod| pod.spec.scheduler_name = "bin-packing".into());
-    let mut asked = crowded();
-    asked.iter_mut().for_each(|pod| {
+    let mut annotated = crowded();
+    annotated.iter_mut().for_each(|pod| {
         owned("StatefulSet")(pod);
         says("true")(pod);
     });
-    assert_eq!(plan(&mut cluster(&[1000, 1000], &asked)).moves.len(), 2, "it may be asked for");
+    assert_eq!(plan(&mut cluster(&[1000, 1000], &annotated)).moves.len(), 2, "pods can opt in");
 }
 
 #[test]
-fn pods_that_have_just_come_stay_for_a_while() {
+fn recently_started_pods_are_not_moved() {
     let mut pods = crowded();
     pods.iter_mut().for_each(|pod| pod.status.start_time = Some(Time::from_secs(10_000 - 100)));
     let plan = plan(&mut cluster(&[1000, 1000], &pods));
@@ -138,7 +138,7 @@ fn pods_that_have_just_come_stay_for_a_while() {
 }
 
 #[test]
-fn no_more_go_than_budgets_allow() {
+fn moves_respect_disruption_budgets() {
     for (allowed, expected) in [(0, 0), (1, 1), (9, 2)] {
         let mut nodes = cluster(&[1000, 1000], &crowded());
         let budget = Budget { namespace: "default".into(), selector: Selector::everything(), allowed };
@@ -163,7 +163,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn moves_have_an_end_and_never_make_it_worse(
+    fn moves_converge_and_never_worsen_the_balance(
         sizes in prop::collection::vec(500_i64..4000, 2..7),
         loads in prop::collection::vec((0_usize..7, 0_usize..4, 10_i64..900, 0_i64..900), 1..40),
     ) {
@@ -191,9 +191,9 @@ proptest! {
         }
         // Every move reduces a sum that has a minimum.
         for round in 0.. {
-            prop_assert!(round < 200, "it goes on and on");
+            prop_assert!(round < 200, "does not converge");
             let next = plan(&mut nodes);
-            prop_assert_eq!(told(&next), told(&plan(&mut backwards)), "the order of what was told does not matter");
+            prop_assert_eq!(moves_of(&next), moves_of(&plan(&mut backwards)), "the order of input does not matter");
             prop_assert!(next.moves.len() <= 2);
             if next.moves.is_empty() {
                 break;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use steersman_domain::ports::Placement;
 use steersman_domain::{Node, OwnerReference, Pod, Quantity, Str};
 
-fn of(kind: &str, name: &str, cpu: i64) -> Pod {
+fn pod_of(kind: &str, name: &str, cpu: i64) -> Pod {
     let mut pod = pod(name, cpu);
     let owner = OwnerReference { kind: kind.into(), uid: "u".into(), controller: Some(true), ..Default::default() };
     pod.metadata.owner_references = vec![owner];
@@ -16,11 +16,11 @@ fn of(kind: &str, name: &str, cpu: i64) -> Pod {
 
 /// Places the pods one after the other. Returns how many are in each group, where `place` maps a
 /// node name to its group.
-fn count(nodes: &mut Nodes, pods: impl Iterator<Item = Pod>, place: impl Fn(&str) -> Str) -> BTreeMap<Str, usize> {
+fn count(nodes: &mut Nodes, pods: impl Iterator<Item = Pod>, domain_of: impl Fn(&str) -> Str) -> BTreeMap<Str, usize> {
     let mut count = BTreeMap::new();
     for pod in pods {
         match schedule(nodes, &[Arc::new(pod)], &context()).remove(0).placement {
-            Placement::Node(node) => *count.entry(place(&node)).or_default() += 1,
+            Placement::Node(node) => *count.entry(domain_of(&node)).or_default() += 1,
             other => panic!("{other:?}"),
         }
     }
@@ -41,16 +41,16 @@ fn uneven() -> Nodes {
 #[test]
 fn pods_of_a_replica_set_are_spread_over_nodes_of_different_size() {
     for (kind, wanted) in [("ReplicaSet", vec![3, 3]), ("StatefulSet", vec![3, 3]), ("Job", vec![6])] {
-        let pods = (0..6).map(|n| of(kind, &format!("p{n}"), 100));
+        let pods = (0..6).map(|n| pod_of(kind, &format!("p{n}"), 100));
         let count: Vec<usize> = count(&mut uneven(), pods, |node| node.into()).into_values().collect();
         assert_eq!(count, wanted, "{kind}");
     }
 }
 
 #[test]
-fn packing_stays_packing() {
+fn bin_packing_has_no_default_spreading() {
     let pods = (0..4).map(|n| {
-        let mut pod = of("ReplicaSet", &format!("p{n}"), 100);
+        let mut pod = pod_of("ReplicaSet", &format!("p{n}"), 100);
         pod.spec.scheduler_name = "bin-packing".into();
         pod
     });
@@ -58,13 +58,13 @@ fn packing_stays_packing() {
 }
 
 #[test]
-fn pods_that_end_are_no_siblings() {
+fn terminating_pods_do_not_count_as_siblings() {
     let mut nodes = uneven();
-    let mut ending = of("ReplicaSet", "ending", 100);
+    let mut ending = pod_of("ReplicaSet", "ending", 100);
     ending.spec.node_name = "n2".into();
     ending.metadata.deletion_timestamp = Some(steersman_domain::Time::from_secs(1));
     nodes.put_pod(&Arc::new(ending));
-    assert_eq!(count(&mut nodes, std::iter::once(of("ReplicaSet", "p", 100)), |node| node.into())["n2"], 1);
+    assert_eq!(count(&mut nodes, std::iter::once(pod_of("ReplicaSet", "p", 100)), |node| node.into())["n2"], 1);
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn many_nodes_are_spread_over_zones_whose_names_follow_each_other() {
         node.metadata.labels.insert("topology.kubernetes.io/zone", format!("z{}", at / 100).into());
         nodes.put_node(Arc::new(node));
     }
-    let pods = (0..30).map(|n| of("ReplicaSet", &format!("p{n}"), 100));
+    let pods = (0..30).map(|n| pod_of("ReplicaSet", &format!("p{n}"), 100));
     let count = count(&mut nodes, pods, |node| node[..2].into());
     assert!(count.len() == 3 && count.values().all(|pods| (8..=12).contains(pods)), "{count:?}");
 }

@@ -66,16 +66,16 @@ fn decide(nodes: &mut Nodes, pods: Vec<Pod>) -> Vec<Decision> {
     schedule(nodes, &pods.into_iter().map(Arc::new).collect::<Vec<_>>(), &context())
 }
 
-fn told(decision: &Decision) -> String {
+fn describe(decision: &Decision) -> String {
     match &decision.placement {
         Placement::Node(node) => node.to_string(),
-        Placement::Unschedulable(why) => why.clone(),
+        Placement::Unschedulable(reason) => reason.clone(),
         Placement::Preempt(preemption) => format!("{} for {:?}", preemption.node, preemption.victims),
     }
 }
 
 /// Returns the volumes selected for the claims of a placed pod.
-fn given(nodes: &Nodes, pod: &str) -> Vec<String> {
+fn assigned_volumes(nodes: &Nodes, pod: &str) -> Vec<String> {
     let due = nodes.volume_writes(&Key::new(Kind::Pod, "", pod)).expect("it is placed");
     let name = |writes: &[Write; 2]| match &writes[0] {
         Write::Update(Object::PersistentVolume(volume), _) => volume.metadata.name.to_string(),
@@ -86,7 +86,7 @@ fn given(nodes: &Nodes, pod: &str) -> Vec<String> {
 }
 
 #[test]
-fn claims_that_cannot_be_had_say_why() {
+fn unusable_claims_are_explained() {
     let mut nodes = cluster(&["n1", "n2"]);
     nodes.put_claim(&Arc::new(claim("now", 1, json!({"storageClassName": "immediate"}))));
     nodes.put_claim(&Arc::new(claim("large", 9, json!({}))));
@@ -107,7 +107,7 @@ fn claims_that_cannot_be_had_say_why() {
         ("ending", "2 persistentvolumeclaim \"ending\" is being deleted"),
     ] {
         let decision = decide(&mut nodes, vec![with_claims("p", &[name])]).remove(0);
-        assert_eq!(told(&decision), format!("0/2 nodes are available: {expected}."));
+        assert_eq!(describe(&decision), format!("0/2 nodes are available: {expected}."));
     }
 }
 
@@ -117,12 +117,12 @@ fn a_pod_follows_its_volume() {
     let claim = claim("c", 1, json!({}));
     nodes.put_volume(&Arc::new(crate::storage::taken(&volume("v", 1, "n2"), &claim)));
     nodes.put_claim(&Arc::new(bound(&claim, &"v".into())));
-    assert_eq!(told(&decide(&mut nodes, vec![with_claims("p", &["c"])])[0]), "n2");
+    assert_eq!(describe(&decide(&mut nodes, vec![with_claims("p", &["c"])])[0]), "n2");
     nodes.remove_node("n2");
-    let why = told(&decide(&mut nodes, vec![with_claims("q", &["c"])])[0]);
-    assert_eq!(why, "0/1 nodes are available: 1 node(s) had volume node affinity conflict.");
+    let reason = describe(&decide(&mut nodes, vec![with_claims("q", &["c"])])[0]);
+    assert_eq!(reason, "0/1 nodes are available: 1 node(s) had volume node affinity conflict.");
     assert!(nodes.put_node(machine("n2", 1000)));
-    assert_eq!(told(&decide(&mut nodes, vec![with_claims("q", &["c"])])[0]), "n2");
+    assert_eq!(describe(&decide(&mut nodes, vec![with_claims("q", &["c"])])[0]), "n2");
 }
 
 #[test]
@@ -136,13 +136,16 @@ fn no_volume_is_promised_twice_and_ended_promises_are_free() {
     }
     let both =
         decide(&mut nodes, vec![with_claims("p", &["x", "y"]), with_claims("q", &["z"]), with_claims("r", &["w"])]);
-    assert_eq!(both.iter().map(told).collect::<Vec<_>>()[..2], ["n1", "n2"]);
-    assert_eq!((given(&nodes, "p"), given(&nodes, "q")), (vec!["a".to_owned(), "b".into()], vec!["c".to_owned()]));
+    assert_eq!(both.iter().map(describe).collect::<Vec<_>>()[..2], ["n1", "n2"]);
+    assert_eq!(
+        (assigned_volumes(&nodes, "p"), assigned_volumes(&nodes, "q")),
+        (vec!["a".to_owned(), "b".into()], vec!["c".to_owned()])
+    );
     nodes.put_claim(&Arc::new(claim("w", 1, json!({}))));
-    let why = told(&decide(&mut nodes, vec![with_claims("r", &["w"])])[0]);
-    assert!(why.contains("2 node(s) didn't find available persistent volumes to bind"), "{why}");
+    let reason = describe(&decide(&mut nodes, vec![with_claims("r", &["w"])])[0]);
+    assert!(reason.contains("2 node(s) didn't find available persistent volumes to bind"), "{reason}");
     assert!(nodes.remove_pod(&Key::new(Kind::Pod, "", "q")));
-    assert_eq!(told(&decide(&mut nodes, vec![with_claims("r", &["w"])])[0]), "n2");
+    assert_eq!(describe(&decide(&mut nodes, vec![with_claims("r", &["w"])])[0]), "n2");
 }
 
 #[test]
@@ -150,28 +153,28 @@ fn pods_that_share_a_claim_go_to_one_node() {
     let mut nodes = cluster(&["n1", "n2", "n3"]);
     nodes.put_claim(&Arc::new(claim("c", 1, json!({"storageClassName": "local"}))));
     let placed = decide(&mut nodes, (0..4).map(|n| with_claims(&format!("p{n}"), &["c"])).collect());
-    assert_eq!(placed.iter().map(told).collect::<Vec<_>>(), ["n1"; 4]);
-    assert_eq!(given(&nodes, "p3"), ["new pvc-c"], "whoever comes first has it made");
+    assert_eq!(placed.iter().map(describe).collect::<Vec<_>>(), ["n1"; 4]);
+    assert_eq!(assigned_volumes(&nodes, "p3"), ["new pvc-c"], "the first pod to bind provisions it");
 }
 
 #[test]
-fn free_volumes_are_liked_better_than_new_ones() {
+fn available_volumes_are_preferred_to_provisioning() {
     let mut nodes = cluster(&["n1", "n2", "n3"]);
     let mut classed = PersistentVolume::clone(&volume("v", 2, "n3"));
     classed.spec.storage_class_name = "local".into();
     nodes.put_volume(&Arc::new(classed));
     nodes.put_claim(&Arc::new(claim("c", 1, json!({"storageClassName": "local"}))));
     let decision = decide(&mut nodes, vec![with_claims("p", &["c"])]).remove(0);
-    assert_eq!(told(&decision), "n3", "{:?}", decision.verdicts);
+    assert_eq!(describe(&decision), "n3", "{:?}", decision.verdicts);
     let locality = |node: &str| {
-        let verdict = decision.verdicts.list().into_iter().find(|v| v.node == node).expect("it was looked at");
+        let verdict = decision.verdicts.list().into_iter().find(|v| v.node == node).expect("it was evaluated");
         verdict.scores.iter().find(|(name, _)| *name == "VolumeLocality").map(|(_, score)| score)
     };
     assert_eq!((locality("n3"), locality("n1")), (Some(50), Some(0)));
 }
 
 #[test]
-fn one_pod_at_a_time_may_mean_that_another_goes() {
+fn read_write_once_pod_claim_can_cause_preemption() {
     let mut nodes = cluster(&["n1", "n2"]);
     nodes.put_volume(&Arc::new({
         let mut volume = PersistentVolume::clone(&volume("v", 1, "n1"));
@@ -181,9 +184,9 @@ fn one_pod_at_a_time_may_mean_that_another_goes() {
     nodes.put_claim(&Arc::new(claim("c", 1, json!({"accessModes": ["ReadWriteOncePod"]}))));
     let mut first = with_claims("first", &["c"]);
     first.metadata.uid = "first".into();
-    assert_eq!(told(&decide(&mut nodes, vec![first])[0]), "n1");
-    let why = told(&decide(&mut nodes, vec![with_claims("second", &["c"])])[0]);
-    assert!(why.contains("ReadWriteOncePod access mode"), "{why}");
+    assert_eq!(describe(&decide(&mut nodes, vec![first])[0]), "n1");
+    let reason = describe(&decide(&mut nodes, vec![with_claims("second", &["c"])])[0]);
+    assert!(reason.contains("ReadWriteOncePod access mode"), "{reason}");
     let mut important = with_claims("important", &["c"]);
     important.spec.priority = Some(10);
     let decision = decide(&mut nodes, vec![important]).remove(0);
@@ -192,7 +195,7 @@ fn one_pod_at_a_time_may_mean_that_another_goes() {
 }
 
 #[test]
-fn nobody_ends_where_the_volume_is_not() {
+fn no_preemption_on_nodes_without_the_volume() {
     let names: Vec<String> = (0..40).map(|n| format!("n{n:02}")).collect();
     let mut nodes = cluster(&names.iter().map(String::as_str).collect::<Vec<_>>());
     for name in &names {
@@ -222,13 +225,16 @@ fn a_gang_is_placed_with_its_volumes_or_not_at_all() {
         pod.metadata.annotations = [(GANG, Str::from("g")), (GANG_SIZE, "2".into())].into_iter().collect();
         pod
     };
-    let why = told(&decide(&mut nodes, vec![member("x"), member("y")])[0]);
-    assert!(why.contains("needs 2 pods placed at once") && why.contains("available persistent volumes"), "{why}");
+    let reason = describe(&decide(&mut nodes, vec![member("x"), member("y")])[0]);
+    assert!(
+        reason.contains("needs 2 pods placed at once") && reason.contains("available persistent volumes"),
+        "{reason}"
+    );
     nodes.put_volume(&volume("b", 1, "n2"));
     let placed = decide(&mut nodes, vec![member("x"), member("y")]);
-    let mut places: Vec<String> = placed.iter().map(told).collect();
-    places.sort();
-    assert_eq!(places, ["n1", "n2"]);
+    let mut placements: Vec<String> = placed.iter().map(describe).collect();
+    placements.sort();
+    assert_eq!(placements, ["n1", "n2"]);
 }
 
 /// Volumes (size, node), claims (size, class), and pods with the indexes of their claims.
@@ -246,7 +252,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn volumes_go_to_one_claim_each_and_the_quick_way_is_the_naive_one((volumes, claims, pods) in scenes(), count in 1_usize..70) {
+    fn volumes_bind_once_and_placement_matches_the_reference((volumes, claims, pods) in scenes(), count in 1_usize..70) {
         let names: Vec<String> = (0..count).map(|n| format!("n{n:02}")).collect();
         let mut nodes = cluster(&names.iter().map(String::as_str).collect::<Vec<_>>());
         for (at, (gi, host)) in volumes.iter().enumerate() {
@@ -261,18 +267,18 @@ proptest! {
             wanted.sort();
             wanted.dedup();
             let pod = Arc::new(with_claims(&format!("p{at}"), &wanted.iter().map(String::as_str).collect::<Vec<_>>()));
-            let expected = reference::place(&mut nodes, &pod, &context());
+            let expected = reference::select_node(&mut nodes, &pod, &context());
             let decision = schedule(&mut nodes, std::slice::from_ref(&pod), &context()).remove(0);
             let got = if let Placement::Node(node) = &decision.placement { Some(node.clone()) } else { None };
-            prop_assert_eq!(&got, &expected, "{}", told(&decision));
+            prop_assert_eq!(&got, &expected, "{}", describe(&decision));
             let Some(node) = got else { continue };
-            let due = nodes.volume_writes(&pod.key()).expect("what was planned can be had");
+            let due = nodes.volume_writes(&pod.key()).expect("the planned volumes are available");
             for ((_, claim), [given, _]) in &due.bound {
                 let Write::Update(Object::PersistentVolume(volume), _) = given else { continue };
                 let host = volume.spec.node_affinity.as_ref().and_then(|a| a.required.as_ref()).expect("of a node");
                 prop_assert_eq!(&host.node_selector_terms[0].match_expressions[0].values[0], &node);
                 let before = has.insert(volume.metadata.name.to_string(), claim.to_string());
-                prop_assert!(before.is_none_or(|before| *claim == before), "{} is given twice", volume.metadata.name);
+                prop_assert!(before.is_none_or(|before| *claim == before), "{} is assigned twice", volume.metadata.name);
             }
         }
     }

@@ -13,7 +13,7 @@ struct TaintAge {
     key: Str,
     added: Time,
     /// Monotonic time of the first observation, and the age of the taint then.
-    seen: (Duration, Duration),
+    first_seen: (Duration, Duration),
 }
 
 /// Taint ages by node.
@@ -34,11 +34,11 @@ impl TaintAges {
         let aged = taints().map(|taint| {
             let Some(added) = taint.time_added else { return taint.clone() };
             let age = known.iter().find(|age| age.key == taint.key && age.added == added).cloned();
-            let new = || TaintAge { key: taint.key.clone(), added, seen: (now.monotonic, now.time.since(added)) };
+            let new = || TaintAge { key: taint.key.clone(), added, first_seen: (now.monotonic, now.time.since(added)) };
             let age = age.unwrap_or_else(new);
-            let old = age.seen.1 + now.monotonic.saturating_sub(age.seen.0);
+            let elapsed = age.first_seen.1 + now.monotonic.saturating_sub(age.first_seen.0);
             ages.push(age);
-            let since = i64::try_from(old.as_micros()).unwrap_or(i64::MAX);
+            let since = i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX);
             Taint { time_added: Some(Time::from_micros(now.time.micros().saturating_sub(since))), ..taint.clone() }
         });
         let aged: Vec<Taint> = aged.collect();

@@ -21,11 +21,11 @@ pub(super) struct NodeEviction<'a> {
     pub(super) node: &'a Arc<Node>,
     /// Its `NoExecute` taints.
     pub(super) taints: Vec<Taint>,
-    /// Whether evictions for the node's state are suspended: the state is uncertain, or all nodes
+    /// True if evictions for the node's state are suspended: the state is uncertain, or all nodes
     /// have the same one.
-    pub(super) held: bool,
-    /// Whether no process runs there any more, so that terminating pods have terminated.
-    pub(super) is_off: bool,
+    pub(super) is_suspended: bool,
+    /// True if no process runs there any more, so that terminating pods have terminated.
+    pub(super) is_out_of_service: bool,
     /// Time for which this leader has received no heartbeat, and the lease duration; `None`:
     /// heartbeats arrive.
     pub(super) silence: Option<(Duration, Duration)>,
@@ -38,8 +38,9 @@ const MAX_REASONS: usize = 5;
 impl NodeEviction<'_> {
     /// Plans the evictions from a node, and the next pass when another is due.
     pub(super) fn plan(&self, outcome: &mut Outcome) {
-        let taints: Vec<&Taint> = self.taints.iter().filter(|taint| !(self.held && is_eviction_taint(taint))).collect();
-        let mut allowances = RemainingDisruptions::new(self.snapshot);
+        let taints: Vec<&Taint> =
+            self.taints.iter().filter(|taint| !(self.is_suspended && is_eviction_taint(taint))).collect();
+        let mut budgets = RemainingDisruptions::new(self.snapshot);
         for pod in self.snapshot.pods_on(&self.node.metadata.name) {
             if pod.metadata.is_deleting() {
                 self.release_terminating(pod, outcome);
@@ -52,19 +53,19 @@ impl NodeEviction<'_> {
             }
             match eviction_time(pod, &taints, self.now) {
                 None => {}
-                Some(at) if at <= self.now => self.evict(pod, &mut allowances, outcome),
+                Some(at) if at <= self.now => self.evict(pod, &mut budgets, outcome),
                 Some(at) => outcome.look_again(at.since(self.now)),
             }
         }
     }
 
-    fn evict(&self, pod: &Arc<Pod>, allowances: &mut RemainingDisruptions<'_>, outcome: &mut Outcome) {
+    fn evict(&self, pod: &Arc<Pod>, budgets: &mut RemainingDisruptions<'_>, outcome: &mut Outcome) {
         let (meta, node) = (&pod.metadata, &self.node.metadata.name);
-        let write = match allowances.removal_write(pod) {
+        let write = match budgets.removal_write(pod) {
             Ok(write) => write,
-            Err(why) => {
+            Err(reason) => {
                 if outcome.why.len() < MAX_REASONS {
-                    outcome.why.push(format!("{} stays on node {node} for now: {why}", pod.key()));
+                    outcome.why.push(format!("{} stays on node {node} for now: {reason}", pod.key()));
                 }
                 return;
             }
@@ -80,8 +81,8 @@ impl NodeEviction<'_> {
             true => self.mark(pod),
             false => write,
         };
-        let wrong = format!("it does not tolerate the taints of node {node}");
-        let event = healing_event(HealingKind::PodEvacuation, pod, (&wrong, "it will be stopped there"), self.now);
+        let problem = format!("it does not tolerate the taints of node {node}");
+        let event = healing_event(HealingKind::PodEvacuation, pod, (&problem, "it will be stopped there"), self.now);
         let write_at = Some(outcome.writes.len());
         outcome.heals.push(Heal { about: pod.key(), uid: meta.uid.clone(), write: write_at, event });
         let note = Note {
@@ -98,10 +99,10 @@ impl NodeEviction<'_> {
     /// only be deleted afterwards.
     fn mark(&self, pod: &Pod) -> Write {
         let (at, from) = (self.now.truncated(), self.node.metadata.name.clone());
-        let mut leaving = pod.clone();
-        leaving.departs(Departure { at, from, failed: false });
-        leaving.metadata.finalizers.push(MOVE.into());
-        Write::Update(Object::Pod(Arc::new(leaving)), Part::Main)
+        let mut moving = pod.clone();
+        moving.departs(Departure { at, from, failed: false });
+        moving.metadata.finalizers.push(MOVE.into());
+        Write::Update(Object::Pod(Arc::new(moving)), Part::Main)
     }
 
     /// Handles a terminating pod on a node that cannot report its termination. A pod whose
@@ -112,7 +113,7 @@ impl NodeEviction<'_> {
         if pod.metadata.deletion_grace_period_seconds == Some(0) {
             return;
         }
-        if self.is_off {
+        if self.is_out_of_service {
             if outcome.why.len() < MAX_REASONS {
                 let node = &self.node.metadata.name;
                 outcome.why.push(format!("{} has terminated: nothing runs on node {node} any more", pod.key()));
@@ -121,11 +122,11 @@ impl NodeEviction<'_> {
             return;
         }
         let Some((silence, lease)) = self.silence else { return };
-        let over = match pod.is_unique() {
+        let stopped_after = match pod.is_unique() {
             true => pod.is_over_after(lease),
             false => pod.metadata.has_finalizer(MOVE).then_some(Duration::ZERO),
         };
-        match over.map(|over| over.saturating_sub(silence)) {
+        match stopped_after.map(|stopped_after| stopped_after.saturating_sub(silence)) {
             None => {}
             Some(Duration::ZERO) => {
                 let name = &self.node.metadata.name;
@@ -154,13 +155,13 @@ pub(super) fn eviction_time(pod: &Pod, taints: &[&Taint], now: Time) -> Option<T
     let arrived = condition(&pod.status.conditions, "PodScheduled").and_then(|c| c.last_transition_time);
     // A time in the future dates from before the clock was set back.
     let arrived = arrived.or(pod.metadata.creation_timestamp).filter(|at| *at <= now).unwrap_or_default();
-    taints.iter().filter(|t| t.effect == "NoExecute").filter_map(|t| leaves_at(pod, t, arrived, now)).min()
+    taints.iter().filter(|t| t.effect == "NoExecute").filter_map(|t| toleration_end(pod, t, arrived, now)).min()
 }
 
-fn leaves_at(pod: &Pod, taint: &Taint, arrived: Time, now: Time) -> Option<Time> {
+fn toleration_end(pod: &Pod, taint: &Taint, arrived: Time, now: Time) -> Option<Time> {
     // The first matching toleration decides, as in Kubernetes.
     let Some(toleration) = pod.spec.tolerations.iter().find(|t| t.tolerates(taint)) else { return Some(now) };
     let secs = toleration.toleration_seconds?;
-    let patience = Duration::from_secs(u64::try_from(secs).unwrap_or(0));
-    Some(taint.time_added.unwrap_or(now).max(arrived).after(patience))
+    let tolerated = Duration::from_secs(u64::try_from(secs).unwrap_or(0));
+    Some(taint.time_added.unwrap_or(now).max(arrived).after(tolerated))
 }

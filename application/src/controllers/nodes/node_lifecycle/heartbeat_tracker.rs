@@ -14,14 +14,14 @@ pub struct HeartbeatTracker(Mutex<TrackerState>);
 #[derive(Debug, Default)]
 struct TrackerState {
     /// Newest lease renewal by node, and its arrival by the monotonic clock.
-    heard: BTreeMap<Str, (Option<MicroTime>, Duration)>,
+    renewals: BTreeMap<Str, (Option<MicroTime>, Duration)>,
     /// Time since which the server is not listening.
-    deaf: Option<Duration>,
+    paused_since: Option<Duration>,
 }
 
 /// The server listens until this guard is dropped.
 pub struct ListenGuard<'a> {
-    signs: &'a HeartbeatTracker,
+    tracker: &'a HeartbeatTracker,
     clock: &'a dyn Clock,
 }
 
@@ -33,7 +33,7 @@ impl std::fmt::Debug for ListenGuard<'_> {
 
 impl Drop for ListenGuard<'_> {
     fn drop(&mut self) {
-        self.signs.lock().deaf = Some(self.clock.monotonic());
+        self.tracker.lock().paused_since = Some(self.clock.monotonic());
     }
 }
 
@@ -44,32 +44,32 @@ impl HeartbeatTracker {
 
     /// Starts to listen. The time since the last listening does not count as silence of the nodes.
     pub fn listen<'a>(&'a self, clock: &'a dyn Clock) -> ListenGuard<'a> {
-        let mut signs = self.lock();
-        if let Some(since) = signs.deaf.take() {
+        let mut state = self.lock();
+        if let Some(since) = state.paused_since.take() {
             let missed = clock.monotonic().saturating_sub(since);
-            signs.heard.values_mut().for_each(|(_, at)| *at += missed);
+            state.renewals.values_mut().for_each(|(_, at)| *at += missed);
         }
-        ListenGuard { signs: self, clock }
+        ListenGuard { tracker: self, clock }
     }
 
     /// Records the current lease of a node. An unchanged lease is ignored.
     pub fn hear(&self, lease: &Lease, now: Duration) {
-        let (mut signs, renewed) = (self.lock(), lease.spec.renew_time);
-        if signs.heard.get(&lease.metadata.name).is_none_or(|(known, _)| *known != renewed) {
-            signs.heard.insert(lease.metadata.name.clone(), (renewed, now));
+        let (mut state, renewed) = (self.lock(), lease.spec.renew_time);
+        if state.renewals.get(&lease.metadata.name).is_none_or(|(known, _)| *known != renewed) {
+            state.renewals.insert(lease.metadata.name.clone(), (renewed, now));
         }
     }
 
     /// Drops a deleted node.
     pub fn forget(&self, node: &str) {
-        self.lock().heard.remove(node);
+        self.lock().renewals.remove(node);
     }
 
     /// Returns how long a lease has been unchanged; zero if unknown.
     pub(super) fn silence(&self, lease: &Lease, now: Duration) -> Duration {
-        let signs = self.lock();
-        let known = signs.heard.get(&lease.metadata.name).filter(|(known, _)| *known == lease.spec.renew_time);
-        known.map_or(Duration::ZERO, |(_, at)| signs.deaf.unwrap_or(now).saturating_sub(*at))
+        let state = self.lock();
+        let known = state.renewals.get(&lease.metadata.name).filter(|(known, _)| *known == lease.spec.renew_time);
+        known.map_or(Duration::ZERO, |(_, at)| state.paused_since.unwrap_or(now).saturating_sub(*at))
     }
 }
 
@@ -80,8 +80,8 @@ mod tests {
     use steersman_domain::testing::ManualClock;
 
     #[test]
-    fn silence_counts_while_the_server_listens_and_the_lease_is_as_it_was() {
-        let (signs, clock) = (HeartbeatTracker::default(), ManualClock::default());
+    fn silence_counts_only_while_listening_to_an_unchanged_lease() {
+        let (tracker, clock) = (HeartbeatTracker::default(), ManualClock::default());
         let renewed = |secs| {
             let mut lease = Lease::default();
             lease.metadata.name = "n".into();
@@ -89,23 +89,23 @@ mod tests {
             lease
         };
         let (first, second) = (renewed(1), renewed(2));
-        let silence = |lease: &Lease| signs.silence(lease, clock.monotonic()).as_secs();
+        let silence = |lease: &Lease| tracker.silence(lease, clock.monotonic()).as_secs();
         let pass = |secs| clock.advance(Duration::from_secs(secs));
-        let listening = signs.listen(&clock);
-        signs.hear(&first, clock.monotonic());
+        let listening = tracker.listen(&clock);
+        tracker.hear(&first, clock.monotonic());
         pass(10);
-        signs.hear(&first, clock.monotonic());
-        assert_eq!((silence(&first), silence(&second)), (10, 0), "of a renewal that nobody heard nothing is known");
+        tracker.hear(&first, clock.monotonic());
+        assert_eq!((silence(&first), silence(&second)), (10, 0), "an unobserved renewal has no silence");
         drop(listening);
         pass(100);
-        assert_eq!(silence(&first), 10, "it may have been heard by others since");
-        let _listening = signs.listen(&clock);
+        assert_eq!(silence(&first), 10, "other servers may have received renewals since");
+        let _listening = tracker.listen(&clock);
         pass(5);
         assert_eq!(silence(&first), 15);
-        signs.hear(&second, clock.monotonic());
+        tracker.hear(&second, clock.monotonic());
         pass(1);
         assert_eq!((silence(&first), silence(&second)), (0, 1));
-        signs.forget("n");
+        tracker.forget("n");
         assert_eq!(silence(&second), 0);
     }
 }

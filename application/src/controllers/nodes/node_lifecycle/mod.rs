@@ -36,7 +36,7 @@ use steersman_domain::recovery::HEALTHY;
 use steersman_domain::{
     Condition, Key, Kind, Lease, MicroTime, Node, Object, Pod, PodDisruptionBudget, Resource, Str, Time, Uid,
 };
-use zones::{EvictionTurn, Zones};
+use zones::{EvictionPermit, Zones};
 
 /// Namespace of the node leases; each has the name of its node.
 pub const LEASE_NAMESPACE: &str = "kube-node-lease";
@@ -54,18 +54,18 @@ struct LastHeartbeat {
     at: Duration,
     /// Time when this leader first saw it. The previous leader may have acknowledged a later one
     /// that was not replicated.
-    own: Duration,
+    first_seen: Duration,
 }
 
 /// Time since the last heartbeat of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Silence {
     /// As seen by all leaders.
-    whole: Duration,
+    total: Duration,
     /// As seen by this leader.
-    own: Duration,
+    as_leader: Duration,
     /// Lease duration of the node.
-    holds: Duration,
+    lease_duration: Duration,
 }
 
 /// The node lifecycle controller. It remembers when each lease last changed, and starts with the
@@ -73,7 +73,7 @@ struct Silence {
 /// all servers, every node gets a full grace period.
 pub struct NodeLifecycle {
     grace: Duration,
-    signs: Arc<HeartbeatTracker>,
+    tracker: Arc<HeartbeatTracker>,
     healer: Arc<dyn SelfHealer>,
     seen: BTreeMap<Str, LastHeartbeat>,
     ages: TaintAges,
@@ -94,7 +94,7 @@ impl NodeLifecycle {
     pub fn new(grace: Duration, healer: Arc<dyn SelfHealer>) -> Self {
         NodeLifecycle {
             grace,
-            signs: Arc::default(),
+            tracker: Arc::default(),
             healer,
             seen: BTreeMap::new(),
             ages: TaintAges::default(),
@@ -105,8 +105,8 @@ impl NodeLifecycle {
 
     /// Continues from the heartbeats that the server has observed.
     #[must_use]
-    pub fn knowing(self, signs: Arc<HeartbeatTracker>) -> Self {
-        NodeLifecycle { signs, ..self }
+    pub fn knowing(self, tracker: Arc<HeartbeatTracker>) -> Self {
+        NodeLifecycle { tracker, ..self }
     }
 
     /// Returns the time since the last heartbeat of a node. Its lease lasts at least for the grace
@@ -115,25 +115,28 @@ impl NodeLifecycle {
     /// If this process runs again long after the grace period, it may have been suspended itself.
     /// The silence then says nothing about the node, so the time is reset.
     fn silence(&mut self, node: &Node, lease: Option<&Arc<Lease>>, now: Duration) -> Silence {
-        let asked = lease.and_then(|lease| lease.spec.lease_duration_seconds).and_then(|secs| u64::try_from(secs).ok());
-        let holds = self.grace.max(Duration::from_secs(asked.unwrap_or(0)));
+        let requested =
+            lease.and_then(|lease| lease.spec.lease_duration_seconds).and_then(|secs| u64::try_from(secs).ok());
+        let lease_duration = self.grace.max(Duration::from_secs(requested.unwrap_or(0)));
         let (uid, renew_time) = (&node.metadata.uid, lease.and_then(|l| l.spec.renew_time));
-        let late = holds + holds / 4;
-        let watched = |silence: Duration| status(node) == Some("Unknown") || silence <= late;
+        let max_silence = lease_duration + lease_duration / 4;
+        let is_plausible = |silence: Duration| ready_status(node) == Some("Unknown") || silence <= max_silence;
         let known = self.seen.get(&node.metadata.name);
         let seen = known.filter(|s| s.uid == *uid && s.renew_time == renew_time);
-        let (at, own) = match seen.filter(|seen| watched(now.saturating_sub(seen.at))) {
-            Some(seen) => (seen.at, seen.own),
+        let (at, first_seen) = match seen.filter(|seen| is_plausible(now.saturating_sub(seen.at))) {
+            Some(seen) => (seen.at, seen.first_seen),
             None => {
-                let before = lease.filter(|_| known.is_none()).map(|lease| self.signs.silence(lease, now));
-                let at = now.saturating_sub(before.filter(|before| watched(*before)).unwrap_or_default());
-                lease.into_iter().for_each(|lease| self.signs.hear(lease, now));
-                self.seen
-                    .insert(node.metadata.name.clone(), LastHeartbeat { uid: uid.clone(), renew_time, at, own: now });
+                let before = lease.filter(|_| known.is_none()).map(|lease| self.tracker.silence(lease, now));
+                let at = now.saturating_sub(before.filter(|before| is_plausible(*before)).unwrap_or_default());
+                lease.into_iter().for_each(|lease| self.tracker.hear(lease, now));
+                self.seen.insert(
+                    node.metadata.name.clone(),
+                    LastHeartbeat { uid: uid.clone(), renew_time, at, first_seen: now },
+                );
                 (at, now)
             }
         };
-        Silence { whole: now.saturating_sub(at), own: now.saturating_sub(own), holds }
+        Silence { total: now.saturating_sub(at), as_leader: now.saturating_sub(first_seen), lease_duration }
     }
 }
 
@@ -151,13 +154,13 @@ impl Reconciler for NodeLifecycle {
     fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         let key = change.key();
         match key.kind {
-            Kind::Node if turns(change) => {
+            Kind::Node if changes_zone_health(change) => {
                 // Evictions from other nodes of the zone may now start or stop.
                 let others = self.lost.iter().filter(|lost| **lost != key.name);
                 others.map(|lost| Key::cluster(Kind::Node, lost)).chain([key.clone()]).collect()
             }
             Kind::Node => vec![key.clone()],
-            Kind::PodDisruptionBudget if allows_again(change) => {
+            Kind::PodDisruptionBudget if is_budget_replenished(change) => {
                 let tainted = |node: &&Arc<Node>| node.spec.taints.iter().any(|taint| taint.effect == "NoExecute");
                 snapshot.all::<Node>().filter(tainted).map(|node| node.key()).collect()
             }
@@ -184,7 +187,7 @@ impl Reconciler for NodeLifecycle {
         let mut outcome = Outcome::default();
         let Some(node) = snapshot.get::<Node>("", &key.name) else {
             self.seen.remove(&key.name);
-            self.signs.forget(&key.name);
+            self.tracker.forget(&key.name);
             self.ages.forget(&key.name);
             self.lost.remove(&key.name);
             return outcome;
@@ -195,35 +198,35 @@ impl Reconciler for NodeLifecycle {
         };
         let lease = snapshot.get::<Lease>(LEASE_NAMESPACE, &key.name);
         let silence = self.silence(node, lease, now.monotonic);
-        let is_silent = silence.whole >= silence.holds || node.is_over();
+        let is_silent = silence.total >= silence.lease_duration || node.is_over();
         if is_silent {
-            silent(snapshot, node, now.time, &mut outcome);
+            mark_unreachable(snapshot, node, now.time, &mut outcome);
         } else {
-            outcome.look_again(silence.holds - silence.whole);
+            outcome.look_again(silence.lease_duration - silence.total);
         }
         // A new leader has not observed long enough to confirm that the node is still unreachable.
-        let uncertain = status(node) == Some("Unknown") && !is_silent;
-        let given_up = match uncertain {
+        let uncertain = ready_status(node) == Some("Unknown") && !is_silent;
+        let evicting = match uncertain {
             true => taints::has_eviction_taint(node),
             false => self.may_evict(snapshot, node, now.monotonic, &mut outcome),
         };
         // Taints follow from the stored conditions, so they are set one pass later.
         if outcome.writes.is_empty() {
-            taints::plan(node, given_up, now.time, &mut outcome);
-            if given_up && !taints::has_eviction_taint(node) {
+            taints::plan(node, evicting, now.time, &mut outcome);
+            if evicting && !taints::has_eviction_taint(node) {
                 self.zones.record_eviction(node, now.monotonic);
             }
         }
-        let leaving = NodeEviction {
+        let eviction = NodeEviction {
             snapshot,
             node,
             taints: self.ages.of(node, now),
-            held: uncertain || !given_up,
-            is_off: taints::is_out_of_service(node),
-            silence: is_silent.then_some((silence.own, silence.holds)),
+            is_suspended: uncertain || !evicting,
+            is_out_of_service: taints::is_out_of_service(node),
+            silence: is_silent.then_some((silence.as_leader, silence.lease_duration)),
             now: now.time,
         };
-        leaving.plan(&mut outcome);
+        eviction.plan(&mut outcome);
         outcome
     }
 }
@@ -234,11 +237,11 @@ impl NodeLifecycle {
         if !is_lost(node) {
             return false;
         }
-        let EvictionTurn { goes_on, wait, reason } = self.zones.turn(snapshot, node, &*self.healer, now);
-        let given_up = goes_on && (taints::has_eviction_taint(node) || wait.is_zero());
-        if given_up {
+        let EvictionPermit { is_allowed, wait, reason } = self.zones.permit(snapshot, node, &*self.healer, now);
+        let evicting = is_allowed && (taints::has_eviction_taint(node) || wait.is_zero());
+        if evicting {
             outcome.why.push(format!("its pods are evicted according to their tolerations: {reason}"));
-        } else if goes_on {
+        } else if is_allowed {
             outcome
                 .why
                 .push(format!("its pods stay for {} s more, after those of other nodes: {reason}", wait.as_secs() + 1));
@@ -246,12 +249,12 @@ impl NodeLifecycle {
         } else {
             outcome.why.push(format!("its pods stay: {reason}"));
         }
-        given_up
+        evicting
     }
 }
 
 /// Returns whether a node was created or deleted, became lost or recovered.
-fn turns(change: &Change) -> bool {
+fn changes_zone_health(change: &Change) -> bool {
     let lost = |stored: &Arc<steersman_domain::Stored>| stored.typed::<Node>().is_some_and(|node| is_lost(node));
     match change {
         Change::Put { before: Some(before), after } => lost(before) != lost(after),
@@ -260,7 +263,7 @@ fn turns(change: &Change) -> bool {
 }
 
 /// Returns whether an exhausted disruption budget allows disruptions again.
-fn allows_again(change: &Change) -> bool {
+fn is_budget_replenished(change: &Change) -> bool {
     let refuses = |stored: &Arc<steersman_domain::Stored>| {
         stored.typed::<PodDisruptionBudget>().is_some_and(|budget| budget.refusal().is_some())
     };
@@ -273,7 +276,7 @@ fn allows_again(change: &Change) -> bool {
 /// Returns whether a node is unready or unreachable. A node that never sent a heartbeat does not
 /// count.
 fn is_lost(node: &Node) -> bool {
-    status(node).is_some_and(|status| status != "True")
+    ready_status(node).is_some_and(|status| status != "True")
 }
 
 /// Returns the node of a pod if the pod was just bound to it and the node has relevant taints.
@@ -286,21 +289,21 @@ fn pod_trigger(before: Option<&Arc<Pod>>, after: Option<&Arc<Pod>>, snapshot: &S
             || before.is_ready() != after.is_ready()
     });
     // A terminating pod on an unreachable node must be released in time.
-    let ends = before.is_some_and(|before| !before.metadata.is_deleting()) && after.metadata.is_deleting();
-    let troubled = status(node) == Some("Unknown") || node.spec.taints.iter().any(|t| t.effect == "NoExecute");
-    ((changed || ends) && troubled).then(|| node.key())
+    let terminates = before.is_some_and(|before| !before.metadata.is_deleting()) && after.metadata.is_deleting();
+    let troubled = ready_status(node) == Some("Unknown") || node.spec.taints.iter().any(|t| t.effect == "NoExecute");
+    ((changed || terminates) && troubled).then(|| node.key())
 }
 
 /// Returns the status of the node's `Ready` condition.
-fn status(node: &Node) -> Option<&str> {
+fn ready_status(node: &Node) -> Option<&str> {
     condition(&node.status.conditions, "Ready").map(|c| c.status.as_str())
 }
 
 /// Marks an unreachable node: its conditions and pods become unknown.
-fn silent(snapshot: &Snapshot, node: &Arc<Node>, now: Time, outcome: &mut Outcome) {
+fn mark_unreachable(snapshot: &Snapshot, node: &Arc<Node>, now: Time, outcome: &mut Outcome) {
     let name = &node.metadata.name;
     outcome.why.push(format!("node {name} has not renewed its lease"));
-    let mut told = (**node).clone();
+    let mut updated = (**node).clone();
     let mut kinds: Vec<Str> = node.status.conditions.iter().map(|c| c.kind.clone()).collect();
     if !kinds.iter().any(|k| k == "Ready") {
         kinds.push("Ready".into());
@@ -312,11 +315,11 @@ fn silent(snapshot: &Snapshot, node: &Arc<Node>, now: Time, outcome: &mut Outcom
         if old.is_some_and(|c| c.status == "Unknown") {
             continue;
         }
-        changed |= set_condition(&mut told.status.conditions, unknown(&kind, old, now));
+        changed |= set_condition(&mut updated.status.conditions, unknown_condition(&kind, old, now));
     }
     if changed {
-        let write = Write::Update(Node::into_object(Arc::new(told)), Part::Status);
-        if status(node) == Some("True") {
+        let write = Write::Update(Node::into_object(Arc::new(updated)), Part::Status);
+        if ready_status(node) == Some("True") {
             let note = Note {
                 about: node.key(),
                 uid: node.metadata.uid.clone(),
@@ -329,10 +332,10 @@ fn silent(snapshot: &Snapshot, node: &Arc<Node>, now: Time, outcome: &mut Outcom
             outcome.writes.push(write);
         }
     }
-    outcome.writes.extend(snapshot.pods_on(name).filter(|p| p.is_ready()).map(|pod| not_ready(pod, now)));
+    outcome.writes.extend(snapshot.pods_on(name).filter(|p| p.is_ready()).map(|pod| mark_not_ready(pod, now)));
 }
 
-fn unknown(kind: &str, old: Option<&Condition>, now: Time) -> Condition {
+fn unknown_condition(kind: &str, old: Option<&Condition>, now: Time) -> Condition {
     let (reason, message) = match old {
         Some(_) => ("NodeStatusUnknown", "Kubelet stopped posting node status."),
         None => ("NodeStatusNeverUpdated", "Kubelet never posted node status."),
@@ -344,16 +347,16 @@ fn unknown(kind: &str, old: Option<&Condition>, now: Time) -> Condition {
 }
 
 /// Marks a pod on an unreachable node as not ready, so that it receives no traffic.
-fn not_ready(pod: &Arc<Pod>, now: Time) -> Write {
-    let mut told = (**pod).clone();
+fn mark_not_ready(pod: &Arc<Pod>, now: Time) -> Write {
+    let mut updated = (**pod).clone();
     let mut condition = condition(&pod.status.conditions, "Ready").cloned().unwrap_or_default();
     condition.kind = "Ready".into();
     condition.status = "False".into();
     condition.reason = "NodeNotReady".into();
     condition.message = "the node of the pod is unreachable".into();
     condition.last_transition_time = Some(now.truncated());
-    set_condition(&mut told.status.conditions, condition);
-    Write::Update(Object::Pod(Arc::new(told)), Part::Status)
+    set_condition(&mut updated.status.conditions, condition);
+    Write::Update(Object::Pod(Arc::new(updated)), Part::Status)
 }
 
 /// Former name.

@@ -1,6 +1,6 @@
 //! Sets the taints that follow from the state of a node.
 
-use super::{is_lost, status};
+use super::{is_lost, ready_status};
 use crate::client::{Part, Write};
 use crate::controllers::Outcome;
 use std::sync::Arc;
@@ -38,30 +38,30 @@ pub(super) fn is_out_of_service(node: &Node) -> bool {
 
 /// Returns whether a taint marks a permanently failed node. Operators set the same key with other
 /// values.
-fn is_ours(taint: &Taint) -> bool {
+fn is_failure_taint(taint: &Taint) -> bool {
     taint.key == OUT_OF_SERVICE && taint.value == PERMANENTLY_FAILED
 }
 
 /// Returns every taint that this controller manages, and whether the node should have it.
-fn wanted(node: &Node, given_up: bool) -> Vec<(&'static str, &'static str, bool)> {
-    let (unknown, not_ready) = (status(node) == Some("Unknown"), status(node) == Some("False"));
+fn managed_taints(node: &Node, evicting: bool) -> Vec<(&'static str, &'static str, bool)> {
+    let (unknown, not_ready) = (ready_status(node) == Some("Unknown"), ready_status(node) == Some("False"));
     let mut list = vec![
         (NOT_READY, "NoSchedule", not_ready),
         (UNREACHABLE, "NoSchedule", unknown),
         (UNSCHEDULABLE, "NoSchedule", node.spec.unschedulable),
-        (NOT_READY, "NoExecute", not_ready && given_up),
-        (UNREACHABLE, "NoExecute", unknown && given_up),
+        (NOT_READY, "NoExecute", not_ready && evicting),
+        (UNREACHABLE, "NoExecute", unknown && evicting),
     ];
-    let holds = |kind: &str| condition(&node.status.conditions, kind).is_some_and(Condition::is_true);
-    list.extend(PRESSURES.iter().map(|(kind, key)| (*key, "NoSchedule", holds(kind))));
+    let is_true = |kind: &str| condition(&node.status.conditions, kind).is_some_and(Condition::is_true);
+    list.extend(PRESSURES.iter().map(|(kind, key)| (*key, "NoSchedule", is_true(kind))));
     list
 }
 
-/// Plans the taints of a node, with `NoExecute` taints only if `given_up` is set. Taints of others
+/// Plans the taints of a node, with `NoExecute` taints only if `evicting` is set. Taints of others
 /// stay. A `NoExecute` taint without a time gets one, because evictions count from it.
-pub(super) fn plan(node: &Arc<Node>, given_up: bool, now: Time, outcome: &mut Outcome) {
+pub(super) fn plan(node: &Arc<Node>, evicting: bool, now: Time, outcome: &mut Outcome) {
     let mut taints = node.spec.taints.clone();
-    for (key, effect, is_wanted) in wanted(node, given_up && is_lost(node)) {
+    for (key, effect, is_wanted) in managed_taints(node, evicting && is_lost(node)) {
         let has = |t: &Taint| t.key == key && t.effect == effect;
         match (is_wanted, taints.iter().any(has)) {
             (true, false) => taints.push(Taint { key: key.into(), effect: effect.into(), ..Taint::default() }),
@@ -76,7 +76,7 @@ pub(super) fn plan(node: &Arc<Node>, given_up: bool, now: Time, outcome: &mut Ou
             effect: "NoExecute".into(),
             ..Taint::default()
         }),
-        (false, true) => taints.retain(|t| !is_ours(t)),
+        (false, true) => taints.retain(|t| !is_failure_taint(t)),
         (true, true) | (false, false) => {}
     }
     for taint in taints.iter_mut().filter(|t| t.effect == "NoExecute" && t.time_added.is_none()) {

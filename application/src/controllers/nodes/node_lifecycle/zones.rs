@@ -18,16 +18,16 @@ type Zone = (Str, Str);
 #[derive(Debug, Default)]
 pub(super) struct Zones {
     /// Counted once per snapshot, because after a mass failure every node needs it.
-    counted: Option<(Revision, BTreeMap<Zone, ZoneHealth>)>,
+    health: Option<(Revision, BTreeMap<Zone, ZoneHealth>)>,
     /// Last node of each zone whose evictions started, with the monotonic time.
     last: BTreeMap<Zone, (Str, Duration)>,
 }
 
 /// The limiter's decision for a lost node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct EvictionTurn {
-    /// Whether evictions may start, now or after `wait`; `false`: they are suspended.
-    pub(super) goes_on: bool,
+pub(super) struct EvictionPermit {
+    /// True if evictions may start, now or after `wait`; `false`: they are suspended.
+    pub(super) is_allowed: bool,
     /// Time until evictions may start; zero: now.
     pub(super) wait: Duration,
     /// The reason.
@@ -53,26 +53,26 @@ fn count(snapshot: &Snapshot) -> BTreeMap<Zone, ZoneHealth> {
 
 impl Zones {
     /// Returns whether evictions from a lost node may start.
-    pub(super) fn turn(
+    pub(super) fn permit(
         &mut self,
         snapshot: &Snapshot,
         node: &Node,
         healer: &dyn SelfHealer,
         now: Duration,
-    ) -> EvictionTurn {
-        if self.counted.as_ref().is_none_or(|(revision, _)| *revision != snapshot.revision()) {
-            self.counted = Some((snapshot.revision(), count(snapshot)));
+    ) -> EvictionPermit {
+        if self.health.as_ref().is_none_or(|(revision, _)| *revision != snapshot.revision()) {
+            self.health = Some((snapshot.revision(), count(snapshot)));
         }
         let key = zone(node);
-        let health = self.counted.as_ref().and_then(|(_, zones)| zones.get(&key)).copied();
+        let health = self.health.as_ref().and_then(|(_, zones)| zones.get(&key)).copied();
         let health = health.unwrap_or(ZoneHealth { nodes: 1, lost: 1, all_lost: true });
         let EvictionRate { every, reason } = healer.pace(&health);
-        let Some(every) = every else { return EvictionTurn { goes_on: false, wait: Duration::ZERO, reason } };
+        let Some(every) = every else { return EvictionPermit { is_allowed: false, wait: Duration::ZERO, reason } };
         let wait = match self.last.get(&key) {
             Some((last, at)) if *last != node.metadata.name => (*at + every).saturating_sub(now),
             Some(_) | None => Duration::ZERO,
         };
-        EvictionTurn { goes_on: true, wait, reason }
+        EvictionPermit { is_allowed: true, wait, reason }
     }
 
     /// Records that evictions from a node have started.

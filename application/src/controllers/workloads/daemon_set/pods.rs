@@ -59,12 +59,12 @@ pub(super) fn for_node(set: &DaemonSet, revision: &Revision, (node, used): (&Str
     let mut pod = pod_of(set, &revision.template, name.unwrap_or_default());
     pod.metadata.labels.insert(REVISION_HASH, revision.hash.clone());
     pod.spec.tolerations = tolerations(set);
-    pod.spec.affinity = Some(Arc::new(only(pod.spec.affinity.as_deref(), node)));
+    pod.spec.affinity = Some(Arc::new(pin_to_node(pod.spec.affinity.as_deref(), node)));
     pod
 }
 
 /// Returns the affinity of the template, restricted to one node.
-fn only(affinity: Option<&Affinity>, node: &Str) -> Affinity {
+fn pin_to_node(affinity: Option<&Affinity>, node: &Str) -> Affinity {
     let field = LabelSelectorRequirement {
         key: Str::new_static(NAME),
         operator: Str::new_static("In"),

@@ -1,34 +1,34 @@
 //! Computes the status of a DaemonSet.
 
 use super::DaemonSetPass;
-use super::places::NodePods;
+use super::node_pods::NodePods;
 use crate::client::{Part, Write};
 use crate::controllers::Outcome;
 use std::sync::Arc;
 use steersman_domain::{AlwaysI32, DaemonSet, DaemonSetStatus, Object, Pod, REVISION_HASH};
 
 /// Writes the status if it has changed.
-pub(super) fn report(work: &DaemonSetPass<'_>, places: &[NodePods<'_>], outcome: &mut Outcome) {
-    let (set, now) = (work.set, work.now.time);
+pub(super) fn report(pass: &DaemonSetPass<'_>, nodes: &[NodePods<'_>], outcome: &mut Outcome) {
+    let (set, now) = (pass.set, pass.now.time);
     let mut status = DaemonSetStatus {
         observed_generation: set.metadata.generation,
-        collision_count: work.revisions.collisions,
+        collision_count: pass.revisions.collisions,
         conditions: set.status.conditions.clone(),
         ..DaemonSetStatus::default()
     };
-    for place in places {
-        if !place.wanted {
-            let there = place.pods.iter().any(|pod| pod.is_active());
-            status.number_misscheduled.0 += i32::from(there);
+    for node in nodes {
+        if !node.should_run {
+            let has_pod = node.pods.iter().any(|pod| pod.is_active());
+            status.number_misscheduled.0 += i32::from(has_pod);
             continue;
         }
         status.desired_number_scheduled.0 += 1;
-        if place.pods.is_empty() {
+        if node.pods.is_empty() {
             continue;
         }
         status.current_number_scheduled.0 += 1;
-        let active = || place.pods.iter().filter(|pod| pod.is_active());
-        let is_new = |pod: &Pod| pod.metadata.labels.get(REVISION_HASH) == Some(&work.revisions.update.hash);
+        let active = || node.pods.iter().filter(|pod| pod.is_active());
+        let is_new = |pod: &Pod| pod.metadata.labels.get(REVISION_HASH) == Some(&pass.revisions.update.hash);
         status.number_ready.0 += i32::from(active().any(|pod| pod.is_ready()));
         let available = |pod: &&&Arc<Pod>| pod.is_available(set.spec.min_ready_seconds, now);
         status.number_available += i32::from(active().any(|pod| available(&pod)));

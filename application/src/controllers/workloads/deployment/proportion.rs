@@ -10,14 +10,14 @@ impl Rollout<'_> {
     /// scaled.
     pub(super) fn is_scaling(&self) -> bool {
         let active = self.active();
-        let moved = |at: &usize| {
-            count(&self.sets[*at].now.metadata, DESIRED_REPLICAS)
+        let is_outdated = |at: &usize| {
+            count(&self.sets[*at].desired.metadata, DESIRED_REPLICAS)
                 .is_some_and(|desired| desired != self.deployment.replicas())
         };
         // With `Recreate`, two active ReplicaSets are temporary: the rollout scales one of them to
         // 0.
         let undecided = !bounds::is_rolling(&self.deployment) && active.len() > 1;
-        !undecided && active.iter().any(moved)
+        !undecided && active.iter().any(is_outdated)
     }
 
     fn active(&self) -> Vec<usize> {
@@ -48,7 +48,7 @@ impl Rollout<'_> {
 
     /// Returns whether the new ReplicaSet has all pods, and they are available.
     fn is_saturated(&self, new: usize) -> bool {
-        let (set, wanted) = (&self.sets[new].now, self.deployment.replicas());
+        let (set, wanted) = (&self.sets[new].desired, self.deployment.replicas());
         set.replicas() == wanted
             && count(&set.metadata, DESIRED_REPLICAS) == Some(wanted)
             && set.status.available_replicas == wanted
@@ -87,19 +87,19 @@ impl Rollout<'_> {
     /// Returns the change that keeps the proportion of a ReplicaSet.
     fn fraction(&self, at: usize) -> i32 {
         let set = &self.sets[at];
-        let has = set.replicas();
+        let current = set.replicas();
         if self.deployment.replicas() == 0 {
-            return -has;
+            return -current;
         }
         let before =
-            count(&set.now.metadata, MAX_REPLICAS).filter(|&n| n > 0).unwrap_or(self.deployment.status.replicas);
+            count(&set.desired.metadata, MAX_REPLICAS).filter(|&n| n > 0).unwrap_or(self.deployment.status.replicas);
         if before <= 0 {
             return 0;
         }
         let (before, product) =
-            (i64::from(before), i64::from(has).saturating_mul(i64::from(bounds::max_total(&self.deployment))));
+            (i64::from(before), i64::from(current).saturating_mul(i64::from(bounds::max_total(&self.deployment))));
         // Rounded to the nearest integer, halves up.
         let size = product.saturating_mul(2).saturating_add(before) / before.saturating_mul(2);
-        i32::try_from(size).unwrap_or(i32::MAX).saturating_sub(has)
+        i32::try_from(size).unwrap_or(i32::MAX).saturating_sub(current)
     }
 }

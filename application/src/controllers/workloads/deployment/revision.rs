@@ -64,8 +64,8 @@ pub(super) fn count(meta: &ObjectMeta, key: &str) -> Option<i32> {
 }
 
 /// Stores the desired and the maximum number of replicas of the Deployment in the annotations.
-pub(super) fn set_replicas(meta: &mut ObjectMeta, wanted: i32, most: i32) {
-    for (key, value) in [(DESIRED_REPLICAS, wanted), (MAX_REPLICAS, most)] {
+pub(super) fn set_replicas(meta: &mut ObjectMeta, wanted: i32, max: i32) {
+    for (key, value) in [(DESIRED_REPLICAS, wanted), (MAX_REPLICAS, max)] {
         if count(meta, key) != Some(value) {
             meta.annotations.insert(key, value.to_string().into());
         }
@@ -83,12 +83,12 @@ fn copy_annotations(from: &Deployment, to: &mut ObjectMeta) {
 /// Makes the ReplicaSet the newest revision. An earlier revision number moves to its history.
 fn set_revision(meta: &mut ObjectMeta, new: i64) {
     let old = of(meta);
-    let had = meta.annotations.get(REVISION).cloned();
-    if had.as_ref().is_some_and(|text| text.parse::<i64>().is_err() && !text.is_empty()) || old >= new {
+    let previous = meta.annotations.get(REVISION).cloned();
+    if previous.as_ref().is_some_and(|text| text.parse::<i64>().is_err() && !text.is_empty()) || old >= new {
         return;
     }
     meta.annotations.insert(REVISION, new.to_string().into());
-    if let Some(old) = had {
+    if let Some(old) = previous {
         let history = meta.annotations.get(HISTORY).cloned().unwrap_or_default();
         let mut list: Vec<&str> = history.split(',').filter(|r| !r.is_empty()).collect();
         list.push(&old);
@@ -102,18 +102,18 @@ fn set_revision(meta: &mut ObjectMeta, new: i64) {
 impl Rollout<'_> {
     /// Returns the revision of the new ReplicaSet, existing or future.
     fn new_revision(&self) -> i64 {
-        self.old().into_iter().map(|at| of(&self.sets[at].now.metadata)).max().unwrap_or(0).saturating_add(1)
+        self.old().into_iter().map(|at| of(&self.sets[at].desired.metadata)).max().unwrap_or(0).saturating_add(1)
     }
 
     /// Updates an existing new ReplicaSet: annotations, revision and `minReadySeconds`.
-    pub(super) fn take_new(&mut self) {
+    pub(super) fn sync_new(&mut self) {
         let (Some(at), new_revision) = (self.new, self.new_revision()) else { return };
-        let set = &mut self.sets[at].now;
+        let set = &mut self.sets[at].desired;
         copy_annotations(&self.deployment, &mut set.metadata);
         set_revision(&mut set.metadata, new_revision);
         set.spec.min_ready_seconds = self.deployment.spec.min_ready_seconds;
         let (name, revision) = (set.metadata.name.clone(), set.metadata.annotations.get(REVISION).cloned());
-        self.deployment_revision(revision.unwrap_or_default());
+        self.set_deployment_revision(revision.unwrap_or_default());
         let list = &mut self.deployment.status.conditions;
         if conditions::progress_deadline(self.before).is_some() && meta::condition(list, PROGRESSING).is_none() {
             let message = format!("Found new replica set {name:?}");
@@ -121,7 +121,7 @@ impl Rollout<'_> {
         }
     }
 
-    fn deployment_revision(&mut self, revision: Str) {
+    fn set_deployment_revision(&mut self, revision: Str) {
         let annotations = &mut self.deployment.metadata.annotations;
         if annotations.get(REVISION) != Some(&revision) {
             annotations.insert(REVISION, revision);
@@ -132,7 +132,7 @@ impl Rollout<'_> {
     /// the same name: the collision count increases, which gives another name in the next pass.
     pub(super) fn ensure_new(&mut self) -> Option<usize> {
         if self.new.is_some() {
-            self.take_new();
+            self.sync_new();
             return self.new;
         }
         let hash = hash(&self.deployment.spec.template, self.deployment.status.collision_count);
@@ -140,7 +140,7 @@ impl Rollout<'_> {
         if self.snapshot.get::<ReplicaSet>(namespace, &name).is_some() {
             let count = self.deployment.status.collision_count.unwrap_or(0).saturating_add(1);
             self.deployment.status.collision_count = Some(count);
-            self.why(format!("the name {name} is taken by another ReplicaSet: retrying with another name"));
+            self.explain(format!("the name {name} is taken by another ReplicaSet: retrying with another name"));
             return None;
         }
         let revision = self.new_revision();
@@ -151,17 +151,17 @@ impl Rollout<'_> {
         let at = self.sets.len() - 1;
         self.new = Some(at);
         let replicas = self.new_replicas(at);
-        self.why(format!("no ReplicaSet has the current template: creating {name} as revision {revision}"));
+        self.explain(format!("no ReplicaSet has the current template: creating {name} as revision {revision}"));
         self.scale_to(at, replicas);
-        self.deployment_revision(revision.to_string().into());
+        self.set_deployment_revision(revision.to_string().into());
         if conditions::progress_deadline(self.before).is_some() {
-            let condition = match self.refusal {
+            let condition = match self.last_error {
                 None => {
                     let message = format!("Created new replica set {name:?}");
                     conditions::new(PROGRESSING, "True", NEW_SET_CREATED, message, self.now)
                 }
-                Some(refusal) => {
-                    let message = format!("Failed to create new replica set {name:?}: {refusal}");
+                Some(error) => {
+                    let message = format!("Failed to create new replica set {name:?}: {error}");
                     conditions::new(PROGRESSING, "False", CREATE_ERROR, message, self.now)
                 }
             };

@@ -12,7 +12,7 @@ use steersman_domain::{Deployment, Object, Pod, ReplicaSet, Resource};
 pub(super) struct Set {
     /// `None`: it must be created.
     before: Option<Arc<ReplicaSet>>,
-    pub(super) now: ReplicaSet,
+    pub(super) desired: ReplicaSet,
     /// Event to record after a successful write.
     pub(super) note: Option<Note>,
     /// Marked for deletion; other changes are ignored.
@@ -21,43 +21,43 @@ pub(super) struct Set {
 
 impl Set {
     pub(super) fn existing(set: &Arc<ReplicaSet>) -> Self {
-        Set { before: Some(set.clone()), now: ReplicaSet::clone(set), note: None, is_surplus: false }
+        Set { before: Some(set.clone()), desired: ReplicaSet::clone(set), note: None, is_surplus: false }
     }
 
     pub(super) fn to_create(set: ReplicaSet) -> Self {
-        Set { before: None, now: set, note: None, is_surplus: false }
+        Set { before: None, desired: set, note: None, is_surplus: false }
     }
 
     /// Returns the write for the desired state, if it differs.
     pub(super) fn into_write(self) -> Option<(Write, Option<Note>)> {
         let write = match self.before {
-            None => Write::Create(Object::ReplicaSet(Arc::new(self.now))),
+            None => Write::Create(Object::ReplicaSet(Arc::new(self.desired))),
             Some(before) if self.is_surplus => {
                 let uid = Some(before.metadata.uid.clone());
                 let resource_version = Some(before.metadata.resource_version);
                 Write::Delete(before.key(), DeleteOptions { uid, resource_version, ..DeleteOptions::default() })
             }
-            Some(before) if *before == self.now => return None,
-            Some(_) => Write::Update(Object::ReplicaSet(Arc::new(self.now)), Part::Main),
+            Some(before) if *before == self.desired => return None,
+            Some(_) => Write::Update(Object::ReplicaSet(Arc::new(self.desired)), Part::Main),
         };
         Some((write, self.note))
     }
 
     /// Returns the desired replicas.
     pub(super) fn replicas(&self) -> i32 {
-        self.now.replicas()
+        self.desired.replicas()
     }
 
     /// Returns the available pods that will stay: while a ReplicaSet is scaled down, its status may
     /// include pods that are about to be deleted.
     pub(super) fn available(&self) -> i32 {
-        self.now.status.available_replicas.min(self.replicas())
+        self.desired.status.available_replicas.min(self.replicas())
     }
 
     /// Returns whether the status reflects the current spec. After scaling, its counts may include
     /// deleted pods.
     pub(super) fn is_observed(&self) -> bool {
-        self.now.status.observed_generation >= self.now.metadata.generation
+        self.desired.status.observed_generation >= self.desired.metadata.generation
     }
 
     pub(super) fn is_active(&self) -> bool {
@@ -85,20 +85,20 @@ impl Rollout<'_> {
             for set in self.snapshot.unmanaged::<ReplicaSet>(&meta.namespace) {
                 if !set.metadata.is_deleting() && selector.matches(&set.metadata.labels) {
                     let mut adopted = Set::existing(set);
-                    adopted.now.metadata.owner_references.push(controller_reference(&**self.before));
+                    adopted.desired.metadata.owner_references.push(controller_reference(&**self.before));
                     self.outcome.why.push(format!("{} matches the selector: adopted", set.metadata.name));
                     sets.push(adopted);
                 }
             }
         }
-        sets.sort_by(|a, b| age(&a.now).cmp(&age(&b.now)));
+        sets.sort_by(|a, b| age(&a.desired).cmp(&age(&b.desired)));
         self.sets = sets;
     }
 
     /// Finds the ReplicaSet with the current template; if there are several, the oldest.
     pub(super) fn find_new(&mut self) {
         let template = &self.deployment.spec.template;
-        self.new = self.sets.iter().position(|set| revision::same_template(&set.now.spec.template, template));
+        self.new = self.sets.iter().position(|set| revision::same_template(&set.desired.spec.template, template));
     }
 
     /// Returns the indexes of all other ReplicaSets, oldest first.
@@ -113,18 +113,18 @@ impl Rollout<'_> {
 
     /// Returns the pods that count against the surge: desired ones, and surplus ones that still
     /// exist. The status alone does not suffice, because it lacks pods that are just being created.
-    pub(super) fn held(&self) -> i32 {
-        let there = |set: &Set| {
-            let pods = self.snapshot.controlled::<Pod>(&set.now.metadata.uid);
+    pub(super) fn surge_total(&self) -> i32 {
+        let active_pods = |set: &Set| {
+            let pods = self.snapshot.controlled::<Pod>(&set.desired.metadata.uid);
             i32::try_from(pods.filter(|pod| pod.is_active()).count()).unwrap_or(i32::MAX)
         };
-        self.sets.iter().map(|set| set.replicas().max(there(set))).fold(0, i32::saturating_add)
+        self.sets.iter().map(|set| set.replicas().max(active_pods(set))).fold(0, i32::saturating_add)
     }
 
-    /// Returns a ReplicaSet, except that at index `but`, whose controller may not have observed its
+    /// Returns a ReplicaSet, except that at index `except`, whose controller may not have observed its
     /// latest replicas.
-    pub(super) fn unobserved(&self, but: Option<usize>) -> Option<&Set> {
-        let others = self.sets.iter().enumerate().filter(|(at, _)| Some(*at) != but);
+    pub(super) fn unobserved(&self, except: Option<usize>) -> Option<&Set> {
+        let others = self.sets.iter().enumerate().filter(|(at, _)| Some(*at) != except);
         others.map(|(_, set)| set).find(|set| !set.is_observed())
     }
 
@@ -132,22 +132,22 @@ impl Rollout<'_> {
     /// annotations store the replicas of the Deployment at that time, which distinguishes later
     /// scaling from a rollout.
     pub(super) fn scale_to(&mut self, at: usize, replicas: i32) -> bool {
-        let (wanted, most) = (self.deployment.replicas(), bounds::max_total(&self.deployment));
+        let (wanted, max) = (self.deployment.replicas(), bounds::max_total(&self.deployment));
         let Some(set) = self.sets.get_mut(at) else { return false };
-        revision::set_replicas(&mut set.now.metadata, wanted, most);
-        let from = set.now.replicas();
+        revision::set_replicas(&mut set.desired.metadata, wanted, max);
+        let from = set.desired.replicas();
         if from == replicas {
             return false;
         }
-        set.now.spec.replicas = Some(replicas);
-        let name = set.now.metadata.name.clone();
+        set.desired.spec.replicas = Some(replicas);
+        let name = set.desired.metadata.name.clone();
         let direction = if replicas > from { "up" } else { "down" };
         // A ReplicaSet may be scaled twice in one pass (unhealthy pods first); the event covers
         // both.
         let start = set.before.as_ref().map_or(0, |before| before.replicas());
         let message = format!("Scaled {direction} replica set {name} from {start} to {replicas}");
         let note = self.note("ScalingReplicaSet", message);
-        self.why(format!("scaling {name} {direction} from {from} to {replicas}"));
+        self.explain(format!("scaling {name} {direction} from {from} to {replicas}"));
         if let Some(set) = self.sets.get_mut(at) {
             set.note = Some(note);
         }
@@ -158,17 +158,17 @@ impl Rollout<'_> {
     pub(super) fn clean_up(&mut self) {
         let Some(limit) = history_limit(&self.deployment) else { return };
         let mut old = self.old();
-        old.retain(|&at| !self.sets[at].now.metadata.is_deleting());
+        old.retain(|&at| !self.sets[at].desired.metadata.is_deleting());
         let surplus = old.len().saturating_sub(limit);
-        old.sort_by_key(|&at| revision::of(&self.sets[at].now.metadata));
+        old.sort_by_key(|&at| revision::of(&self.sets[at].desired.metadata));
         for at in old.into_iter().take(surplus) {
             let set = &mut self.sets[at];
-            let status = &set.now.status;
-            let is_idle = status.replicas.0 == 0 && set.now.replicas() == 0;
-            if is_idle && set.now.metadata.generation <= status.observed_generation {
+            let status = &set.desired.status;
+            let is_idle = status.replicas.0 == 0 && set.desired.replicas() == 0;
+            if is_idle && set.desired.metadata.generation <= status.observed_generation {
                 set.is_surplus = true;
-                let name = set.now.metadata.name.clone();
-                self.why(format!("{name} exceeds the revision history limit of {limit}: deleted"));
+                let name = set.desired.metadata.name.clone();
+                self.explain(format!("{name} exceeds the revision history limit of {limit}: deleted"));
             }
         }
     }

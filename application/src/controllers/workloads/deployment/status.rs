@@ -34,13 +34,14 @@ impl Rollout<'_> {
     }
 
     /// Returns the counts and the `Available` condition.
-    pub(super) fn count(&self) -> DeploymentStatus {
-        let sum = |of: &dyn Fn(&ReplicaSet) -> i32| self.sets.iter().map(|s| of(&s.now)).fold(0, i32::saturating_add);
+    pub(super) fn compute_status(&self) -> DeploymentStatus {
+        let sum =
+            |of: &dyn Fn(&ReplicaSet) -> i32| self.sets.iter().map(|s| of(&s.desired)).fold(0, i32::saturating_add);
         let available = sum(&|s| s.status.available_replicas);
         let mut status = DeploymentStatus {
             observed_generation: self.deployment.metadata.generation,
             replicas: sum(&|s| s.status.replicas.0),
-            updated_replicas: self.new.map_or(0, |at| self.sets[at].now.status.replicas.0),
+            updated_replicas: self.new.map_or(0, |at| self.sets[at].desired.status.replicas.0),
             ready_replicas: sum(&|s| s.status.ready_replicas),
             available_replicas: available,
             unavailable_replicas: self.total().saturating_sub(available).max(0),
@@ -56,8 +57,8 @@ impl Rollout<'_> {
     }
 
     /// Updates the status outside of a rollout, without an estimate of progress.
-    pub(super) fn observe(&mut self) {
-        self.deployment.status = self.count();
+    pub(super) fn sync_status(&mut self) {
+        self.deployment.status = self.compute_status();
     }
 
     /// Returns whether all pods have the new template and are available, and no others are left.
@@ -80,44 +81,44 @@ impl Rollout<'_> {
     }
 
     /// Updates the status during a rollout.
-    pub(super) fn report(&mut self) {
-        let mut status = self.count();
+    pub(super) fn sync_rollout_status(&mut self) {
+        let mut status = self.compute_status();
         match conditions::progress_deadline(self.before) {
             None => conditions::remove(&mut status.conditions, PROGRESSING),
-            Some(deadline) => self.estimate(&mut status, Duration::from_secs(deadline)),
+            Some(deadline) => self.update_progress(&mut status, Duration::from_secs(deadline)),
         }
         match self.failure() {
             Some(failure) => conditions::set(&mut status.conditions, failure),
             None => conditions::remove(&mut status.conditions, REPLICA_FAILURE),
         }
         if self.is_complete(&status) {
-            self.why(format!("complete: {} pods are up to date and available", status.available_replicas));
+            self.explain(format!("complete: {} pods are up to date and available", status.available_replicas));
         } else {
             let (wanted, new, all) = (self.deployment.replicas(), status.updated_replicas, status.available_replicas);
-            self.why(format!("rolling out: {wanted} desired, {new} updated, {all} available"));
+            self.explain(format!("rolling out: {wanted} desired, {new} updated, {all} available"));
         }
         self.deployment.status = status;
     }
 
-    fn estimate(&mut self, status: &mut DeploymentStatus, deadline: Duration) {
+    fn update_progress(&mut self, status: &mut DeploymentStatus, deadline: Duration) {
         let current = meta::condition(&self.deployment.status.conditions, PROGRESSING);
         let is_done =
             status.replicas == status.updated_replicas && current.is_some_and(|c| c.reason == NEW_SET_AVAILABLE);
         if is_done {
             return;
         }
-        let subject = match self.new.map(|at| &self.sets[at].now.metadata.name) {
+        let subject = match self.new.map(|at| &self.sets[at].desired.metadata.name) {
             Some(name) => format!("ReplicaSet {name:?}"),
             None => format!("Deployment {:?}", self.before.metadata.name),
         };
         let new =
-            |value, reason, what| conditions::new(PROGRESSING, value, reason, format!("{subject} {what}"), self.now);
+            |value, reason, text| conditions::new(PROGRESSING, value, reason, format!("{subject} {text}"), self.now);
         let list = &mut status.conditions;
         if self.is_complete_with(status.updated_replicas, status.replicas, status.available_replicas) {
             conditions::set(list, new("True", NEW_SET_AVAILABLE, "has successfully progressed."));
         } else if self.is_progressing(status) {
             conditions::renew(&mut status.conditions, new("True", SET_UPDATED, "is progressing."));
-        } else if self.is_late(status, deadline) {
+        } else if self.is_timed_out(status, deadline) {
             conditions::set(&mut status.conditions, new("False", TIMED_OUT, "has timed out progressing."));
         }
         self.watch_deadline(status, deadline);
@@ -128,7 +129,7 @@ impl Rollout<'_> {
         [updated, all, available] == [wanted; 3]
     }
 
-    fn is_late(&self, status: &DeploymentStatus, deadline: Duration) -> bool {
+    fn is_timed_out(&self, status: &DeploymentStatus, deadline: Duration) -> bool {
         meta::condition(&status.conditions, PROGRESSING).is_some_and(|c| {
             let from = c.last_update_time.unwrap_or_default();
             c.reason == TIMED_OUT || c.reason != NEW_SET_AVAILABLE && from.after(deadline) < self.now
@@ -151,7 +152,8 @@ impl Rollout<'_> {
     fn failure(&self) -> Option<Condition> {
         let new = self.new.into_iter();
         let order = new.chain(self.old());
-        let mut found = order.filter_map(|at| meta::condition(&self.sets[at].now.status.conditions, REPLICA_FAILURE));
+        let mut found =
+            order.filter_map(|at| meta::condition(&self.sets[at].desired.status.conditions, REPLICA_FAILURE));
         let failure = found.next()?;
         Some(Condition { last_update_time: failure.last_transition_time, ..failure.clone() })
     }

@@ -44,7 +44,7 @@ fn key() -> Key {
 fn running(deployment: Deployment) -> TestCluster {
     let mut cluster = TestCluster::default();
     cluster.create(deployment);
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     cluster
 }
 
@@ -63,7 +63,7 @@ fn sizes(cluster: &TestCluster) -> Vec<(String, i32)> {
 
 fn progressing(cluster: &TestCluster) -> (String, String) {
     let deployment = cluster.get::<Deployment>("web");
-    let condition = condition(&deployment.status.conditions, "Progressing").expect("told");
+    let condition = condition(&deployment.status.conditions, "Progressing").expect("the condition is set");
     (condition.status.to_string(), condition.reason.to_string())
 }
 
@@ -88,7 +88,7 @@ fn rolls_out_the_first_template() {
     cluster.create(wanted);
     cluster.round(&mut controllers());
     assert_eq!(progressing(&cluster), ("True".into(), "NewReplicaSetCreated".into()));
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     let deployment = cluster.get::<Deployment>("web");
     let status = &deployment.status;
     assert_eq!(
@@ -98,7 +98,7 @@ fn rolls_out_the_first_template() {
     assert_eq!((status.unavailable_replicas, status.observed_generation), (0, deployment.metadata.generation));
     assert_eq!(annotation(&deployment.metadata, revision::REVISION), "1");
     assert_eq!(progressing(&cluster), ("True".into(), "NewReplicaSetAvailable".into()));
-    let available = condition(&status.conditions, "Available").expect("told");
+    let available = condition(&status.conditions, "Available").expect("the condition is set");
     assert_eq!((available.is_true(), available.reason.as_str()), (true, "MinimumReplicasAvailable"));
     let set = &cluster.all::<ReplicaSet>()[0];
     let hash = set.metadata.labels.get(revision::HASH).expect("labelled").clone();
@@ -133,7 +133,7 @@ fn rolls_step_by_step_within_its_bounds() {
         set_image(&mut cluster, "v2");
         let mut seen = vec![format!("{replicas}+0")];
         for _ in 0..100 {
-            cluster.look(&mut *reconcilers[0], &key());
+            cluster.reconcile(&mut *reconcilers[0], &key());
             let size = |image: &str| sizes(&cluster).iter().find(|(i, _)| i == image).map_or(0, |(_, n)| *n);
             let step = format!("{}+{}", size("v1"), size("v2"));
             if seen.last() != Some(&step) {
@@ -143,7 +143,7 @@ fn rolls_step_by_step_within_its_bounds() {
             for _ in 0..4 {
                 cluster.agents();
                 for set in reconcilers[1].all(&cluster.snapshot) {
-                    cluster.look(&mut *reconcilers[1], &set);
+                    cluster.reconcile(&mut *reconcilers[1], &set);
                 }
             }
         }
@@ -157,7 +157,7 @@ fn undo_makes_an_old_set_the_newest() {
     let mut cluster = running(deployment(2));
     for image in ["v2", "v1", "v2"] {
         set_image(&mut cluster, image);
-        cluster.run_until_settled(&mut controllers());
+        cluster.converge(&mut controllers());
     }
     let of = |image| of_image(&cluster, image).metadata.clone();
     assert_eq!(cluster.all::<ReplicaSet>().len(), 2);
@@ -177,18 +177,18 @@ fn undo_makes_an_old_set_the_newest() {
 fn a_broken_template_stops_at_the_bounds_and_can_be_undone() {
     let mut cluster = running(bounded(4, 1, 1));
     set_image(&mut cluster, BROKEN);
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert_eq!(sizes(&cluster), [(BROKEN.to_owned(), 2), ("v1".to_owned(), 3)]);
     let available = cluster.get::<Deployment>("web").status.available_replicas;
     assert_eq!((available, progressing(&cluster).1.as_str()), (3, "ReplicaSetUpdated"));
     let outcome = Deployments::default().reconcile(&cluster.snapshot, &key(), cluster.now());
     assert_eq!(outcome.requeue_after, Some(std::time::Duration::from_secs(601)));
     cluster.advance(601);
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert_eq!(progressing(&cluster), ("False".into(), "ProgressDeadlineExceeded".into()));
     // A third template replaces the unhealthy pods first.
     set_image(&mut cluster, "v3");
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert_eq!(sizes(&cluster), [("v3".to_owned(), 4)]);
     assert_eq!(progressing(&cluster), ("True".into(), "NewReplicaSetAvailable".into()));
 }
@@ -203,13 +203,17 @@ fn recreates_only_after_the_old_pods_are_gone() {
     for _ in 0..4 {
         cluster.round(&mut reconcilers);
     }
-    assert!(cluster.all::<Pod>().iter().all(|p| p.metadata.is_deleting()), "they are still ending");
+    assert!(cluster.all::<Pod>().iter().all(|p| p.metadata.is_deleting()), "they are still terminating");
     assert_eq!((cluster.all::<Pod>().len(), cluster.all::<ReplicaSet>().len()), (2, 1));
     let pod = cluster.all::<Pod>()[0].metadata.name.clone();
     cluster.agent(&pod);
     let change = cluster.log.last().expect("a change").clone();
-    assert_eq!(Deployments::default().triggers(&change, &cluster.snapshot), [key()], "an ended pod wakes it");
-    cluster.run_until_settled(&mut reconcilers);
+    assert_eq!(
+        Deployments::default().triggers(&change, &cluster.snapshot),
+        [key()],
+        "a terminated pod triggers a pass"
+    );
+    cluster.converge(&mut reconcilers);
     assert_eq!(sizes(&cluster), [("v2".to_owned(), 2)]);
     assert_eq!(progressing(&cluster).1, "NewReplicaSetAvailable");
 }
@@ -218,21 +222,21 @@ fn recreates_only_after_the_old_pods_are_gone() {
 fn paused_it_scales_in_proportion_but_does_not_roll() {
     let mut cluster = running(bounded(10, 3, 2));
     set_image(&mut cluster, BROKEN);
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert_eq!(sizes(&cluster), [(BROKEN.to_owned(), 5), ("v1".to_owned(), 8)]);
     cluster.edit::<Deployment>("web", |d| d.spec.paused = true);
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert_eq!(progressing(&cluster), ("Unknown".into(), "DeploymentPaused".into()));
     cluster.edit::<Deployment>("web", |d| d.spec.replicas = Some(15));
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert_eq!(sizes(&cluster), [(BROKEN.to_owned(), 7), ("v1".to_owned(), 11)], "the example of the documentation");
     set_image(&mut cluster, "v3");
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert_eq!(cluster.all::<ReplicaSet>().len(), 2, "a new template waits");
     cluster.edit::<Deployment>("web", |d| d.spec.paused = false);
     cluster.round(&mut controllers());
     assert_eq!(progressing(&cluster).1, "NewReplicaSetCreated");
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert_eq!(sizes(&cluster), [("v3".to_owned(), 15)]);
 }
 
@@ -243,13 +247,13 @@ fn scales_and_keeps_the_history_within_its_limit() {
     let mut cluster = running(wanted);
     for image in ["v2", "v3", "v4"] {
         set_image(&mut cluster, image);
-        cluster.run_until_settled(&mut controllers());
+        cluster.converge(&mut controllers());
     }
     let left: Vec<_> = cluster.all::<ReplicaSet>().iter().map(|s| revision::of(&s.metadata)).collect();
     assert_eq!(left.iter().sum::<i64>(), 3 + 4, "{left:?}");
     for replicas in [5, 0, 1] {
         cluster.edit::<Deployment>("web", |d| d.spec.replicas = Some(replicas));
-        cluster.run_until_settled(&mut controllers());
+        cluster.converge(&mut controllers());
         assert_eq!((of_image(&cluster, "v4").replicas(), cluster.all::<Pod>().len()), (replicas, replicas as usize));
         let metadata = of_image(&cluster, "v4").metadata.clone();
         assert_eq!(annotation(&metadata, revision::DESIRED_REPLICAS), replicas.to_string());
@@ -270,15 +274,15 @@ fn adopts_releases_and_avoids_collisions() {
     taken.spec.replicas = Some(0);
     cluster.create(taken);
     cluster.create(deployment(1));
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert_eq!(sizes_named(&cluster), [("older".to_owned(), 1)], "its template is the wanted one");
     set_image(&mut cluster, "v2");
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     let name = format!("web-{}", revision::hash(&template("v2"), Some(1)));
     assert_eq!(sizes_named(&cluster), [(name, 1)]);
     assert_eq!(cluster.get::<Deployment>("web").status.collision_count, Some(1));
     cluster.edit::<ReplicaSet>("older", |s| s.metadata.labels = Map::new());
-    cluster.run_until_settled(&mut controllers());
+    cluster.converge(&mut controllers());
     assert!(cluster.get::<ReplicaSet>("older").metadata.controller().is_none(), "released");
 }
 
@@ -288,7 +292,7 @@ fn sizes_named(cluster: &TestCluster) -> Vec<(String, i32)> {
 }
 
 #[test]
-fn failures_of_sets_are_told() {
+fn replica_set_failures_are_reported() {
     let mut cluster = TestCluster::default();
     cluster.forbidden = Some(Kind::Pod);
     cluster.create(deployment(2));
@@ -299,7 +303,7 @@ fn failures_of_sets_are_told() {
     let failure = |c: &TestCluster| condition(&c.get::<Deployment>("web").status.conditions, "ReplicaFailure").cloned();
     assert_eq!(failure(&cluster).map(|f| f.reason.to_string()), Some("FailedCreate".into()));
     cluster.forbidden = None;
-    cluster.run_until_settled(&mut reconcilers);
+    cluster.converge(&mut reconcilers);
     assert_eq!(failure(&cluster), None);
     cluster.forbidden = Some(Kind::ReplicaSet);
     set_image(&mut cluster, "v2");
@@ -308,7 +312,7 @@ fn failures_of_sets_are_told() {
     }
     assert_eq!(progressing(&cluster), ("False".into(), "ReplicaSetCreateError".into()));
     cluster.forbidden = None;
-    cluster.run_until_settled(&mut reconcilers);
+    cluster.converge(&mut reconcilers);
     assert_eq!(progressing(&cluster), ("True".into(), "NewReplicaSetAvailable".into()));
 }
 
@@ -317,7 +321,7 @@ fn stale_input_starts_no_second_set() {
     let mut cluster = TestCluster::default();
     cluster.create(deployment(2));
     let stale = cluster.snapshot.clone();
-    cluster.look(&mut Deployments::default(), &key());
+    cluster.reconcile(&mut Deployments::default(), &key());
     let outcome = Deployments::default().reconcile(&stale, &key(), cluster.now());
     assert!(outcome.writes.iter().all(|w| cluster.write(w).is_err()));
     assert_eq!(cluster.all::<ReplicaSet>().len(), 1);
@@ -381,12 +385,12 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn act(cluster: &mut TestCluster, reconcilers: &mut [Box<dyn Reconciler>], step: &Step) {
+fn apply_step(cluster: &mut TestCluster, reconcilers: &mut [Box<dyn Reconciler>], step: &Step) {
     match step {
-        Step::Deployment => drop(cluster.look(&mut *reconcilers[0], &key())),
+        Step::Deployment => drop(cluster.reconcile(&mut *reconcilers[0], &key())),
         Step::Set(at) => {
             let sets = reconcilers[1].all(&cluster.snapshot);
-            cluster.look(&mut *reconcilers[1], &sets[at % sets.len()].clone());
+            cluster.reconcile(&mut *reconcilers[1], &sets[at % sets.len()].clone());
         }
         Step::Pod(at) => {
             let pods = cluster.all::<Pod>();
@@ -408,18 +412,18 @@ proptest! {
         replicas in 1_i32..7, surge in 0_i32..4, unavailable in 0_i32..4, steps in prop::collection::vec(step(), 0..250)
     ) {
         let wanted = bounded(replicas, surge, unavailable);
-        let (most, least) = (bounds::max_total(&wanted), replicas - bounds::max_unavailable(&wanted));
+        let (max, min) = (bounds::max_total(&wanted), replicas - bounds::max_unavailable(&wanted));
         let mut cluster = running(wanted);
         let mut reconcilers = controllers();
         for step in &steps {
-            act(&mut cluster, &mut reconcilers, step);
+            apply_step(&mut cluster, &mut reconcilers, step);
             let total: i32 = cluster.all::<ReplicaSet>().iter().map(|s| s.replicas()).sum();
-            prop_assert!(total <= most, "{total} pods wanted, at most {most} allowed, after {step:?}");
+            prop_assert!(total <= max, "{total} pods wanted, at most {max} allowed, after {step:?}");
             let pods = cluster.all::<Pod>();
             let available = pods.iter().filter(|p| p.is_active() && p.is_ready()).count() as i32;
-            prop_assert!(available >= least, "{available} available, at least {least} promised, after {step:?}");
+            prop_assert!(available >= min, "{available} available, at least {min} promised, after {step:?}");
         }
-        cluster.run_until_settled(&mut reconcilers);
+        cluster.converge(&mut reconcilers);
         prop_assert_eq!(sizes(&cluster).len(), 1);
         prop_assert_eq!(progressing(&cluster).1, "NewReplicaSetAvailable");
         prop_assert_eq!(cluster.round(&mut controllers()), 0, "a fixpoint");
@@ -431,16 +435,16 @@ proptest! {
         replicas in 1_i32..7, surge in 0_i32..4, steps in prop::collection::vec((step(), 0_usize..40), 0..250)
     ) {
         let wanted = bounded(replicas, surge, 1);
-        let most = bounds::max_total(&wanted);
+        let max = bounds::max_total(&wanted);
         let mut cluster = running(wanted);
         let mut reconcilers = controllers();
         for (step, lost) in &steps {
-            act(&mut cluster, &mut reconcilers, step);
+            apply_step(&mut cluster, &mut reconcilers, step);
             if let Some(pod) = cluster.all::<Pod>().get(*lost) {
                 cluster.write(&Write::Delete(pod.key(), DeleteOptions::default())).expect("it is there");
             }
-            let there = cluster.all::<Pod>().iter().filter(|pod| pod.is_active()).count() as i32;
-            prop_assert!(there <= most, "{there} pods, at most {most} allowed, after {step:?}");
+            let existing = cluster.all::<Pod>().iter().filter(|pod| pod.is_active()).count() as i32;
+            prop_assert!(existing <= max, "{existing} pods, at most {max} allowed, after {step:?}");
         }
     }
 
@@ -454,11 +458,11 @@ proptest! {
             for image in &images {
                 set_image(&mut cluster, &format!("v{image}"));
                 cluster.edit::<Deployment>("web", |d| d.spec.replicas = Some(replicas));
-                cluster.allowance = allowance;
-                cluster.run_until_settled(&mut controllers());
-                cluster.allowance = usize::MAX;
+                cluster.write_limit = allowance;
+                cluster.converge(&mut controllers());
+                cluster.write_limit = usize::MAX;
             }
-            cluster.run_until_settled(&mut controllers());
+            cluster.converge(&mut controllers());
             assert_eq!(cluster.round(&mut controllers()), 0, "a fixpoint");
             (cluster.get::<Deployment>("web").status.available_replicas, sizes(&cluster))
         };

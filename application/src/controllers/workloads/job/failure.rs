@@ -15,15 +15,15 @@ pub(super) enum FailureEffect {
 }
 
 /// Returns the effect of a failed pod.
-pub(super) fn meaning(job: &Job, pod: &Pod) -> FailureEffect {
+pub(super) fn effect(job: &Job, pod: &Pod) -> FailureEffect {
     let rules = job.spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules).enumerate();
     // The policy applies to terminated pods only.
     for (at, rule) in rules.filter(|_| pod.status.phase == PodPhase::Failed) {
-        let Some(what) = matched(rule, pod) else { continue };
+        let Some(message) = matched(rule, pod) else { continue };
         return match rule.action.as_str() {
             "Ignore" => FailureEffect::Ignored,
             "FailIndex" => FailureEffect::FailsIndex,
-            "FailJob" => FailureEffect::FailsJob(format!("{what} matching FailJob rule at index {at}")),
+            "FailJob" => FailureEffect::FailsJob(format!("{message} matching FailJob rule at index {at}")),
             _ => FailureEffect::Counts,
         };
     }
@@ -31,7 +31,7 @@ pub(super) fn meaning(job: &Job, pod: &Pod) -> FailureEffect {
 }
 
 /// Returns the failures of the pod's index before this pod.
-pub(super) fn of_index_before(pod: &Pod) -> i32 {
+pub(super) fn prior_index_failures(pod: &Pod) -> i32 {
     pod.metadata.annotations.get(JOB_INDEX_FAILURES).and_then(|n| n.parse().ok()).unwrap_or(0)
 }
 
@@ -39,7 +39,7 @@ pub(super) fn of_index_before(pod: &Pod) -> i32 {
 fn matched(rule: &PodFailurePolicyRule, pod: &Pod) -> Option<String> {
     let (namespace, name) = (&pod.metadata.namespace, &pod.metadata.name);
     if let Some(codes) = &rule.on_exit_codes {
-        let (container, code) = exited(codes, pod)?;
+        let (container, code) = matching_exit(codes, pod)?;
         return Some(format!("Container {container} for pod {namespace}/{name} failed with exit code {code}"));
     }
     let condition = rule.on_pod_conditions.iter().find(|wanted| {
@@ -49,7 +49,7 @@ fn matched(rule: &PodFailurePolicyRule, pod: &Pod) -> Option<String> {
     Some(format!("Pod {namespace}/{name} has condition {}", condition.kind))
 }
 
-fn exited<'a>(codes: &PodFailurePolicyOnExitCodes, pod: &'a Pod) -> Option<(&'a str, i32)> {
+fn matching_exit<'a>(codes: &PodFailurePolicyOnExitCodes, pod: &'a Pod) -> Option<(&'a str, i32)> {
     terminated(pod).find_map(|(name, end)| {
         let code = end.exit_code.0;
         let named = codes.container_name.is_empty() || codes.container_name == name;

@@ -1,6 +1,6 @@
 //! Builds the pods of a Job.
 
-use super::tally::PodCounts;
+use super::counts::PodCounts;
 use super::{JobPass, backoff};
 use crate::controllers::workloads::pod_names::PodNames;
 use crate::controllers::workloads::template::pod_of;
@@ -18,43 +18,43 @@ const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 
 /// Returns the missing pods that no back-off delays.
 pub(super) fn missing(
-    work: &JobPass<'_>,
+    pass: &JobPass<'_>,
     names: &mut PodNames,
-    tally: &PodCounts<'_>,
-    most: usize,
+    counts: &PodCounts<'_>,
+    max: usize,
     outcome: &mut Outcome,
 ) -> Vec<Pod> {
-    let wait = backoff::of_job(work.job, tally, work.now.time);
+    let wait = backoff::of_job(pass.job, counts, pass.now.time);
     if wait > Duration::ZERO {
-        outcome.why.push(format!("{} pods have failed: the next one is created in {wait:?}", tally.failed));
+        outcome.why.push(format!("{} pods have failed: the next one is created in {wait:?}", counts.failed));
         outcome.look_again(wait);
         return Vec::new();
     }
-    if !work.job.is_indexed() {
-        let names = names.offer(&work.job.metadata, work.snapshot, most);
-        return names.into_iter().map(|name| plain(work.job, name)).collect();
+    if !pass.job.is_indexed() {
+        let names = names.next_names(&pass.job.metadata, pass.snapshot, max);
+        return names.into_iter().map(|name| plain(pass.job, name)).collect();
     }
-    indexes(work, tally, most, outcome).into_iter().map(|index| indexed(work, tally, index)).collect()
+    indexes(pass, counts, max, outcome).into_iter().map(|index| indexed(pass, counts, index)).collect()
 }
 
 /// Returns the lowest indexes without a running pod.
-fn indexes(work: &JobPass<'_>, tally: &PodCounts<'_>, most: usize, outcome: &mut Outcome) -> Vec<i32> {
-    let mut taken: BTreeSet<i32> = tally.active.iter().filter_map(|pod| pod.completion_index()).collect();
-    if work.job.spec.pod_replacement_policy == "Failed" {
-        let pods = work.snapshot.controlled::<Pod>(&work.job.metadata.uid);
+fn indexes(pass: &JobPass<'_>, counts: &PodCounts<'_>, max: usize, outcome: &mut Outcome) -> Vec<i32> {
+    let mut taken: BTreeSet<i32> = counts.active.iter().filter_map(|pod| pod.completion_index()).collect();
+    if pass.job.spec.pod_replacement_policy == "Failed" {
+        let pods = pass.snapshot.controlled::<Pod>(&pass.job.metadata.uid);
         taken.extend(
             pods.filter(|pod| pod.metadata.is_deleting() && !pod.is_terminal()).filter_map(|p| p.completion_index()),
         );
     }
     let mut free = Vec::new();
-    for index in 0..work.job.spec.completions.unwrap_or(0) {
-        if free.len() >= most {
+    for index in 0..pass.job.spec.completions.unwrap_or(0) {
+        if free.len() >= max {
             break;
         }
-        if taken.contains(&index) || tally.is_settled(index) {
+        if taken.contains(&index) || counts.is_index_finished(index) {
             continue;
         }
-        match backoff::of_index(work.job, tally, index, work.now.time) {
+        match backoff::of_index(pass.job, counts, index, pass.now.time) {
             Duration::ZERO => free.push(index),
             wait => {
                 outcome.why.push(format!("index {index} has failed: retrying in {wait:?}"));
@@ -75,8 +75,8 @@ fn plain(job: &Job, name: Str) -> Pod {
 }
 
 /// Returns the pod of an index.
-fn indexed(work: &JobPass<'_>, tally: &PodCounts<'_>, index: i32) -> Pod {
-    let job = work.job;
+fn indexed(pass: &JobPass<'_>, counts: &PodCounts<'_>, index: i32) -> Pod {
+    let job = pass.job;
     let prefix = format!("{}-{index}-", job.metadata.name);
     // The name stays the same until the pod is observed, so that a repeated create request
     // conflicts.
@@ -85,14 +85,14 @@ fn indexed(work: &JobPass<'_>, tally: &PodCounts<'_>, index: i32) -> Pod {
             let random = fnv64(&[job.metadata.uid.as_str(), &index.to_string(), &attempt.to_string()]);
             Str::from(names::generated(&prefix, &names::suffix(random)))
         })
-        .find(|name| work.snapshot.get::<Pod>(&job.metadata.namespace, name).is_none());
+        .find(|name| pass.snapshot.get::<Pod>(&job.metadata.namespace, name).is_none());
     let mut pod = plain(job, name.unwrap_or_default());
     pod.metadata.generate_name = prefix.into();
     let number = Str::from(index.to_string());
     pod.metadata.labels.insert(JOB_COMPLETION_INDEX, number.clone());
     pod.metadata.annotations.insert(JOB_COMPLETION_INDEX, number);
     if job.spec.backoff_limit_per_index.is_some() {
-        let failures = tally.index_failures.get(&index).copied().unwrap_or(0);
+        let failures = counts.index_failures.get(&index).copied().unwrap_or(0);
         pod.metadata.annotations.insert(JOB_INDEX_FAILURES, failures.to_string().into());
     }
     if pod.spec.hostname.is_empty() {

@@ -29,14 +29,14 @@ fn key() -> Key {
 }
 
 #[test]
-fn creates_what_is_missing_and_tells_of_it() {
+fn creates_missing_pods_and_records_events() {
     let mut cluster = TestCluster::default();
     cluster.create(set(3));
     let mut sets = ReplicaSets::default();
     let first = sets.reconcile(&cluster.snapshot, &key(), cluster.now());
     assert_eq!(first.writes.len(), 4, "three pods and a status: {:?}", first.why);
     assert_eq!(sets.reconcile(&cluster.snapshot, &key(), cluster.now()), first, "the same names on the same snapshot");
-    cluster.run_until_settled(&mut controller());
+    cluster.converge(&mut controller());
     let status = cluster.get::<ReplicaSet>("web").status.clone();
     assert_eq!((status.replicas.0, status.ready_replicas, status.available_replicas), (3, 3, 3));
     assert_eq!((status.fully_labeled_replicas, status.observed_generation), (3, 1));
@@ -71,25 +71,25 @@ fn adopts_and_releases() {
     let mut stray = Pod::default();
     (stray.metadata.name, stray.metadata.labels) = ("stray".into(), labels("web"));
     cluster.create(stray);
-    cluster.run_until_settled(&mut controller());
+    cluster.converge(&mut controller());
     assert_eq!(cluster.all::<Pod>().len(), 2, "the stray one counts");
     assert!(cluster.get::<Pod>("stray").metadata.controller().is_some());
     cluster.edit::<Pod>("stray", |pod| pod.metadata.labels = labels("debug"));
-    cluster.run_until_settled(&mut controller());
+    cluster.converge(&mut controller());
     assert!(cluster.get::<Pod>("stray").metadata.controller().is_none());
     assert_eq!(cluster.all::<Pod>().len(), 3, "the released one was replaced");
 }
 
 #[test]
-fn ended_and_ending_pods_are_replaced_under_new_names() {
+fn terminated_and_terminating_pods_are_replaced_under_new_names() {
     let mut cluster = TestCluster::default();
     cluster.create(set(2));
     let mut reconcilers = controller();
-    cluster.run_until_settled(&mut reconcilers);
+    cluster.converge(&mut reconcilers);
     let before: Vec<_> = cluster.all::<Pod>().iter().map(|p| p.metadata.name.clone()).collect();
     cluster.fail_pod(&before[0]);
     cluster.write(&Write::Delete(cluster.get::<Pod>(&before[1]).key(), DeleteOptions::default())).expect("deleted");
-    cluster.run_until_settled(&mut reconcilers);
+    cluster.converge(&mut reconcilers);
     let active: Vec<_> = cluster.all::<Pod>().into_iter().filter(|p| p.is_active()).collect();
     assert_eq!(active.len(), 2);
     assert!(active.iter().all(|pod| !before.contains(&pod.metadata.name)), "{before:?}");
@@ -151,24 +151,24 @@ fn deletes_in_the_order_of_kubernetes() {
 }
 
 #[test]
-fn availability_takes_its_time() {
+fn pods_become_available_after_min_ready_seconds() {
     let mut cluster = TestCluster::default();
     let mut wanted = set(1);
     wanted.spec.min_ready_seconds = 10;
     cluster.create(wanted);
-    cluster.run_until_settled(&mut controller());
+    cluster.converge(&mut controller());
     let status = cluster.get::<ReplicaSet>("web").status.clone();
     assert_eq!((status.ready_replicas, status.available_replicas), (1, 0));
     cluster.advance(4);
     let outcome = ReplicaSets::default().reconcile(&cluster.snapshot, &key(), cluster.now());
     assert_eq!(outcome.requeue_after, Some(std::time::Duration::from_secs(6)));
     cluster.advance(6);
-    cluster.run_until_settled(&mut controller());
+    cluster.converge(&mut controller());
     assert_eq!(cluster.get::<ReplicaSet>("web").status.available_replicas, 1);
 }
 
 #[test]
-fn a_refusal_is_told_and_overcome() {
+fn rejected_create_is_reported_and_retried() {
     let mut cluster = TestCluster::default();
     cluster.forbidden = Some(Kind::Pod);
     cluster.create(set(5));
@@ -177,21 +177,21 @@ fn a_refusal_is_told_and_overcome() {
         assert_eq!(cluster.round(&mut reconcilers), expected, "all, then one to try and the status, then one to try");
     }
     let failing = cluster.get::<ReplicaSet>("web");
-    let failure = condition(&failing.status.conditions, "ReplicaFailure").expect("told");
+    let failure = condition(&failing.status.conditions, "ReplicaFailure").expect("the condition is set");
     assert_eq!((failure.reason.as_str(), failure.is_true()), ("FailedCreate", true));
     assert!(failure.message.contains("exceeded quota"), "{}", failure.message);
     cluster.forbidden = None;
-    cluster.run_until_settled(&mut reconcilers);
+    cluster.converge(&mut reconcilers);
     assert_eq!(cluster.all::<Pod>().len(), 5);
     assert!(condition(&cluster.get::<ReplicaSet>("web").status.conditions, "ReplicaFailure").is_none());
 }
 
 #[test]
-fn a_large_set_rests_between_looks() {
+fn passes_over_a_large_set_are_rate_limited() {
     let mut cluster = TestCluster::default();
     cluster.create(set(1200));
     let mut sets = ReplicaSets::default();
-    while cluster.look(&mut sets, &key()) > 0 {}
+    while cluster.reconcile(&mut sets, &key()) > 0 {}
     let lost = cluster.all::<Pod>()[0].metadata.name.clone();
     cluster.fail_pod(&lost);
     let (now, later) = (cluster.now(), cluster.now().monotonic + Duration::from_micros(2400));
@@ -200,7 +200,7 @@ fn a_large_set_rests_between_looks() {
     let rested = sets.reconcile(&cluster.snapshot, &key(), Moment { monotonic: later, ..now });
     assert!(matches!(rested.writes[0], Write::Create(_)), "{rested:?}");
     cluster.edit::<ReplicaSet>("web", |set| set.spec.replicas = Some(1300));
-    assert_eq!(sets.reconcile(&cluster.snapshot, &key(), now).writes.len(), 102, "who asks for more does not wait");
+    assert_eq!(sets.reconcile(&cluster.snapshot, &key(), now).writes.len(), 102, "scaling up is not delayed");
 }
 
 #[test]
@@ -212,12 +212,12 @@ fn a_burst_is_bounded() {
 }
 
 #[test]
-fn stale_input_doubles_nothing() {
+fn stale_input_creates_no_duplicates() {
     let mut cluster = TestCluster::default();
     cluster.create(set(4));
     let stale = cluster.snapshot.clone();
     let mut first = ReplicaSets::default();
-    cluster.look(&mut first, &key());
+    cluster.reconcile(&mut first, &key());
     for sets in [&mut first, &mut ReplicaSets::default()] {
         let outcome = sets.reconcile(&stale, &key(), cluster.now());
         let answers: Vec<_> = outcome.writes.iter().map(|w| cluster.write(w)).collect();
@@ -230,7 +230,7 @@ fn stale_input_doubles_nothing() {
 fn triggers_find_owners_and_adopters() {
     let mut cluster = TestCluster::default();
     cluster.create(set(1));
-    cluster.run_until_settled(&mut controller());
+    cluster.converge(&mut controller());
     let sets = ReplicaSets::default();
     for change in &cluster.log {
         assert!(sets.triggers(change, &cluster.snapshot).contains(&key()), "{change:?}");
@@ -247,20 +247,20 @@ fn triggers_find_owners_and_adopters() {
 proptest! {
     /// With any sequence of sizes, a crash after any write leads to the same final state.
     #[test]
-    fn converges_from_a_crash_after_any_write(sizes in prop::collection::vec(0_i32..6, 1..4), allowance in 0_usize..25) {
-        let run = |allowance| {
+    fn converges_from_a_crash_after_any_write(sizes in prop::collection::vec(0_i32..6, 1..4), write_limit in 0_usize..25) {
+        let run = |write_limit| {
             let mut cluster = TestCluster::default();
             cluster.create(set(1));
             for size in &sizes {
                 cluster.edit::<ReplicaSet>("web", |set| set.spec.replicas = Some(*size));
-                cluster.allowance = allowance;
-                cluster.run_until_settled(&mut controller());
-                cluster.allowance = usize::MAX;
+                cluster.write_limit = write_limit;
+                cluster.converge(&mut controller());
+                cluster.write_limit = usize::MAX;
             }
-            cluster.run_until_settled(&mut controller());
+            cluster.converge(&mut controller());
             assert_eq!(cluster.round(&mut controller()), 0, "a fixpoint");
             cluster.digest()
         };
-        prop_assert_eq!(run(allowance), run(usize::MAX));
+        prop_assert_eq!(run(write_limit), run(usize::MAX));
     }
 }

@@ -15,7 +15,7 @@ use steersman_domain::{
 };
 
 /// Returns the StatefulSets that create a claim of this name.
-pub(super) fn makers<'a>(claim: &'a Key, snapshot: &'a Snapshot) -> impl Iterator<Item = Key> + 'a {
+pub(super) fn sets_of_claim<'a>(claim: &'a Key, snapshot: &'a Snapshot) -> impl Iterator<Item = Key> + 'a {
     let sets = snapshot.in_namespace::<StatefulSet>(&claim.namespace);
     sets.filter(|set| set.has_claim(&claim.name)).map(|set| set.key())
 }
@@ -23,10 +23,10 @@ pub(super) fn makers<'a>(claim: &'a Key, snapshot: &'a Snapshot) -> impl Iterato
 impl StatefulSetPass<'_> {
     /// Maintains the claims of all existing pods. Returns whether surplus pods may be deleted.
     pub(super) fn reconcile_claims(&self, outcome: &mut Outcome) -> bool {
-        let mut may_end = true;
+        let mut may_delete = true;
         let pods = self.pods.iter().filter(|_| !self.set.spec.volume_claim_templates.is_empty());
         for (ordinal, pod) in pods {
-            let is_wanted = self.wanted().contains(ordinal);
+            let is_wanted = self.desired_ordinals().contains(ordinal);
             // A terminating pod that is recreated: its claims are maintained then.
             if is_wanted && pod.metadata.is_deleting() {
                 continue;
@@ -34,24 +34,25 @@ impl StatefulSetPass<'_> {
             if outcome.writes.len() >= MAX_CHANGES_PER_PASS {
                 return false;
             }
-            may_end &= self.has_claims(*ordinal, Some(pod), outcome) || is_wanted;
+            may_delete &= self.ensure_claims(*ordinal, Some(pod), outcome) || is_wanted;
         }
-        may_end
+        may_delete
     }
 
     /// Maintains the claims of an ordinal, with or without a pod. Returns whether they are ready
     /// for the pod to be created or deleted.
-    pub(super) fn has_claims(&self, ordinal: i32, pod: Option<&Pod>, outcome: &mut Outcome) -> bool {
+    pub(super) fn ensure_claims(&self, ordinal: i32, pod: Option<&Pod>, outcome: &mut Outcome) -> bool {
         let mut is_ready = true;
         for template in &self.set.spec.volume_claim_templates {
             let name = self.set.claim_name(&template.metadata.name, ordinal);
             match self.snapshot.get::<PersistentVolumeClaim>(&self.key.namespace, &name) {
                 Some(claim) => is_ready &= self.apply_retention(claim, ordinal, pod, outcome),
                 // A running pod has its claims, and a surplus one needs none.
-                None if pod
-                    .is_none_or(|pod| pod.status.phase == PodPhase::Pending && self.wanted().contains(&ordinal)) =>
+                None if pod.is_none_or(|pod| {
+                    pod.status.phase == PodPhase::Pending && self.desired_ordinals().contains(&ordinal)
+                }) =>
                 {
-                    self.make(template, ordinal, outcome);
+                    self.create_claim(template, ordinal, outcome);
                     is_ready = false;
                 }
                 None => {}
@@ -60,7 +61,7 @@ impl StatefulSetPass<'_> {
         is_ready
     }
 
-    fn make(&self, template: &PersistentVolumeClaim, ordinal: i32, outcome: &mut Outcome) {
+    fn create_claim(&self, template: &PersistentVolumeClaim, ordinal: i32, outcome: &mut Outcome) {
         let mut claim = PersistentVolumeClaim { status: PersistentVolumeClaimStatus::default(), ..template.clone() };
         let (set, meta) = (self.set, &mut claim.metadata);
         meta.name = set.claim_name(&template.metadata.name, ordinal);
@@ -71,9 +72,9 @@ impl StatefulSetPass<'_> {
         if set.claims_go_with_set() {
             meta.owner_references.push(controller_reference(&**set));
         }
-        let (name, of) = (&meta.name, &set.metadata.name);
-        let message = format!("create Claim {name} Pod {of}-{ordinal} in StatefulSet {of} success");
-        outcome.why.push(format!("creating claim {name} for pod {of}-{ordinal}"));
+        let (name, set_name) = (&meta.name, &set.metadata.name);
+        let message = format!("create Claim {name} Pod {set_name}-{ordinal} in StatefulSet {set_name} success");
+        outcome.why.push(format!("creating claim {name} for pod {set_name}-{ordinal}"));
         let note = self.note("SuccessfulCreate", message);
         outcome.write_noting(Write::Create(Object::PersistentVolumeClaim(Arc::new(claim))), note);
     }
@@ -89,30 +90,32 @@ impl StatefulSetPass<'_> {
     ) -> bool {
         let (set, meta) = (self.set, &claim.metadata);
         let pod_name = format!("{}-{ordinal}", set.metadata.name);
-        let of_former = |owner: &OwnerReference| {
+        let is_former_pod = |owner: &OwnerReference| {
             owner.kind == Kind::Pod.info().kind
                 && owner.name == pod_name
                 && pod.is_none_or(|pod| pod.metadata.uid != owner.uid)
         };
-        let is_left = meta.owner_references.iter().any(of_former);
+        let has_stale_owner = meta.owner_references.iter().any(is_former_pod);
         if pod.is_none() && meta.is_deleting() {
             outcome.why.push(format!("claim {} is terminating: pod {pod_name} waits for a new one", meta.name));
             return false;
         }
-        if is_left && set.claims_go_with_pods() {
+        if has_stale_owner && set.claims_go_with_pods() {
             outcome.why.push(format!("claim {} is deleted with the surplus pod {pod_name}", meta.name));
             return pod.is_some();
         }
         let other = |owner: &&OwnerReference| {
-            owner.uid != set.metadata.uid && !of_former(owner) && pod.is_none_or(|pod| pod.metadata.uid != owner.uid)
+            owner.uid != set.metadata.uid
+                && !is_former_pod(owner)
+                && pod.is_none_or(|pod| pod.metadata.uid != owner.uid)
         };
         let mut owners: Vec<OwnerReference> = meta.owner_references.iter().filter(other).cloned().collect();
         // Another controller manages it.
         if owners.iter().any(|owner| owner.controller == Some(true)) {
             return true;
         }
-        let goes_with_pod = set.claims_go_with_pods() && !self.wanted().contains(&ordinal);
-        match pod.filter(|_| goes_with_pod) {
+        let deleted_with_pod = set.claims_go_with_pods() && !self.desired_ordinals().contains(&ordinal);
+        match pod.filter(|_| deleted_with_pod) {
             Some(pod) => owners.push(controller_reference(pod)),
             None if set.claims_go_with_set() => owners.push(controller_reference(&**set)),
             None => {}
@@ -120,11 +123,11 @@ impl StatefulSetPass<'_> {
         if owners.len() == meta.owner_references.len() && owners.iter().all(|o| meta.owner_references.contains(o)) {
             return true;
         }
-        let whom = match owners.last().filter(|owner| owner.controller == Some(true)) {
-            Some(owner) => format!("goes with {} {}", owner.kind, owner.name),
+        let retention = match owners.last().filter(|owner| owner.controller == Some(true)) {
+            Some(owner) => format!("is deleted with {} {}", owner.kind, owner.name),
             None => "is always retained".into(),
         };
-        outcome.why.push(format!("claim {} {whom}", meta.name));
+        outcome.why.push(format!("claim {} {retention}", meta.name));
         let mut changed = claim.clone();
         changed.metadata.owner_references = owners;
         outcome.writes.push(Write::Update(Object::PersistentVolumeClaim(Arc::new(changed)), Part::Main));

@@ -66,7 +66,7 @@ fn agent(cluster: &mut Cluster, name: &str) {
 }
 
 /// Runs all components until nothing changes.
-fn settle(cluster: &mut Cluster) {
+fn converge(cluster: &mut Cluster) {
     let mut reconcilers = fresh();
     for _ in 0..MAX_ROUNDS {
         let before = cluster.snapshot.revision();
@@ -76,7 +76,7 @@ fn settle(cluster: &mut Cluster) {
         for reconciler in &mut reconcilers {
             for key in reconciler.all(&cluster.snapshot) {
                 for write in reconciler.reconcile(&cluster.snapshot.clone(), &key, cluster.now).writes {
-                    cluster.write(write).expect("what was seen is what there is");
+                    cluster.write(write).expect("the snapshot is current");
                 }
             }
         }
@@ -84,7 +84,7 @@ fn settle(cluster: &mut Cluster) {
             return;
         }
     }
-    panic!("never at rest: {:?}", StatefulSets.reconcile(&cluster.snapshot, &key(), cluster.now));
+    panic!("does not converge: {:?}", StatefulSets.reconcile(&cluster.snapshot, &key(), cluster.now));
 }
 
 /// Returns the existing claims with their uids, which stand for their data.
@@ -106,19 +106,19 @@ fn delete(cluster: &mut Cluster, key: Key, propagation: Propagation) {
     cluster.write(Write::Delete(key, options)).expect("it is there");
 }
 
-fn why(cluster: &Cluster) -> String {
+fn reasons(cluster: &Cluster) -> String {
     StatefulSets.reconcile(&cluster.snapshot, &key(), cluster.now).why.join("; ")
 }
 
 #[test]
-fn a_pod_gets_its_claims_before_it_is_made() {
+fn claims_are_created_before_their_pod() {
     let mut cluster = cluster_with(set(1, "Retain", "Retain"));
     let first = StatefulSets.reconcile(&cluster.snapshot, &key(), cluster.now);
     let made = |outcome: &Outcome, kind: Kind| {
         outcome.writes.iter().filter(|write| matches!(write, Write::Create(object) if object.kind() == kind)).count()
     };
     assert_eq!((made(&first, Kind::PersistentVolumeClaim), made(&first, Kind::Pod)), (2, 0));
-    settle(&mut cluster);
+    converge(&mut cluster);
     let claim = cluster.get::<PersistentVolumeClaim>("d", "data-db-0");
     let label = |name: &str| claim.metadata.labels.get(name).map(|value| value.to_string());
     assert_eq!((label("of"), label("app")), (Some("data".into()), Some("db".into())));
@@ -135,7 +135,7 @@ fn revisions_are_of_pods_and_not_of_claims() {
         let mut set = set(1, "Retain", "Retain");
         change(&mut set);
         let mut cluster = cluster_with(set);
-        settle(&mut cluster);
+        converge(&mut cluster);
         cluster.names(Kind::ControllerRevision, "d")
     };
     let with = revisions(|_| {});
@@ -143,7 +143,7 @@ fn revisions_are_of_pods_and_not_of_claims() {
 }
 
 #[test]
-fn what_becomes_of_claims_is_the_sets_to_say() {
+fn claims_follow_the_retention_policy() {
     let (both, first) = (["data-db-0", "data-db-1", "log-db-0", "log-db-1"], ["data-db-0", "log-db-0"]);
     for (when_deleted, when_scaled, scaled, deleted) in [
         ("Retain", "Retain", &both[..], &both[..]),
@@ -152,55 +152,58 @@ fn what_becomes_of_claims_is_the_sets_to_say() {
         ("Delete", "Delete", &first, &[]),
     ] {
         let mut cluster = cluster_with(set(2, when_deleted, when_scaled));
-        settle(&mut cluster);
+        converge(&mut cluster);
         let before = claims(&cluster);
         scale(&mut cluster, 1);
-        settle(&mut cluster);
+        converge(&mut cluster);
         let policy = format!("deleted: {when_deleted}, scaled: {when_scaled}");
         assert_eq!(names(&claims(&cluster)), scaled, "{policy}");
         scale(&mut cluster, 2);
-        settle(&mut cluster);
+        converge(&mut cluster);
         let again = claims(&cluster);
         assert_eq!(names(&again), both, "{policy}");
         assert_eq!(again["data-db-0"], before["data-db-0"], "{policy}");
         assert_eq!(again["data-db-1"] == before["data-db-1"], when_scaled == "Retain", "{policy}");
         scale(&mut cluster, 1);
-        settle(&mut cluster);
+        converge(&mut cluster);
         delete(&mut cluster, key(), Propagation::Background);
-        settle(&mut cluster);
+        converge(&mut cluster);
         assert_eq!((names(&claims(&cluster)), cluster.names(Kind::Pod, "d").len()), (deleted.to_vec(), 0), "{policy}");
     }
 }
 
 #[test]
-fn a_set_that_is_made_anew_takes_its_claims_again() {
+fn recreated_set_reuses_its_claims() {
     let mut cluster = cluster_with(set(2, "Delete", "Retain"));
-    settle(&mut cluster);
+    converge(&mut cluster);
     let before = claims(&cluster);
     delete(&mut cluster, key(), Propagation::Orphan);
-    settle(&mut cluster);
+    converge(&mut cluster);
     assert_eq!((claims(&cluster), cluster.names(Kind::Pod, "d").len()), (before.clone(), 2));
     let mut again = set(2, "Delete", "Retain");
     again.metadata.uid = "another".into();
     cluster.put(again);
-    settle(&mut cluster);
+    converge(&mut cluster);
     assert_eq!(claims(&cluster), before);
     delete(&mut cluster, key(), Propagation::Foreground);
-    settle(&mut cluster);
-    assert_eq!(names(&claims(&cluster)), [""; 0], "they were its own again");
+    converge(&mut cluster);
+    assert_eq!(names(&claims(&cluster)), [""; 0], "the set owned them again");
 }
 
 #[test]
 fn a_pod_waits_for_a_claim_that_is_being_deleted() {
     let mut cluster = cluster_with(set(1, "Retain", "Retain"));
-    settle(&mut cluster);
+    converge(&mut cluster);
     let claim = Key::new(Kind::PersistentVolumeClaim, "d", "data-db-0");
     let before = claims(&cluster);
     // The claim stays while the pod uses it.
     delete(&mut cluster, claim.clone(), Propagation::Background);
     cluster.remove(&Key::new(Kind::Pod, "d", "db-0"));
-    assert_eq!(why(&cluster).split("; ").next(), Some("claim data-db-0 is terminating: pod db-0 waits for a new one"));
-    settle(&mut cluster);
+    assert_eq!(
+        reasons(&cluster).split("; ").next(),
+        Some("claim data-db-0 is terminating: pod db-0 waits for a new one")
+    );
+    converge(&mut cluster);
     let after = claims(&cluster);
     assert_ne!(after["data-db-0"], before["data-db-0"]);
     assert_eq!(after["log-db-0"], before["log-db-0"]);
@@ -208,7 +211,7 @@ fn a_pod_waits_for_a_claim_that_is_being_deleted() {
 }
 
 #[test]
-fn claims_that_others_look_after_are_left_to_them() {
+fn claims_of_other_controllers_are_not_changed() {
     let mut cluster = cluster_with(set(0, "Delete", "Delete"));
     let mut other = PersistentVolumeClaim::default();
     (other.metadata.name, other.metadata.namespace) = ("data-db-0".into(), "d".into());
@@ -218,7 +221,7 @@ fn claims_that_others_look_after_are_left_to_them() {
     cluster.put(other);
     for replicas in [1, 0] {
         scale(&mut cluster, replicas);
-        settle(&mut cluster);
+        converge(&mut cluster);
     }
     assert_eq!(names(&claims(&cluster)), ["data-db-0"]);
 }
@@ -250,17 +253,17 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// A StatefulSet after random steps.
-struct Played {
+struct RunResult {
     cluster: Cluster,
     /// The first uid of every claim that ever existed.
     first: BTreeMap<String, Uid>,
-    /// Whether the policy ever allowed claims to be deleted with their pods.
+    /// True if the policy ever allowed claims to be deleted with their pods.
     was_given_up: bool,
 }
 
-fn play(steps: &[Step]) -> Played {
+fn run_steps(steps: &[Step]) -> RunResult {
     let cluster = cluster_with(set(2, "Retain", "Retain"));
-    let mut played = Played { cluster, first: BTreeMap::new(), was_given_up: false };
+    let mut played = RunResult { cluster, first: BTreeMap::new(), was_given_up: false };
     let cluster = &mut played.cluster;
     let (mut past, mut reconcilers) = (cluster.snapshot.clone(), fresh());
     for step in steps {
@@ -304,12 +307,12 @@ proptest! {
     /// With any steps and any delay of the controllers, data is lost only where the policy allows
     /// it, and every desired pod finally has claims that are retained.
     #[test]
-    fn no_claim_is_lost_that_was_to_be_kept(steps in steps()) {
-        let Played { mut cluster, first, was_given_up } = play(&steps);
-        settle(&mut cluster);
+    fn retained_claims_are_never_deleted(steps in steps()) {
+        let RunResult { mut cluster, first, was_given_up } = run_steps(&steps);
+        converge(&mut cluster);
         let last = claims(&cluster);
         for (name, uid) in first.iter().filter(|_| !was_given_up) {
-            prop_assert_eq!(last.get(name), Some(uid), "{} was to be kept", name);
+            prop_assert_eq!(last.get(name), Some(uid), "{} must be retained", name);
         }
         let set = cluster.get::<StatefulSet>("d", "db");
         let mut own = Vec::new();
@@ -320,7 +323,7 @@ proptest! {
         }
         prop_assert!(own.iter().all(|claim| last.contains_key(claim)), "{:?} of {:?}", own, last);
         delete(&mut cluster, key(), Propagation::Background);
-        settle(&mut cluster);
+        converge(&mut cluster);
         let left = claims(&cluster);
         prop_assert!(own.iter().all(|claim| left.contains_key(claim) != set.claims_go_with_set()), "{:?} of {:?}", left, own);
     }

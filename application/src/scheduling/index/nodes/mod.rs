@@ -33,7 +33,7 @@ pub struct Nodes {
     pub(crate) infos: Vec<NodeInfo>,
     names: BTreeMap<Str, u32>,
     /// Indexes of removed nodes, free for reuse.
-    gone: Vec<u32>,
+    vacant_nodes: Vec<u32>,
     /// Index of placed pods by name. It returns each pod as it was added, so that removal subtracts
     /// the same amounts.
     pub(crate) slots: HashIndex,
@@ -41,16 +41,16 @@ pub struct Nodes {
     pub(crate) vacant: Vec<u32>,
     /// Pods that are counted on their nodes but not yet in the lookup tables. Empty between
     /// batches.
-    pub(crate) coming: Vec<Option<PlacedPod>>,
+    pub(crate) deferred: Vec<Option<PlacedPod>>,
     pub(crate) demands: Demands,
     pub(crate) classes: Classes,
     pub(crate) rankings: Rankings,
-    pub(crate) legends: NameTables,
+    pub(crate) name_tables: NameTables,
     pub(crate) topology: Topology,
     pub(crate) siblings: Siblings,
     pub(crate) volumes: Volumes,
     /// Reusable buffer for the candidates of a decision. Empty between decisions.
-    pub(crate) found: Vec<Candidate>,
+    pub(crate) candidates: Vec<Candidate>,
     /// Number of placed pods by priority.
     pub(crate) priorities: BTreeMap<i32, usize>,
     pub(crate) budgets: BTreeMap<Key, Budget>,
@@ -61,9 +61,9 @@ pub struct Nodes {
     /// Pods that lost their reservation, as they were added.
     pub(crate) displaced: Vec<PlacedPod>,
     /// Number of node objects.
-    known: usize,
+    node_count: usize,
     /// Version of the runtime classes from which demands and classes were computed.
-    context: u64,
+    context_version: u64,
     /// Counts changes after which an unschedulable pod might fit.
     pub(crate) improved: u64,
     /// Counts all changes.
@@ -84,17 +84,17 @@ impl Nodes {
 
     /// Returns the number of known nodes.
     pub fn len(&self) -> usize {
-        self.known
+        self.node_count
     }
 
     /// Like `len`, in constant time.
-    pub(crate) fn known(&self) -> usize {
-        self.known
+    pub(crate) fn node_count(&self) -> usize {
+        self.node_count
     }
 
     /// Returns whether there are no nodes.
     pub fn is_empty(&self) -> bool {
-        self.known == 0
+        self.node_count == 0
     }
 
     /// Returns a counter that changes with every node and every placed pod.
@@ -112,8 +112,8 @@ impl Nodes {
             return *at;
         }
         let order = self.order_of(name);
-        let index = self.gone.pop().unwrap_or_else(|| u32::try_from(self.infos.len()).unwrap_or(u32::MAX));
-        self.legends.name(index, name);
+        let index = self.vacant_nodes.pop().unwrap_or_else(|| u32::try_from(self.infos.len()).unwrap_or(u32::MAX));
+        self.name_tables.set_name(index, name);
         let info = NodeInfo::new(name.clone(), order, index);
         match self.infos.get_mut(index as usize) {
             Some(slot) => *slot = info,
@@ -142,7 +142,7 @@ impl Nodes {
                 for (at, n) in self.names.values().zip(1..) {
                     self.infos[*at as usize].order = Rank::ORDERS / 4 + n * gap;
                 }
-                self.rankings.forget();
+                self.rankings.clear();
                 self.order_of(name)
             }
         }
@@ -153,16 +153,16 @@ impl Nodes {
         let at = self.entry(&node.metadata.name);
         let info = &mut self.infos[at as usize];
         let old = info.node.replace(node.clone());
-        self.known += usize::from(old.is_none());
+        self.node_count += usize::from(old.is_none());
         info.allocatable = Resources::of_list(&node.status.allocatable);
-        let better = old.is_none_or(|old| {
+        let is_relevant = old.is_none_or(|old| {
             old.spec != node.spec
                 || old.metadata.labels != node.metadata.labels
                 || old.status.allocatable != node.status.allocatable
                 || old.status.runtime_handlers != node.status.runtime_handlers
                 || old.status.images != node.status.images
         });
-        if better {
+        if is_relevant {
             self.topology.put_node(at, Some(&node.metadata.labels));
             self.siblings.put_node(at, Siblings::zone_label(&node.metadata.labels));
             self.classes.node_changed(at);
@@ -170,28 +170,28 @@ impl Nodes {
             self.changed += 1;
             self.improved += 1;
         }
-        better
+        is_relevant
     }
 
     /// Removes a node. The resources of its pods stay counted until these pods are removed too.
     pub fn remove_node(&mut self, name: &str) {
         let Some(at) = self.names.get(name).copied() else { return };
-        self.known -= usize::from(self.infos[at as usize].node.take().is_some());
+        self.node_count -= usize::from(self.infos[at as usize].node.take().is_some());
         self.topology.put_node(at, None);
         self.siblings.put_node(at, None);
         self.classes.node_changed(at);
         self.rankings.changed(at);
         self.changed += 1;
-        self.tidy(at);
+        self.drop_if_unused(at);
     }
 
     /// Drops the entry of a removed node without pods.
-    pub(crate) fn tidy(&mut self, at: u32) {
+    pub(crate) fn drop_if_unused(&mut self, at: u32) {
         let info = &self.infos[at as usize];
         if info.is_empty() && self.names.remove(&info.name).is_some() {
             self.classes.node_changed(at);
             self.rankings.changed(at);
-            self.gone.push(at);
+            self.vacant_nodes.push(at);
         }
     }
 
@@ -207,23 +207,23 @@ impl Nodes {
     }
 
     fn namespace(&mut self, name: &Str, labels: Option<steersman_domain::Map<Str>>) -> bool {
-        let matters = self.topology.put_namespace(name, labels);
-        if matters {
-            self.topology.forget_queries();
+        let is_relevant = self.topology.put_namespace(name, labels);
+        if is_relevant {
+            self.topology.clear_queries();
             self.changed += 1;
             self.improved += 1;
         }
-        matters
+        is_relevant
     }
 
     /// Applies changes of runtime classes: drops the results that depend on them.
     pub(crate) fn update_context(&mut self, runtimes: &RuntimeClasses) {
-        self.demands.tidy();
-        if self.context != runtimes.version() {
-            self.context = runtimes.version();
-            self.demands.forget();
-            self.classes.forget();
-            self.legends.forget();
+        self.demands.trim();
+        if self.context_version != runtimes.version() {
+            self.context_version = runtimes.version();
+            self.demands.clear();
+            self.classes.clear();
+            self.name_tables.clear();
             self.improved += 1;
         }
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use steersman_domain::{Gang, Key, Pod, Resource as _, Revision, Str, ledger};
 
 /// Returns whether the slot holds the pod of this name.
-fn is(bound: &[Option<PlacedPod>], slot: u32, namespace: &str, name: &str) -> bool {
+fn slot_matches(bound: &[Option<PlacedPod>], slot: u32, namespace: &str, name: &str) -> bool {
     let pod = bound[slot as usize].as_ref().map(|b| &b.pod.metadata);
     pod.is_some_and(|pod| pod.name == name && pod.namespace == namespace)
 }
@@ -34,7 +34,7 @@ impl Nodes {
     /// Returns the slot of a pod.
     pub(crate) fn slot(&self, key: &Key) -> Option<u32> {
         let hash = hash_of(&key.namespace, &key.name);
-        self.slots.get(hash, |slot| is(&self.bound, slot, &key.namespace, &key.name))
+        self.slots.get(hash, |slot| slot_matches(&self.bound, slot, &key.namespace, &key.name))
     }
 
     pub(crate) fn bound_on<'a>(&'a self, node: &'a NodeInfo) -> impl Iterator<Item = &'a PlacedPod> + 'a {
@@ -65,8 +65,8 @@ impl Nodes {
         {
             bound.pod = pod.clone();
             self.infos[bound.node as usize].clear_victim_candidates();
-            if bound.standing == PlacementState::Reserved {
-                self.set_state(&pod.key(), PlacementState::There);
+            if bound.state == PlacementState::Reserved {
+                self.set_state(&pod.key(), PlacementState::Bound);
             }
             return false;
         }
@@ -75,11 +75,11 @@ impl Nodes {
         let terms = !Terms::of(pod).is_empty();
         let demand = terms.then(|| Arc::new(Demand::new(pod, &RuntimeClasses::default())));
         let load = demand.as_ref().map_or_else(|| Arc::new(Load::of(pod)), |d| d.load.clone());
-        self.enter(pod.clone(), load, demand, &node);
+        self.place_by_name(pod.clone(), load, demand, &node);
         freed
     }
 
-    pub(crate) fn enter(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, node: &Str) {
+    pub(crate) fn place_by_name(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, node: &Str) {
         let at = self.entry(node);
         self.place(pod, load, terms, at);
     }
@@ -89,8 +89,8 @@ impl Nodes {
         // Remove an older pod of the same name first. Removing it later would also drop the volumes
         // promised to the new pod.
         self.take_pod(&pod.key());
-        let bound = self.count(pod, load, terms, at);
-        self.list(bound.hash(), &mut Some(bound));
+        let bound = self.count_pod(pod, load, terms, at);
+        self.index_pod(bound.hash(), &mut Some(bound));
     }
 
     /// Counts a pod on its node, which is all that the next decision needs. [`Nodes::flush`] does
@@ -99,22 +99,22 @@ impl Nodes {
         if load.has_claims {
             return self.place(pod, load, terms, at);
         }
-        let bound = self.count(pod, load, terms, at);
-        self.coming.push(Some(bound));
+        let bound = self.count_pod(pod, load, terms, at);
+        self.deferred.push(Some(bound));
     }
 
     /// Adds counted pods to the lookup tables. These tables are large and miss the CPU cache, so
     /// this runs once per batch, where many loads can overlap.
     pub(crate) fn flush(&mut self) {
-        if self.coming.is_empty() {
+        if self.deferred.is_empty() {
             return;
         }
-        let mut coming = std::mem::take(&mut self.coming);
-        let hashes: Vec<u64> = coming.iter().flatten().map(PlacedPod::hash).collect();
+        let mut deferred = std::mem::take(&mut self.deferred);
+        let hashes: Vec<u64> = deferred.iter().flatten().map(PlacedPod::hash).collect();
         self.prefetch_slots(&hashes);
-        coming.iter_mut().zip(hashes).for_each(|(bound, hash)| self.list(hash, bound));
-        coming.clear();
-        self.coming = coming;
+        deferred.iter_mut().zip(hashes).for_each(|(bound, hash)| self.index_pod(hash, bound));
+        deferred.clear();
+        self.deferred = deferred;
     }
 
     /// Prefetches the table slots of the next pods. The loops are short, so that many loads are in
@@ -125,31 +125,31 @@ impl Nodes {
         black_box((taken, likely));
     }
 
-    fn count(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, at: u32) -> PlacedPod {
-        self.infos[at as usize].enter(&load);
+    fn count_pod(&mut self, pod: Arc<Pod>, load: Arc<Load>, terms: Option<Arc<Demand>>, at: u32) -> PlacedPod {
+        self.infos[at as usize].add_load(&load);
         if !self.topology.is_idle() || terms.is_some() {
-            self.topology.enter(at, &pod, terms.as_ref().map_or(&NO_TERMS, |d| &d.terms));
+            self.topology.add_pod(at, &pod, terms.as_ref().map_or(&NO_TERMS, |d| &d.terms));
         }
         if load.has_claims {
-            self.volumes.enter(&pod, at, &self.infos[at as usize]);
+            self.volumes.add_pod(&pod, at, &self.infos[at as usize]);
         }
-        let siblings = self.siblings.enter(at, &pod);
+        let siblings = self.siblings.add_pod(at, &pod);
         self.rankings.changed(at);
         self.changed += 1;
-        PlacedPod { pod, load, terms, node: at, at: 0, standing: PlacementState::There, siblings }
+        PlacedPod { pod, load, terms, node: at, at: 0, state: PlacementState::Bound, siblings }
     }
 
     /// Adds a counted pod to the lookup tables. It is swapped into its slot, because moving freshly
     /// written data would stall on memory.
-    fn list(&mut self, hash: u64, coming: &mut Option<PlacedPod>) {
-        let Some(bound) = coming else { return };
+    fn index_pod(&mut self, hash: u64, deferred: &mut Option<PlacedPod>) {
+        let Some(bound) = deferred else { return };
         let next = self.vacant.last().copied();
         let slot = next.unwrap_or_else(|| u32::try_from(self.bound.len()).unwrap_or(u32::MAX));
         let (namespace, name) = (&bound.pod.metadata.namespace, &bound.pod.metadata.name);
-        if !self.slots.insert_new(hash, slot, |slot| is(&self.bound, slot, namespace, name)) {
+        if !self.slots.insert_new(hash, slot, |slot| slot_matches(&self.bound, slot, namespace, name)) {
             // Remove an older pod of the same name first.
             self.take_pod(&bound.pod.key());
-            return self.list(hash, coming);
+            return self.index_pod(hash, deferred);
         }
         self.vacant.pop();
         self.count_gang(&bound.pod, true);
@@ -165,9 +165,9 @@ impl Nodes {
         if self.bound.len() <= slot as usize {
             self.bound.push(None);
         }
-        let place = &mut self.bound[slot as usize];
-        std::mem::swap(place, coming);
-        if let Some(bound) = place {
+        let entry = &mut self.bound[slot as usize];
+        std::mem::swap(entry, deferred);
+        if let Some(bound) = entry {
             bound.at = at;
         }
     }
@@ -180,10 +180,10 @@ impl Nodes {
     /// Removes a pod and returns its entry.
     pub(crate) fn take_pod(&mut self, key: &Key) -> Option<PlacedPod> {
         let hash = hash_of(&key.namespace, &key.name);
-        let slot = self.slots.remove(hash, |slot| is(&self.bound, slot, &key.namespace, &key.name))?;
+        let slot = self.slots.remove(hash, |slot| slot_matches(&self.bound, slot, &key.namespace, &key.name))?;
         let bound = self.bound[slot as usize].take()?;
         self.vacant.push(slot);
-        if bound.standing == PlacementState::Reserved {
+        if bound.state == PlacementState::Reserved {
             self.reserved -= 1;
         } else {
             self.count_gang(&bound.pod, false);
@@ -195,10 +195,10 @@ impl Nodes {
             }
         }
         if bound.load.has_claims {
-            self.volumes.leave(&bound.pod);
+            self.volumes.remove_pod(&bound.pod);
         }
         let info = &mut self.infos[bound.node as usize];
-        info.leave(&bound.load);
+        info.remove_load(&bound.load);
         info.pods.swap_remove(bound.at as usize);
         if let Some(moved) = info.pods.get(bound.at as usize).copied()
             && let Some(moved) = &mut self.bound[moved as usize]
@@ -206,30 +206,30 @@ impl Nodes {
             moved.at = bound.at;
         }
         if !self.topology.is_idle() {
-            self.topology.leave(bound.node, &bound.pod, bound.terms.as_ref().map_or(&NO_TERMS, |d| &d.terms));
+            self.topology.remove_pod(bound.node, &bound.pod, bound.terms.as_ref().map_or(&NO_TERMS, |d| &d.terms));
         }
-        self.siblings.leave(bound.node, bound.siblings);
+        self.siblings.remove_pod(bound.node, bound.siblings);
         self.rankings.changed(bound.node);
         self.changed += 1;
         self.improved += 1;
-        self.tidy(bound.node);
+        self.drop_if_unused(bound.node);
         Some(bound)
     }
 
     /// Adds a pod back that [`Nodes::take_pod`] removed, in the same state.
     pub(crate) fn restore(&mut self, bound: PlacedPod) {
-        let (key, standing) = (bound.pod.key(), bound.standing);
+        let (key, state) = (bound.pod.key(), bound.state);
         self.place(bound.pod, bound.load, bound.terms, bound.node);
-        self.set_state(&key, standing);
+        self.set_state(&key, state);
     }
 
-    pub(super) fn set_state(&mut self, key: &Key, standing: PlacementState) {
+    pub(super) fn set_state(&mut self, key: &Key, state: PlacementState) {
         if let Some(slot) = self.slot(key)
             && let Some(bound) = &mut self.bound[slot as usize]
         {
-            let before = std::mem::replace(&mut bound.standing, standing);
+            let before = std::mem::replace(&mut bound.state, state);
             self.infos[bound.node as usize].clear_victim_candidates();
-            let counted = [before, standing].map(|standing| standing != PlacementState::Reserved);
+            let counted = [before, state].map(|state| state != PlacementState::Reserved);
             self.reserved = self.reserved + usize::from(counted[0]) - usize::from(counted[1]);
             if counted[0] != counted[1] {
                 let pod = bound.pod.clone();
@@ -239,11 +239,11 @@ impl Nodes {
     }
 
     /// Updates the number of placed members of the pod's gang.
-    fn count_gang(&mut self, pod: &Pod, comes: bool) {
+    fn count_gang(&mut self, pod: &Pod, is_added: bool) {
         let Some(gang) = pod.gang() else { return };
         let key = (gang.namespace.clone(), gang.name.clone());
         let count = self.gangs.entry(key.clone()).or_default();
-        *count = if comes { *count + 1 } else { count.saturating_sub(1) };
+        *count = if is_added { *count + 1 } else { count.saturating_sub(1) };
         if *count == 0 {
             self.gangs.remove(&key);
         }
@@ -262,12 +262,12 @@ impl Nodes {
     }
 
     /// Marks a pod as being preempted, or reverts that.
-    pub fn set_going(&mut self, key: &Key, going: bool) {
-        self.set_state(key, if going { PlacementState::Terminating } else { PlacementState::There });
+    pub fn set_going(&mut self, key: &Key, terminating: bool) {
+        self.set_state(key, if terminating { PlacementState::Terminating } else { PlacementState::Bound });
     }
 
     /// Returns the lowest priority of all placed pods.
-    pub(crate) fn lowest(&self) -> Option<i32> {
+    pub(crate) fn lowest_priority(&self) -> Option<i32> {
         self.priorities.keys().next().copied()
     }
 

@@ -19,7 +19,7 @@ impl Nodes {
     /// Returns whether the pod only has a reservation.
     pub(crate) fn is_reserved(&self, key: &Key) -> bool {
         let bound = self.slot(key).and_then(|slot| self.bound[slot as usize].as_ref());
-        bound.is_some_and(|b| b.standing == PlacementState::Reserved)
+        bound.is_some_and(|b| b.state == PlacementState::Reserved)
     }
 
     /// Removes the reservation of a pod. Returns the index of its node.
@@ -63,6 +63,6 @@ impl Nodes {
         let demand = self.demands.of(pod, classes);
         self.remove_pod(&pod.key());
         let terms = (!demand.terms.is_empty()).then(|| demand.clone());
-        self.enter(pod.clone(), demand.load.clone(), terms, node);
+        self.place_by_name(pod.clone(), demand.load.clone(), terms, node);
     }
 }

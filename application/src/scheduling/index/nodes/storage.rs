@@ -8,20 +8,20 @@ use steersman_domain::{Key, PersistentVolume, PersistentVolumeClaim, Pod, Storag
 impl Nodes {
     /// Adds or updates a claim. Returns whether an unschedulable pod might fit now.
     pub fn put_claim(&mut self, claim: &Arc<PersistentVolumeClaim>) -> bool {
-        let matters = self.volumes.put_claim(claim);
-        self.storage_changed(matters)
+        let is_relevant = self.volumes.put_claim(claim);
+        self.storage_changed(is_relevant)
     }
 
     /// Adds or updates a volume. Returns whether an unschedulable pod might fit now.
     pub fn put_volume(&mut self, volume: &Arc<PersistentVolume>) -> bool {
-        let matters = self.volumes.put_volume(volume);
-        self.storage_changed(matters)
+        let is_relevant = self.volumes.put_volume(volume);
+        self.storage_changed(is_relevant)
     }
 
     /// Adds or updates a storage class. Returns whether an unschedulable pod might fit now.
     pub fn put_storage_class(&mut self, class: &Arc<StorageClass>) -> bool {
-        let matters = self.volumes.put_class(class);
-        self.storage_changed(matters)
+        let is_relevant = self.volumes.put_class(class);
+        self.storage_changed(is_relevant)
     }
 
     /// Removes a claim.
@@ -42,21 +42,21 @@ impl Nodes {
         self.storage_changed(true);
     }
 
-    fn storage_changed(&mut self, matters: bool) -> bool {
-        self.changed += u64::from(matters);
-        self.improved += u64::from(matters);
-        matters
+    fn storage_changed(&mut self, is_relevant: bool) -> bool {
+        self.changed += u64::from(is_relevant);
+        self.improved += u64::from(is_relevant);
+        is_relevant
     }
 
     /// Returns whether claims of the pod are bound together with it.
     pub fn has_unbound_volumes(&self, pod: &Pod) -> bool {
-        self.volumes.is_due(pod)
+        self.volumes.has_unbound_claims(pod)
     }
 
     /// Returns the writes that give a placed pod its volumes; `None`: that is impossible on its
     /// node.
     pub fn volume_writes(&self, pod: &Key) -> Option<VolumeWrites> {
         let bound = self.slot(pod).and_then(|slot| self.bound[slot as usize].as_ref())?;
-        self.volumes.due(&bound.pod, &self.infos[bound.node as usize])
+        self.volumes.binding_writes(&bound.pod, &self.infos[bound.node as usize])
     }
 }

@@ -14,19 +14,19 @@ impl Nodes {
             return;
         }
         let bound = info.pods.iter().filter_map(|slot| Some((*slot, self.bound_in(*slot)?)));
-        let mut leavers: Vec<VictimCandidate> = bound
+        let mut candidates: Vec<VictimCandidate> = bound
             .map(|(slot, bound)| VictimCandidate {
                 slot,
                 load: bound.load.clone(),
                 started: bound.pod.status.start_time.or(bound.pod.metadata.creation_timestamp),
-                going: bound.is_terminating(),
+                is_terminating: bound.is_terminating(),
             })
             .collect();
-        leavers.sort_by(|a, b| {
-            let standing = |leaver: &VictimCandidate| (Reverse(leaver.load.priority), leaver.started);
-            standing(a).cmp(&standing(b)).then_with(|| self.name_of(a.slot).cmp(&self.name_of(b.slot)))
+        candidates.sort_by(|a, b| {
+            let sort_key = |candidate: &VictimCandidate| (Reverse(candidate.load.priority), candidate.started);
+            sort_key(a).cmp(&sort_key(b)).then_with(|| self.name_of(a.slot).cmp(&self.name_of(b.slot)))
         });
-        self.infos[node as usize].set_victim_candidates(leavers);
+        self.infos[node as usize].set_victim_candidates(candidates);
     }
 
     /// Returns the pod in a slot.

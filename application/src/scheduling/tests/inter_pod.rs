@@ -45,7 +45,7 @@ fn affinity(kind: &str, term: Value) -> Value {
 fn place(nodes: &mut Nodes, pods: &[Arc<Pod>]) -> Vec<String> {
     let text = |placement: Placement| match placement {
         Placement::Node(node) => node.to_string(),
-        Placement::Unschedulable(why) => why,
+        Placement::Unschedulable(reason) => reason,
         Placement::Preempt(preemption) => preemption.why.clone(),
     };
     schedule(nodes, pods, &context()).into_iter().map(|d| text(d.placement)).collect()
@@ -63,8 +63,8 @@ fn anti_affinity_keeps_apart_in_both_directions() {
     let places = place(&mut nodes, &lonely);
     let zones: std::collections::BTreeSet<char> = places[..3].iter().map(|n| zone(n)).collect();
     assert_eq!(zones.len(), 3, "{places:?}");
-    let why = "0/6 nodes are available: 6 node(s) didn't match pod anti-affinity rules.";
-    assert_eq!(places[3], why);
+    let reason = "0/6 nodes are available: 6 node(s) didn't match pod anti-affinity rules.";
+    assert_eq!(places[3], reason);
     // A pod without rules is rejected by the rules of placed pods.
     let plain = place(&mut nodes, &[with("plain", "a", json!({}))]);
     assert_eq!(plain[0], "0/6 nodes are available: 6 node(s) didn't satisfy existing pods anti-affinity rules.");
@@ -81,12 +81,12 @@ fn affinity_keeps_together_and_the_first_of_a_group_may_start_it() {
         (0..3).map(|n| with(&format!("g{n}"), "g", affinity("podAffinity", term("g", "zone")))).collect();
     let places = place(&mut nodes, &group);
     assert!(places.iter().all(|n| zone(n) == zone(&places[0])), "{places:?}");
-    let stranger = place(&mut nodes, &[with("s", "s", affinity("podAffinity", term("nobody", "zone")))]);
+    let stranger = place(&mut nodes, &[with("s", "s", affinity("podAffinity", term("missing", "zone")))]);
     assert_eq!(stranger[0], "0/6 nodes are available: 6 node(s) didn't match pod affinity rules.");
 }
 
 #[test]
-fn namespaces_bound_rules_unless_they_are_named() {
+fn rules_apply_to_other_namespaces_only_if_named() {
     let mut nodes = cluster();
     let mut elsewhere = Pod::clone(&with("e", "e", json!({})));
     elsewhere.metadata.namespace = "other".into();
@@ -103,7 +103,7 @@ fn namespaces_bound_rules_unless_they_are_named() {
     let mut namespace = Namespace::default();
     namespace.metadata.name = "other".into();
     namespace.metadata.labels.insert("team", "x".into());
-    assert!(nodes.put_namespace(&namespace), "what was refused may fit now");
+    assert!(nodes.put_namespace(&namespace), "the rejected pod may fit now");
     assert_eq!(place(&mut nodes, &[pod])[0].len(), 2);
 }
 
@@ -127,10 +127,10 @@ fn hard_spread_bounds_the_skew() {
     assert_eq!(places[3], "0/6 nodes are available: 6 node(s) didn't match pod topology spread constraints.");
     let mut nowhere = few;
     nowhere["topologySpreadConstraints"][0]["topologyKey"] = json!("rack");
-    let why = &place(&mut nodes, &[with("u", "u", nowhere)])[0];
+    let reason = &place(&mut nodes, &[with("u", "u", nowhere)])[0];
     assert!(
-        why.contains("6 node(s) didn't match pod topology spread constraints (missing required label rack)"),
-        "{why}"
+        reason.contains("6 node(s) didn't match pod topology spread constraints (missing required label rack)"),
+        "{reason}"
     );
 }
 
@@ -153,17 +153,20 @@ fn soft_rules_prefer_and_never_refuse() {
 }
 
 #[test]
-fn rules_that_contradict_each_other_are_told() {
+fn contradicting_rules_are_reported() {
     let mut nodes = cluster();
     let both = json!({"affinity": {
         "podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term("c", "zone")]},
         "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term("c", "zone")]}}});
     place(&mut nodes, &[with("c0", "c", json!({}))]);
-    let why = &place(&mut nodes, &[with("c1", "c", both)])[0];
-    assert!(why.contains("podAffinity requires and podAntiAffinity forbids the same pods in the same zone"), "{why}");
+    let reason = &place(&mut nodes, &[with("c1", "c", both)])[0];
+    assert!(
+        reason.contains("podAffinity requires and podAntiAffinity forbids the same pods in the same zone"),
+        "{reason}"
+    );
     let nodes_too = json!({"nodeSelector": {"zone": "z1"}, "affinity": {"nodeAffinity": {
         "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [
             {"key": "zone", "operator": "NotIn", "values": ["z1"]}]}]}}}});
-    let why = &place(&mut nodes, &[with("d", "d", nodes_too)])[0];
-    assert!(why.contains("nodeSelector requires zone=z1, which the required node affinity excludes"), "{why}");
+    let reason = &place(&mut nodes, &[with("d", "d", nodes_too)])[0];
+    assert!(reason.contains("nodeSelector requires zone=z1, which the required node affinity excludes"), "{reason}");
 }

@@ -3,7 +3,7 @@
 //! counters. So it counts once, whatever is retried or lost.
 
 use super::failure::{self, FailureEffect};
-use super::is_held;
+use super::is_tracked;
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,16 +48,16 @@ enum PodOutcome {
     Failed,
 }
 
-fn stand(job: &Job, pod: &Pod) -> PodOutcome {
+fn outcome_of(job: &Job, pod: &Pod) -> PodOutcome {
     match pod.status.phase {
         PodPhase::Succeeded => PodOutcome::Succeeded,
         PodPhase::Failed => PodOutcome::Failed,
         _ if !pod.metadata.is_deleting() => PodOutcome::Active,
         // No agent will report the result: the pod never had a node, or was deleted by force.
-        _ if is_held(pod) && pod.metadata.deletion_grace_period_seconds == Some(0) => PodOutcome::Failed,
+        _ if is_tracked(pod) && pod.metadata.deletion_grace_period_seconds == Some(0) => PodOutcome::Failed,
         // With this policy a terminating pod is replaced, and so counted, at once; otherwise after
         // it has terminated.
-        _ if is_held(pod) && job.spec.pod_replacement_policy != "Failed" => PodOutcome::Failed,
+        _ if is_tracked(pod) && job.spec.pod_replacement_policy != "Failed" => PodOutcome::Failed,
         _ => PodOutcome::Terminating,
     }
 }
@@ -65,7 +65,7 @@ fn stand(job: &Job, pod: &Pod) -> PodOutcome {
 impl<'a> PodCounts<'a> {
     pub(super) fn of(job: &'a Job, snapshot: &'a Snapshot) -> Self {
         let status = &job.status;
-        let mut tally = PodCounts {
+        let mut counts = PodCounts {
             counted: (status.succeeded, status.failed),
             completed: Indexes::parse(&status.completed_indexes).unwrap_or_default(),
             failed_indexes: job.spec.backoff_limit_per_index.map(|_| {
@@ -73,75 +73,87 @@ impl<'a> PodCounts<'a> {
             }),
             ..PodCounts::default()
         };
-        let noted = status.uncounted_terminated_pods.clone().unwrap_or_default();
-        let mut held: BTreeSet<&Uid> = BTreeSet::new();
-        let mut newly = (BTreeSet::new(), BTreeSet::new());
+        let recorded = status.uncounted_terminated_pods.clone().unwrap_or_default();
+        let mut tracked: BTreeSet<&Uid> = BTreeSet::new();
+        let mut new_indexes = (BTreeSet::new(), BTreeSet::new());
         for pod in snapshot.controlled::<Pod>(&job.metadata.uid) {
-            if is_held(pod) {
-                held.insert(&pod.metadata.uid);
+            if is_tracked(pod) {
+                tracked.insert(&pod.metadata.uid);
             }
-            match stand(job, pod) {
+            match outcome_of(job, pod) {
                 PodOutcome::Active => {
-                    tally.ready += usize::from(pod.is_ready());
-                    tally.active.push(pod);
+                    counts.ready += usize::from(pod.is_ready());
+                    counts.active.push(pod);
                 }
-                PodOutcome::Terminating => tally.terminating += 1,
-                PodOutcome::Succeeded => tally.success(job, pod, &noted, &mut newly.0),
+                PodOutcome::Terminating => counts.terminating += 1,
+                PodOutcome::Succeeded => counts.add_success(job, pod, &recorded, &mut new_indexes.0),
                 PodOutcome::Failed => {
-                    tally.terminating += usize::from(!pod.is_terminal());
-                    tally.failure(job, pod, &noted, &mut newly.1);
+                    counts.terminating += usize::from(!pod.is_terminal());
+                    counts.add_failure(job, pod, &recorded, &mut new_indexes.1);
                 }
             }
         }
-        tally.sum(job, noted, &held, newly);
-        tally.active.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
-        tally
+        counts.sum(job, recorded, &tracked, new_indexes);
+        counts.active.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
+        counts
     }
 
-    fn success(&mut self, job: &Job, pod: &'a Arc<Pod>, noted: &UncountedTerminatedPods, newly: &mut BTreeSet<i32>) {
+    fn add_success(
+        &mut self,
+        job: &Job,
+        pod: &'a Arc<Pod>,
+        recorded: &UncountedTerminatedPods,
+        new_indexes: &mut BTreeSet<i32>,
+    ) {
         self.successes.push(pod);
-        if !is_held(pod) {
+        if !is_tracked(pod) {
             return;
         }
         if job.is_indexed() {
             match pod.completion_index().filter(|index| *index < job.spec.completions.unwrap_or(0)) {
                 Some(index) if self.completed.contains(index) => self.to_release.push(pod),
-                Some(index) => drop(newly.insert(index)),
+                Some(index) => drop(new_indexes.insert(index)),
                 // The index is no longer part of the Job.
                 None => self.to_release.push(pod),
             }
-        } else if noted.succeeded.contains(&pod.metadata.uid) {
+        } else if recorded.succeeded.contains(&pod.metadata.uid) {
             self.to_release.push(pod);
         } else {
             self.uncounted.succeeded.push(pod.metadata.uid.clone());
         }
     }
 
-    fn failure(&mut self, job: &Job, pod: &'a Arc<Pod>, noted: &UncountedTerminatedPods, newly: &mut BTreeSet<i32>) {
-        let meaning = failure::meaning(job, pod);
-        if meaning == FailureEffect::Ignored {
-            if is_held(pod) {
+    fn add_failure(
+        &mut self,
+        job: &Job,
+        pod: &'a Arc<Pod>,
+        recorded: &UncountedTerminatedPods,
+        new_indexes: &mut BTreeSet<i32>,
+    ) {
+        let effect = failure::effect(job, pod);
+        if effect == FailureEffect::Ignored {
+            if is_tracked(pod) {
                 self.to_release.push(pod);
             }
             return;
         }
         self.failures.push(pod);
         if let Some(index) = pod.completion_index() {
-            let before = failure::of_index_before(pod);
+            let before = failure::prior_index_failures(pod);
             let count = self.index_failures.entry(index).or_default();
             *count = (*count).max(before + 1);
             let limit = job.spec.backoff_limit_per_index.unwrap_or(i32::MAX);
-            if meaning == FailureEffect::FailsIndex || before + 1 > limit {
-                newly.insert(index);
+            if effect == FailureEffect::FailsIndex || before + 1 > limit {
+                new_indexes.insert(index);
             }
         }
-        if !is_held(pod) {
+        if !is_tracked(pod) {
             return;
         }
-        if let FailureEffect::FailsJob(why) = meaning {
-            self.fatal.get_or_insert(why);
+        if let FailureEffect::FailsJob(reason) = effect {
+            self.fatal.get_or_insert(reason);
         }
-        if noted.failed.contains(&pod.metadata.uid) {
+        if recorded.failed.contains(&pod.metadata.uid) {
             self.to_release.push(pod);
         } else {
             self.uncounted.failed.push(pod.metadata.uid.clone());
@@ -151,19 +163,19 @@ impl<'a> PodCounts<'a> {
     fn sum(
         &mut self,
         job: &Job,
-        noted: UncountedTerminatedPods,
-        held: &BTreeSet<&Uid>,
+        recorded: UncountedTerminatedPods,
+        tracked: &BTreeSet<&Uid>,
         (completed, failed): (BTreeSet<i32>, BTreeSet<i32>),
     ) {
         // Released pods move to the counters.
-        for uid in noted.succeeded {
-            match held.contains(&uid) {
+        for uid in recorded.succeeded {
+            match tracked.contains(&uid) {
                 true => self.uncounted.succeeded.push(uid),
                 false => self.counted.0 += 1,
             }
         }
-        for uid in noted.failed {
-            match held.contains(&uid) {
+        for uid in recorded.failed {
+            match tracked.contains(&uid) {
                 true => self.uncounted.failed.push(uid),
                 false => self.counted.1 += 1,
             }
@@ -191,7 +203,7 @@ impl<'a> PodCounts<'a> {
     }
 
     /// Returns whether an index has succeeded or failed permanently.
-    pub(super) fn is_settled(&self, index: i32) -> bool {
+    pub(super) fn is_index_finished(&self, index: i32) -> bool {
         self.completed.contains(index) || self.failed_indexes.as_ref().is_some_and(|f| f.contains(index))
     }
 
@@ -209,8 +221,8 @@ impl<'a> PodCounts<'a> {
 
     /// Returns how many pods to create.
     pub(super) fn missing(&self, job: &Job) -> usize {
-        let waits = if job.spec.pod_replacement_policy == "Failed" { self.terminating } else { 0 };
-        self.wanted(job).saturating_sub(self.active.len() + waits)
+        let terminating = if job.spec.pod_replacement_policy == "Failed" { self.terminating } else { 0 };
+        self.wanted(job).saturating_sub(self.active.len() + terminating)
     }
 
     /// Returns surplus pods: those with duplicate or invalid indexes first, then those that have
@@ -218,21 +230,21 @@ impl<'a> PodCounts<'a> {
     pub(super) fn surplus(&self, job: &Job) -> Vec<&'a Arc<Pod>> {
         let mut taken = BTreeSet::new();
         let completions = job.spec.completions.unwrap_or(0);
-        let is_double = |pod: &&'a Arc<Pod>, taken: &mut BTreeSet<i32>| {
+        let is_duplicate = |pod: &&'a Arc<Pod>, taken: &mut BTreeSet<i32>| {
             job.is_indexed()
                 && !pod
                     .completion_index()
-                    .is_some_and(|index| index < completions && !self.is_settled(index) && taken.insert(index))
+                    .is_some_and(|index| index < completions && !self.is_index_finished(index) && taken.insert(index))
         };
         let mut first: Vec<&'a Arc<Pod>> = Vec::new();
         let mut rest: Vec<&'a Arc<Pod>> = Vec::new();
         for pod in &self.active {
-            if is_double(pod, &mut taken) { first.push(pod) } else { rest.push(pod) }
+            if is_duplicate(pod, &mut taken) { first.push(pod) } else { rest.push(pod) }
         }
         let more = rest.len().saturating_sub(self.wanted(job));
         rest.sort_by_key(|pod| {
-            let serves = (!pod.spec.node_name.is_empty(), pod.status.phase == PodPhase::Running, pod.is_ready());
-            (serves, std::cmp::Reverse(pod.metadata.creation_timestamp), pod.metadata.name.clone())
+            let progress = (!pod.spec.node_name.is_empty(), pod.status.phase == PodPhase::Running, pod.is_ready());
+            (progress, std::cmp::Reverse(pod.metadata.creation_timestamp), pod.metadata.name.clone())
         });
         first.extend(rest.into_iter().take(more));
         first

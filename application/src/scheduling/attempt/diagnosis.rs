@@ -12,34 +12,34 @@ use steersman_domain::ports::{NodeVerdict, NodeVerdicts, Scores};
 
 impl Attempt<'_> {
     /// Evaluates all nodes. Does not check whether preemption would help.
-    pub(super) fn refuse(&self, nodes: &mut Nodes) -> Box<Failure> {
+    pub(super) fn diagnose(&self, nodes: &mut Nodes) -> Box<Failure> {
         let class = self.take_class(nodes);
         let eligible = self.eligible(nodes);
-        let situation = CycleInput { pod: self.pod, demand: self.demand, nodes, eligible: &eligible };
-        let begun = self.begin(&situation);
+        let input = CycleInput { pod: self.pod, demand: self.demand, nodes, eligible: &eligible };
+        let cycle = self.prepare(&input);
         // The node filters are known to pass for feasible nodes of the class.
-        let asked: Vec<ActiveFilter<'_>> =
-            begun.asked(|f| f.basis() == Basis::Room && f.concerns(self.demand)).collect();
-        let reject = |info: &NodeInfo| match class.suits(info.index) {
-            false => begun.rejection(info),
-            true => begun.reject(asked.iter().copied(), info),
+        let filters: Vec<ActiveFilter<'_>> =
+            cycle.active_filters(|f| f.basis() == Basis::Room && f.concerns(self.demand)).collect();
+        let reject = |info: &NodeInfo| match class.is_feasible(info.index) {
+            false => cycle.rejection(info),
+            true => cycle.reject(filters.iter().copied(), info),
         };
-        let mut tally = RejectionCounts::default();
+        let mut counts = RejectionCounts::default();
         for info in nodes.infos.iter().filter(|info| info.node.is_some()) {
-            tally.count(reject(info).as_ref());
+            counts.count(reject(info).as_ref());
         }
         let rejected = nodes.iter().filter_map(|(_, info)| {
             let rejected = Some(reject(info)?);
             Some(NodeVerdict { node: info.name.clone(), rejected, scores: Scores::default(), total: 0 })
         });
         let failure = Failure {
-            summary: tally.summary(self.demand, self.context),
+            summary: counts.summary(self.demand, self.context),
             verdicts: NodeVerdicts::each(rejected.take(MAX_VERDICTS).collect()),
-            hopeless: false,
+            is_unresolvable: false,
             at: self.changes(nodes),
         };
-        drop(asked);
-        drop(begun);
+        drop(filters);
+        drop(cycle);
         self.put_class(nodes, class);
         Box::new(failure)
     }

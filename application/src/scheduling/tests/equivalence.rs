@@ -111,7 +111,7 @@ fn machine(at: usize, shape: u8) -> Arc<Node> {
 /// A random change; most add a pod.
 type Step = (u8, usize, u8);
 
-fn play(start: usize, templates: &[Template], steps: &[Step]) -> Result<(), TestCaseError> {
+fn run_steps(start: usize, templates: &[Template], steps: &[Step]) -> Result<(), TestCaseError> {
     let context = context();
     let mut nodes = Nodes::default();
     (0..start).for_each(|at| {
@@ -125,7 +125,7 @@ fn play(start: usize, templates: &[Template], steps: &[Step]) -> Result<(), Test
                 let mut pod = templates[which % templates.len()].clone();
                 pod.metadata.name = format!("p{n}").into();
                 let pod = Arc::new(pod);
-                let expected = reference::place(&mut nodes, &pod, &context);
+                let expected = reference::select_node(&mut nodes, &pod, &context);
                 let decision = schedule(&mut nodes, std::slice::from_ref(&pod), &context).remove(0);
                 let got = match decision.placement {
                     Placement::Node(node) => Some(node),
@@ -155,20 +155,20 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
     #[test]
-    fn on_small_clusters(
+    fn matches_the_reference_on_small_clusters(
         start in 1_usize..40,
         templates in templates(),
         steps in proptest::collection::vec((0_u8..100, any::<usize>(), any::<u8>()), 1..200),
     ) {
-        play(start, &templates, &steps)?;
+        run_steps(start, &templates, &steps)?;
     }
 
     #[test]
-    fn on_large_clusters(
+    fn matches_the_reference_on_large_clusters(
         start in 65_usize..260,
         templates in templates(),
         steps in proptest::collection::vec((0_u8..100, any::<usize>(), any::<u8>()), 1..150),
     ) {
-        play(start, &templates, &steps)?;
+        run_steps(start, &templates, &steps)?;
     }
 }

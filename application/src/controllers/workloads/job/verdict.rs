@@ -1,6 +1,6 @@
 //! Determines whether a Job has finished, and why.
 
-use super::tally::PodCounts;
+use super::counts::PodCounts;
 use crate::controllers::{Moment, Outcome};
 use std::time::Duration;
 use steersman_domain::indexes::Indexes;
@@ -16,9 +16,9 @@ pub(super) struct Cause {
 /// State of a Job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    GoesOn,
-    Fails(Cause),
-    Succeeds(Cause),
+    Running,
+    Failed(Cause),
+    Succeeded(Cause),
 }
 
 fn cause(reason: &str, message: impl Into<String>) -> Cause {
@@ -26,30 +26,30 @@ fn cause(reason: &str, message: impl Into<String>) -> Cause {
 }
 
 /// Returns the state of the Job. A final state in the status does not change.
-pub(super) fn verdict(job: &Job, tally: &PodCounts<'_>, now: Moment, outcome: &mut Outcome) -> Verdict {
-    let told = |kind: &str| job.status.conditions.iter().find(|c| c.kind == kind && c.is_true());
-    let again = |c: &Condition| Cause { reason: c.reason.to_string(), message: c.message.to_string() };
-    if let Some(target) = told("FailureTarget") {
-        return Verdict::Fails(again(target));
+pub(super) fn verdict(job: &Job, counts: &PodCounts<'_>, now: Moment, outcome: &mut Outcome) -> Verdict {
+    let true_condition = |kind: &str| job.status.conditions.iter().find(|c| c.kind == kind && c.is_true());
+    let cause_of = |c: &Condition| Cause { reason: c.reason.to_string(), message: c.message.to_string() };
+    if let Some(target) = true_condition("FailureTarget") {
+        return Verdict::Failed(cause_of(target));
     }
-    if let Some(met) = told("SuccessCriteriaMet") {
-        return Verdict::Succeeds(again(met));
+    if let Some(met) = true_condition("SuccessCriteriaMet") {
+        return Verdict::Succeeded(cause_of(met));
     }
-    if let Some(why) = fails(job, tally, now, outcome) {
-        return Verdict::Fails(why);
+    if let Some(reason) = failure_cause(job, counts, now, outcome) {
+        return Verdict::Failed(reason);
     }
-    match succeeds(job, tally) {
-        Some(why) => Verdict::Succeeds(why),
-        None => Verdict::GoesOn,
+    match success_cause(job, counts) {
+        Some(reason) => Verdict::Succeeded(reason),
+        None => Verdict::Running,
     }
 }
 
-fn fails(job: &Job, tally: &PodCounts<'_>, now: Moment, outcome: &mut Outcome) -> Option<Cause> {
-    if let Some(why) = &tally.fatal {
-        return Some(cause("PodFailurePolicy", why));
+fn failure_cause(job: &Job, counts: &PodCounts<'_>, now: Moment, outcome: &mut Outcome) -> Option<Cause> {
+    if let Some(reason) = &counts.fatal {
+        return Some(cause("PodFailurePolicy", reason));
     }
     let limit = job.spec.backoff_limit.unwrap_or(6);
-    if tally.failed > limit || restarts_too_often(job, tally, limit) {
+    if counts.failed > limit || restarts_too_often(job, counts, limit) {
         return Some(cause("BackoffLimitExceeded", "Job has reached the specified backoff limit"));
     }
     if let (Some(deadline), Some(start), false) =
@@ -61,12 +61,14 @@ fn fails(job: &Job, tally: &PodCounts<'_>, now: Moment, outcome: &mut Outcome) -
         }
         outcome.look_again(end.since(now.time));
     }
-    let failed = tally.failed_indexes.as_ref().map_or(0, Indexes::len);
-    if job.spec.max_failed_indexes.is_some_and(|most| failed > most) {
+    let failed = counts.failed_indexes.as_ref().map_or(0, Indexes::len);
+    if job.spec.max_failed_indexes.is_some_and(|max| failed > max) {
         let message = "Job has exceeded the specified maximal number of failed indexes";
         return Some(cause("MaxFailedIndexesExceeded", message));
     }
-    if failed > 0 && job.spec.completions.is_some_and(|all| tally.succeeded + failed >= all) && tally.active.is_empty()
+    if failed > 0
+        && job.spec.completions.is_some_and(|all| counts.succeeded + failed >= all)
+        && counts.active.is_empty()
     {
         return Some(cause("FailedIndexes", "Job has failed indexes"));
     }
@@ -74,11 +76,11 @@ fn fails(job: &Job, tally: &PodCounts<'_>, now: Moment, outcome: &mut Outcome) -
 }
 
 /// Restarts of containers in place count as failures too.
-fn restarts_too_often(job: &Job, tally: &PodCounts<'_>, limit: i32) -> bool {
+fn restarts_too_often(job: &Job, counts: &PodCounts<'_>, limit: i32) -> bool {
     if job.spec.template.spec.restart_policy != RestartPolicy::OnFailure {
         return false;
     }
-    let statuses = tally
+    let statuses = counts
         .active
         .iter()
         .flat_map(|pod| pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses));
@@ -86,25 +88,25 @@ fn restarts_too_often(job: &Job, tally: &PodCounts<'_>, limit: i32) -> bool {
     if limit == 0 { restarts > 0 } else { restarts >= i64::from(limit) }
 }
 
-fn succeeds(job: &Job, tally: &PodCounts<'_>) -> Option<Cause> {
+fn success_cause(job: &Job, counts: &PodCounts<'_>) -> Option<Cause> {
     let rules = job.spec.success_policy.iter().flat_map(|policy| &policy.rules);
-    if let Some(at) = rules.into_iter().position(|rule| is_met(rule, &tally.completed)) {
+    if let Some(at) = rules.into_iter().position(|rule| is_met(rule, &counts.completed)) {
         return Some(cause("SuccessPolicy", format!("Matched rules at index {at}")));
     }
     let enough = match job.spec.completions {
-        None => tally.succeeded > 0 && tally.active.is_empty(),
-        Some(wanted) => tally.succeeded >= wanted && !job.is_suspended(),
+        None => counts.succeeded > 0 && counts.active.is_empty(),
+        Some(wanted) => counts.succeeded >= wanted && !job.is_suspended(),
     };
     enough.then(|| cause("CompletionsReached", "Reached expected number of succeeded pods"))
 }
 
 fn is_met(rule: &SuccessPolicyRule, completed: &Indexes) -> bool {
-    let asked = Indexes::parse(&rule.succeeded_indexes).unwrap_or_default();
-    let (done, all) = match asked.is_empty() {
+    let required = Indexes::parse(&rule.succeeded_indexes).unwrap_or_default();
+    let (done, all) = match required.is_empty() {
         true => (completed.len(), i32::MAX),
         false => {
-            let done = asked.iter().filter(|index| completed.contains(*index)).count();
-            (i32::try_from(done).unwrap_or(i32::MAX), asked.len())
+            let done = required.iter().filter(|index| completed.contains(*index)).count();
+            (i32::try_from(done).unwrap_or(i32::MAX), required.len())
         }
     };
     done >= rule.succeeded_count.unwrap_or(all)
