@@ -96,20 +96,20 @@ impl Pod {
     /// Returns the effective total of the containers: their sum or the largest init container,
     /// whichever is larger. Sidecars count in addition to both. The runtime overhead is not
     /// included. Source: Kubernetes "Resource sharing within containers".
-    pub fn together(&self, of: impl Fn(&Container) -> Amounts) -> Amounts {
+    pub fn together(&self, amounts_of: impl Fn(&Container) -> Amounts) -> Amounts {
         let (mut sidecars, mut init_peak) = (Amounts::default(), Amounts::default());
         for container in &self.spec.init_containers {
             if container.restart_policy.as_deref() == Some("Always") {
-                sidecars.add(&of(container));
+                sidecars.add(&amounts_of(container));
                 init_peak.max_with(&sidecars);
             } else {
-                let mut with = of(container);
-                with.add(&sidecars);
-                init_peak.max_with(&with);
+                let mut peak = amounts_of(container);
+                peak.add(&sidecars);
+                init_peak.max_with(&peak);
             }
         }
         let mut total = sidecars;
-        self.spec.containers.iter().for_each(|container| total.add(&of(container)));
+        self.spec.containers.iter().for_each(|container| total.add(&amounts_of(container)));
         total.max_with(&init_peak);
         total
     }
@@ -121,7 +121,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_comes_to_nothing_is_kept_until_it_is_trimmed() {
+    fn zero_amounts_stay_until_trimmed() {
         let of = |value: serde_json::Value| serde_json::from_value::<Amounts>(value).expect("amounts");
         let mut sum = of(json!({"a": "1", "b": "500m"}));
         sum.subtract(&of(json!({"a": "1", "c": "1Ki"})));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_count_together_as_their_node_counts_them() {
+    fn pod_total_matches_the_node_accounting() {
         let limits = |cpu: &str| json!({"limits": {"cpu": cpu}});
         let pod: Pod = serde_json::from_value(json!({"spec": {
             "initContainers": [

@@ -76,10 +76,10 @@ impl Field {
         number >= 0 && self.set >> number & 1 == 1
     }
 
-    /// Returns the smallest number from `least` on.
-    fn next(self, least: i8) -> Option<i8> {
-        let rest = self.set.checked_shr(u32::from(least.unsigned_abs())).filter(|rest| least >= 0 && *rest != 0)?;
-        i8::try_from(rest.trailing_zeros()).ok().map(|more| least + more)
+    /// Returns the smallest number from `min` on.
+    fn next(self, min: i8) -> Option<i8> {
+        let rest = self.set.checked_shr(u32::from(min.unsigned_abs())).filter(|rest| min >= 0 && *rest != 0)?;
+        i8::try_from(rest.trailing_zeros()).ok().map(|more| min + more)
     }
 }
 
@@ -187,8 +187,8 @@ impl Cron {
                 best = Some(best.map_or(instant, |best| best.min(instant)));
             }
             let passed = |best: Timestamp| {
-                let shown = zone.to_datetime(best);
-                shown.checked_add(3.hours()).is_ok_and(|end| civil > end)
+                let local = zone.to_datetime(best);
+                local.checked_add(3.hours()).is_ok_and(|end| civil > end)
             };
             // The first match is the earliest one, unless clocks go back around it.
             if let Some(best) = best
@@ -219,9 +219,9 @@ impl Cron {
         })
     }
 
-    /// Returns the last run after `after` and up to `now`, and whether there are more than `many`
+    /// Returns the last run after `after` and up to `now`, and whether there are more than `limit`
     /// of them.
-    pub fn last(&self, after: Time, now: Time, zone: &TimeZone, many: usize) -> Option<(Time, bool)> {
+    pub fn last(&self, after: Time, now: Time, zone: &TimeZone, limit: usize) -> Option<(Time, bool)> {
         const HOUR: i64 = 3600;
         // Short ranges first, so that a schedule that fires every minute is not evaluated over
         // years.
@@ -236,13 +236,13 @@ impl Cron {
             if let Some(last) = last {
                 let mut count = 0;
                 let mut at = after;
-                while count <= many
+                while count <= limit
                     && let Some(next) = self.next(at, zone).filter(|next| *next <= now)
                 {
                     count += 1;
                     at = next;
                 }
-                return Some((last, count > many));
+                return Some((last, count > limit));
             }
             if begin == after {
                 return None;
@@ -261,7 +261,7 @@ impl Cron {
         }
     }
 
-    fn is_day(&self, date: Date) -> bool {
+    fn matches_day(&self, date: Date) -> bool {
         let weekday = date.weekday().to_sunday_zero_offset();
         let (by_day, by_weekday) = (self.day.has(date.day()), self.weekday.has(weekday));
         let either = !self.day.any && !self.weekday.any;
@@ -278,7 +278,7 @@ impl Cron {
         let (mut hour, mut minute) = (from.hour(), from.minute());
         let end = date.year().saturating_add(MAX_YEARS_BETWEEN_RUNS);
         while date.year() <= end {
-            if self.is_day(date) {
+            if self.matches_day(date) {
                 while let Some(at) = self.hour.next(hour) {
                     if at > hour {
                         minute = 0;
@@ -317,10 +317,10 @@ fn near_fold(instant: Timestamp, zone: &TimeZone) -> bool {
 }
 
 /// Parses a field: a list of `*`, numbers, names and ranges, each with an optional step.
-fn field(name: &'static str, text: &str, (least, most): (u8, u8), names: &[&str]) -> Result<Field, CronError> {
+fn field(name: &'static str, text: &str, (min, max): (u8, u8), names: &[&str]) -> Result<Field, CronError> {
     let mut all = Field { set: 0, any: false, starred: false };
     for part in text.split(',') {
-        let wrong = || CronError::Field { field: name, part: part.to_owned(), least, most };
+        let invalid = || CronError::Field { field: name, part: part.to_owned(), least: min, most: max };
         let number = |text: &str| {
             let by_name = names.iter().position(|n| n.eq_ignore_ascii_case(text)).and_then(|at| u8::try_from(at).ok());
             let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
@@ -331,7 +331,7 @@ fn field(name: &'static str, text: &str, (least, most): (u8, u8), names: &[&str]
         let (range, step) = match part.split_once('/') {
             None => (part, None),
             Some((range, step)) => {
-                let step = number(step).filter(|step| *step > 0).ok_or_else(wrong)?;
+                let step = number(step).filter(|step| *step > 0).ok_or_else(invalid)?;
                 (range, Some(step))
             }
         };
@@ -339,17 +339,17 @@ fn field(name: &'static str, text: &str, (least, most): (u8, u8), names: &[&str]
             _ if range == "*" || range == "?" => {
                 all.starred = true;
                 all.any |= step.is_none_or(|step| step == 1);
-                (least, if name == "day of the week" { 6 } else { most })
+                (min, if name == "day of the week" { 6 } else { max })
             }
-            Some((first, last)) => number(first).zip(number(last)).ok_or_else(wrong)?,
+            Some((first, last)) => number(first).zip(number(last)).ok_or_else(invalid)?,
             None => {
-                let first = number(range).ok_or_else(wrong)?;
+                let first = number(range).ok_or_else(invalid)?;
                 // A number with a step is a range up to the maximum.
-                (first, if step.is_some() { most } else { first })
+                (first, if step.is_some() { max } else { first })
             }
         };
-        if first < least || last > most || first > last {
-            return Err(wrong());
+        if first < min || last > max || first > last {
+            return Err(invalid());
         }
         for value in (first..=last).step_by(usize::from(step.unwrap_or(1))) {
             all.set |= 1 << value;
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_read_as_every_cron_reads_them() {
+    fn parses_standard_cron_syntax() {
         for (line, after, wanted) in [
             ("* * * * *", "2026-01-01T00:00:30Z", "2026-01-01T00:01:00Z"),
             ("*/15 * * * *", "2026-01-01T00:15:00Z", "2026-01-01T00:30:00Z"),
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn errors_describe_the_problem() {
         for (line, wanted) in [
             ("", "expected exactly 5 fields (minute hour day month weekday), found 0"),
             ("* * * *", "expected exactly 5 fields (minute hour day month weekday), found 4"),
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_that_are_put_forward_skip_what_does_not_exist() {
+    fn dst_gap_skips_runs() {
         // In Berlin, 02:30 did not exist on 29 March 2026.
         let berlin = "Europe/Berlin";
         assert_eq!(
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_that_are_put_back_repeat_only_what_comes_every_hour() {
+    fn dst_fold_repeats_only_hourly_runs() {
         // In Berlin, 02:30 occurred twice on 25 October 2026.
         let berlin = "Europe/Berlin";
         assert_eq!(
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_count_from_the_last_time() {
+    fn intervals_count_from_the_last_run() {
         let start = time("2026-01-01T00:07:20Z");
         for (line, wanted) in [
             ("@every 1h30m", "2026-01-01T01:37:20Z"),
@@ -495,13 +495,13 @@ mod tests {
         let last = cron.last(start, time("2026-01-01T05:10:00Z"), &TimeZone::UTC, 4);
         assert_eq!(last, Some((time("2026-01-01T05:07:20Z"), true)));
         assert_eq!(cron.last(start, time("2026-01-01T01:07:19Z"), &TimeZone::UTC, 4), None);
-        for wrong in ["@every ", "@every 5", "@every h", "@every 1d", "@every -1h", "@every 1e9h", "@everything"] {
-            assert!(Cron::parse(wrong).is_err(), "{wrong}");
+        for invalid in ["@every ", "@every 5", "@every h", "@every 1d", "@every -1h", "@every 1e9h", "@everything"] {
+            assert!(Cron::parse(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn what_clocks_skip_is_known() {
+    fn skipped_runs_are_reported() {
         let berlin = time_zone("Europe/Berlin").expect("a zone");
         let (after, until) = (time("2026-03-28T12:00:00Z"), time("2026-03-30T12:00:00Z"));
         let skipped = |line: &str| Cron::parse(line).expect("a line").skipped(after, until, &berlin);
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn every_time_is_after_the_one_before_and_is_one_of_the_line() {
+    fn runs_ascend_and_match_the_schedule() {
         for zone in ["", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", "Africa/Cairo"] {
             for line in ["*/7 * * * *", "0 */5 * * *", "59 23 31 * *", "15,45 1-3 * * 0"] {
                 let (cron, tz) = (Cron::parse(line).expect("a line"), time_zone(zone).expect("a zone"));
@@ -522,10 +522,11 @@ mod tests {
                 for _ in 0..2000 {
                     let next = cron.next(at, &tz).expect("it fires");
                     assert!(next > at, "{line} {zone}: {next} after {at}");
-                    let shown = tz.to_datetime(Timestamp::from_microsecond(next.micros()).expect("a time"));
-                    let fits =
-                        cron.minute.has(shown.minute()) && cron.hour.has(shown.hour()) && cron.is_day(shown.date());
-                    assert!(fits && shown.second() == 0, "{line} {zone}: {shown}");
+                    let local = tz.to_datetime(Timestamp::from_microsecond(next.micros()).expect("a time"));
+                    let fits = cron.minute.has(local.minute())
+                        && cron.hour.has(local.hour())
+                        && cron.matches_day(local.date());
+                    assert!(fits && local.second() == 0, "{line} {zone}: {local}");
                     at = next;
                 }
             }
@@ -533,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_many_is_found_without_following_all() {
+    fn last_run_is_found_without_enumerating_all() {
         let cron = Cron::parse("* * * * *").expect("a line");
         let (after, now) = (time("2020-01-01T00:00:00Z"), time("2026-01-01T00:00:20Z"));
         let last = cron.last(after, now, &TimeZone::UTC, 100);
@@ -541,8 +542,8 @@ mod tests {
         let near = time("2025-12-31T23:57:00Z");
         assert_eq!(cron.last(near, now, &TimeZone::UTC, 100), Some((time("2026-01-01T00:00:00Z"), false)));
         let yearly = Cron::parse("@yearly").expect("a line");
-        let told = yearly.last(after, time("2025-12-31T00:00:00Z"), &TimeZone::UTC, 4);
-        assert_eq!(told, Some((time("2025-01-01T00:00:00Z"), true)));
+        let last = yearly.last(after, time("2025-12-31T00:00:00Z"), &TimeZone::UTC, 4);
+        assert_eq!(last, Some((time("2025-01-01T00:00:00Z"), true)));
         assert_eq!(yearly.last(time("2025-01-01T00:00:00Z"), time("2025-12-31T00:00:00Z"), &TimeZone::UTC, 4), None);
     }
 }

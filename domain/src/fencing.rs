@@ -30,8 +30,8 @@ impl Pod {
     /// Returns how long the pod stays on an unreachable node according to its tolerations; `None`
     /// means without a limit.
     pub fn patience(&self) -> Option<Duration> {
-        let silent = Taint { key: UNREACHABLE.into(), effect: "NoExecute".into(), ..Taint::default() };
-        match self.spec.tolerations.iter().find(|toleration| toleration.tolerates(&silent)) {
+        let taint = Taint { key: UNREACHABLE.into(), effect: "NoExecute".into(), ..Taint::default() };
+        match self.spec.tolerations.iter().find(|toleration| toleration.tolerates(&taint)) {
             Some(toleration) => {
                 toleration.toleration_seconds.map(|secs| Duration::from_secs(u64::try_from(secs).unwrap_or(0)))
             }
@@ -49,8 +49,8 @@ impl Pod {
     /// Returns the time after the last received heartbeat of the node at which a replacement may
     /// start. `None` means that the pod is never evicted automatically.
     pub fn is_over_after(&self, lease: Duration) -> Option<Duration> {
-        let ends = self.ends_after(lease)?;
-        Some(ends + ends / 20 + SAFETY_MARGIN)
+        let deadline = self.ends_after(lease)?;
+        Some(deadline + deadline / 20 + SAFETY_MARGIN)
     }
 }
 

@@ -79,17 +79,17 @@ impl Pod {
         let mut all = self.departures();
         all.push(departure);
         let surplus = all.len().saturating_sub(MAX_DEPARTURES);
-        self.note_departures(&all[surplus..]);
+        self.set_departures(&all[surplus..]);
     }
 
     /// Removes the last departure, because the pod has not left.
     pub fn stays(&mut self) {
         let mut all = self.departures();
         all.pop();
-        self.note_departures(&all);
+        self.set_departures(&all);
     }
 
-    fn note_departures(&mut self, all: &[Departure]) {
+    fn set_departures(&mut self, all: &[Departure]) {
         let text = serde_json::to_string(all).expect("strings and times always serialize to JSON");
         self.metadata.annotations.insert(DEPARTURES, text.into());
     }
@@ -269,18 +269,18 @@ mod tests {
     }
 
     #[test]
-    fn a_healing_event_comes_back_whole_from_its_event() {
+    fn healing_event_round_trips_through_an_event() {
         for (pod, kind, namespace, name) in [("shop/web", "Pod", "shop", "web"), ("", "Node", "", "node-1")] {
-            let told = event(pod);
+            let original = event(pod);
             let about = ObjectReference {
                 kind: kind.into(),
                 namespace: namespace.into(),
                 name: name.into(),
                 ..ObjectReference::default()
             };
-            let mut stored = told.to_event(about, "e".into(), "healing-controller");
+            let mut stored = original.to_event(about, "e".into(), "healing-controller");
             stored.metadata.uid = "u".into();
-            assert_eq!(HealingEvent::of(&stored), Some(HealingEvent { event_id: "u".into(), ..told }));
+            assert_eq!(HealingEvent::of(&stored), Some(HealingEvent { event_id: "u".into(), ..original }));
             stored.metadata.labels = Map::new();
             assert_eq!(HealingEvent::of(&stored), None, "an event like any other");
         }

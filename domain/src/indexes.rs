@@ -22,20 +22,20 @@ impl Indexes {
     pub fn parse(text: &str) -> Result<Self, IndexesError> {
         let mut ranges: Vec<(i32, i32)> = Vec::new();
         for part in text.split(',').filter(|_| !text.is_empty()) {
-            let wrong = || IndexesError { part: part.to_owned() };
+            let invalid = || IndexesError { part: part.to_owned() };
             let number = |text: &str| text.parse::<i32>().ok().filter(|n| *n >= 0);
             let (first, last) = part.split_once('-').unwrap_or((part, part));
-            let (first, last) = number(first).zip(number(last)).ok_or_else(wrong)?;
+            let (first, last) = number(first).zip(number(last)).ok_or_else(invalid)?;
             if first > last || ranges.last().is_some_and(|(_, before)| *before >= first) {
-                return Err(wrong());
+                return Err(invalid());
             }
             ranges.push((first, last));
         }
-        Ok(Indexes::of(ranges))
+        Ok(Indexes::from_ranges(ranges))
     }
 
     /// Creates a set from sorted, disjoint ranges and merges adjacent ones.
-    fn of(ranges: Vec<(i32, i32)>) -> Self {
+    fn from_ranges(ranges: Vec<(i32, i32)>) -> Self {
         let mut joined: Vec<(i32, i32)> = Vec::with_capacity(ranges.len());
         for (first, last) in ranges {
             match joined.last_mut() {
@@ -51,14 +51,14 @@ impl Indexes {
     pub fn with(&self, more: &BTreeSet<i32>) -> Self {
         let mut ranges: Vec<(i32, i32)> = self.0.iter().copied().chain(more.iter().map(|i| (*i, *i))).collect();
         ranges.sort_unstable();
-        Indexes::of(ranges)
+        Indexes::from_ranges(ranges)
     }
 
     /// Returns the set without the indexes from `end` on.
     #[must_use]
     pub fn below(&self, end: i32) -> Self {
-        let kept = self.0.iter().filter(|(first, _)| *first < end);
-        Indexes(kept.map(|(first, last)| (*first, (*last).min(end - 1))).collect())
+        let ranges = self.0.iter().filter(|(first, _)| *first < end);
+        Indexes(ranges.map(|(first, last)| (*first, (*last).min(end - 1))).collect())
     }
 
     /// Returns whether the set contains the index.
@@ -110,7 +110,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn texts_that_are_no_sets_say_where() {
+    fn parse_errors_name_the_invalid_part() {
         for (text, part) in [("a", "a"), ("1,", ""), ("3-1", "3-1"), ("1-3,2", "2"), ("-1", "-1"), ("1,1", "1")] {
             assert_eq!(Indexes::parse(text), Err(IndexesError { part: part.into() }), "{text}");
         }
@@ -122,7 +122,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn it_is_the_set_it_stands_for(
+        fn behaves_like_a_set(
             parts in prop::collection::vec(prop::collection::btree_set(0i32..60, 0..20), 1..5),
             end in 0i32..70,
         ) {

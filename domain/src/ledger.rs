@@ -88,14 +88,14 @@ impl Resources {
         self.combine(other, i64::max);
     }
 
-    fn combine(&mut self, other: &Resources, with: impl Fn(i64, i64) -> i64) {
-        self.cpu_milli = with(self.cpu_milli, other.cpu_milli);
-        self.memory_bytes = with(self.memory_bytes, other.memory_bytes);
-        self.storage_bytes = with(self.storage_bytes, other.storage_bytes);
-        self.pods = with(self.pods, other.pods);
+    fn combine(&mut self, other: &Resources, op: impl Fn(i64, i64) -> i64) {
+        self.cpu_milli = op(self.cpu_milli, other.cpu_milli);
+        self.memory_bytes = op(self.memory_bytes, other.memory_bytes);
+        self.storage_bytes = op(self.storage_bytes, other.storage_bytes);
+        self.pods = op(self.pods, other.pods);
         for (name, amount) in other.extended.iter() {
             let old = self.extended.get(name).copied().unwrap_or(0);
-            self.extended.insert(name.clone(), with(old, *amount));
+            self.extended.insert(name.clone(), op(old, *amount));
         }
     }
 
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shrunken_node_takes_nothing_more() {
+    fn shrunken_node_accepts_no_new_pods() {
         let taken = Resources { cpu_milli: 3000, pods: 3, ..Resources::default() };
         let allocatable = Resources { cpu_milli: 2000, pods: 10, ..Resources::default() };
         let none = Resources { pods: 1, ..Resources::default() };

@@ -12,9 +12,9 @@ impl LimitRange {
     /// Sets missing requests and limits of a pod's containers, and records them in an annotation.
     pub fn complete(&self, pod: &mut Pod) {
         let Some(item) = self.spec.limits.iter().find(|item| item.kind == "Container") else { return };
-        let mut told = Vec::new();
+        let mut applied = Vec::new();
         let spec = &mut pod.spec;
-        for (list, what) in [(&mut spec.containers, "container"), (&mut spec.init_containers, "init container")] {
+        for (list, role) in [(&mut spec.containers, "container"), (&mut spec.init_containers, "init container")] {
             for container in list {
                 let mut resources = container.resources.clone();
                 // A limit without a request becomes the request, regardless of the default.
@@ -23,7 +23,7 @@ impl LimitRange {
                 let limits = fill(&mut resources.limits, &item.default);
                 for (names, part) in [(&requests, "request"), (&limits, "limit")] {
                     if !names.is_empty() {
-                        told.push(format!("{} {part} for {what} {}", names.join(", "), container.name));
+                        applied.push(format!("{} {part} for {role} {}", names.join(", "), container.name));
                     }
                 }
                 if !requests.is_empty() || !limits.is_empty() {
@@ -31,27 +31,29 @@ impl LimitRange {
                 }
             }
         }
-        if !told.is_empty() {
-            let told = format!("LimitRanger plugin set: {}", told.join("; "));
-            pod.metadata.annotations.insert(ANNOTATION, told.into());
+        if !applied.is_empty() {
+            let applied = format!("LimitRanger plugin set: {}", applied.join("; "));
+            pod.metadata.annotations.insert(ANNOTATION, applied.into());
         }
     }
 
     /// Returns the violations of a pod as messages; empty if it is valid.
     pub fn breaches(&self, pod: &Pod) -> Vec<String> {
-        let mut told = Vec::new();
+        let mut violations = Vec::new();
         for item in &self.spec.limits {
             match item.kind.as_str() {
                 "Container" => {
                     for container in pod.spec.containers.iter().chain(&pod.spec.init_containers) {
-                        check(item, &container.requested(), &container.limited(), &mut told);
+                        check(item, &container.requested(), &container.limited(), &mut violations);
                     }
                 }
-                "Pod" => check(item, &pod.together(Container::requested), &pod.together(Container::limited), &mut told),
+                "Pod" => {
+                    check(item, &pod.together(Container::requested), &pod.together(Container::limited), &mut violations)
+                }
                 _ => {}
             }
         }
-        told
+        violations
     }
 
     /// Returns the violations of a persistent volume claim. An unchanged request is not checked
@@ -60,25 +62,25 @@ impl LimitRange {
         let requests = Amounts::of(&new.spec.resources.requests);
         let before = old.map(|old| Amounts::of(&old.spec.resources.requests)).unwrap_or_default();
         let changed = |name: &str| requests.find(name).is_none_or(|request| before.find(name) != Some(request));
-        let mut told = Vec::new();
+        let mut violations = Vec::new();
         for item in self.spec.limits.iter().filter(|item| item.kind == "PersistentVolumeClaim") {
             let kind = &item.kind;
-            for (name, least) in item.min.iter().filter(|(name, _)| changed(name)) {
-                let what = check_minimum(name, least, &requests, &Amounts::default());
-                told.extend(what.map(|what| format!("minimum {name} usage per {kind} is {what}")));
+            for (name, min) in item.min.iter().filter(|(name, _)| changed(name)) {
+                let detail = check_minimum(name, min, &requests, &Amounts::default());
+                violations.extend(detail.map(|detail| format!("minimum {name} usage per {kind} is {detail}")));
             }
-            for (name, most) in item.max.iter().filter(|(name, _)| changed(name)) {
-                let what = match requests.find(name) {
-                    None => format!("{most}.  No request is specified"),
-                    Some(request) if request > most.amount() => {
-                        format!("{most}, but request is {}", text(name, request))
+            for (name, max) in item.max.iter().filter(|(name, _)| changed(name)) {
+                let detail = match requests.find(name) {
+                    None => format!("{max}.  No request is specified"),
+                    Some(request) if request > max.amount() => {
+                        format!("{max}, but request is {}", text(name, request))
                     }
                     Some(_) => continue,
                 };
-                told.push(format!("maximum {name} usage per {kind} is {what}"));
+                violations.push(format!("maximum {name} usage per {kind} is {detail}"));
             }
         }
-        told
+        violations
     }
 }
 
@@ -94,23 +96,25 @@ fn fill<'a>(list: &mut Map<Quantity>, from: &'a Map<Quantity>) -> Vec<&'a str> {
     names
 }
 
-fn check(item: &LimitRangeItem, requests: &Amounts, limits: &Amounts, told: &mut Vec<String>) {
+fn check(item: &LimitRangeItem, requests: &Amounts, limits: &Amounts, violations: &mut Vec<String>) {
     let kind = &item.kind;
-    for (name, least) in item.min.iter() {
-        told.extend(
-            check_minimum(name, least, requests, limits)
-                .map(|what| format!("minimum {name} usage per {kind} is {what}")),
+    for (name, min) in item.min.iter() {
+        violations.extend(
+            check_minimum(name, min, requests, limits)
+                .map(|detail| format!("minimum {name} usage per {kind} is {detail}")),
         );
     }
-    for (name, most) in item.max.iter() {
-        told.extend(
-            check_maximum(name, most, requests, limits)
-                .map(|what| format!("maximum {name} usage per {kind} is {what}")),
+    for (name, max) in item.max.iter() {
+        violations.extend(
+            check_maximum(name, max, requests, limits)
+                .map(|detail| format!("maximum {name} usage per {kind} is {detail}")),
         );
     }
     for (name, ratio) in item.max_limit_request_ratio.iter() {
-        let what = check_ratio(ratio, requests.get(name), limits.get(name));
-        told.extend(what.map(|what| format!("{name} max limit to request ratio per {kind} is {ratio}, but {what}")));
+        let detail = check_ratio(ratio, requests.get(name), limits.get(name));
+        violations.extend(
+            detail.map(|detail| format!("{name} max limit to request ratio per {kind} is {ratio}, but {detail}")),
+        );
     }
 }
 
@@ -124,23 +128,23 @@ pub fn is_bytes(name: &str) -> bool {
     name.ends_with("memory") || name.ends_with("storage") || name.contains("hugepages-")
 }
 
-fn check_minimum(name: &str, least: &Quantity, requests: &Amounts, limits: &Amounts) -> Option<String> {
+fn check_minimum(name: &str, min: &Quantity, requests: &Amounts, limits: &Amounts) -> Option<String> {
     let (request, limit) = (requests.find(name), limits.find(name));
-    let Some(request) = request else { return Some(format!("{least}.  No request is specified")) };
-    if request < least.amount() {
-        return Some(format!("{least}, but request is {}", text(name, request)));
+    let Some(request) = request else { return Some(format!("{min}.  No request is specified")) };
+    if request < min.amount() {
+        return Some(format!("{min}, but request is {}", text(name, request)));
     }
-    let limit = limit.filter(|limit| *limit < least.amount())?;
-    Some(format!("{least}, but limit is {}", text(name, limit)))
+    let limit = limit.filter(|limit| *limit < min.amount())?;
+    Some(format!("{min}, but limit is {}", text(name, limit)))
 }
 
-fn check_maximum(name: &str, most: &Quantity, requests: &Amounts, limits: &Amounts) -> Option<String> {
-    let Some(limit) = limits.find(name) else { return Some(format!("{most}.  No limit is specified")) };
-    if limit > most.amount() {
-        return Some(format!("{most}, but limit is {}", text(name, limit)));
+fn check_maximum(name: &str, max: &Quantity, requests: &Amounts, limits: &Amounts) -> Option<String> {
+    let Some(limit) = limits.find(name) else { return Some(format!("{max}.  No limit is specified")) };
+    if limit > max.amount() {
+        return Some(format!("{max}, but limit is {}", text(name, limit)));
     }
-    let request = requests.find(name).filter(|request| *request > most.amount())?;
-    Some(format!("{most}, but request is {}", text(name, request)))
+    let request = requests.find(name).filter(|request| *request > max.amount())?;
+    Some(format!("{max}, but request is {}", text(name, request)))
 }
 
 fn check_ratio(ratio: &Quantity, request: Amount, limit: Amount) -> Option<String> {

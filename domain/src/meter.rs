@@ -40,8 +40,8 @@ pub struct Gauge(AtomicU64);
 
 impl Gauge {
     /// Sets the value.
-    pub fn set(&self, now: usize) {
-        self.0.store(now as u64, Ordering::Relaxed);
+    pub fn set(&self, value: usize) {
+        self.0.store(value as u64, Ordering::Relaxed);
     }
 
     /// Adds one.
@@ -298,21 +298,23 @@ impl MetricsSnapshot {
     /// Returns whether all names are valid in Prometheus: letters, digits and underscores, with no
     /// digit first.
     pub fn is_well_named(&self) -> bool {
-        let good = |name: &str| {
+        let is_valid = |name: &str| {
             let first = name.bytes().next().is_some_and(|b| b.is_ascii_alphabetic() || b == b'_');
             first && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
         };
-        self.0.iter().all(|(name, family)| good(name) && family.series.keys().flatten().all(|(label, _)| good(label)))
+        self.0
+            .iter()
+            .all(|(name, family)| is_valid(name) && family.series.keys().flatten().all(|(label, _)| is_valid(label)))
     }
 
     /// Sets a label on every series, replacing an existing value.
     #[must_use]
     pub fn labelled(self, name: &str, value: &str) -> Self {
-        let label = |(mut labels, kept): (Vec<(Str, Str)>, StoredValue)| {
-            labels.retain(|(known, _)| known != name);
+        let label = |(mut labels, stored): (Vec<(Str, Str)>, StoredValue)| {
+            labels.retain(|(existing, _)| existing != name);
             labels.push((name.into(), value.into()));
             labels.sort();
-            (labels, kept)
+            (labels, stored)
         };
         let labelled = |(family, recorded): (Str, FamilySnapshot)| {
             let series = recorded.series.into_iter().map(label).collect();
@@ -340,7 +342,7 @@ impl Series for BTreeMap<Vec<(Str, Str)>, StoredValue> {
         labels.sort();
         let value = StoredValue::of(value);
         match self.get_mut(&labels) {
-            Some(known) => known.add(value),
+            Some(existing) => existing.add(value),
             None => drop(self.insert(labels, value)),
         }
     }
@@ -369,22 +371,22 @@ pub type Spread = HistogramSnapshot;
 mod tests {
     use super::*;
 
-    const ASKED: Family<'_> = Family::counter("asked", "Questions.");
-    const TOOK: Family<'_> = Family::histogram("took_seconds", "How long answers took.");
+    const REQUESTS: Family<'_> = Family::counter("asked", "Questions.");
+    const LATENCY: Family<'_> = Family::histogram("took_seconds", "How long answers took.");
 
     struct Part(u64, Histogram);
 
     impl Meter for Part {
         fn read(&self, page: &mut dyn Page) {
-            page.family(&ASKED, &mut |series| series.put(&[("who", "a"), ("by", "b")], Value::Count(self.0)));
-            page.family(&TOOK, &mut |series| series.put(&[], Value::Spread(&self.1.spread())));
+            page.family(&REQUESTS, &mut |series| series.put(&[("who", "a"), ("by", "b")], Value::Count(self.0)));
+            page.family(&LATENCY, &mut |series| series.put(&[], Value::Spread(&self.1.spread())));
         }
     }
 
-    fn part(asked: u64, took_ms: &[u64]) -> Part {
+    fn part(requests: u64, took_ms: &[u64]) -> Part {
         let histogram = Histogram::of_durations(&[1_000, 10_000]);
         took_ms.iter().for_each(|ms| histogram.took(Duration::from_millis(*ms)));
-        Part(asked, histogram)
+        Part(requests, histogram)
     }
 
     #[test]
@@ -401,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn what_several_tell_is_added_up_and_survives_a_journey() {
+    fn snapshots_are_summed_and_survive_serialization() {
         let (one, other) = (part(2, &[1]), part(3, &[1, 50]));
         let joined = MetricsSnapshot::of([&one as &dyn Meter, &other]);
         assert_eq!(joined, MetricsSnapshot::of([&part(5, &[1, 1, 50]) as &dyn Meter]));
@@ -434,12 +436,12 @@ mod tests {
     }
 
     #[test]
-    fn counters_of_a_name_are_the_same_for_all() {
+    fn counters_with_the_same_name_are_shared() {
         let names = NamedMetrics::<Counter>::default();
         names.of("b").inc();
         names.of("a").add(2);
         names.of("b").inc();
-        let told: Vec<(String, u64)> = names.all().iter().map(|(name, c)| (name.to_string(), c.get())).collect();
-        assert_eq!(told, [("a".to_owned(), 2), ("b".to_owned(), 2)]);
+        let counts: Vec<(String, u64)> = names.all().iter().map(|(name, c)| (name.to_string(), c.get())).collect();
+        assert_eq!(counts, [("a".to_owned(), 2), ("b".to_owned(), 2)]);
     }
 }

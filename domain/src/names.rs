@@ -18,7 +18,7 @@ const ENV: &str = "a valid environment variable name must consist only of printa
 const CONFIG_KEY: &str = "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name', \
     or 'KEY_NAME', or 'key-name')";
 
-fn at_most(text: &str, max: usize) -> CheckResult {
+fn check_length(text: &str, max: usize) -> CheckResult {
     if text.len() > max { Err(format!("must be no more than {max} bytes, got {}", text.len())) } else { Ok(()) }
 }
 
@@ -33,19 +33,19 @@ fn is_label(text: &str) -> bool {
 
 /// Checks an RFC 1123 subdomain of at most 253 bytes, the format of most object names.
 pub fn subdomain(text: &str) -> CheckResult {
-    at_most(text, 253)?;
+    check_length(text, 253)?;
     if text.split('.').all(is_label) { Ok(()) } else { Err(SUBDOMAIN.into()) }
 }
 
 /// Checks an RFC 1123 label of at most 63 bytes, for namespaces, containers and ports.
 pub fn label(text: &str) -> CheckResult {
-    at_most(text, 63)?;
+    check_length(text, 63)?;
     if is_label(text) { Ok(()) } else { Err(LABEL.into()) }
 }
 
 /// Checks an RFC 1035 label of at most 63 bytes, for services.
 pub fn label_1035(text: &str) -> CheckResult {
-    at_most(text, 63)?;
+    check_length(text, 63)?;
     if is_label(text) && text.as_bytes()[0].is_ascii_lowercase() { Ok(()) } else { Err(LABEL_1035.into()) }
 }
 
@@ -71,13 +71,13 @@ pub fn qualified_name(text: &str) -> CheckResult {
     if name.is_empty() {
         return Err("name part must be non-empty".into());
     }
-    at_most(name, 63).map_err(|e| format!("name part {e}"))?;
+    check_length(name, 63).map_err(|e| format!("name part {e}"))?;
     if is_qualified_part(name) { Ok(()) } else { Err(QUALIFIED.into()) }
 }
 
 /// Checks a label value: empty or at most 63 bytes.
 pub fn label_value(text: &str) -> CheckResult {
-    at_most(text, 63)?;
+    check_length(text, 63)?;
     if text.is_empty() || is_qualified_part(text) { Ok(()) } else { Err(VALUE.into()) }
 }
 
@@ -90,7 +90,7 @@ pub fn env_name(text: &str) -> CheckResult {
 /// Checks a key of a ConfigMap or Secret: at most 253 bytes. It is also a file name, so `.` and
 /// `..` are invalid.
 pub fn config_key(text: &str) -> CheckResult {
-    at_most(text, 253)?;
+    check_length(text, 253)?;
     if text == "." || text.starts_with("..") {
         return Err(format!("must not be {text:?}: it names a directory"));
     }
@@ -100,7 +100,7 @@ pub fn config_key(text: &str) -> CheckResult {
 
 /// Checks a port name (IANA service name): at most 15 bytes, at least one letter, no `--`.
 pub fn port_name(text: &str) -> CheckResult {
-    at_most(text, 15)?;
+    check_length(text, 15)?;
     if is_label(text) && text.bytes().any(|b| b.is_ascii_lowercase()) && !text.contains("--") {
         Ok(())
     } else {
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holds_the_rules_of_kubernetes() {
+    fn follows_the_rules_of_kubernetes() {
         assert!(subdomain("a.b-c.1").is_ok() && subdomain("A").is_err() && subdomain("a..b").is_err());
         assert!(subdomain(&"a".repeat(254)).is_err() && subdomain("").is_err());
         assert!(label("1a").is_ok() && label("a.b").is_err() && label_1035("1a").is_err());

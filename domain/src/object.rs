@@ -215,8 +215,8 @@ impl Stored {
     /// Appends the compact JSON of the object to a buffer without caching it. A log or a backup
     /// would otherwise cache the JSON of all objects.
     pub fn write_json(&self, out: &mut Vec<u8>) {
-        let kept = self.json.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        match kept {
+        let cached = self.json.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        match cached {
             Some(json) => out.extend_from_slice(&json),
             None => self.object.encode_to(out),
         }
@@ -240,7 +240,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn what_was_written_comes_back_whole() {
+    fn json_round_trip_preserves_all_fields() {
         let written = json!({
             "apiVersion": "v1", "kind": "Pod",
             "metadata": {"name": "a", "namespace": "b", "labels": {"x": "y"}, "managedFields": [{"manager": "m"}]},

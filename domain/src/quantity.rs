@@ -97,7 +97,7 @@ impl Quantity {
             // Amounts below 1 Ki and fractions of a byte have no binary suffix.
             Some(units) if text.ends_with('i') && units.unsigned_abs() >= 1024 => Quantity::from_bytes(units),
             _ if text.ends_with(|c: char| c.is_ascii_digit()) && text.contains(['e', 'E']) => {
-                written(self.nano, exponential(decimal.as_str()))
+                with_text(self.nano, exponential(decimal.as_str()))
             }
             _ => decimal,
         }
@@ -140,7 +140,7 @@ impl Amount {
         let (mut value, mut suffix) = match self.0 {
             0 => (0, 0),
             nano if nano % NANO == 0 => (nano / NANO, 0),
-            nano if nano % (NANO / 1000) == 0 => return written(self.0, format!("{}m", nano / (NANO / 1000))),
+            nano if nano % (NANO / 1000) == 0 => return with_text(self.0, format!("{}m", nano / (NANO / 1000))),
             nano if nano % 1000 == 0 => (nano / 1000, 8),
             nano => (nano, 7),
         };
@@ -148,13 +148,13 @@ impl Amount {
             value /= 1000;
             suffix += 1;
         }
-        written(self.0, format!("{value}{}", SUFFIXES[suffix]))
+        with_text(self.0, format!("{value}{}", SUFFIXES[suffix]))
     }
 
-    /// Returns the ratio of this amount to `other` as integer and millionths, if it exceeds `most`.
-    pub fn over(self, other: Amount, most: Amount) -> Option<(i128, i128)> {
+    /// Returns the ratio of this amount to `other` as integer and millionths, if it exceeds `max`.
+    pub fn over(self, other: Amount, max: Amount) -> Option<(i128, i128)> {
         // A product that overflows exceeds every amount.
-        let allowed = other.0.checked_mul(most.0)? / NANO;
+        let allowed = other.0.checked_mul(max.0)? / NANO;
         if other.0 <= 0 || self.0 <= allowed {
             return None;
         }
@@ -175,7 +175,7 @@ impl Amount {
     }
 }
 
-fn written(nano: i128, text: String) -> Quantity {
+fn with_text(nano: i128, text: String) -> Quantity {
     Quantity { nano, written: text.into() }
 }
 
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_are_written_as_short_as_can_be() {
+    fn amounts_use_the_shortest_notation() {
         for (text, decimal, bytes) in [
             ("0", "0", "0"),
             ("0.5", "500m", "500m"),
@@ -401,8 +401,8 @@ mod tests {
             let json = serde_json::to_string(&amount).expect("text");
             assert_eq!(serde_json::from_str::<Amount>(&json).expect("an amount"), amount, "{json}");
         }
-        let most = Quantity::parse("99999999E").expect("a quantity").amount();
-        assert_eq!(most, Amount::units(i64::MAX));
-        assert_eq!(most + most - most, most, "sums of the largest are exact");
+        let max = Quantity::parse("99999999E").expect("a quantity").amount();
+        assert_eq!(max, Amount::units(i64::MAX));
+        assert_eq!(max + max - max, max, "sums of the largest are exact");
     }
 }

@@ -2,11 +2,11 @@
 //! changed quotas find their total in it. Source of the rules and messages: Kubernetes
 //! `pkg/quota/v1/evaluator/core` and `apiserver/pkg/admission/plugin/resourcequota`.
 
-mod refusal;
+mod check;
 #[cfg(test)]
 mod tests;
 
-pub use refusal::{ExceededQuota, ExceededResource};
+pub use check::{ExceededQuota, ExceededResource};
 
 use crate::amounts::Amounts;
 use crate::entity::Omit;
@@ -77,7 +77,7 @@ pub fn same(old: &Object, new: &Object) -> bool {
     match (old, new) {
         (Object::Pod(old), Object::Pod(new)) => {
             let mut containers = old.spec.containers.iter().zip(&new.spec.containers);
-            is_terminating(old) == is_terminating(new)
+            is_released(old) == is_released(new)
                 && old.spec.active_deadline_seconds.is_some() == new.spec.active_deadline_seconds.is_some()
                 && containers.all(|(old, new)| Shared::ptr_eq(old, new) || old.resources == new.resources)
         }
@@ -94,7 +94,7 @@ pub fn same(old: &Object, new: &Object) -> bool {
 }
 
 /// Returns whether a pod only counts towards the number of pod objects.
-fn is_terminating(pod: &Pod) -> bool {
+fn is_released(pod: &Pod) -> bool {
     let released = || meta::condition(&pod.status.conditions, RELEASED).is_some_and(|c| c.is_true());
     pod.is_terminal() || pod.metadata.is_deleting() && released()
 }
@@ -105,15 +105,15 @@ pub fn charge(object: &Object) -> Charge {
     used.put(format!("count/{}", object.kind().qualified_plural()), Amount::units(1));
     let class = match object {
         Object::Pod(pod) => {
-            pod_uses(pod, &mut used);
+            add_pod_usage(pod, &mut used);
             Some(Class::Pod(class_of(pod)))
         }
         Object::Service(service) => {
-            service_uses(service, &mut used);
+            add_service_usage(service, &mut used);
             None
         }
         Object::PersistentVolumeClaim(claim) => {
-            claim_uses(claim, &mut used);
+            add_claim_usage(claim, &mut used);
             Some(attributes_class(claim)).filter(|name| !name.is_empty()).map(Class::Claim)
         }
         _ => None,
@@ -122,8 +122,8 @@ pub fn charge(object: &Object) -> Charge {
     Charge { class, used }
 }
 
-fn pod_uses(pod: &Pod, used: &mut Amounts) {
-    if is_terminating(pod) {
+fn add_pod_usage(pod: &Pod, used: &mut Amounts) {
+    if is_released(pod) {
         return;
     }
     used.put("pods", Amount::units(1));
@@ -140,19 +140,19 @@ fn pod_uses(pod: &Pod, used: &mut Amounts) {
     }
 }
 
-fn service_uses(service: &Service, used: &mut Amounts) {
+fn add_service_usage(service: &Service, used: &mut Amounts) {
     let spec = &service.spec;
-    let asked = |all: bool| spec.ports.iter().filter(|port| all || port.node_port != 0).count();
+    let node_ports = |all: bool| spec.ports.iter().filter(|port| all || port.node_port != 0).count();
     let ports = match spec.kind.as_str() {
-        "NodePort" => asked(true),
-        "LoadBalancer" => asked(spec.extra.get("allocateLoadBalancerNodePorts") != Some("false")),
+        "NodePort" => node_ports(true),
+        "LoadBalancer" => node_ports(spec.extra.get("allocateLoadBalancerNodePorts") != Some("false")),
         _ => 0,
     };
     used.put("services.nodeports", Amount::units(i64::try_from(ports).unwrap_or(i64::MAX)));
     used.put("services.loadbalancers", Amount::units(i64::from(spec.kind == "LoadBalancer")));
 }
 
-fn claim_uses(claim: &PersistentVolumeClaim, used: &mut Amounts) {
+fn add_claim_usage(claim: &PersistentVolumeClaim, used: &mut Amounts) {
     let size = Amount::units(claim.size());
     used.put("requests.storage", size);
     let class = claim.class();
@@ -170,16 +170,17 @@ fn attributes_class(claim: &PersistentVolumeClaim) -> Str {
 }
 
 fn class_of(pod: &Pod) -> PodClass {
-    let elsewhere = |term: &PodAffinityTerm| !term.namespaces.is_empty() || term.namespace_selector.is_some();
+    let is_cross_namespace = |term: &PodAffinityTerm| !term.namespaces.is_empty() || term.namespace_selector.is_some();
     let affinity = pod.spec.affinity.as_ref();
-    let near = affinity.and_then(|a| a.pod_affinity.as_ref()).map(|a| (&a.required, &a.preferred));
-    let far = affinity.and_then(|a| a.pod_anti_affinity.as_ref()).map(|a| (&a.required, &a.preferred));
-    let mut rules = near.into_iter().chain(far);
+    let pod_affinity = affinity.and_then(|a| a.pod_affinity.as_ref()).map(|a| (&a.required, &a.preferred));
+    let anti_affinity = affinity.and_then(|a| a.pod_anti_affinity.as_ref()).map(|a| (&a.required, &a.preferred));
+    let mut rules = pod_affinity.into_iter().chain(anti_affinity);
     PodClass {
         terminating: pod.spec.active_deadline_seconds.is_some(),
         best_effort: pod.qos_class() == "BestEffort",
         cross_namespace_affinity: rules.any(|(required, preferred)| {
-            required.iter().any(elsewhere) || preferred.iter().any(|weighted| elsewhere(&weighted.term))
+            required.iter().any(is_cross_namespace)
+                || preferred.iter().any(|weighted| is_cross_namespace(&weighted.term))
         }),
         priority_class: pod.spec.priority_class_name.clone(),
     }
@@ -206,23 +207,23 @@ fn text(name: &str, amount: Amount) -> Quantity {
 }
 
 /// The scope that selects claims by their VolumeAttributesClass.
-pub(crate) const ATTRIBUTES: &str = "VolumeAttributesClass";
+pub(crate) const ATTRIBUTES_SCOPE: &str = "VolumeAttributesClass";
 
 /// Returns whether a name satisfies a requirement; an empty name counts as missing.
-fn is_named(name: &Str, scope: &str, operator: &str, values: &[Str]) -> bool {
+fn name_matches(name: &Str, scope: &str, operator: &str, values: &[Str]) -> bool {
     let label: Map<Str> =
         Some(name).filter(|name| !name.is_empty()).map(|name| (scope, name.clone())).into_iter().collect();
     Requirement::new(scope, operator, values).is_ok_and(|requirement| requirement.matches(&label))
 }
 
 impl PodClass {
-    fn is_in(&self, scope: &str, operator: &str, values: &[Str]) -> bool {
+    fn matches_scope(&self, scope: &str, operator: &str, values: &[Str]) -> bool {
         match scope {
             "Terminating" => self.terminating,
             "NotTerminating" => !self.terminating,
             "BestEffort" => self.best_effort,
             "NotBestEffort" => !self.best_effort,
-            "PriorityClass" => is_named(&self.priority_class, scope, operator, values),
+            "PriorityClass" => name_matches(&self.priority_class, scope, operator, values),
             "CrossNamespacePodAffinity" => self.cross_namespace_affinity,
             _ => false,
         }
@@ -233,14 +234,14 @@ impl ResourceQuota {
     /// Returns whether the quota applies to objects of a class. `None` stands for objects that no
     /// scope distinguishes, and for claims without a VolumeAttributesClass.
     pub fn covers(&self, class: Option<&Class>) -> bool {
-        let is_in = |scope: &str, operator: &str, values: &[Str]| match class {
-            Some(Class::Pod(pod)) => pod.is_in(scope, operator, values),
-            Some(Class::Claim(name)) => scope == ATTRIBUTES && is_named(name, scope, operator, values),
-            None => scope == ATTRIBUTES && is_named(&Str::default(), scope, operator, values),
+        let matches_scope = |scope: &str, operator: &str, values: &[Str]| match class {
+            Some(Class::Pod(pod)) => pod.matches_scope(scope, operator, values),
+            Some(Class::Claim(name)) => scope == ATTRIBUTES_SCOPE && name_matches(name, scope, operator, values),
+            None => scope == ATTRIBUTES_SCOPE && name_matches(&Str::default(), scope, operator, values),
         };
         let mut expressions = self.spec.scope_selector.iter().flat_map(|selector| &selector.match_expressions);
-        self.spec.scopes.iter().all(|scope| is_in(scope, "Exists", &[]))
-            && expressions.all(|e| is_in(&e.scope_name, &e.operator, &e.values))
+        self.spec.scopes.iter().all(|scope| matches_scope(scope, "Exists", &[]))
+            && expressions.all(|e| matches_scope(&e.scope_name, &e.operator, &e.values))
     }
 
     /// Returns the part of a charge that counts for a resource of this quota.
@@ -253,18 +254,18 @@ impl ResourceQuota {
 impl QuotaLedger {
     /// Adds the usage of an object.
     pub fn enter(&mut self, charge: &Charge) {
-        self.part(charge.class.as_ref(), |used| used.add(&charge.used));
+        self.update_usage(charge.class.as_ref(), |used| used.add(&charge.used));
     }
 
     /// Subtracts the usage of an object.
     pub fn leave(&mut self, charge: &Charge) {
-        self.part(charge.class.as_ref(), |used| used.subtract(&charge.used));
+        self.update_usage(charge.class.as_ref(), |used| used.subtract(&charge.used));
     }
 
-    fn part(&mut self, class: Option<&Class>, change: impl FnOnce(&mut Amounts)) {
+    fn update_usage(&mut self, class: Option<&Class>, change: impl FnOnce(&mut Amounts)) {
         let class = match class {
             Some(Class::Pod(class)) => class,
-            Some(Class::Claim(class)) => return self.claim_part(class, change),
+            Some(Class::Claim(class)) => return self.update_claim_usage(class, change),
             None => {
                 change(&mut self.others);
                 return self.others.trim();
@@ -281,7 +282,7 @@ impl QuotaLedger {
         }
     }
 
-    fn claim_part(&mut self, class: &Str, change: impl FnOnce(&mut Amounts)) {
+    fn update_claim_usage(&mut self, class: &Str, change: impl FnOnce(&mut Amounts)) {
         let at = self.claims.binary_search_by(|share| share.class.cmp(class)).unwrap_or_else(|at| {
             self.claims.insert(at, ClaimShare { class: class.clone(), ..ClaimShare::default() });
             at
@@ -294,23 +295,23 @@ impl QuotaLedger {
     }
 
     /// Iterates over the usage by class.
-    fn parts(&self) -> impl Iterator<Item = (Option<Class>, &Amounts)> {
+    fn usage_by_class(&self) -> impl Iterator<Item = (Option<Class>, &Amounts)> {
         let pods = self.pods.iter().map(|share| (Some(Class::Pod(share.class.clone())), &share.used));
         let claims = self.claims.iter().map(|share| (Some(Class::Claim(share.class.clone())), &share.used));
         pods.chain(claims).chain([(None, &self.others)])
     }
 
-    /// Adds the usage of another ledger, or subtracts it if `out` is true.
-    pub fn unite(&mut self, other: &QuotaLedger, out: bool) {
-        for (class, amounts) in other.parts() {
-            self.part(class.as_ref(), |used| if out { used.subtract(amounts) } else { used.add(amounts) });
+    /// Adds the usage of another ledger, or subtracts it if `subtract` is true.
+    pub fn unite(&mut self, other: &QuotaLedger, subtract: bool) {
+        for (class, amounts) in other.usage_by_class() {
+            self.update_usage(class.as_ref(), |used| if subtract { used.subtract(amounts) } else { used.add(amounts) });
         }
     }
 
     /// Returns the usage of a resource in a quota.
     pub fn used(&self, quota: &ResourceQuota, name: &str) -> Amount {
         let long = long_name(name);
-        let parts = self.parts().filter(|(class, _)| quota.covers(class.as_ref()));
+        let parts = self.usage_by_class().filter(|(class, _)| quota.covers(class.as_ref()));
         parts.fold(Amount::ZERO, |sum, (_, used)| sum + used.get(&long))
     }
 

@@ -159,8 +159,8 @@ impl Recovery {
     /// Returns the condition for this state.
     fn condition(&self) -> Condition {
         let since: Time = self.since.0;
-        let is_well = self.state == NodeLife::Healthy;
-        Condition::new(HEALTHY, is_well, self.state.as_str(), self.reason.clone(), since.truncated())
+        let is_healthy = self.state == NodeLife::Healthy;
+        Condition::new(HEALTHY, is_healthy, self.state.as_str(), self.reason.clone(), since.truncated())
     }
 }
 
@@ -217,7 +217,7 @@ mod tests {
     use crate::meta::condition;
 
     #[test]
-    fn a_life_goes_as_it_was_founded() {
+    fn lifecycle_allows_only_legal_transitions() {
         let go = |signs: &[NodeEvent]| {
             signs.iter().try_fold(NodeLife::Initializing, |state, sign| state.on(*sign)).map_err(|e| e.to_string())
         };
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_keeps_what_is_decided_and_shows_it() {
+    fn recovery_state_is_stored_and_shown_as_a_condition() {
         let mut node = Node::default();
         assert_eq!((node.recovery(), node.instance(), node.is_over()), (None, Instance::default(), false));
         let mut recovery = Recovery {

@@ -127,8 +127,8 @@ impl ReportedMetrics {
     pub fn take(&mut self, report: MetricReport, now: Time) -> Result<(), ReportError> {
         let series = report.series;
         let missing = [(&series.namespace, "a namespace"), (&series.metric, "the name of its metric")];
-        if let Some((_, what)) = missing.into_iter().find(|(text, _)| text.is_empty()) {
-            return Err(ReportError::Incomplete(what));
+        if let Some((_, field)) = missing.into_iter().find(|(text, _)| text.is_empty()) {
+            return Err(ReportError::Incomplete(field));
         }
         if series.about.as_ref().is_some_and(|(kind, name)| kind.is_empty() || name.is_empty()) {
             return Err(ReportError::Incomplete("kind and name of the object it is about"));
@@ -143,9 +143,9 @@ impl ReportedMetrics {
         let full = self.values.len() >= MAX_SERIES;
         let reported = ReportedValue { milli: report.milli, at: now, window: report.window };
         match self.values.entry(series) {
-            Entry::Occupied(mut known) => drop(known.insert(reported)),
+            Entry::Occupied(mut entry) => drop(entry.insert(reported)),
             Entry::Vacant(_) if full => return Err(ReportError::TooMany),
-            Entry::Vacant(place) => drop(place.insert(reported)),
+            Entry::Vacant(entry) => drop(entry.insert(reported)),
         }
         Ok(())
     }
@@ -160,9 +160,9 @@ impl ReportedMetrics {
     ) -> impl Iterator<Item = (&Series, &ReportedValue)> {
         let about = about.map(|(kind, name)| (Str::from(kind), Str::from(name)));
         let first = Series { namespace: namespace.into(), metric: metric.into(), about, labels: Map::new() };
-        let of = first.clone();
+        let prefix = first.clone();
         let same = move |series: &Series| {
-            (&series.namespace, &series.metric, &series.about) == (&of.namespace, &of.metric, &of.about)
+            (&series.namespace, &series.metric, &series.about) == (&prefix.namespace, &prefix.metric, &prefix.about)
         };
         let found = self.values.range(first..).take_while(move |(series, _)| same(series));
         found.filter(move |(series, reported)| selector.matches(&series.labels) && reported.counts(now))
@@ -180,10 +180,10 @@ impl ReportedMetrics {
             about: Some((kind.into(), Str::default())),
             labels: Map::new(),
         };
-        let of = first.clone();
+        let prefix = first.clone();
         self.values.range(first..).take_while(move |(series, _)| {
-            let same_kind = series.about.as_ref().map(|(kind, _)| kind) == of.about.as_ref().map(|(kind, _)| kind);
-            (&series.namespace, &series.metric) == (&of.namespace, &of.metric) && same_kind
+            let same_kind = series.about.as_ref().map(|(kind, _)| kind) == prefix.about.as_ref().map(|(kind, _)| kind);
+            (&series.namespace, &series.metric) == (&prefix.namespace, &prefix.metric) && same_kind
         })
     }
 }
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn series_are_told_apart_by_object_and_labels() {
+    fn series_are_identified_by_object_and_labels() {
         let mut values = ReportedMetrics::default();
         for report in [
             MetricReport::external("d", "queue", 1).label("name", "a"),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_old_or_of_the_future_does_not_count() {
+    fn expired_and_future_values_are_ignored() {
         let mut values = ReportedMetrics::default();
         values.take(MetricReport::external("d", "queue", 1), NOW).expect("whole");
         assert_eq!(sum(&values, None, "", NOW.after(REPORT_LIFETIME)), [0_i64; 0]);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_series_is_bounded_and_old_ones_make_room() {
+    fn series_count_is_bounded_and_expired_ones_are_evicted() {
         let mut values = ReportedMetrics::default();
         for n in 0..MAX_SERIES {
             values.take(MetricReport::external("d", &format!("m{n}"), 1), NOW).expect("room");

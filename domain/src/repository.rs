@@ -60,7 +60,7 @@ impl StoreRepository {
             0 => Txn::create(key, object, now),
             _ => Txn::replace(key, revision, object, now),
         };
-        let committed = self.one(txn).await?;
+        let committed = self.commit_one(txn).await?;
         let stored = committed.results.first().and_then(|s| s.typed::<T>().cloned());
         stored.ok_or_else(|| RepositoryError::Unavailable("the store returned an object of another kind".into()))
     }
@@ -68,14 +68,16 @@ impl StoreRepository {
     /// Removes an object immediately.
     pub async fn remove<T: Resource>(&self, namespace: &str, name: &str) -> Result<(), RepositoryError> {
         let ops = vec![crate::ports::Op::Delete(Key::new(T::KIND, namespace, name))];
-        self.one(Txn { preconditions: Vec::new(), ops, at: self.clock.now(), by: Str::default() }).await.map(|_| ())
+        self.commit_one(Txn { preconditions: Vec::new(), ops, at: self.clock.now(), by: Str::default() })
+            .await
+            .map(|_| ())
     }
 
-    async fn one(&self, txn: Txn) -> Result<crate::ports::Committed, RepositoryError> {
-        let mut answers = self.store.commit(vec![txn]).await.map_err(unavailable)?;
-        let answer =
-            answers.pop().ok_or_else(|| RepositoryError::Unavailable("the store returned no result".into()))?;
-        answer.map_err(rejected)
+    async fn commit_one(&self, txn: Txn) -> Result<crate::ports::Committed, RepositoryError> {
+        let mut results = self.store.commit(vec![txn]).await.map_err(unavailable)?;
+        let result =
+            results.pop().ok_or_else(|| RepositoryError::Unavailable("the store returned no result".into()))?;
+        result.map_err(rejected)
     }
 }
 

@@ -34,23 +34,23 @@ impl Sharing {
     /// Replaces subtrees of the object with equal ones of earlier objects. The object stays equal.
     pub fn share(&mut self, object: &mut Object) {
         match object {
-            Object::Pod(pod) if is_fresh(&pod.spec) => self.spec(&mut Arc::make_mut(pod).spec),
-            Object::ReplicaSet(set) if is_fresh(&set.spec.template.spec) => {
+            Object::Pod(pod) if is_unshared(&pod.spec) => self.spec(&mut Arc::make_mut(pod).spec),
+            Object::ReplicaSet(set) if is_unshared(&set.spec.template.spec) => {
                 self.spec(&mut Arc::make_mut(&mut Arc::make_mut(set).spec.template).spec);
             }
-            Object::Deployment(deployment) if is_fresh(&deployment.spec.template.spec) => {
+            Object::Deployment(deployment) if is_unshared(&deployment.spec.template.spec) => {
                 self.spec(&mut Arc::make_mut(&mut Arc::make_mut(deployment).spec.template).spec);
             }
-            Object::DaemonSet(set) if is_fresh(&set.spec.template.spec) => {
+            Object::DaemonSet(set) if is_unshared(&set.spec.template.spec) => {
                 self.spec(&mut Arc::make_mut(&mut Arc::make_mut(set).spec.template).spec);
             }
-            Object::StatefulSet(set) if is_fresh(&set.spec.template.spec) => {
+            Object::StatefulSet(set) if is_unshared(&set.spec.template.spec) => {
                 self.spec(&mut Arc::make_mut(&mut Arc::make_mut(set).spec.template).spec);
             }
-            Object::CronJob(cron) if is_fresh(&cron.spec.job_template.spec.template.spec) => {
+            Object::CronJob(cron) if is_unshared(&cron.spec.job_template.spec.template.spec) => {
                 self.spec(&mut Arc::make_mut(&mut Arc::make_mut(cron).spec.job_template.spec.template).spec);
             }
-            Object::Job(job) if is_fresh(&job.spec.template.spec) => {
+            Object::Job(job) if is_unshared(&job.spec.template.spec) => {
                 self.spec(&mut Arc::make_mut(&mut Arc::make_mut(job).spec.template).spec);
             }
             _ => {}
@@ -70,7 +70,7 @@ impl Sharing {
 
 /// Returns whether the pod may have unshared subtrees. The containers serve as an indicator, since
 /// every pod has one.
-fn is_fresh(spec: &PodSpec) -> bool {
+fn is_unshared(spec: &PodSpec) -> bool {
     spec.containers.iter().chain(&spec.init_containers).any(|container| Arc::strong_count(container) == 1)
 }
 
@@ -94,14 +94,14 @@ impl<T: Serialize + PartialEq> Pool<T> {
         if Arc::strong_count(subtree) > 1 {
             return;
         }
-        let alike = self.by_hash.entry(hash(&**subtree)).or_default();
-        let before = alike.len();
-        alike.retain(|held| held.strong_count() > 0);
-        self.entries -= before - alike.len();
-        if let Some(equal) = alike.iter().filter_map(Weak::upgrade).find(|held| held == subtree) {
+        let bucket = self.by_hash.entry(hash(&**subtree)).or_default();
+        let before = bucket.len();
+        bucket.retain(|entry| entry.strong_count() > 0);
+        self.entries -= before - bucket.len();
+        if let Some(equal) = bucket.iter().filter_map(Weak::upgrade).find(|entry| entry == subtree) {
             *subtree = equal;
-        } else if alike.len() < MAX_EQUAL_HASHES {
-            alike.push(Arc::downgrade(subtree));
+        } else if bucket.len() < MAX_EQUAL_HASHES {
+            bucket.push(Arc::downgrade(subtree));
             self.entries += 1;
         }
         if self.entries >= self.sweep_at {
@@ -110,9 +110,9 @@ impl<T: Serialize + PartialEq> Pool<T> {
     }
 
     fn sweep(&mut self) {
-        self.by_hash.retain(|_, alike| {
-            alike.retain(|held| held.strong_count() > 0);
-            !alike.is_empty()
+        self.by_hash.retain(|_, bucket| {
+            bucket.retain(|entry| entry.strong_count() > 0);
+            !bucket.is_empty()
         });
         self.entries = self.by_hash.values().map(Vec::len).sum();
         self.sweep_at = MIN_SWEEP_SIZE.max(self.entries * 2);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_subtrees_become_one_and_others_stay() {
+    fn only_equal_subtrees_are_shared() {
         let (mut first, mut second, mut other) = (pod("p1", "a"), pod("p2", "a"), pod("p3", "b"));
         let before = [first.clone(), second.clone(), other.clone()].map(|object| object.encode());
         let mut sharing = Sharing::default();
@@ -168,29 +168,29 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_is_forgotten() {
+    fn dropped_subtrees_are_swept() {
         let mut sharing = Sharing::default();
         for n in 0..10 * MIN_SWEEP_SIZE {
             sharing.share(&mut pod("p", &n.to_string()));
         }
         assert!(sharing.containers.entries <= MIN_SWEEP_SIZE, "{}", sharing.containers.entries);
-        let held: Vec<Object> = (0..2 * MIN_SWEEP_SIZE)
+        let entry: Vec<Object> = (0..2 * MIN_SWEEP_SIZE)
             .map(|n| {
                 let mut pod = pod("p", &n.to_string());
                 sharing.share(&mut pod);
                 pod
             })
             .collect();
-        assert!((held.len()..=2 * held.len()).contains(&sharing.containers.entries));
+        assert!((entry.len()..=2 * entry.len()).contains(&sharing.containers.entries));
     }
 
     #[test]
     fn shared_templates_are_not_copied() {
         let mut first = pod("p1", "a");
         let mut sharing = Sharing::default();
-        let held = spec(&first).containers[0].clone();
+        let entry = spec(&first).containers[0].clone();
         sharing.share(&mut first);
-        assert!(Arc::ptr_eq(&held, &spec(&first).containers[0]));
+        assert!(Arc::ptr_eq(&entry, &spec(&first).containers[0]));
         assert_eq!(sharing.containers.entries, 0);
         let typed: &Arc<Pod> = crate::Resource::from_object(&first).expect("a pod");
         assert_eq!(Arc::strong_count(typed), 1);

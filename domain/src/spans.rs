@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_read() {
+    fn parses_durations() {
         for (text, millis) in [("90s", 90_000), ("1m30s", 90_000), ("1.5h", 5_400_000), ("250ms", 250), ("7", 7000)] {
             assert_eq!(read(text), Ok(Duration::from_millis(millis)), "{text}");
         }

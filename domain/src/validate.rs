@@ -8,7 +8,7 @@ mod autoscaling;
 mod batch;
 mod config;
 mod container;
-mod lookup;
+mod dns;
 mod meta;
 mod misc;
 mod node;
@@ -126,18 +126,18 @@ impl fmt::Display for FieldError {
 /// controllers come from templates that were accepted earlier, so newer rules do not apply to them.
 pub fn validate_create(object: &Object) -> Vec<FieldError> {
     let mut errors = Errors::default();
-    whole(object, &mut errors);
-    let mut breaches = errors.strict;
+    validate_object(object, &mut errors);
+    let mut violations = errors.strict;
     if object.meta().controller().is_none() {
-        breaches.append(&mut errors.ratcheting);
+        violations.append(&mut errors.ratcheting);
     }
-    breaches
+    violations
 }
 
 /// Returns the tolerated validation errors of an object that was stored before the rules existed.
 pub fn tolerated(object: &Object) -> Vec<FieldError> {
     let mut errors = Errors::default();
-    whole(object, &mut errors);
+    validate_object(object, &mut errors);
     errors.ratcheting
 }
 
@@ -145,7 +145,7 @@ pub fn tolerated(object: &Object) -> Vec<FieldError> {
 /// objects. Tolerated errors that `old` already has are omitted.
 pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
     let mut errors = Errors::default();
-    whole(new, &mut errors);
+    validate_object(new, &mut errors);
     let root = Path::root();
     match (new, old) {
         (Object::Pod(new), Object::Pod(old)) => pod::update(new, old, &mut errors),
@@ -189,15 +189,15 @@ pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
         (Object::Node(new), Object::Node(old)) => node::update(new, old, &mut errors),
         _ => {}
     }
-    let Errors { strict: mut breaches, ratcheting, .. } = errors;
+    let Errors { strict: mut violations, ratcheting, .. } = errors;
     if !ratcheting.is_empty() {
         let before = tolerated(old);
-        breaches.extend(ratcheting.into_iter().filter(|error| !before.contains(error)));
+        violations.extend(ratcheting.into_iter().filter(|error| !before.contains(error)));
     }
-    breaches
+    violations
 }
 
-fn whole(object: &Object, errors: &mut Errors) {
+fn validate_object(object: &Object, errors: &mut Errors) {
     meta::check(object.kind(), object.meta(), errors);
     match object {
         Object::Pod(pod) => pod::check(pod, errors),

@@ -6,33 +6,33 @@ use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
-type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The current background write, if any.
 pub(super) struct BackgroundWrite<'a, T> {
-    under_way: Option<Boxed<'a, T>>,
-    done: Vec<T>,
+    in_flight: Option<BoxFuture<'a, T>>,
+    results: Vec<T>,
 }
 
 impl<'a, T> BackgroundWrite<'a, T> {
     pub(super) fn new() -> Self {
-        BackgroundWrite { under_way: None, done: Vec::new() }
+        BackgroundWrite { in_flight: None, results: Vec::new() }
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let Some(write) = &mut self.under_way else { return Poll::Ready(()) };
-        let Poll::Ready(done) = write.as_mut().poll(context) else { return Poll::Pending };
-        self.under_way = None;
-        self.done.push(done);
+        let Some(write) = &mut self.in_flight else { return Poll::Ready(()) };
+        let Poll::Ready(result) = write.as_mut().poll(context) else { return Poll::Pending };
+        self.in_flight = None;
+        self.results.push(result);
         Poll::Ready(())
     }
 
     /// Starts a write after the previous one has completed.
-    pub(super) async fn begin(&mut self, write: impl Future<Output = T> + Send + 'a) {
+    pub(super) async fn start(&mut self, write: impl Future<Output = T> + Send + 'a) {
         poll_fn(|context| self.poll(context)).await;
-        self.under_way = Some(Box::pin(write));
+        self.in_flight = Some(Box::pin(write));
         poll_fn(|context| {
-            let _goes_on = self.poll(context);
+            let _progress = self.poll(context);
             Poll::Ready(())
         })
         .await;
@@ -42,7 +42,7 @@ impl<'a, T> BackgroundWrite<'a, T> {
     pub(super) async fn run_alongside<W>(&mut self, work: impl Future<Output = W>) -> W {
         let mut work = pin!(work);
         poll_fn(|context| {
-            let _goes_on = self.poll(context);
+            let _progress = self.poll(context);
             work.as_mut().poll(context)
         })
         .await
@@ -50,7 +50,7 @@ impl<'a, T> BackgroundWrite<'a, T> {
 
     /// Returns the results of completed writes.
     pub(super) fn take_results(&mut self) -> Vec<T> {
-        std::mem::take(&mut self.done)
+        std::mem::take(&mut self.results)
     }
 }
 
@@ -61,16 +61,16 @@ mod tests {
     use tokio::sync::oneshot;
 
     #[tokio::test]
-    async fn work_goes_on_beside_a_write_and_the_next_write_waits_for_it() {
+    async fn work_runs_during_a_write_and_the_next_write_waits() {
         let mut aside = BackgroundWrite::new();
-        aside.begin(ready(Ok(1))).await;
+        aside.start(ready(Ok(1))).await;
         assert_eq!(aside.take_results(), [Ok(1)], "one that need not wait is over at once");
         let (end, ended) = oneshot::channel();
-        aside.begin(ended).await;
+        aside.start(ended).await;
         assert_eq!(aside.run_alongside(ready("work")).await, "work");
         assert_eq!(aside.take_results(), []);
         {
-            let mut next = pin!(aside.begin(ready(Ok(3))));
+            let mut next = pin!(aside.start(ready(Ok(3))));
             tokio::select! {
                 biased;
                 () = &mut next => panic!("the former is not over"),

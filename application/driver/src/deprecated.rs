@@ -12,24 +12,24 @@ impl crate::controllers::ControllerHost {
     pub fn settle(
         &mut self,
         pass: crate::controllers::Pass,
-        answers: &[Result<Arc<Stored>, ApiError>],
+        results: &[Result<Arc<Stored>, ApiError>],
         now: Moment,
     ) -> Vec<Write> {
-        self.apply_results(pass, answers, now)
+        self.apply_results(pass, results, now)
     }
 
     /// Former name.
     #[deprecated(note = "renamed to `apply_event_results`")]
-    pub fn recorded(&mut self, events: &[Write], answers: &[Result<Arc<Stored>, ApiError>]) {
-        self.apply_event_results(events, answers);
+    pub fn recorded(&mut self, events: &[Write], results: &[Result<Arc<Stored>, ApiError>]) {
+        self.apply_event_results(events, results);
     }
 }
 
 impl crate::scheduler::SchedulerCore {
     /// Former name.
     #[deprecated(note = "renamed to `apply_results`")]
-    pub fn settle(&mut self, pass: &Pass, answers: &[Result<Arc<Stored>, ApiError>]) -> Vec<Write> {
-        self.apply_results(pass, answers)
+    pub fn settle(&mut self, pass: &Pass, results: &[Result<Arc<Stored>, ApiError>]) -> Vec<Write> {
+        self.apply_results(pass, results)
     }
 
     /// Former name.
@@ -38,8 +38,8 @@ impl crate::scheduler::SchedulerCore {
         &mut self,
         pass: &Pass,
         decisions: &[usize],
-        answers: &[Result<Arc<Stored>, ApiError>],
+        results: &[Result<Arc<Stored>, ApiError>],
     ) -> Vec<Write> {
-        self.apply_bind_results(pass, decisions, answers)
+        self.apply_bind_results(pass, decisions, results)
     }
 }

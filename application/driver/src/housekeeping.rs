@@ -15,7 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maximum size of the retained history in bytes of JSON, whatever the other limits allow. In
 /// memory it takes about three times as much.
-const MAX_PAST: u64 = 128 << 20;
+const MAX_HISTORY_BYTES: u64 = 128 << 20;
 
 /// Up to this number of changes per interval each is measured; above it, a sample.
 const MAX_MEASURED_CHANGES: usize = 1000;
@@ -38,29 +38,29 @@ impl HistorySize {
         let mut changes = store.watch(Scope::default(), after).await?;
         let mut text = Vec::new();
         while changes.progress() < newest {
-            let some = changes.next().await?;
-            let step = some.len().div_ceil(MAX_MEASURED_CHANGES);
-            for change in some.iter().step_by(step.max(1)) {
+            let batch = changes.next().await?;
+            let step = batch.len().div_ceil(MAX_MEASURED_CHANGES);
+            for change in batch.iter().step_by(step.max(1)) {
                 if let Change::Put { after, .. } = change {
                     text.clear();
                     after.write_json(&mut text);
-                    self.note(after.revision, (text.len() * step) as u64);
+                    self.record(after.revision, (text.len() * step) as u64);
                 }
             }
         }
         Ok(())
     }
 
-    fn note(&mut self, revision: Revision, bytes: u64) {
+    fn record(&mut self, revision: Revision, bytes: u64) {
         self.sizes.push_back((revision, bytes));
         self.total += bytes;
     }
 
     /// Drops the oldest revisions until the size is within the limit. Returns the newest dropped
     /// one.
-    fn excess(&mut self) -> Option<Revision> {
+    fn trim_to_limit(&mut self) -> Option<Revision> {
         let mut last = None;
-        while self.total > MAX_PAST
+        while self.total > MAX_HISTORY_BYTES
             && let Some((revision, bytes)) = self.sizes.pop_front()
         {
             self.total -= bytes;
@@ -70,7 +70,7 @@ impl HistorySize {
     }
 
     /// Drops revisions that the store has compacted.
-    fn forget(&mut self, oldest: Revision) {
+    fn drop_compacted(&mut self, oldest: Revision) {
         while let Some(&(revision, bytes)) = self.sizes.front()
             && revision <= oldest
         {
@@ -82,10 +82,10 @@ impl HistorySize {
 
 /// Compacts the store periodically for the leader of a term, until the future is dropped or the
 /// term ends. Retries if the store does not respond.
-pub async fn compact(store: Arc<dyn Store>, clock: Arc<dyn Clock>, keep: Retention, term: u64) {
+pub async fn compact(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Retention, term: u64) {
     let mut size = HistorySize::default();
     loop {
-        match once(&*store, &*clock, (keep, &mut size), term).await {
+        match compact_once(&*store, &*clock, (retention, &mut size), term).await {
             Ok(true) => {}
             Ok(false) => return,
             Err(error) => tracing::warn!(%error, "compacting the store failed"),
@@ -95,14 +95,14 @@ pub async fn compact(store: Arc<dyn Store>, clock: Arc<dyn Clock>, keep: Retenti
 }
 
 /// Compacts once. Returns `false` if another server leads, whose settings then apply.
-async fn once(
+async fn compact_once(
     store: &dyn Store,
     clock: &dyn Clock,
-    (keep, size): (Retention, &mut HistorySize),
+    (retention, size): (Retention, &mut HistorySize),
     term: u64,
 ) -> Result<bool, StoreError> {
     let now = clock.now();
-    let micros = i64::try_from(keep.time.as_micros()).unwrap_or(i64::MAX);
+    let micros = i64::try_from(retention.time.as_micros()).unwrap_or(i64::MAX);
     let aged = match store.revision_at(Time::from_micros(now.micros().saturating_sub(micros))).await {
         Ok(revision) => Some(revision),
         // All retained revisions are newer.
@@ -114,14 +114,14 @@ async fn once(
     if size.measure(store).await.is_err() {
         *size = HistorySize::default();
     }
-    if let Some(before) = compaction(store.head().await?, aged.max(size.excess()), keep) {
+    if let Some(before) = compaction(store.head().await?, aged.max(size.trim_to_limit()), retention) {
         // Checked after the decision: what a leader may compact during its term stays valid to
         // compact later.
         if term_of(store, clock).await? != term {
             return Ok(false);
         }
         let oldest = store.compact(before).await?;
-        size.forget(oldest);
+        size.drop_compacted(oldest);
         tracing::debug!(%oldest, "compacted the store");
     }
     Ok(true)
@@ -138,7 +138,7 @@ mod tests {
 
     /// A store that commits one revision per second from the start of its clock, and supports only
     /// compaction.
-    struct Past {
+    struct FakeStore {
         clock: Arc<ManualClock>,
         start: Time,
         oldest: Mutex<Revision>,
@@ -146,7 +146,7 @@ mod tests {
         fails: bool,
     }
 
-    impl Past {
+    impl FakeStore {
         fn oldest(&self) -> Revision {
             *self.oldest.lock().expect("no holder panics")
         }
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[async_trait::async_trait]
-    impl Store for Past {
+    impl Store for FakeStore {
         async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
             let found = self.term.load(Ordering::Relaxed);
             Ok(txns.iter().map(|_| Err(Rejected::Term { expected: u64::MAX, found })).collect())
@@ -198,18 +198,18 @@ mod tests {
         }
     }
 
-    fn past(fails: bool) -> (Arc<ManualClock>, Arc<Past>) {
+    fn fake_store(fails: bool) -> (Arc<ManualClock>, Arc<FakeStore>) {
         let clock = Arc::new(ManualClock::default());
         let (start, term) = (clock.now(), AtomicU64::new(1));
-        let past = Past { clock: clock.clone(), start, oldest: Mutex::default(), term, fails };
+        let past = FakeStore { clock: clock.clone(), start, oldest: Mutex::default(), term, fails };
         (clock, Arc::new(past))
     }
 
     #[tokio::test]
-    async fn the_past_is_forgotten_as_time_goes_on() {
-        let (clock, store) = past(false);
-        let keep = Retention { time: Duration::from_secs(60), revisions: 1_000 };
-        let run = compact(store.clone(), clock.clone(), keep, 1);
+    async fn history_is_compacted_by_age() {
+        let (clock, store) = fake_store(false);
+        let retention = Retention { time: Duration::from_secs(60), revisions: 1_000 };
+        let run = compact(store.clone(), clock.clone(), retention, 1);
         let drive = async {
             for (advance, expect) in [(60, 0), (10, 10), (10, 20), (5, 20), (5, 30)] {
                 clock.advance(Duration::from_secs(advance));
@@ -228,34 +228,34 @@ mod tests {
     }
 
     #[test]
-    fn a_past_of_large_objects_is_forgotten_sooner() {
+    fn history_of_large_objects_is_compacted_sooner() {
         let mut size = HistorySize::default();
-        (1..=300).for_each(|revision| size.note(Revision(revision), 1 << 20));
-        assert_eq!(size.excess(), Some(Revision(300 - 128)));
-        assert_eq!(size.excess(), None);
-        size.forget(Revision(299));
+        (1..=300).for_each(|revision| size.record(Revision(revision), 1 << 20));
+        assert_eq!(size.trim_to_limit(), Some(Revision(300 - 128)));
+        assert_eq!(size.trim_to_limit(), None);
+        size.drop_compacted(Revision(299));
         assert_eq!(size.total, 1 << 20);
     }
 
     #[tokio::test]
-    async fn a_store_that_does_not_answer_is_left_alone() {
-        let (clock, store) = past(true);
+    async fn unavailable_store_is_not_compacted() {
+        let (clock, store) = fake_store(true);
         clock.advance(Duration::from_secs(1_000));
-        assert!(once(&*store, &*clock, (Retention::default(), &mut HistorySize::default()), 1).await.is_err());
+        assert!(compact_once(&*store, &*clock, (Retention::default(), &mut HistorySize::default()), 1).await.is_err());
         assert_eq!(store.oldest(), Revision(0));
     }
 
     #[tokio::test]
-    async fn a_leader_that_wakes_in_the_term_of_another_forgets_nothing() {
-        let (clock, store) = past(false);
-        let keep = Retention { time: Duration::from_secs(60), revisions: 1_000 };
+    async fn stale_leader_does_not_compact() {
+        let (clock, store) = fake_store(false);
+        let retention = Retention { time: Duration::from_secs(60), revisions: 1_000 };
         clock.advance(Duration::from_secs(100));
-        assert_eq!(once(&*store, &*clock, (keep, &mut HistorySize::default()), 1).await, Ok(true));
+        assert_eq!(compact_once(&*store, &*clock, (retention, &mut HistorySize::default()), 1).await, Ok(true));
         assert_eq!(store.oldest(), Revision(40));
         store.set_term(2).await.expect("it is kept");
         clock.advance(Duration::from_secs(3_600));
         // Returns by itself.
-        compact(store.clone(), clock.clone(), keep, 1).await;
+        compact(store.clone(), clock.clone(), retention, 1).await;
         assert_eq!(store.oldest(), Revision(40));
     }
 }

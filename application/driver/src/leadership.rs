@@ -81,33 +81,33 @@ impl std::fmt::Debug for Gate {
 impl Gate {
     /// Runs the tasks whenever this server leads, until the future is dropped. Drops them at once
     /// when another server may have become leader.
-    pub async fn keep(self, leading: Leading) {
-        let mut known = self.consensus.leadership();
+    pub async fn keep(self, make_tasks: Leading) {
+        let mut current = self.consensus.leadership();
         loop {
-            let next = match known.is_self {
-                true => self.lead(&known, &leading).await,
-                false => self.consensus.changed(&known).await,
+            let next = match current.is_self {
+                true => self.lead(&current, &make_tasks).await,
+                false => self.consensus.changed(&current).await,
             };
             tracing::info!(term = next.term, leads = next.is_self, "the leader has changed");
-            known = next;
+            current = next;
         }
     }
 
     /// Runs the tasks until the leadership changes.
-    async fn lead(&self, known: &Leadership, leading: &Leading) -> Leadership {
-        let mut changed = self.consensus.changed(known);
+    async fn lead(&self, current: &Leadership, make_tasks: &Leading) -> Leadership {
+        let mut changed = self.consensus.changed(current);
         tokio::select! {
             biased;
             next = &mut changed => return next,
-            () = self.begin(known.term) => {}
+            () = self.raise_term(current.term) => {}
         }
         let start = |(name, task)| self.spawner.spawn(name, task);
-        let _running: Vec<SpawnHandle> = leading(known.term).into_iter().map(start).collect();
+        let _running: Vec<SpawnHandle> = make_tasks(current.term).into_iter().map(start).collect();
         changed.await
     }
 
     /// Makes the store reject writes of leaders with earlier terms.
-    async fn begin(&self, term: u64) {
+    async fn raise_term(&self, term: u64) {
         while let Err(error) = self.store.set_term(term).await {
             tracing::warn!(%error, term, "raising the term of the store failed");
             self.clock.sleep(RETRY_INTERVAL).await;
@@ -120,13 +120,13 @@ impl Gate {
 /// # Errors
 /// If the store does not respond.
 pub async fn term_of(store: &dyn Store, clock: &dyn Clock) -> Result<u64, StoreError> {
-    let question = Txn {
+    let probe = Txn {
         preconditions: vec![Precondition::Term(u64::MAX)],
         ops: Vec::new(),
         at: clock.now(),
         by: Default::default(),
     };
-    match store.commit(vec![question]).await?.pop() {
+    match store.commit(vec![probe]).await?.pop() {
         Some(Err(Rejected::Term { found, .. })) => Ok(found),
         _ => Err(StoreError::Unavailable("the store did not report its term".into())),
     }

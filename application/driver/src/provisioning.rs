@@ -78,7 +78,7 @@ fn key(name: &str) -> Key {
 }
 
 /// Selects one node by name.
-fn only(name: &str) -> Selection {
+fn select_node(name: &str) -> Selection {
     let name = FieldRequirement { path: "metadata.name".into(), value: name.into(), equal: true };
     Selection { scope: Scope::kind(Kind::Node), fields: FieldSelector(vec![name]), ..Selection::default() }
 }
@@ -92,15 +92,15 @@ impl Provisioning {
     /// If the API or the provisioner is unreachable; nothing is started then.
     pub async fn start(&self, wanted: &[Str]) -> Result<Vec<SpawnHandle>, String> {
         let fleet = self.provisioner.nodes().await.map_err(|error| error.to_string())?;
-        let everyone = Selection { scope: Scope::kind(Kind::Node), ..Selection::default() };
-        let page = self.client.list(&everyone).await.map_err(|error| error.to_string())?;
+        let all_nodes = Selection { scope: Scope::kind(Kind::Node), ..Selection::default() };
+        let page = self.client.list(&all_nodes).await.map_err(|error| error.to_string())?;
         let nodes: Vec<Arc<Node>> = page.items.iter().filter_map(|stored| stored.typed::<Node>().cloned()).collect();
         for name in wanted {
             let found = fleet.nodes.iter().find(|found| found.name == *name);
-            self.begin(name, found).await.map_err(|error| error.to_string())?;
+            self.init_node(name, found).await.map_err(|error| error.to_string())?;
         }
-        let left = surplus(nodes.iter().map(|node| &**node), &fleet.nodes, wanted);
-        let all = wanted.iter().map(|name| (name, true)).chain(left.iter().map(|name| (name, false)));
+        let unwanted = surplus(nodes.iter().map(|node| &**node), &fleet.nodes, wanted);
+        let all = wanted.iter().map(|name| (name, true)).chain(unwanted.iter().map(|name| (name, false)));
         Ok(all.map(|(name, wanted)| self.keep_up(name, wanted)).collect())
     }
 
@@ -109,12 +109,12 @@ impl Provisioning {
     /// have moved.
     pub fn keep_up(&self, name: &Str, wanted: bool) -> SpawnHandle {
         let (this, name) = (self.clone(), name.clone());
-        self.spawner.spawn("provisioning", Box::pin(async move { this.keep(&name, wanted).await }))
+        self.spawner.spawn("provisioning", Box::pin(async move { this.maintain(&name, wanted).await }))
     }
 
     /// Writes the initial object of a node, even if another client writes concurrently, such as an
     /// agent of an earlier run.
-    async fn begin(&self, name: &Str, found: Option<&ProvisionedNode>) -> Result<(), ApiError> {
+    async fn init_node(&self, name: &Str, found: Option<&ProvisionedNode>) -> Result<(), ApiError> {
         loop {
             let old = match self.client.get(&key(name)).await {
                 Ok(stored) => stored.typed::<Node>().cloned(),
@@ -122,7 +122,7 @@ impl Provisioning {
                 Err(error) => return Err(error),
             };
             let node = begin(name, old.as_deref(), found, false, self.clock.now());
-            match self.enter(node, old.is_some()).await {
+            match self.write_node(node, old.is_some()).await {
                 Ok(_) => return Ok(()),
                 Err(ApiError::Conflict { .. } | ApiError::AlreadyExists(_) | ApiError::NotFound(_)) => {}
                 Err(error) => return Err(error),
@@ -130,7 +130,7 @@ impl Provisioning {
         }
     }
 
-    async fn enter(&self, node: Node, exists: bool) -> Result<Arc<Stored>, ApiError> {
+    async fn write_node(&self, node: Node, exists: bool) -> Result<Arc<Stored>, ApiError> {
         let object = Node::into_object(Arc::new(node));
         match exists {
             true => self.client.update(object, Part::Status, &options()).await,
@@ -139,10 +139,10 @@ impl Provisioning {
     }
 
     /// Maintains a node until it is removed.
-    async fn keep(&self, name: &Str, wanted: bool) {
+    async fn maintain(&self, name: &Str, wanted: bool) {
         let mut wait = RETRY_INTERVAL;
         loop {
-            match self.follow(name, wanted).await {
+            match self.reconcile_loop(name, wanted).await {
                 Ok(()) => return,
                 // Another client wrote concurrently: read again, without a log message.
                 Err(TemporaryError::Api(
@@ -159,16 +159,16 @@ impl Provisioning {
         }
     }
 
-    async fn follow(&self, name: &Str, wanted: bool) -> Result<(), TemporaryError> {
-        let page = self.client.list(&only(name)).await?;
+    async fn reconcile_loop(&self, name: &Str, wanted: bool) -> Result<(), TemporaryError> {
+        let page = self.client.list(&select_node(name)).await?;
         let mut node = page.items.first().and_then(|stored| stored.typed::<Node>().cloned());
-        let mut watch = self.client.watch(&only(name), page.revision).await?;
+        let mut watch = self.client.watch(&select_node(name), page.revision).await?;
         loop {
             let Fleet { turn, nodes } = self.provisioner.nodes().await?;
             let found = nodes.iter().find(|found| found.name == *name);
             let now = self.clock.now();
             let written = match deed(name, node.as_deref(), found, (wanted, now)) {
-                RecoveryStep::Enter(begun) => Some(self.enter(*begun, node.is_some()).await?),
+                RecoveryStep::Enter(initial) => Some(self.write_node(*initial, node.is_some()).await?),
                 RecoveryStep::Provision(start) => self.request_start(name, start, node.as_deref(), true).await?,
                 RecoveryStep::Restart(start) => self.request_start(name, start, node.as_deref(), false).await?,
                 RecoveryStep::Remove => {
@@ -182,7 +182,7 @@ impl Provisioning {
                         biased;
                         changes = watch.next() => {
                             for change in changes.map_err(ApiError::from)?.iter() {
-                                node = later(node, change);
+                                node = newest_version(node, change);
                             }
                         }
                         () = self.provisioner.changed(turn) => {}
@@ -202,12 +202,12 @@ impl Provisioning {
         node: Option<&Node>,
         is_new: bool,
     ) -> Result<Option<Arc<Stored>>, TemporaryError> {
-        let order = NodeRequest { name: name.clone(), start, invitation: self.invitations.invite(is_new).await? };
-        let done = match is_new {
-            true => self.provisioner.provision(&order).await,
-            false => self.provisioner.restart(&order).await,
+        let request = NodeRequest { name: name.clone(), start, invitation: self.invitations.invite(is_new).await? };
+        let result = match is_new {
+            true => self.provisioner.provision(&request).await,
+            false => self.provisioner.restart(&request).await,
         };
-        match done {
+        match result {
             Ok(()) => Ok(None),
             Err(error) => {
                 let ended = Some(format!("start failed: {error}").into());
@@ -224,13 +224,13 @@ impl Provisioning {
 }
 
 /// Returns the node after a change, unless a newer version is known.
-fn later(node: Option<Arc<Node>>, change: &Change) -> Option<Arc<Node>> {
+fn newest_version(node: Option<Arc<Node>>, change: &Change) -> Option<Arc<Node>> {
     let (revision, after) = match change {
         Change::Put { after, .. } => (after.revision, after.typed::<Node>().cloned()),
         Change::Delete { last, .. } => (last.revision, None),
     };
     match node {
-        Some(known) if known.metadata.resource_version >= revision => Some(known),
+        Some(current) if current.metadata.resource_version >= revision => Some(current),
         Some(_) | None => after,
     }
 }

@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn ten_minutes_of_running_forgive() {
+    fn ten_minutes_of_running_reset_the_backoff() {
         let at = Time::from_secs;
         assert_eq!(count(5, Some(at(0)), at(599)), 6);
         assert_eq!(count(5, Some(at(0)), at(600)), 1);

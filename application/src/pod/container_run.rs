@@ -8,8 +8,8 @@ use steersman_domain::{Container, ContainerStateTerminated, ProbeKind, Str, Time
 /// State of a probe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProbeState {
-    /// Whether the probe task runs.
-    pub(super) watched: bool,
+    /// True if the probe task runs.
+    pub(super) active: bool,
     /// The last result; `None`: unknown.
     pub well: Option<bool>,
 }
@@ -24,9 +24,9 @@ pub struct ProbeStates {
 
 impl ProbeStates {
     /// Returns the initial state for an adopted container.
-    pub(super) fn known(started: bool, ready: bool) -> Self {
-        let found = |well: bool| ProbeState { watched: false, well: well.then_some(true) };
-        ProbeStates { startup: found(started), liveness: ProbeState::default(), readiness: found(ready) }
+    pub(super) fn adopted(started: bool, ready: bool) -> Self {
+        let state = |healthy: bool| ProbeState { active: false, well: healthy.then_some(true) };
+        ProbeStates { startup: state(started), liveness: ProbeState::default(), readiness: state(ready) }
     }
 
     /// Returns the state of a probe.
@@ -57,9 +57,9 @@ pub struct Running {
     pub(super) image: Str,
     /// When it was started.
     pub started_at: Time,
-    /// Whether it was started by an earlier agent.
+    /// True if it was started by an earlier agent.
     pub adopted: bool,
-    /// Whether the postStart hook has completed, or there is none.
+    /// True if the postStart hook has completed, or there is none.
     pub(super) hook_done: bool,
     /// Progress of the wait for declared ports.
     pub(super) ports: Progress,
@@ -67,14 +67,14 @@ pub struct Running {
     pub(super) closed_port: Option<u16>,
     /// State of the probes.
     pub probes: ProbeStates,
-    /// Whether a stop was requested.
+    /// True if a stop was requested.
     pub(super) stopping: bool,
 }
 
 impl Running {
     /// Returns whether the container has started: its postStart hook is done and its startup probe,
     /// if any, has succeeded.
-    pub(super) fn is_up(&self, container: &Container) -> bool {
+    pub(super) fn has_started(&self, container: &Container) -> bool {
         self.hook_done && (container.startup_probe.is_none() || self.probes.startup.well == Some(true))
     }
 
@@ -89,7 +89,7 @@ impl Running {
 pub enum ContainerPhase {
     /// To be started when its turn comes.
     Waiting {
-        /// Why the last start failed.
+        /// Reason why the last start failed.
         blocked: Option<Block>,
     },
     /// The runtime starts it.
@@ -105,9 +105,9 @@ pub enum ContainerPhase {
 pub struct ContainerRun {
     /// Number of the current or next attempt, from 0.
     pub(super) attempt: u32,
-    /// Whether that attempt was started.
-    pub(super) used: bool,
-    /// What it does now.
+    /// True if that attempt was started.
+    pub(super) attempt_started: bool,
+    /// Current phase.
     pub phase: ContainerPhase,
     /// Termination of the previous attempt.
     pub(super) last: Option<ContainerStateTerminated>,
@@ -117,10 +117,10 @@ pub struct ContainerRun {
 
 impl ContainerRun {
     /// Returns a container that was never started.
-    pub(super) fn fresh() -> Self {
+    pub(super) fn new() -> Self {
         ContainerRun {
             attempt: 0,
-            used: false,
+            attempt_started: false,
             phase: ContainerPhase::Waiting { blocked: None },
             last: None,
             crashes: 0,
@@ -129,17 +129,17 @@ impl ContainerRun {
 
     /// Returns the number of restarts.
     pub(super) fn restarts(&self) -> u32 {
-        if self.used { self.attempt } else { self.attempt.saturating_sub(1) }
+        if self.attempt_started { self.attempt } else { self.attempt.saturating_sub(1) }
     }
 
     /// Returns the number of the next attempt.
     pub(super) fn next_attempt(&self) -> u32 {
-        if self.used { self.attempt.saturating_add(1) } else { self.attempt }
+        if self.attempt_started { self.attempt.saturating_add(1) } else { self.attempt }
     }
 
     /// Returns whether any attempt was started.
     pub(super) fn ever_started(&self) -> bool {
-        self.used || self.attempt > 0 || self.last.is_some()
+        self.attempt_started || self.attempt > 0 || self.last.is_some()
     }
 
     /// Returns whether a process runs or may be running.
@@ -150,15 +150,15 @@ impl ContainerRun {
         }
     }
 
-    /// Returns whether the container has ended well, as init containers must.
+    /// Returns whether the container has exited with 0, as init containers must.
     pub(super) fn has_succeeded(&self) -> bool {
         matches!(&self.phase, ContainerPhase::Exited(end) if end.exit_code.0 == 0)
     }
 
     /// Returns whether a sidecar has started at least once.
-    pub(super) fn was_up(&self, container: &Container) -> bool {
+    pub(super) fn has_started_once(&self, container: &Container) -> bool {
         match &self.phase {
-            ContainerPhase::Running(running) => running.is_up(container),
+            ContainerPhase::Running(running) => running.has_started(container),
             ContainerPhase::Waiting { .. } | ContainerPhase::Starting | ContainerPhase::Exited(_) => {
                 self.ever_started()
             }
@@ -171,13 +171,13 @@ impl ContainerRun {
             self.last = Some(end.clone());
         }
         self.attempt = attempt;
-        self.used = false;
+        self.attempt_started = false;
         self.phase = ContainerPhase::Starting;
     }
 
     /// Records the end of the attempt. Returns when the container may restart.
-    pub(super) fn end(&mut self, end: ContainerStateTerminated) -> Time {
-        self.used = true;
+    pub(super) fn record_exit(&mut self, end: ContainerStateTerminated) -> Time {
+        self.attempt_started = true;
         let at = end.finished_at.unwrap_or_default();
         self.crashes = backoff::count(self.crashes, end.started_at, at);
         let restart_at = backoff::due_at(&end, self.crashes);
@@ -190,7 +190,7 @@ impl ContainerRun {
         if let ContainerPhase::Exited(end) = &self.phase {
             self.last = Some(end.clone());
             self.attempt = self.next_attempt();
-            self.used = false;
+            self.attempt_started = false;
             self.phase = ContainerPhase::Waiting { blocked: None };
         }
     }

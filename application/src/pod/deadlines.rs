@@ -5,7 +5,7 @@ use super::step::Earliest;
 use std::collections::BTreeMap;
 use steersman_domain::{Str, Time};
 
-/// What a pod waits for besides observations. `activeDeadlineSeconds` is the one time that is not
+/// A timer of the pod's state machine. `activeDeadlineSeconds` is the one time that is not
 /// stored, because it follows from the pod.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Deadline {
@@ -19,11 +19,11 @@ pub(super) enum Deadline {
     Restart(Str),
     /// A container that could not be stopped is stopped again.
     StopRetry(Str),
-    /// Connections have had their time to close.
+    /// The timeout for connections to close.
     DrainTimeout,
     /// The grace period is over: the remaining containers are killed.
     Kill,
-    /// The runtime has had its time to report exits.
+    /// The timeout for the runtime to report exits.
     ExitReports,
     /// The address and volumes of a terminated pod are released again.
     ReleaseRetry,

@@ -1,4 +1,4 @@
-//! How a container ended, as the pod status reports it.
+//! The terminated state of a container, as the pod status reports it.
 
 use steersman_domain::ports::{ContainerRecord, ExitRecord};
 use steersman_domain::{AlwaysI32, ContainerStateTerminated, Str, Time};
@@ -8,7 +8,7 @@ use steersman_domain::{AlwaysI32, ContainerStateTerminated, Str, Time};
 pub(crate) const INTERRUPTED: &str = "AgentStopped";
 
 /// Termination reason if the exit code is unknown.
-pub(crate) const UNKNOWN_END: &str = "ContainerStatusUnknown";
+pub(crate) const STATUS_UNKNOWN: &str = "ContainerStatusUnknown";
 
 /// Builds the terminated state of a container.
 pub(super) fn terminated(handler: &str, record: &ContainerRecord, exit: &ExitRecord) -> ContainerStateTerminated {
@@ -30,10 +30,10 @@ pub(super) fn terminated(handler: &str, record: &ContainerRecord, exit: &ExitRec
 }
 
 /// Builds the terminated state of a container with unknown exit code.
-pub(super) fn unknown_end(message: &str, started_at: Option<Time>, id: &Str, now: Time) -> ContainerStateTerminated {
+pub(super) fn unknown_exit(message: &str, started_at: Option<Time>, id: &Str, now: Time) -> ContainerStateTerminated {
     ContainerStateTerminated {
         exit_code: AlwaysI32(137),
-        reason: UNKNOWN_END.into(),
+        reason: STATUS_UNKNOWN.into(),
         message: message.into(),
         started_at,
         finished_at: Some(now),

@@ -1,4 +1,4 @@
-//! The agent's status of a pod beside that of other writers: which fields are whose, and which
+//! Merges the agent's pod status with that of other writers, by field ownership and by which
 //! value is newer.
 
 use steersman_domain::{Condition, PodStatus, Time, meta};
@@ -30,18 +30,18 @@ pub fn merge(fresh: &PodStatus, ours: &PodStatus) -> PodStatus {
 /// Returns whether another writer set a condition that only the agent writes, contrary to the
 /// agent's value (`ours`). `seen` is the status known before `fresh`. A condition in `fresh` that
 /// is older than ours does not count: our write is still pending.
-pub fn contested(seen: &PodStatus, fresh: &PodStatus, ours: &PodStatus) -> bool {
-    let says = |c: &Condition| (c.status.clone(), c.reason.clone(), c.message.clone());
+pub fn was_overwritten(seen: &PodStatus, fresh: &PodStatus, ours: &PodStatus) -> bool {
+    let content = |c: &Condition| (c.status.clone(), c.reason.clone(), c.message.clone());
     OWNED_CONDITIONS.into_iter().any(|kind| {
-        let of = |status: &PodStatus| meta::condition(&status.conditions, kind).cloned();
-        let (Some(ours), Some(fresh)) = (of(ours), of(fresh)) else { return false };
-        let was_written = of(seen).is_some_and(|seen| says(&seen) == says(&ours));
-        says(&fresh) != says(&ours) && (was_written || fresh.last_transition_time > ours.last_transition_time)
+        let find = |status: &PodStatus| meta::condition(&status.conditions, kind).cloned();
+        let (Some(ours), Some(fresh)) = (find(ours), find(fresh)) else { return false };
+        let was_written = find(seen).is_some_and(|seen| content(&seen) == content(&ours));
+        content(&fresh) != content(&ours) && (was_written || fresh.last_transition_time > ours.last_transition_time)
     })
 }
 
 /// Updates the transition times of owned conditions that another writer has changed.
-pub fn renew_transitions(written: &PodStatus, ours: &mut PodStatus, now: Time) {
+pub fn update_transition_times(written: &PodStatus, ours: &mut PodStatus, now: Time) {
     for condition in ours.conditions.iter_mut().filter(|c| OWNED_CONDITIONS.contains(&c.kind.as_str())) {
         let before = meta::condition(&written.conditions, &condition.kind);
         if before.is_some_and(|before| before.status != condition.status) {

@@ -53,7 +53,7 @@
 //! Containers also go back to `Waiting` when they were stopped for a new image, when init
 //! containers must run again in a new sandbox, and when a restarted agent finds them interrupted.
 //!
-//! The end of a pod has one of four causes ([`EndCause`]):
+//! The termination of a pod has one of four causes ([`TerminationCause`]):
 //!
 //! ```text
 //! Begin ─► Drain ─► Stop: containers together, then sidecars, the last one first ─┐
@@ -71,7 +71,7 @@
 //! The matches are exhaustive, so the compiler names each place after the first one.
 //!
 //! 1. Add the variant to [`Step`], and one for its result to [`Observation`].
-//! 2. Return it where it is due: in `next.rs`, or in `ending.rs` if the pod terminates.
+//! 2. Return it where it is due: in `next.rs`, or in `termination.rs` if the pod terminates.
 //! 3. In `state/observe.rs`, record in `begin` that it has started and in `observe` what came of
 //!    it. A step that has started must not be due again.
 //! 4. Carry it out in `Worker::perform` of the node agent.
@@ -81,7 +81,6 @@ mod backoff;
 pub mod config;
 mod container_run;
 mod deadlines;
-mod ending;
 mod exits;
 mod merge;
 mod next;
@@ -91,16 +90,17 @@ mod roles;
 mod state;
 mod status;
 mod step;
+mod termination;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use backoff::BACKOFF_RESET_AFTER;
 pub use container_run::{ContainerPhase, ContainerRun, ProbeState, ProbeStates, Running};
-pub(crate) use exits::{INTERRUPTED, UNKNOWN_END};
-pub use merge::{contested, merge, renew_transitions};
+pub(crate) use exits::{INTERRUPTED, STATUS_UNKNOWN};
+pub use merge::{merge, update_transition_times, was_overwritten};
 pub use next::{deletion_grace, grace, next};
 pub use observation::{Block, Observation, StartFailure};
-pub use roles::{is_workable, tcp_ports};
-pub use state::{End, PodRuntimeState, SandboxState};
-pub use status::{back_off_event, does_not_accept, status};
-pub use step::{EndCause, Step};
+pub use roles::{has_containers, tcp_ports};
+pub use state::{PodRuntimeState, SandboxState, Termination};
+pub use status::{back_off_event, closed_port_message, status};
+pub use step::{Step, TerminationCause};

@@ -2,11 +2,11 @@
 
 use super::container_run::{ContainerPhase, ContainerRun, Running};
 use super::deadlines::Deadline;
-use super::outcome::outcome;
+use super::outcome::final_phase;
 use super::roles::{Role, all_containers, policy, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
-use super::step::{Earliest, EndCause, Progress, Step};
-use super::{backoff, ending};
+use super::step::{Earliest, Progress, Step, TerminationCause};
+use super::{backoff, termination};
 use std::time::Duration;
 use steersman_domain::{Container, Pod, ProbeKind, Time};
 
@@ -15,34 +15,34 @@ use steersman_domain::{Container, Pod, ProbeKind, Time};
 /// A step that has started is not repeated before its result is observed. Readiness is derived from
 /// the state, not decided here.
 pub fn next(pod: &Pod, observed: &PodRuntimeState, now: Time) -> Step {
-    match &observed.end {
+    match &observed.termination {
         // A pod that exceeded its own deadline stays until it is deleted.
-        Some(end) if !(end.cause == EndCause::DeadlineExceeded && pod.metadata.is_deleting()) => {
-            return ending::next(pod, observed, end, now);
+        Some(end) if !(end.cause == TerminationCause::DeadlineExceeded && pod.metadata.is_deleting()) => {
+            return termination::next(pod, observed, end, now);
         }
         Some(_) | None => {}
     }
     if pod.metadata.is_deleting() {
-        return Step::Begin { cause: EndCause::Deleted, deadline: now.after(deletion_grace(pod)) };
+        return Step::Begin { cause: TerminationCause::Deleted, deadline: now.after(deletion_grace(pod)) };
     }
     if observed.rejected.is_some() {
         return Step::Wait { until: None };
     }
-    let came_out = outcome(pod, observed).is_some();
-    if pod.is_terminal() && !came_out && observed.any_alive() {
+    let completed = final_phase(pod, observed).is_some();
+    if pod.is_terminal() && !completed && observed.any_alive() {
         // Another component has set a terminal phase.
-        return Step::Begin { cause: EndCause::DeadlineExceeded, deadline: now.after(grace(pod)) };
+        return Step::Begin { cause: TerminationCause::DeadlineExceeded, deadline: now.after(grace(pod)) };
     }
-    if came_out || pod.is_terminal() {
+    if completed || pod.is_terminal() {
         return wind_down(pod, observed, now);
     }
     if observed.evicted.is_some() {
-        return Step::Begin { cause: EndCause::DeadlineExceeded, deadline: now.after(EVICTION_GRACE_PERIOD) };
+        return Step::Begin { cause: TerminationCause::DeadlineExceeded, deadline: now.after(EVICTION_GRACE_PERIOD) };
     }
     let mut until = Earliest::default();
     if let Some(deadline) = active_deadline(pod, observed) {
         if now >= deadline {
-            return Step::Begin { cause: EndCause::DeadlineExceeded, deadline: now.after(grace(pod)) };
+            return Step::Begin { cause: TerminationCause::DeadlineExceeded, deadline: now.after(grace(pod)) };
         }
         until.add(deadline);
     }
@@ -86,8 +86,8 @@ fn prepare_pod(pod: &Pod, observed: &PodRuntimeState, now: Time, until: &mut Ear
     if pod.spec.volumes.is_empty() {
         return None;
     }
-    let wanted = !volumes.ready || volumes.stale;
-    if wanted && !volumes.preparing && observed.deadlines.has_passed(&Deadline::VolumesRetry, now, until) {
+    let needs_update = !volumes.ready || volumes.stale;
+    if needs_update && !volumes.preparing && observed.deadlines.has_passed(&Deadline::VolumesRetry, now, until) {
         return Some(Step::PrepareVolumes);
     }
     if volumes.ready { None } else { Some(until.wait()) }
@@ -102,7 +102,7 @@ fn containers(pod: &Pod, observed: &PodRuntimeState, now: Time, mut until: Earli
         let passed = match role {
             Role::Main => true,
             // A sidecar that crashes later does not block others: it only has to start once.
-            Role::Sidecar => run.was_up(container),
+            Role::Sidecar => run.has_started_once(container),
             Role::Init => run.has_succeeded(),
         };
         if !passed {
@@ -130,13 +130,13 @@ fn next_container_step(
         }
         ContainerPhase::Starting => None,
         ContainerPhase::Running(r) => {
-            let unwell = r.unwell();
-            if unwell.is_some() || r.image != container.image && role != Role::Init {
+            let failed_probe = r.unwell();
+            if failed_probe.is_some() || r.image != container.image && role != Role::Init {
                 let may_stop = deadlines.has_passed(&Deadline::StopRetry(name.clone()), now, until);
                 return (!r.stopping && may_stop).then(|| Step::Stop {
                     container: name.clone(),
                     attempt: run.attempt,
-                    deadline: now.after(grace_after(pod, container, unwell)),
+                    deadline: now.after(restart_grace(pod, container, failed_probe)),
                 });
             }
             next_check(container, run.attempt, r)
@@ -157,10 +157,10 @@ fn next_container_step(
 }
 
 /// Returns the grace period for a container that a failed probe or a new image restarts.
-fn grace_after(pod: &Pod, container: &Container, unwell: Option<ProbeKind>) -> Duration {
-    let probe = unwell.and_then(|kind| container.probe(kind));
-    let own = probe.and_then(|p| p.termination_grace_period_seconds).and_then(|s| u64::try_from(s).ok());
-    own.map_or_else(|| grace(pod), Duration::from_secs)
+fn restart_grace(pod: &Pod, container: &Container, failed_probe: Option<ProbeKind>) -> Duration {
+    let probe = failed_probe.and_then(|kind| container.probe(kind));
+    let seconds = probe.and_then(|p| p.termination_grace_period_seconds).and_then(|s| u64::try_from(s).ok());
+    seconds.map_or_else(|| grace(pod), Duration::from_secs)
 }
 
 /// Returns the next check of a running container: its ports, if it has no readiness probe, and its
@@ -170,13 +170,13 @@ fn next_check(container: &Container, attempt: u32, r: &Running) -> Option<Step> 
         return None;
     }
     let name = || container.name.clone();
-    if r.ports == Progress::Todo && container.readiness_probe.is_none() && !tcp_ports(container).is_empty() {
+    if r.ports == Progress::NotStarted && container.readiness_probe.is_none() && !tcp_ports(container).is_empty() {
         return Some(Step::ProbePorts { container: name(), attempt });
     }
     let due = |kind: &ProbeKind| {
         container.probe(*kind).is_some()
-            && !r.probes.of(*kind).watched
-            && (*kind == ProbeKind::Startup) != r.is_up(container)
+            && !r.probes.of(*kind).active
+            && (*kind == ProbeKind::Startup) != r.has_started(container)
     };
     let probe = ProbeKind::ALL.into_iter().find(due)?;
     Some(Step::Watch { container: name(), attempt, probe })
@@ -185,6 +185,6 @@ fn next_check(container: &Container, attempt: u32, r: &Running) -> Option<Step> 
 /// Stops the sidecars of a completed pod, in reverse start order.
 fn wind_down(pod: &Pod, observed: &PodRuntimeState, now: Time) -> Step {
     let mut until = Earliest::default();
-    let stop = ending::stop_sidecars(pod, observed, now.after(grace(pod)), now, &mut until);
-    stop.unwrap_or_else(|| ending::release(pod, observed, now, until))
+    let stop = termination::stop_sidecars(pod, observed, now.after(grace(pod)), now, &mut until);
+    stop.unwrap_or_else(|| termination::release(pod, observed, now, until))
 }

@@ -1,16 +1,16 @@
-//! What the agent observes about a pod: results of steps, and what happened by itself.
+//! Observations about a pod: results of steps, and external events.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use steersman_domain::ports::ContainerRecord;
 use steersman_domain::{ProbeKind, Str};
 
-/// Why a step cannot proceed, as shown in the waiting state of containers.
+/// Reason why a step cannot proceed, as shown in the waiting state of containers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
     /// `ContainerCreating`, `CreateContainerConfigError`, `CreateContainerError`.
     pub reason: Str,
-    /// What is wrong, for people.
+    /// Human-readable description of the problem.
     pub message: Str,
     /// Time until the step is tried again.
     pub wait: Duration,
@@ -23,7 +23,7 @@ impl Block {
     }
 }
 
-/// Why a container did not start.
+/// Reason why a container did not start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartFailure {
     /// Not counted as an attempt: retried with the same number.
@@ -46,7 +46,7 @@ pub enum Observation {
     Sandbox(Result<(&'static str, Ipv4Addr), Block>),
     /// The runtime lost the sandbox.
     SandboxLost {
-        /// What the runtime says.
+        /// Message of the runtime.
         message: String,
     },
     /// All volumes were prepared, or one could not be.
@@ -59,7 +59,7 @@ pub enum Observation {
         record: ContainerRecord,
         /// The image it was started with.
         image: Str,
-        /// Whether a postStart hook still runs.
+        /// True if a postStart hook still runs.
         hook: bool,
     },
     /// A container was not started.
@@ -68,7 +68,7 @@ pub enum Observation {
         container: Str,
         /// Number of its attempt.
         attempt: u32,
-        /// Why.
+        /// Cause of the failure.
         failure: StartFailure,
     },
     /// A postStart hook has succeeded.
@@ -102,7 +102,7 @@ pub enum Observation {
         attempt: u32,
         /// The probe.
         probe: ProbeKind,
-        /// Whether it succeeds now.
+        /// True if it succeeds now.
         well: bool,
     },
     /// A container exited: reported as an event or as the result of a stop.
@@ -134,13 +134,13 @@ pub enum Observation {
     Reported,
     /// The pod exceeds a limit.
     Evicted {
-        /// What is exceeded.
+        /// Description of the exceeded limit.
         message: Str,
     },
     /// The object was deleted.
     Gone,
     /// The agent is shutting down gracefully.
-    StopAsked {
+    StopRequested {
         /// Grace period for all containers.
         grace: Duration,
     },
@@ -169,7 +169,7 @@ impl Observation {
             | Observation::Reported
             | Observation::Evicted { .. }
             | Observation::Gone
-            | Observation::StopAsked { .. } => None,
+            | Observation::StopRequested { .. } => None,
         }
     }
 

@@ -13,7 +13,7 @@ pub(super) enum Role {
     Main,
 }
 
-/// Returns whether an init container is a sidecar.
+/// Returns the role of an init container.
 pub(super) fn init_role(container: &Container) -> Role {
     if container.restart_policy.as_deref() == Some("Always") { Role::Sidecar } else { Role::Init }
 }
@@ -25,7 +25,7 @@ pub(super) fn all_containers(pod: &Pod) -> impl Iterator<Item = (Role, &Containe
 }
 
 /// Returns whether the pod has main containers. Pods without any cannot run.
-pub fn is_workable(pod: &Pod) -> bool {
+pub fn has_containers(pod: &Pod) -> bool {
     !pod.spec.containers.is_empty()
 }
 

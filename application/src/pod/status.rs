@@ -7,10 +7,10 @@ use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::Deadline;
 use super::merge::OWNED_CONDITIONS;
 use super::observation::Block;
-use super::outcome::outcome;
+use super::outcome::final_phase;
 use super::roles::{Role, all_containers, find_container, policy, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
-use super::step::{EndCause, Progress};
+use super::step::{Progress, TerminationCause};
 use steersman_domain::meta::{self, set_condition};
 use steersman_domain::{
     AlwaysBool, AlwaysI32, AlwaysStr, Condition, Container, ContainerState, ContainerStateRunning,
@@ -18,7 +18,7 @@ use steersman_domain::{
 };
 
 /// Returns the message for a closed port.
-pub fn does_not_accept(port: u16) -> String {
+pub fn closed_port_message(port: u16) -> String {
     format!("port {port} does not accept connections")
 }
 
@@ -40,18 +40,18 @@ pub fn status(pod: &Pod, previous: &PodStatus, observed: &PodRuntimeState, host_
         let ip = Str::from(ip.to_string());
         status.pod_ips = vec![PodIp { ip: ip.clone(), ..PodIp::default() }];
         status.pod_ip = ip;
-    } else if observed.end.is_none() {
+    } else if observed.termination.is_none() {
         status.pod_ips.clear();
         status.pod_ip = Str::default();
     }
-    let shown = |role_is_main: bool| {
+    let statuses = |role_is_main: bool| {
         all_containers(pod)
             .filter(move |(role, _)| (*role == Role::Main) == role_is_main)
             .filter_map(|(role, c)| Some(container_status(pod, observed, role, c, observed.run(&c.name)?, now)))
             .collect::<Vec<_>>()
     };
-    status.init_container_statuses = shown(false);
-    status.container_statuses = shown(true);
+    status.init_container_statuses = statuses(false);
+    status.container_statuses = statuses(true);
     let phase = phase(pod, observed);
     status.phase = status.phase.on(phase).unwrap_or(status.phase);
     (status.reason, status.message) = reason(observed);
@@ -66,8 +66,8 @@ fn reason(observed: &PodRuntimeState) -> (Str, Str) {
     if let Some(message) = &observed.evicted {
         return ("Evicted".into(), message.clone());
     }
-    match &observed.end {
-        Some(end) if end.cause == EndCause::DeadlineExceeded => {
+    match &observed.termination {
+        Some(end) if end.cause == TerminationCause::DeadlineExceeded => {
             ("DeadlineExceeded".into(), "Pod was active on the node longer than the specified deadline".into())
         }
         Some(_) | None => (Str::default(), Str::default()),
@@ -79,26 +79,26 @@ fn phase(pod: &Pod, observed: &PodRuntimeState) -> PodPhase {
         return PodPhase::Failed;
     }
     let alive = observed.any_alive();
-    let cause = observed.end.as_ref().map(|end| end.cause);
+    let cause = observed.termination.as_ref().map(|end| end.cause);
     let clean = observed.containers.values().all(|run| match &run.phase {
         ContainerPhase::Exited(end) => end.exit_code.0 == 0,
         ContainerPhase::Waiting { .. } | ContainerPhase::Starting | ContainerPhase::Running(_) => false,
     });
     match (cause, alive) {
-        (Some(EndCause::DeadlineExceeded), false) => return PodPhase::Failed,
-        (Some(EndCause::Deleted), false) if clean => return PodPhase::Succeeded,
-        (Some(EndCause::Deleted), false) => return PodPhase::Failed,
-        (Some(EndCause::AgentStop), _) => return running_phase(pod, observed),
-        (Some(EndCause::DeadlineExceeded | EndCause::Deleted | EndCause::Gone) | None, _) => {}
+        (Some(TerminationCause::DeadlineExceeded), false) => return PodPhase::Failed,
+        (Some(TerminationCause::Deleted), false) if clean => return PodPhase::Succeeded,
+        (Some(TerminationCause::Deleted), false) => return PodPhase::Failed,
+        (Some(TerminationCause::AgentStop), _) => return running_phase(pod, observed),
+        (Some(TerminationCause::DeadlineExceeded | TerminationCause::Deleted | TerminationCause::Gone) | None, _) => {}
     }
-    match outcome(pod, observed) {
+    match final_phase(pod, observed) {
         // Sidecars stop before the pod reaches its final phase.
         Some(outcome) if !alive => outcome,
         Some(_) | None => running_phase(pod, observed),
     }
 }
 
-/// Returns Pending until the first main container has started, then Running.
+/// Returns Pending until all main containers have started, then Running.
 fn running_phase(pod: &Pod, observed: &PodRuntimeState) -> PodPhase {
     let started = |c: &Container| observed.run(&c.name).is_some_and(|run| run.ever_started());
     if pod.spec.containers.iter().all(|c| started(c)) { PodPhase::Running } else { PodPhase::Pending }
@@ -108,15 +108,15 @@ fn running_phase(pod: &Pod, observed: &PodRuntimeState) -> PodPhase {
 /// Without one, its declared ports must accept connections.
 ///
 /// A stopping container is not ready, unless its pod is being deleted. Then services exclude the
-/// pod anyway, and readiness tells whether it still serves existing connections, as in Kubernetes.
+/// pod anyway, and readiness shows whether it still serves existing connections, as in Kubernetes.
 fn is_ready(container: &Container, run: &ContainerRun, deleted: bool) -> bool {
     match &run.phase {
         ContainerPhase::Running(r) => {
-            let takes = match &container.readiness_probe {
+            let is_serving = match &container.readiness_probe {
                 Some(_) => r.probes.of(ProbeKind::Readiness).well == Some(true),
                 None => r.ports == Progress::Done || tcp_ports(container).is_empty(),
             };
-            r.is_up(container) && (deleted || !r.stopping) && takes
+            r.has_started(container) && (deleted || !r.stopping) && is_serving
         }
         ContainerPhase::Waiting { .. } | ContainerPhase::Starting | ContainerPhase::Exited(_) => false,
     }
@@ -124,7 +124,7 @@ fn is_ready(container: &Container, run: &ContainerRun, deleted: bool) -> bool {
 
 /// Returns whether the pod terminates because it was deleted.
 fn is_deleted(observed: &PodRuntimeState) -> bool {
-    observed.end.as_ref().is_some_and(|end| end.cause == EndCause::Deleted)
+    observed.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Deleted)
 }
 
 fn container_status(
@@ -150,7 +150,7 @@ fn container_status(
         ContainerPhase::Running(r) => &r.image,
         ContainerPhase::Waiting { .. } | ContainerPhase::Starting | ContainerPhase::Exited(_) => &container.image,
     };
-    let started = matches!(&run.phase, ContainerPhase::Running(r) if r.is_up(container));
+    let started = matches!(&run.phase, ContainerPhase::Running(r) if r.has_started(container));
     ContainerStatus {
         name: container.name.clone(),
         state,
@@ -182,7 +182,7 @@ fn states(
             (ContainerState { running: Some(running), ..ContainerState::default() }, last)
         }
         ContainerPhase::Exited(end) => {
-            let restarts = policy(pod, role).restarts(end.exit_code.0) && observed.end.is_none();
+            let restarts = policy(pod, role).restarts(end.exit_code.0) && observed.termination.is_none();
             let delay = backoff::delay(run.crashes);
             let restart = Deadline::Restart(container.name.clone());
             if restarts && observed.deadlines.at(&restart).is_some_and(|due| now < due) {
@@ -198,7 +198,7 @@ fn states(
         }
         ContainerPhase::Waiting { blocked: Some(block) } => (waiting(&block.reason, &block.message), last),
         ContainerPhase::Waiting { blocked: None } | ContainerPhase::Starting => {
-            (waiting_for_frame(pod, observed), last)
+            (initial_waiting_state(pod, observed), last)
         }
     }
 }
@@ -221,7 +221,7 @@ pub fn back_off_event(pod: &Pod, observed: &PodRuntimeState, name: &str) -> Opti
     let (run, (role, _)) = (observed.run(name)?, find_container(pod, name)?);
     let ContainerPhase::Exited(end) = &run.phase else { return None };
     let delay = backoff::delay(run.crashes);
-    let waits = observed.end.is_none() && !delay.is_zero() && policy(pod, role).restarts(end.exit_code.0);
+    let waits = observed.termination.is_none() && !delay.is_zero() && policy(pod, role).restarts(end.exit_code.0);
     waits.then(|| back_off_message(pod, name, delay.as_secs()).replacen("back-off", "Back-off", 1))
 }
 
@@ -232,7 +232,7 @@ fn waiting(reason: &str, message: &str) -> ContainerState {
 }
 
 /// Returns the waiting state of a container before its first start attempt.
-fn waiting_for_frame(pod: &Pod, observed: &PodRuntimeState) -> ContainerState {
+fn initial_waiting_state(pod: &Pod, observed: &PodRuntimeState) -> ContainerState {
     let block: Option<&Block> = match &observed.sandbox {
         SandboxState::Absent { blocked } => blocked.as_ref(),
         SandboxState::Ready { .. } if !observed.volumes.ready => observed.volumes.blocked.as_ref(),
@@ -251,7 +251,7 @@ fn waiting_for_frame(pod: &Pod, observed: &PodRuntimeState) -> ContainerState {
 fn incomplete(pod: &Pod, observed: &PodRuntimeState) -> Vec<Str> {
     let done = |(role, container): (Role, &Container), run: &ContainerRun| match role {
         Role::Init => run.has_succeeded(),
-        Role::Sidecar => run.was_up(container),
+        Role::Sidecar => run.has_started_once(container),
         Role::Main => true,
     };
     all_containers(pod)
@@ -280,8 +280,8 @@ fn conditions(pod: &Pod, observed: &PodRuntimeState, status: &mut PodStatus, now
         .collect();
     let incomplete = incomplete(pod, observed);
     let phase = status.phase;
-    let framed = matches!(observed.sandbox, SandboxState::Ready { .. });
-    let over = match phase {
+    let has_sandbox = matches!(observed.sandbox, SandboxState::Ready { .. });
+    let terminal_reason = match phase {
         PodPhase::Succeeded => Some("PodCompleted"),
         PodPhase::Failed => Some("PodFailed"),
         PodPhase::Pending | PodPhase::Running | PodPhase::Unknown => None,
@@ -289,16 +289,16 @@ fn conditions(pod: &Pod, observed: &PodRuntimeState, status: &mut PodStatus, now
     let mut unready_message = format!("containers with unready status: {}", names(&unready));
     for name in &unready {
         if let Some(port) = closed_port(observed, name) {
-            unready_message.push_str(&format!("; container {name}: {}", does_not_accept(port)));
+            unready_message.push_str(&format!("; container {name}: {}", closed_port_message(port)));
         }
     }
-    let (containers_ready, ready) = match over {
+    let (containers_ready, ready) = match terminal_reason {
         Some(reason) => ((false, reason, String::new()), (false, reason, String::new())),
         None if !unready.is_empty() => {
-            let not = (false, "ContainersNotReady", unready_message);
-            (not.clone(), not)
+            let not_ready = (false, "ContainersNotReady", unready_message);
+            (not_ready.clone(), not_ready)
         }
-        None if observed.end.is_some() && !is_deleted(observed) => {
+        None if observed.termination.is_some() && !is_deleted(observed) => {
             ((true, "", String::new()), (false, "PodTerminating", "the pod is terminating".to_owned()))
         }
         None => ((true, "", String::new()), (true, "", String::new())),
@@ -313,7 +313,7 @@ fn conditions(pod: &Pod, observed: &PodRuntimeState, status: &mut PodStatus, now
             (false, "ContainersNotInitialized", message)
         }
     };
-    let values = [(framed, "", String::new()), init, containers_ready, ready];
+    let values = [(has_sandbox, "", String::new()), init, containers_ready, ready];
     // A pod that was created with a node name bypassed the scheduler.
     if meta::condition(&status.conditions, "PodScheduled").is_none() {
         status.conditions.push(Condition::new("PodScheduled", true, "", "", now));

@@ -1,10 +1,10 @@
-//! Steps: what the machine tells the agent to do.
+//! Steps: the actions that the state machine returns to the agent.
 
 use steersman_domain::{ProbeKind, Str, Time};
 
-/// Why a pod terminates.
+/// Reason why a pod terminates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EndCause {
+pub enum TerminationCause {
     /// The object is marked for deletion.
     Deleted,
     /// The object no longer exists: only clean up.
@@ -21,9 +21,9 @@ pub enum EndCause {
 pub(super) enum Progress {
     /// Not started.
     #[default]
-    Todo,
+    NotStarted,
     /// Started; the result is not observed yet.
-    Doing,
+    Running,
     /// Completed.
     Done,
 }
@@ -61,9 +61,9 @@ pub enum Step {
     },
     /// Start the termination of the pod.
     Begin {
-        /// Why the pod terminates.
-        cause: EndCause,
-        /// When what still runs is killed.
+        /// Reason why the pod terminates.
+        cause: TerminationCause,
+        /// Time at which the remaining processes are killed.
         deadline: Time,
     },
     /// Remove the pod from every proxy and wait for its connections to close, until the deadline at
@@ -78,7 +78,7 @@ pub enum Step {
         container: Str,
         /// Number of its attempt, from 0.
         attempt: u32,
-        /// When what still runs is killed.
+        /// Time at which the remaining processes are killed.
         deadline: Time,
     },
     /// Remove the sandbox with all its containers.
@@ -93,7 +93,7 @@ pub enum Step {
     },
     /// Write the final status reliably, then delete the object if requested.
     Report {
-        /// Whether the object is deleted.
+        /// True if the object is deleted.
         delete: bool,
     },
     /// Wait for an observation, or until this time.

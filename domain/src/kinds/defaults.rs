@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_on_the_network_of_the_host_are_ports_of_the_host() {
+    fn host_network_ports_default_to_host_ports() {
         let ports = json!([{"containerPort": 80}, {"containerPort": 81, "hostPort": 8081}]);
         let spec = pod(json!({"hostNetwork": true, "containers": [{"name": "c", "ports": ports}]}));
         let host: Vec<&Value> = (0..2).map(|at| &spec["containers"][0]["ports"][at]["hostPort"]).collect();
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_runs_one_pod_unless_it_says_how_many_at_a_time() {
+    fn job_runs_one_pod_unless_parallelism_is_set() {
         let one = &job(json!({}))["spec"];
         assert_eq!((&one["completions"], &one["parallelism"], &one["backoffLimit"]), (&json!(1), &json!(1), &json!(6)));
         assert_eq!(

@@ -64,7 +64,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn every_way_to_refer_to_an_object_counts_once() {
+    fn each_referenced_object_is_listed_once() {
         let pod: Pod = serde_json::from_value(json!({
             "metadata": {"name": "p", "namespace": "d"},
             "spec": {

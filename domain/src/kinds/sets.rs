@@ -207,16 +207,16 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn claims_have_names_of_their_own_and_go_before_volumes() {
+    fn claims_are_named_per_pod_and_override_volumes() {
         let set: StatefulSet = serde_json::from_value(json!({"metadata": {"name": "db"}, "spec": {
             "volumeClaimTemplates": [{"metadata": {"name": "data"}}, {"metadata": {"name": "log"}}],
             "template": {"spec": {"volumes": [{"name": "tmp", "emptyDir": {}}, {"name": "log", "emptyDir": {}}]}}}}))
         .expect("a set");
         let volumes = set.volumes_of(&set.spec.template, 3);
         let claim = |volume: &Volume| volume.persistent_volume_claim.as_ref().map(|claim| claim.claim_name.to_string());
-        let told: Vec<_> = volumes.iter().map(|volume| (volume.name.as_str(), claim(volume))).collect();
+        let actual: Vec<_> = volumes.iter().map(|volume| (volume.name.as_str(), claim(volume))).collect();
         let named = |name: &str| Some(name.to_owned());
-        assert_eq!(told, [("tmp", None), ("log", named("log-db-3")), ("data", named("data-db-3"))]);
+        assert_eq!(actual, [("tmp", None), ("log", named("log-db-3")), ("data", named("data-db-3"))]);
         for (name, expected) in
             [("data-db-0", true), ("log-db-12", true), ("data-db-01", false), ("data-db", false), ("tmp-db-0", false)]
         {

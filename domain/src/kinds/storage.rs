@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lacking_is_said() {
+    fn mismatch_with_a_claim_is_explained() {
         for (spec, expected) in [
             (json!({}), None),
             (json!({"capacity": {"storage": "6G"}}), None),

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentages_round_as_asked() {
+    fn percentages_round_up_or_down() {
         let quarter = IntOrString::Text("25%".into());
         assert_eq!((quarter.scaled(10, true), quarter.scaled(10, false)), (Some(3), Some(2)));
         assert_eq!(IntOrString::Int(4).scaled(10, true), Some(4));

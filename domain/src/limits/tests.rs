@@ -21,7 +21,7 @@ fn resources(pod: &Pod) -> Value {
 }
 
 #[test]
-fn what_is_not_said_is_filled_in() {
+fn missing_values_get_defaults() {
     let range = range(json!([{"type": "Container",
         "default": {"cpu": "75m", "memory": "10Mi"}, "defaultRequest": {"cpu": "50m", "memory": "5Mi"}}]));
     for (given, expected) in [
@@ -45,12 +45,12 @@ fn what_is_not_said_is_filled_in() {
     }
     let mut pod = one(json!({"limits": {"cpu": "1"}}));
     range.complete(&mut pod);
-    let told = "LimitRanger plugin set: memory request for container c; memory limit for container c";
-    assert_eq!(pod.metadata.annotations.get(ANNOTATION).map(|told| told.as_str()), Some(told));
+    let message = "LimitRanger plugin set: memory request for container c; memory limit for container c";
+    assert_eq!(pod.metadata.annotations.get(ANNOTATION).map(|message| message.as_str()), Some(message));
 }
 
 #[test]
-fn what_says_everything_is_left_alone() {
+fn fully_specified_pod_is_unchanged() {
     let range = range(json!([{"type": "Container", "default": {"cpu": "1"}}, {"type": "Pod", "max": {"cpu": "1"}}]));
     let given = one(json!({"limits": {"cpu": "2"}}));
     let mut pod = given.clone();
@@ -59,7 +59,7 @@ fn what_says_everything_is_left_alone() {
 }
 
 #[test]
-fn breaches_in_the_words_of_kubernetes() {
+fn violations_use_kubernetes_messages() {
     let container = |limits: Value| {
         range(json!([{"type": "Container", "min": limits["min"], "max": limits["max"],
         "maxLimitRequestRatio": limits["ratio"]}]))
@@ -114,7 +114,7 @@ fn breaches_in_the_words_of_kubernetes() {
 }
 
 #[test]
-fn a_pod_is_measured_as_a_whole() {
+fn pod_limits_apply_to_the_total() {
     let range = range(
         json!([{"type": "Pod", "max": {"cpu": "2"}}, {"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}}]),
     );
@@ -125,14 +125,17 @@ fn a_pod_is_measured_as_a_whole() {
 }
 
 #[test]
-fn claims_are_measured_when_their_request_changes() {
+fn claims_are_checked_when_their_request_changes() {
     let range = range(json!([{"type": "PersistentVolumeClaim", "min": {"storage": "1Gi"}, "max": {"storage": "5Gi"}}]));
     let claim = |size: &str| -> PersistentVolumeClaim {
         serde_json::from_value(json!({"spec": {"resources": {"requests": {"storage": size}}}})).expect("a claim")
     };
-    let told = |new: &str, old: Option<&str>| range.claim_breaches(&claim(new), old.map(claim).as_ref()).join("; ");
-    assert_eq!(told("2Gi", None), "");
-    assert_eq!(told("1Mi", None), "minimum storage usage per PersistentVolumeClaim is 1Gi, but request is 1Mi");
-    assert_eq!(told("6Gi", Some("2Gi")), "maximum storage usage per PersistentVolumeClaim is 5Gi, but request is 6Gi");
-    assert_eq!(told("6Gi", Some("6Gi")), "", "it is as it was");
+    let message = |new: &str, old: Option<&str>| range.claim_breaches(&claim(new), old.map(claim).as_ref()).join("; ");
+    assert_eq!(message("2Gi", None), "");
+    assert_eq!(message("1Mi", None), "minimum storage usage per PersistentVolumeClaim is 1Gi, but request is 1Mi");
+    assert_eq!(
+        message("6Gi", Some("2Gi")),
+        "maximum storage usage per PersistentVolumeClaim is 5Gi, but request is 6Gi"
+    );
+    assert_eq!(message("6Gi", Some("6Gi")), "", "the request is unchanged");
 }

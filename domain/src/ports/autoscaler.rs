@@ -69,6 +69,6 @@ pub struct ScaleDecision {
 
 /// Decides how many replicas a workload needs. Host programs can provide their own implementation.
 pub trait AutoScaler: Send + Sync {
-    /// Returns the decision. It is a pure function of the question.
-    fn decide(&self, question: &ScaleInput<'_>) -> ScaleDecision;
+    /// Returns the decision. It is a pure function of the input.
+    fn decide(&self, input: &ScaleInput<'_>) -> ScaleDecision;
 }

@@ -47,7 +47,7 @@ pub trait ClusterAdmin: fmt::Debug + Send + Sync + 'static {
 
     /// Moves all data to another, empty store, given in command-line format. Writes wait until the
     /// copy is complete; reads and watches continue.
-    async fn move_to(&self, place: &str) -> Result<(), ClusterAdminError>;
+    async fn move_to(&self, target: &str) -> Result<(), ClusterAdminError>;
 
     /// Stores an encryption key that another server with the same store is about to use.
     async fn learn_key(&self, key: &str) -> Result<(), ClusterAdminError>;

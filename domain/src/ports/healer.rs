@@ -99,7 +99,7 @@ pub struct EvictionRate {
 /// record them as [healing events](crate::healing::HealingEvent).
 pub trait SelfHealer: Send + Sync {
     /// Decides what happens to a pod with a failed container. Called once per failure.
-    fn heal(&self, question: &HealInput<'_>) -> HealDecision;
+    fn heal(&self, input: &HealInput<'_>) -> HealDecision;
 
     /// Returns the eviction rate for lost nodes of a zone.
     fn pace(&self, zone: &ZoneHealth) -> EvictionRate;

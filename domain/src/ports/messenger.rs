@@ -157,7 +157,7 @@ impl MessageError {
 
 /// Delivers messages to workers.
 ///
-/// `within` is the timeout of the whole call, including the wait for space in the mailbox. A
+/// `timeout` applies to the whole call, including the wait for space in the mailbox. A
 /// delivered message may have taken effect even if the call fails. Messages are never delivered
 /// twice. Messages of one caller to one pod arrive in order. Dropping the future of `ask` discards
 /// the response but does not stop the work.
@@ -165,10 +165,10 @@ impl MessageError {
 #[async_trait::async_trait]
 pub trait Messenger: fmt::Debug + Send + Sync + 'static {
     /// Sends a request and waits for the response.
-    async fn ask(&self, to: &Recipient, value: Value, within: Duration) -> Result<Value, MessageError>;
+    async fn ask(&self, to: &Recipient, value: Value, timeout: Duration) -> Result<Value, MessageError>;
 
     /// Sends a message and returns once it is in the mailbox.
-    async fn send(&self, to: &Recipient, value: Value, within: Duration) -> Result<(), MessageError>;
+    async fn send(&self, to: &Recipient, value: Value, timeout: Duration) -> Result<(), MessageError>;
 }
 
 #[cfg(test)]
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_survive_another_process() {
+    fn errors_round_trip_by_reason_and_text() {
         let (to, waited) = (Recipient::pod("d", "echo"), Duration::from_secs(1));
         for error in [
             MessageError::NotFound(to.clone()),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn recipients_are_read_as_people_write_them() {
+    fn parses_recipients() {
         for (text, expected) in [
             ("echo", Ok(Recipient::pod("d", "echo"))),
             ("po/echo", Ok(Recipient::pod("d", "echo"))),

@@ -52,7 +52,7 @@ mockall::mock! {
     pub AutoScaler {}
 
     impl AutoScaler for AutoScaler {
-        fn decide<'a>(&self, question: &ScaleInput<'a>) -> ScaleDecision;
+        fn decide<'a>(&self, input: &ScaleInput<'a>) -> ScaleDecision;
     }
 }
 
@@ -61,7 +61,7 @@ mockall::mock! {
     pub SelfHealer {}
 
     impl SelfHealer for SelfHealer {
-        fn heal<'a>(&self, question: &HealInput<'a>) -> HealDecision;
+        fn heal<'a>(&self, input: &HealInput<'a>) -> HealDecision;
         fn pace(&self, zone: &ZoneHealth) -> EvictionRate;
     }
 }

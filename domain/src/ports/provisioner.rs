@@ -96,10 +96,10 @@ pub trait NodeProvisioner: Send + Sync + 'static {
 
     /// Creates a node and starts its agent, without waiting for it to join. Remains of an earlier
     /// node with this name are removed first.
-    async fn provision(&self, order: &NodeRequest) -> Result<(), ProvisionError>;
+    async fn provision(&self, request: &NodeRequest) -> Result<(), ProvisionError>;
 
     /// Restarts the agent of a node. An old agent is ended first, even if it is stuck.
-    async fn restart(&self, order: &NodeRequest) -> Result<(), ProvisionError>;
+    async fn restart(&self, request: &NodeRequest) -> Result<(), ProvisionError>;
 
     /// Ends the agent of a node and all its pods, and removes the node. Succeeds if it does not
     /// exist.

@@ -62,7 +62,7 @@ pub struct NameTable {
     pub scores: Arc<[&'static str]>,
     /// Weights of the scores.
     pub weights: Vec<i64>,
-    /// Node names by index, in chunks of [`NameTable::NAMES_PER_CHUNK`] that the legends of many
+    /// Node names by index, in chunks of [`NameTable::NAMES_PER_CHUNK`] that the tables of many
     /// decisions share.
     pub nodes: Vec<Arc<Vec<Str>>>,
 }
@@ -79,7 +79,7 @@ impl NameTable {
         let at = number as usize;
         self.nodes
             .get(at / Self::NAMES_PER_CHUNK)
-            .and_then(|piece| piece.get(at % Self::NAMES_PER_CHUNK))
+            .and_then(|chunk| chunk.get(at % Self::NAMES_PER_CHUNK))
             .cloned()
             .unwrap_or_default()
     }
@@ -88,9 +88,9 @@ impl NameTable {
 /// A feasible node in compact form.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScoredNode {
-    /// Index of the node in the legend.
+    /// Index of the node in the name table.
     pub node: u32,
-    /// Scores in the order of the legend, each from 0 to 100.
+    /// Scores in the order of the name table, each from 0 to 100.
     pub scores: [u8; MAX_COMPACT_SCORES],
 }
 
@@ -103,34 +103,34 @@ pub struct NodeVerdicts(VerdictStorage);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum VerdictStorage {
     #[default]
-    Nothing,
+    Empty,
     /// The last field is the number of valid nodes.
     Best(Arc<NameTable>, [ScoredNode; MAX_EXPLAINED_NODES], u8),
-    Each(Arc<Vec<NodeVerdict>>),
+    Full(Arc<Vec<NodeVerdict>>),
 }
 
 impl NodeVerdicts {
     /// Stores the best of many nodes; those beyond [`MAX_EXPLAINED_NODES`] are dropped.
-    pub fn best(legend: Arc<NameTable>, nodes: impl IntoIterator<Item = ScoredNode>) -> Self {
-        let (mut kept, mut count) = ([ScoredNode::default(); MAX_EXPLAINED_NODES], 0);
-        for (place, node) in kept.iter_mut().zip(nodes) {
-            *place = node;
+    pub fn best(names: Arc<NameTable>, nodes: impl IntoIterator<Item = ScoredNode>) -> Self {
+        let (mut compact, mut count) = ([ScoredNode::default(); MAX_EXPLAINED_NODES], 0);
+        for (slot, node) in compact.iter_mut().zip(nodes) {
+            *slot = node;
             count += 1;
         }
-        NodeVerdicts(VerdictStorage::Best(legend, kept, count))
+        NodeVerdicts(VerdictStorage::Best(names, compact, count))
     }
 
     /// Stores complete results, sorted by name.
     pub fn each(verdicts: Vec<NodeVerdict>) -> Self {
-        NodeVerdicts(VerdictStorage::Each(Arc::new(verdicts)))
+        NodeVerdicts(VerdictStorage::Full(Arc::new(verdicts)))
     }
 
     /// Returns the number of nodes.
     pub fn len(&self) -> usize {
         match &self.0 {
-            VerdictStorage::Nothing => 0,
+            VerdictStorage::Empty => 0,
             VerdictStorage::Best(.., count) => usize::from(*count),
-            VerdictStorage::Each(list) => list.len(),
+            VerdictStorage::Full(list) => list.len(),
         }
     }
 
@@ -142,15 +142,15 @@ impl NodeVerdicts {
     /// Returns the complete results, sorted by name.
     pub fn list(&self) -> Vec<NodeVerdict> {
         match &self.0 {
-            VerdictStorage::Nothing => Vec::new(),
-            VerdictStorage::Each(list) => list.to_vec(),
-            VerdictStorage::Best(legend, nodes, count) => {
+            VerdictStorage::Empty => Vec::new(),
+            VerdictStorage::Full(list) => list.to_vec(),
+            VerdictStorage::Best(names, nodes, count) => {
                 let points = |node: &ScoredNode| node.scores.map(i64::from).into_iter();
                 let verdict = |node: &ScoredNode| NodeVerdict {
-                    node: legend.node(node.node),
+                    node: names.node(node.node),
                     rejected: None,
-                    scores: Scores::new(&legend.scores, points(node)),
-                    total: points(node).zip(&legend.weights).map(|(points, weight)| points * weight).sum(),
+                    scores: Scores::new(&names.scores, points(node)),
+                    total: points(node).zip(&names.weights).map(|(points, weight)| points * weight).sum(),
                 };
                 let mut list: Vec<_> = nodes.iter().take(usize::from(*count)).map(verdict).collect();
                 list.sort_by(|a, b| a.node.cmp(&b.node));

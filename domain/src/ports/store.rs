@@ -16,8 +16,8 @@ pub struct RequestId(NonZeroU64);
 
 impl RequestId {
     /// Creates a key from a random number; zero becomes one.
-    pub fn new(drawn: u64) -> Self {
-        RequestId(NonZeroU64::new(drawn).unwrap_or(NonZeroU64::MIN))
+    pub fn new(random: u64) -> Self {
+        RequestId(NonZeroU64::new(random).unwrap_or(NonZeroU64::MIN))
     }
 
     /// Returns the number.

@@ -34,11 +34,11 @@ fn used(names: &[&str], object: &Object) -> Vec<String> {
     let hard: Map<Quantity> = names.iter().map(|name| (*name, Quantity::from_units(1))).collect();
     let quota = quota(json!({"hard": hard}));
     let status = ledger(std::slice::from_ref(object)).status(&quota);
-    names.iter().map(|name| status.used.get(name).expect("every resource is told").to_string()).collect()
+    names.iter().map(|name| status.used.get(name).expect("every resource is reported").to_string()).collect()
 }
 
 #[test]
-fn what_counts_as_what() {
+fn usage_is_charged_to_the_right_resources() {
     let small = json!({"requests": {"cpu": "500m", "memory": "64Mi", "nvidia.com/gpu": "1"},
         "limits": {"cpu": "1", "memory": "128Mi", "nvidia.com/gpu": "1", "ephemeral-storage": "1Gi", "hugepages-2Mi": "4Mi"}});
     let compute = ["cpu", "requests.cpu", "limits.cpu", "memory", "limits.memory", "pods", "count/pods"];
@@ -84,7 +84,7 @@ fn what_counts_as_what() {
 }
 
 #[test]
-fn scopes_tell_pods_apart() {
+fn scopes_select_pods() {
     let across = json!({"affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [
         {"weight": 1, "podAffinityTerm": {"topologyKey": "x", "namespaceSelector": {}}}]}}});
     let plain = pod(json!({}));
@@ -122,7 +122,7 @@ fn scopes_tell_pods_apart() {
 }
 
 #[test]
-fn claims_are_told_apart_by_the_class_of_their_attributes() {
+fn scopes_select_claims_by_attributes_class() {
     let claim = |class: Option<&str>| {
         let mut spec = json!({"resources": {"requests": {"storage": "5Gi"}}});
         class.into_iter().for_each(|class| spec["volumeAttributesClassName"] = class.into());
@@ -144,8 +144,9 @@ fn claims_are_told_apart_by_the_class_of_their_attributes() {
     ] {
         spec["hard"] = json!({"persistentvolumeclaims": "9", "requests.storage": "90Gi"});
         let used = there.status(&quota(spec.clone())).used;
-        let told = ["persistentvolumeclaims", "requests.storage"].map(|name| used.get(name).expect("told").to_string());
-        assert_eq!(told, [claims, storage], "{spec}");
+        let actual =
+            ["persistentvolumeclaims", "requests.storage"].map(|name| used.get(name).expect("reported").to_string());
+        assert_eq!(actual, [claims, storage], "{spec}");
     }
     assert!(!same(&fast, &slow) && !same(&plain, &slow) && same(&slow, &slow));
     let mut rest = there.clone();
@@ -154,24 +155,24 @@ fn claims_are_told_apart_by_the_class_of_their_attributes() {
 }
 
 #[test]
-fn refusals_in_the_words_of_kubernetes() {
+fn rejections_use_kubernetes_messages() {
     let big = pod(containers(json!({"requests": {"cpu": "600m", "memory": "64Mi"}, "limits": {"cpu": "1"}})));
     let there = ledger(std::slice::from_ref(&big));
-    let told = |hard: Value, old: Option<&Object>, new: &Object| {
+    let rejection = |hard: Value, old: Option<&Object>, new: &Object| {
         let old = old.map(charge);
         quota(json!({"hard": hard})).exceeded(&there, old.as_ref(), &charge(new)).map(|e| e.to_string())
     };
-    assert_eq!(told(json!({"requests.cpu": "1200m", "pods": "2"}), None, &big), None, "all of it may be used");
+    assert_eq!(rejection(json!({"requests.cpu": "1200m", "pods": "2"}), None, &big), None, "all of it may be used");
     assert_eq!(
-        told(json!({"requests.cpu": "1", "pods": "1", "memory": "1Gi"}), None, &big).as_deref(),
+        rejection(json!({"requests.cpu": "1", "pods": "1", "memory": "1Gi"}), None, &big).as_deref(),
         Some(
             "exceeded quota: q, requested: pods=1,requests.cpu=600m, used: pods=1,requests.cpu=600m, limited: pods=1,requests.cpu=1"
         )
     );
-    assert_eq!(told(json!({"pods": "0"}), Some(&big), &big), None, "what does not grow is let through");
+    assert_eq!(rejection(json!({"pods": "0"}), Some(&big), &big), None, "usage that does not grow is allowed");
     let bigger = pod(containers(json!({"requests": {"cpu": "1", "memory": "64Mi"}, "limits": {"cpu": "1"}})));
     assert_eq!(
-        told(json!({"cpu": "900m"}), Some(&big), &bigger).as_deref(),
+        rejection(json!({"cpu": "900m"}), Some(&big), &bigger).as_deref(),
         Some("exceeded quota: q, requested: cpu=400m, used: cpu=600m, limited: cpu=900m")
     );
 
@@ -189,7 +190,7 @@ fn refusals_in_the_words_of_kubernetes() {
 }
 
 #[test]
-fn a_quota_that_is_too_full_holds_until_there_is_room() {
+fn quota_stays_exceeded_until_it_has_capacity() {
     let full = quota(json!({"hard": {"pods": "1"}}));
     let one = pod(json!({}));
     let mut there = ledger(std::slice::from_ref(&one));
@@ -202,7 +203,7 @@ fn a_quota_that_is_too_full_holds_until_there_is_room() {
 }
 
 #[test]
-fn changes_that_use_as_much_are_known() {
+fn detects_changes_with_equal_usage() {
     let before = pod(json!({}));
     let mut running = before.clone();
     let mut ended = before.clone();

@@ -9,15 +9,15 @@ use std::time::Duration;
 /// A duration that is measurable on a busy machine.
 const SHORT_WAIT: Duration = Duration::from_millis(50);
 
-fn is_over(sleep: &mut Pin<Box<dyn Future<Output = ()> + Send + '_>>) -> bool {
+fn is_ready(sleep: &mut Pin<Box<dyn Future<Output = ()> + Send + '_>>) -> bool {
     matches!(sleep.as_mut().poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(()))
 }
 
-/// Runs all cases. `pass` advances manual clocks and does nothing for others.
+/// Runs all cases. `advance` advances manual clocks and does nothing for others.
 ///
 /// # Panics
 /// When the clock does not conform; the message says how.
-pub async fn conformance(clock: &dyn Clock, pass: impl Fn(Duration)) {
+pub async fn conformance(clock: &dyn Clock, advance: impl Fn(Duration)) {
     let mut last = clock.monotonic();
     for _ in 0..1000 {
         let now = clock.monotonic();
@@ -26,18 +26,18 @@ pub async fn conformance(clock: &dyn Clock, pass: impl Fn(Duration)) {
     }
     clock.sleep(Duration::ZERO).await;
 
-    let (began, before) = (clock.monotonic(), clock.now());
+    let (started, before) = (clock.monotonic(), clock.now());
     let (mut long, mut short) = (clock.sleep(SHORT_WAIT), clock.sleep(SHORT_WAIT / 5));
-    assert!(!is_over(&mut long) && !is_over(&mut short), "a sleep was over before any time had passed");
-    let mut given_up = clock.sleep(SHORT_WAIT * 1000);
-    assert!(!is_over(&mut given_up), "a sleep was over before any time had passed");
-    drop(given_up);
-    pass(SHORT_WAIT);
+    assert!(!is_ready(&mut long) && !is_ready(&mut short), "a sleep was over before any time had passed");
+    let mut cancelled = clock.sleep(SHORT_WAIT * 1000);
+    assert!(!is_ready(&mut cancelled), "a sleep was over before any time had passed");
+    drop(cancelled);
+    advance(SHORT_WAIT);
     long.await;
-    let slept = clock.monotonic().saturating_sub(began);
+    let slept = clock.monotonic().saturating_sub(started);
     assert!(slept >= SHORT_WAIT, "a sleep of {SHORT_WAIT:?} was over after {slept:?}");
-    assert!(slept < SHORT_WAIT * 500, "a sleep of {SHORT_WAIT:?} took {slept:?}: it waited for one that was given up");
-    assert!(is_over(&mut short), "a longer sleep that began with it is over, but not the shorter one");
-    let told = clock.now().since(before);
-    assert!(told >= SHORT_WAIT / 2, "the wall clock moved by {told:?} while {slept:?} passed");
+    assert!(slept < SHORT_WAIT * 500, "a sleep of {SHORT_WAIT:?} took {slept:?}: it waited for a cancelled one");
+    assert!(is_ready(&mut short), "a longer sleep that began with it is over, but not the shorter one");
+    let wall_elapsed = clock.now().since(before);
+    assert!(wall_elapsed >= SHORT_WAIT / 2, "the wall clock moved by {wall_elapsed:?} while {slept:?} passed");
 }

@@ -28,25 +28,23 @@ where
     F: FnMut() -> Fut,
     Fut: Future<Output = Arc<dyn Store>>,
 {
-    let chance = CommandGenerator(SeededEntropy::new(seed));
+    let generator = CommandGenerator(SeededEntropy::new(seed));
     let mut expected = StoreUnderTest { store: Some(reference), watches: Vec::new() };
-    let mut found = StoreUnderTest { store: Some(open().await), watches: Vec::new() };
+    let mut actual = StoreUnderTest { store: Some(open().await), watches: Vec::new() };
     for step in 0..steps {
-        if chance.one_in(40) {
-            let told = [expected.pause(), found.pause()];
-            assert_eq!(told[0], told[1], "seed {seed}, step {step}: watches before a restart");
-            found.store = None;
-            found.store = Some(open().await);
-            let told = [expected.resume(&told[0]).await, found.resume(&told[1]).await];
-            assert_eq!(told[0], told[1], "seed {seed}, step {step}: watches after a restart");
+        if generator.one_in(40) {
+            let states = [expected.pause(), actual.pause()];
+            assert_eq!(states[0], states[1], "seed {seed}, step {step}: watches before a restart");
+            actual.store = None;
+            actual.store = Some(open().await);
+            let states = [expected.resume(&states[0]).await, actual.resume(&states[1]).await];
+            assert_eq!(states[0], states[1], "seed {seed}, step {step}: watches after a restart");
             continue;
         }
-        let command = chance.command(expected.store()).await;
-        let [wanted, answered] = [expected.answer(&command).await, found.answer(&command).await];
-        if wanted != answered {
-            panic!(
-                "seed {seed}, step {step}: {command:?}\nshould be answered by {wanted}\nand was by           {answered}"
-            );
+        let command = generator.command(expected.store()).await;
+        let [want, got] = [expected.execute(&command).await, actual.execute(&command).await];
+        if want != got {
+            panic!("seed {seed}, step {step}: {command:?}\nexpected: {want}\nactual:   {got}");
         }
     }
 }
@@ -97,18 +95,18 @@ struct StoreUnderTest {
 }
 
 /// Formats an object briefly.
-fn brief(stored: &Stored) -> String {
+fn summary(stored: &Stored) -> String {
     let (json, mut hasher) = (stored.json(), DefaultHasher::new());
     hasher.write(&json);
     format!("{}@{} by {:?}#{}:{:x}", stored.key, stored.revision, stored.by, json.len(), hasher.finish())
 }
 
-fn briefs(items: &[Arc<Stored>]) -> Vec<String> {
-    items.iter().map(|stored| brief(stored)).collect()
+fn summaries(items: &[Arc<Stored>]) -> Vec<String> {
+    items.iter().map(|stored| summary(stored)).collect()
 }
 
-fn committed(answer: &Result<Committed, Rejected>) -> Result<(Vec<String>, &[bool]), &Rejected> {
-    answer.as_ref().map(|committed| (briefs(&committed.results), &committed.removed[..]))
+fn committed(result: &Result<Committed, Rejected>) -> Result<(Vec<String>, &[bool]), &Rejected> {
+    result.as_ref().map(|committed| (summaries(&committed.results), &committed.removed[..]))
 }
 
 /// Reads all pending events of a watch.
@@ -121,9 +119,9 @@ fn read(watch: &mut Box<dyn WatchStream>) -> String {
                 // Writing to a string cannot fail.
                 let _ = match change {
                     Change::Put { before, after } => {
-                        write!(text, "{:?} -> {}; ", before.as_deref().map(brief), brief(after))
+                        write!(text, "{:?} -> {}; ", before.as_deref().map(summary), summary(after))
                     }
-                    Change::Delete { before, last } => write!(text, "{} -> gone {}; ", brief(before), brief(last)),
+                    Change::Delete { before, last } => write!(text, "{} -> gone {}; ", summary(before), summary(last)),
                 };
             }),
             Poll::Ready(Err(error)) => return format!("{text}{error}"),
@@ -134,19 +132,19 @@ fn read(watch: &mut Box<dyn WatchStream>) -> String {
 
 impl StoreUnderTest {
     fn store(&self) -> &dyn Store {
-        &**self.store.as_ref().expect("it is gone only while it is opened anew")
+        &**self.store.as_ref().expect("the store is absent only while it is reopened")
     }
 
-    async fn answer(&mut self, command: &Command) -> String {
+    async fn execute(&mut self, command: &Command) -> String {
         match command {
             Command::Commit(txns) => {
-                let answers = self.store().commit(txns.clone()).await;
-                format!("{:?}", answers.as_ref().map(|answers| answers.iter().map(committed).collect::<Vec<_>>()))
+                let results = self.store().commit(txns.clone()).await;
+                format!("{:?}", results.as_ref().map(|results| results.iter().map(committed).collect::<Vec<_>>()))
             }
-            Command::Get(key, at) => format!("{:?}", self.store().get(key, *at).await.map(|s| s.map(|s| brief(&s)))),
+            Command::Get(key, at) => format!("{:?}", self.store().get(key, *at).await.map(|s| s.map(|s| summary(&s)))),
             Command::List(query) => {
                 let page = self.store().list(query.clone()).await;
-                format!("{:?}", page.map(|page| (briefs(&page.items), page.revision, page.remaining)))
+                format!("{:?}", page.map(|page| (summaries(&page.items), page.revision, page.remaining)))
             }
             Command::Compact(before) => format!("{:?}", self.store().compact(*before).await),
             Command::RevisionAt(time) => format!("{:?}", self.store().revision_at(*time).await),
@@ -178,13 +176,13 @@ impl StoreUnderTest {
     }
 
     async fn resume(&mut self, paused: &[(Scope, Revision)]) -> Vec<String> {
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         for (scope, after) in paused {
-            answers.push(self.watch(scope.clone(), *after).await);
+            results.push(self.watch(scope.clone(), *after).await);
         }
         let head = self.store().head().await;
-        answers.push(format!("{head:?}"));
-        answers
+        results.push(format!("{head:?}"));
+        results
     }
 }
 
@@ -201,7 +199,7 @@ impl CommandGenerator {
     }
 
     async fn command(&self, store: &dyn Store) -> Command {
-        let head = store.head().await.expect("the reference answers");
+        let head = store.head().await.expect("the reference responds");
         // Sometimes a compacted or a future revision.
         let revision = Revision((head.oldest.0 + self.below(head.revision.0 - head.oldest.0 + 3)).saturating_sub(1));
         let past = (!self.one_in(3)).then_some(revision);
@@ -254,9 +252,9 @@ impl CommandGenerator {
             if ops.iter().any(|op| *op.key() == key) {
                 continue;
             }
-            let there = store.get(&key, None).await.expect("the reference answers");
+            let existing = store.get(&key, None).await.expect("the reference responds");
             preconditions.extend(match self.below(12) {
-                0..=4 => Some(match &there {
+                0..=4 => Some(match &existing {
                     Some(stored) => Precondition::Revision(key.clone(), stored.revision),
                     None => Precondition::Absent(key.clone()),
                 }),
@@ -265,7 +263,7 @@ impl CommandGenerator {
                 7 => Some(Precondition::Term(self.below(5))),
                 _ => None,
             });
-            let removes = there.is_some() && self.one_in(3) || self.one_in(20);
+            let removes = existing.is_some() && self.one_in(3) || self.one_in(20);
             ops.push(if removes { Op::Delete(key) } else { Op::Put(key.clone(), self.object(&key)) });
         }
         if self.one_in(6) {

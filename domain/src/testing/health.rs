@@ -1,6 +1,6 @@
 //! Conformance suite for health monitors.
 
-use super::within;
+use super::with_timeout;
 use crate::ports::{Clock, HealthAction, HealthCheck, HealthMonitor};
 use std::time::Duration;
 
@@ -27,41 +27,41 @@ const MARGIN: Duration = Duration::from_secs(2);
 ///
 /// # Panics
 /// When the monitor does not conform; the message says how.
-pub async fn conformance(monitor: &dyn HealthMonitor, clock: &dyn Clock, patients: &ProbeTargets) {
-    assert!(!patients.well.is_empty() && !patients.unwell.is_empty(), "there is nothing to try");
-    let look = async |check: &HealthCheck| {
+pub async fn conformance(monitor: &dyn HealthMonitor, clock: &dyn Clock, targets: &ProbeTargets) {
+    assert!(!targets.well.is_empty() && !targets.unwell.is_empty(), "no targets to check");
+    let probe = async |check: &HealthCheck| {
         let limit = check.timeout + MARGIN;
-        let answer = within(clock, limit, monitor.check(check)).await;
-        answer.unwrap_or_else(|| panic!("a look that has {:?} takes longer than {limit:?}: {check:?}", check.timeout))
+        let result = with_timeout(clock, limit, monitor.check(check)).await;
+        result.unwrap_or_else(|| panic!("a check with timeout {:?} exceeded {limit:?}: {check:?}", check.timeout))
     };
     // Twice, since checks must have no side effects.
     for _ in 0..2 {
-        for check in &patients.well {
-            assert_eq!(look(check).await, Ok(()), "what is well is found unwell: {check:?}");
+        for check in &targets.well {
+            assert_eq!(probe(check).await, Ok(()), "a healthy target failed its check: {check:?}");
         }
-        for check in patients.unwell.iter().chain(&patients.silent) {
-            let error = look(check).await.expect_err(&format!("what is unwell is found well: {check:?}"));
-            assert!(!error.0.trim().is_empty(), "nothing is said of what is wrong: {check:?}");
+        for check in targets.unwell.iter().chain(&targets.silent) {
+            let error = probe(check).await.expect_err(&format!("an unhealthy target passed its check: {check:?}"));
+            assert!(!error.0.trim().is_empty(), "the error message is empty: {check:?}");
         }
     }
-    let nobody =
-        HealthCheck { pod: "nobody".into(), action: HealthAction::Exec(vec!["true".into()]), ..some(patients) };
-    assert!(look(&nobody).await.is_err(), "a pod that is not there is found well");
-    for host in FORBIDDEN.iter().filter(|_| patients.by_network) {
-        let began = clock.monotonic();
+    let missing =
+        HealthCheck { pod: "nobody".into(), action: HealthAction::Exec(vec!["true".into()]), ..healthy_check(targets) };
+    assert!(probe(&missing).await.is_err(), "a missing pod passed its check");
+    for host in FORBIDDEN.iter().filter(|_| targets.by_network) {
+        let started = clock.monotonic();
         let check = HealthCheck {
             action: HealthAction::Tcp { host: (*host).into(), port: 80 },
             timeout: Duration::from_secs(10),
-            ..some(patients)
+            ..healthy_check(targets)
         };
-        assert!(look(&check).await.is_err(), "{host} was asked");
-        let took = clock.monotonic().saturating_sub(began);
-        assert!(took < check.timeout / 2, "{host} was asked, and waited for: {took:?}");
+        assert!(probe(&check).await.is_err(), "{host} was contacted");
+        let elapsed = clock.monotonic().saturating_sub(started);
+        assert!(elapsed < check.timeout / 2, "{host} was contacted, and waited for: {elapsed:?}");
     }
 }
 
-fn some(patients: &ProbeTargets) -> HealthCheck {
-    patients.well[0].clone()
+fn healthy_check(targets: &ProbeTargets) -> HealthCheck {
+    targets.well[0].clone()
 }
 
 /// Former name.

@@ -1,6 +1,6 @@
 //! Conformance suite for messengers.
 
-use super::soon;
+use super::wait_for;
 use crate::ports::{Clock, MessageError, Messenger, Recipient};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -16,33 +16,33 @@ pub struct TestRecipients {
     pub nobody: Recipient,
 }
 
-const BRIEF: Duration = Duration::from_millis(100);
+const SHORT: Duration = Duration::from_millis(100);
 const LONG: Duration = Duration::from_secs(20);
 
 /// Runs all cases.
 ///
 /// # Panics
 /// When the messenger does not conform; the message says how.
-pub async fn conformance(messenger: &dyn Messenger, clock: &dyn Clock, whom: &TestRecipients) {
+pub async fn conformance(messenger: &dyn Messenger, clock: &dyn Clock, recipients: &TestRecipients) {
     for value in [json!("text\nof two lines"), json!({"a": [1, 2.5, null]}), Value::Null, json!("x".repeat(100_000))] {
-        let answer = soon(clock, "an answer", messenger.ask(&whom.echo, value.clone(), LONG)).await;
-        assert_eq!(answer, Ok(value), "what was asked came back changed");
+        let response = wait_for(clock, "a response", messenger.ask(&recipients.echo, value.clone(), LONG)).await;
+        assert_eq!(response, Ok(value), "the echo differs from the request");
     }
     for number in 0..20 {
-        let answer = soon(clock, "an answer", messenger.ask(&whom.echo, json!(number), LONG)).await;
-        assert_eq!(answer, Ok(json!(number)), "answers belong to their questions");
+        let response = wait_for(clock, "a response", messenger.ask(&recipients.echo, json!(number), LONG)).await;
+        assert_eq!(response, Ok(json!(number)), "responses match their requests");
     }
-    let told = soon(clock, "a message to be taken", messenger.send(&whom.echo, json!(1), LONG)).await;
-    assert_eq!(told, Ok(()), "who answers takes messages, too");
-    let began = clock.monotonic();
-    let late = soon(clock, "the end of a wait", messenger.ask(&whom.silent, json!(1), BRIEF)).await;
-    assert_eq!(late, Err(MessageError::Deadline { to: whom.silent.clone(), waited: BRIEF }), "it never answers");
-    assert!(clock.monotonic().saturating_sub(began) >= BRIEF, "it was given up before its time");
-    for gone in [
-        soon(clock, "a refusal", messenger.ask(&whom.nobody, json!(1), BRIEF)).await.map(drop),
-        soon(clock, "a refusal", messenger.send(&whom.nobody, json!(1), BRIEF)).await,
+    let sent = wait_for(clock, "the delivery of a message", messenger.send(&recipients.echo, json!(1), LONG)).await;
+    assert_eq!(sent, Ok(()), "one-way messages are accepted too");
+    let started = clock.monotonic();
+    let late = wait_for(clock, "a timeout", messenger.ask(&recipients.silent, json!(1), SHORT)).await;
+    assert_eq!(late, Err(MessageError::Deadline { to: recipients.silent.clone(), waited: SHORT }), "it never responds");
+    assert!(clock.monotonic().saturating_sub(started) >= SHORT, "the request timed out early");
+    for result in [
+        wait_for(clock, "a refusal", messenger.ask(&recipients.nobody, json!(1), SHORT)).await.map(drop),
+        wait_for(clock, "a refusal", messenger.send(&recipients.nobody, json!(1), SHORT)).await,
     ] {
-        assert_eq!(gone, Err(MessageError::NotFound(whom.nobody.clone())), "nobody goes by that name");
+        assert_eq!(result, Err(MessageError::NotFound(recipients.nobody.clone())), "the recipient does not exist");
     }
 }
 

@@ -11,10 +11,10 @@ type MonotonicValues = BTreeMap<(String, Vec<(String, String)>), Vec<f64>>;
 #[derive(Default)]
 struct MeterChecks {
     families: BTreeMap<String, FamilyKind>,
-    grown: MonotonicValues,
+    monotonic: MonotonicValues,
 }
 
-struct Told<'a> {
+struct FamilyChecks<'a> {
     family: Family<'a>,
     series: BTreeMap<Vec<(String, String)>, Vec<f64>>,
 }
@@ -32,24 +32,24 @@ fn buckets(name: &str, spread: &HistogramSnapshot) -> Vec<f64> {
     spread.buckets.iter().map(|(_, count)| *count as f64).collect()
 }
 
-impl Series for Told<'_> {
+impl Series for FamilyChecks<'_> {
     fn put(&mut self, labels: &Labels<'_>, value: Value<'_>) {
         let name = self.family.name;
-        let mut known: Vec<(String, String)> = labels.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
-        known.sort();
-        assert!(known.iter().all(|(label, _)| is_name(label)), "{name}: labels are words of lower case: {known:?}");
-        let grown = match (self.family.kind, value) {
+        let mut key: Vec<(String, String)> = labels.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
+        key.sort();
+        assert!(key.iter().all(|(label, _)| is_name(label)), "{name}: labels are words of lower case: {key:?}");
+        let monotonic = match (self.family.kind, value) {
             (FamilyKind::Histogram, Value::Spread(spread)) => buckets(name, spread),
             (FamilyKind::Counter, Value::Count(count)) => vec![count as f64],
             (FamilyKind::Counter, Value::Amount(amount)) => vec![amount],
             (FamilyKind::Gauge, Value::Count(_)) => Vec::new(),
             (FamilyKind::Gauge, Value::Amount(amount)) => {
-                assert!(amount.is_finite(), "{name}{known:?} is {amount}");
+                assert!(amount.is_finite(), "{name}{key:?} is {amount}");
                 Vec::new()
             }
-            (kind, value) => panic!("{name} is a {kind:?} and tells {value:?}"),
+            (kind, value) => panic!("{name} is a {kind:?} but reports {value:?}"),
         };
-        assert_eq!(self.series.insert(known.clone(), grown), None, "{name}{known:?} is told twice");
+        assert_eq!(self.series.insert(key.clone(), monotonic), None, "{name}{key:?} is reported twice");
     }
 }
 
@@ -57,11 +57,11 @@ impl Page for MeterChecks {
     fn family(&mut self, family: &Family<'_>, series: &mut dyn FnMut(&mut dyn Series)) {
         let name = family.name.to_owned();
         assert!(is_name(&name) && !name.ends_with("_total"), "{name}: words of lower case, without _total");
-        assert!(family.help.ends_with('.'), "{name}: what is counted is said in a sentence, not {:?}", family.help);
-        assert_eq!(self.families.insert(name.clone(), family.kind), None, "{name} is told twice");
-        let mut told = Told { family: *family, series: BTreeMap::new() };
-        series(&mut told);
-        self.grown.extend(told.series.into_iter().map(|(labels, values)| ((name.clone(), labels), values)));
+        assert!(family.help.ends_with('.'), "{name}: the help text must be a sentence, not {:?}", family.help);
+        assert_eq!(self.families.insert(name.clone(), family.kind), None, "{name} is reported twice");
+        let mut checks = FamilyChecks { family: *family, series: BTreeMap::new() };
+        series(&mut checks);
+        self.monotonic.extend(checks.series.into_iter().map(|(labels, values)| ((name.clone(), labels), values)));
     }
 }
 
@@ -71,14 +71,14 @@ impl Page for MeterChecks {
 /// When the meter does not conform; the message says how.
 pub fn conformance(meter: &dyn Meter) {
     let read = || {
-        let mut critic = MeterChecks::default();
-        meter.read(&mut critic);
-        critic.grown
+        let mut checks = MeterChecks::default();
+        meter.read(&mut checks);
+        checks.monotonic
     };
     let (before, after) = (read(), read());
     for (series, values) in &before {
-        let now = after.get(series).unwrap_or_else(|| panic!("{series:?} is no longer told"));
-        let fell = values.iter().zip(now).any(|(before, now)| now < before);
-        assert!(!fell, "{series:?} went back from {values:?} to {now:?}");
+        let now = after.get(series).unwrap_or_else(|| panic!("{series:?} is no longer reported"));
+        let decreased = values.iter().zip(now).any(|(before, now)| now < before);
+        assert!(!decreased, "{series:?} went back from {values:?} to {now:?}");
     }
 }

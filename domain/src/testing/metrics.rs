@@ -18,36 +18,36 @@ type CpuTimes = BTreeMap<(Uid, Str, u32), u64>;
 pub async fn conformance(source: &dyn MetricsSource, clock: &dyn Clock, running: &[(Uid, Str)]) {
     let (mut before, mut machine_before) = (CpuTimes::new(), None::<MachineReading>);
     for _ in 0..3 {
-        let known = read(&source.usage().await);
+        let cpu_times = read(&source.usage().await);
         for (pod, container) in running {
-            let there = known.keys().any(|(of, name, _)| (of, name) == (pod, container));
-            assert!(there, "nothing is said of container {container} of pod {pod}, which runs");
+            let present = cpu_times.keys().any(|(key, name, _)| (key, name) == (pod, container));
+            assert!(present, "no reading for container {container} of pod {pod}, which runs");
         }
-        for (of, cpu) in &known {
-            let last = before.get(of).copied().unwrap_or_default();
-            assert!(*cpu >= last, "processor time went back from {last} to {cpu} ns: {of:?}");
+        for (key, cpu) in &cpu_times {
+            let last = before.get(key).copied().unwrap_or_default();
+            assert!(*cpu >= last, "processor time went back from {last} to {cpu} ns: {key:?}");
         }
         let machine = source.machine().await;
         if let (Some(last), Some(now)) = (machine_before, machine) {
             assert!(now.cpu_nanos >= last.cpu_nanos, "the machine's time went back: {last:?}, {now:?}");
         }
         assert!(machine.is_none_or(|machine| machine.memory_bytes > 0), "a machine that uses no memory runs nothing");
-        (before, machine_before) = (known, machine);
+        (before, machine_before) = (cpu_times, machine);
         clock.sleep(READING_INTERVAL).await;
     }
 }
 
 fn read(readings: &[PodReading]) -> CpuTimes {
-    let mut known = CpuTimes::new();
+    let mut cpu_times = CpuTimes::new();
     for (at, reading) in readings.iter().enumerate() {
         let twice = readings[..at].iter().any(|other| other.pod == reading.pod);
-        assert!(!twice, "pod {} is told of twice", reading.pod);
+        assert!(!twice, "pod {} is reported twice", reading.pod);
         assert!(!reading.containers.is_empty(), "pod {} has nothing measured: leave it out", reading.pod);
         for container in &reading.containers {
-            let of = (reading.pod.clone(), container.name.clone(), container.attempt);
+            let key = (reading.pod.clone(), container.name.clone(), container.attempt);
             assert!(!container.name.is_empty(), "a container of pod {} has no name", reading.pod);
-            assert_eq!(known.insert(of, container.cpu_nanos), None, "{} is told of twice", container.name);
+            assert_eq!(cpu_times.insert(key, container.cpu_nanos), None, "{} is reported twice", container.name);
         }
     }
-    known
+    cpu_times
 }

@@ -31,19 +31,19 @@ use std::time::Duration;
 const RESULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the output of a future, or `None` after a timeout.
-async fn within<T>(clock: &dyn Clock, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+async fn with_timeout<T>(clock: &dyn Clock, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     let mut end = clock.sleep(limit);
     poll_fn(|context| match future.as_mut().poll(context) {
-        Poll::Ready(answer) => Poll::Ready(Some(answer)),
+        Poll::Ready(output) => Poll::Ready(Some(output)),
         Poll::Pending => end.as_mut().poll(context).map(|()| None),
     })
     .await
 }
 
 /// Waits for a result that must arrive.
-async fn soon<T>(clock: &dyn Clock, what: &str, future: impl Future<Output = T>) -> T {
-    within(clock, RESULT_TIMEOUT, future)
+async fn wait_for<T>(clock: &dyn Clock, description: &str, future: impl Future<Output = T>) -> T {
+    with_timeout(clock, RESULT_TIMEOUT, future)
         .await
-        .unwrap_or_else(|| panic!("{what}: nothing came within {} s", RESULT_TIMEOUT.as_secs()))
+        .unwrap_or_else(|| panic!("{description}: timed out after {} s", RESULT_TIMEOUT.as_secs()))
 }

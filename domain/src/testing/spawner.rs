@@ -1,6 +1,6 @@
 //! Conformance suite for spawners.
 
-use super::soon;
+use super::wait_for;
 use crate::ports::{Clock, Spawner};
 use std::future::{pending, poll_fn};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -52,44 +52,44 @@ pub async fn conformance(spawner: &dyn Spawner, clock: &dyn Clock) {
 
     // Tasks run without being polled by the caller.
     let (runs, ends, _) = signals();
-    let (told, guard) = (runs.clone(), Guard(ends.clone()));
+    let (signal, guard) = (runs.clone(), Guard(ends.clone()));
     let handle = spawner.spawn(
         "ends",
         Box::pin(async move {
             let _guard = guard;
-            told.set();
+            signal.set();
         }),
     );
-    soon(clock, "a task that was spawned must run", runs.wait()).await;
-    soon(clock, "a task that has ended must be let go", ends.wait()).await;
+    wait_for(clock, "a task that was spawned must run", runs.wait()).await;
+    wait_for(clock, "a task that has ended must be dropped", ends.wait()).await;
     drop(handle);
 
     // Dropping the handle ends the task and drops its data.
     let (runs, ends, never) = signals();
-    let (told, guard, beyond) = (runs.clone(), Guard(ends.clone()), never.clone());
+    let (signal, guard, resumed) = (runs.clone(), Guard(ends.clone()), never.clone());
     let handle = spawner.spawn(
         "is-aborted",
         Box::pin(async move {
             let _guard = guard;
-            told.set();
+            signal.set();
             pending::<()>().await;
-            beyond.set();
+            resumed.set();
         }),
     );
-    soon(clock, "a task that was spawned must run", runs.wait()).await;
+    wait_for(clock, "a task that was spawned must run", runs.wait()).await;
     drop(handle);
-    soon(clock, "a task whose handle is dropped must end", ends.wait()).await;
+    wait_for(clock, "a task whose handle is dropped must end", ends.wait()).await;
     assert!(!never.is_set(), "an aborted task went on");
 
     // A detached task keeps running.
     let (go, done, _) = signals();
-    let (wait, told) = (go.clone(), done.clone());
+    let (wait, signal) = (go.clone(), done.clone());
     let detached = async move {
         wait.wait().await;
-        told.set();
+        signal.set();
     };
     spawner.spawn("is-detached", Box::pin(detached)).detach();
     clock.sleep(Duration::from_millis(10)).await;
     go.set();
-    soon(clock, "a detached task must run on", done.wait()).await;
+    wait_for(clock, "a detached task must keep running", done.wait()).await;
 }

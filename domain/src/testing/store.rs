@@ -1,9 +1,9 @@
 //! Conformance suite for stores. Every adapter runs it, so that all return equal results for equal
 //! commands.
 
-mod crowd;
+mod stress;
 
-use self::crowd::crowd;
+use self::stress::many_watches;
 use crate::ports::{Change, ListQuery, Op, Precondition, Rejected, RequestId, Scope, Store, StoreError, Txn};
 use crate::{ConfigMap, Key, Kind, Object, ObjectMeta, Pod, Resource as _, Revision, Stored, Str, Time};
 use std::future::Future;
@@ -25,8 +25,8 @@ where
     lists(&*open().await).await;
     watches(&*open().await).await;
     watches_of_nodes(&*open().await).await;
-    crowd(&*open().await).await;
-    past(&*open().await).await;
+    many_watches(&*open().await).await;
+    history(&*open().await).await;
     compaction(&*open().await).await;
     times(&*open().await).await;
     terms(&*open().await).await;
@@ -62,13 +62,13 @@ fn txn(preconditions: Vec<Precondition>, ops: Vec<Op>) -> Txn {
 
 /// Commits one transaction and returns its last revision.
 async fn commit(store: &dyn Store, txn: Txn) -> Result<Revision, Rejected> {
-    let mut answers = store.commit(vec![txn]).await.expect("the store answers");
-    assert_eq!(answers.len(), 1, "one answer for one transaction");
-    answers.pop().expect("counted").map(|c| c.revision())
+    let mut results = store.commit(vec![txn]).await.expect("the store responds");
+    assert_eq!(results.len(), 1, "one result for one transaction");
+    results.pop().expect("counted").map(|c| c.revision())
 }
 
 async fn set(store: &dyn Store, name: &str, v: &str) -> Revision {
-    commit(store, txn(Vec::new(), vec![put(&key(name), v)])).await.expect("nothing is required")
+    commit(store, txn(Vec::new(), vec![put(&key(name), v)])).await.expect("no preconditions")
 }
 
 async fn read(store: &dyn Store, name: &str, at: Option<Revision>) -> Option<String> {
@@ -107,21 +107,21 @@ async fn atomicity(store: &dyn Store) {
         txn(vec![], vec![put(&key("d"), "spoiled"), Op::Delete(key("nothing"))]),
         txn(vec![Precondition::Revision(b.clone(), Revision(3))], vec![Op::Delete(b.clone()), put(&key("e"), "2")]),
     ];
-    let answers = store.commit(batch).await.expect("the store answers");
-    let shape: Vec<bool> = answers.iter().map(Result::is_ok).collect();
+    let results = store.commit(batch).await.expect("the store responds");
+    let shape: Vec<bool> = results.iter().map(Result::is_ok).collect();
     assert_eq!(shape, [true, false, false, true], "each transaction stands alone and sees those before it");
-    let revisions: Vec<u64> = answers.iter().flatten().flat_map(|c| c.results.iter().map(|s| s.revision.0)).collect();
+    let revisions: Vec<u64> = results.iter().flatten().flat_map(|c| c.results.iter().map(|s| s.revision.0)).collect();
     assert_eq!(revisions, [2, 3, 4, 5], "each op takes the next revision, without gaps");
     for (name, expected) in [("a", Some("1")), ("b", None), ("c", None), ("d", None), ("e", Some("2"))] {
         assert_eq!(read(store, name, None).await.as_deref(), expected, "{name}");
     }
-    assert_eq!(store.commit(Vec::new()).await.expect("the store answers").len(), 0);
+    assert_eq!(store.commit(Vec::new()).await.expect("the store responds").len(), 0);
 }
 
 async fn lists(store: &dyn Store) {
     for (namespace, name) in [("b", "x"), ("a", "z"), ("a", "x"), ("a", "y"), ("aa", "x"), ("c", "x")] {
         let key = Key::new(Kind::ConfigMap, namespace, name);
-        commit(store, txn(vec![], vec![put(&key, "1")])).await.expect("nothing is required");
+        commit(store, txn(vec![], vec![put(&key, "1")])).await.expect("no preconditions");
     }
     let names = |items: &[Arc<crate::Stored>]| -> Vec<String> {
         items.iter().map(|s| format!("{}/{}", s.key.namespace, s.key.name)).collect()
@@ -201,7 +201,7 @@ async fn bind(store: &dyn Store, name: &str, node: &str) -> Revision {
     let mut pod = Pod::default();
     (pod.metadata.namespace, pod.metadata.name, pod.spec.node_name) = ("ns".into(), name.into(), node.into());
     let op = Op::Put(pod.key(), Pod::into_object(Arc::new(pod)));
-    commit(store, txn(Vec::new(), vec![op])).await.expect("nothing is required")
+    commit(store, txn(Vec::new(), vec![op])).await.expect("no preconditions")
 }
 
 /// Returns whether the pod is or was on the node.
@@ -262,7 +262,7 @@ async fn watches_of_nodes(store: &dyn Store) {
     }
 }
 
-async fn past(store: &dyn Store) {
+async fn history(store: &dyn Store) {
     let r1 = set(store, "a", "1").await;
     let r2 = set(store, "a", "2").await;
     let r3 = commit(store, txn(vec![], vec![Op::Delete(key("a"))])).await.expect("present");
@@ -274,13 +274,13 @@ async fn past(store: &dyn Store) {
         let values: Vec<String> = page.items.iter().map(|s| value(&s.object)).collect();
         assert_eq!((values.first().map(String::as_str), page.revision), (expected, at));
     }
-    let by = |who: &str, op: Op| Txn { by: who.into(), ..txn(vec![], vec![op]) };
-    let made = commit(store, by("one", put(&key("a"), "6"))).await.expect("nothing is required");
-    commit(store, by("another", put(&key("a"), "7"))).await.expect("nothing is required");
+    let by = |author: &str, op: Op| Txn { by: author.into(), ..txn(vec![], vec![op]) };
+    let created = commit(store, by("one", put(&key("a"), "6"))).await.expect("no preconditions");
+    commit(store, by("another", put(&key("a"), "7"))).await.expect("no preconditions");
     let gone = commit(store, by("a third", Op::Delete(key("a")))).await.expect("present");
-    let stored = store.get(&key("a"), Some(made)).await.expect("readable").expect("it was there");
-    assert_eq!(stored.by, "one", "the past tells who wrote it");
-    let mut watch = store.watch(Scope::default(), Revision(made.0)).await.expect("retained");
+    let stored = store.get(&key("a"), Some(created)).await.expect("readable").expect("it was there");
+    assert_eq!(stored.by, "one", "the history records the author");
+    let mut watch = store.watch(Scope::default(), Revision(created.0)).await.expect("retained");
     let mut last = None;
     while watch.progress() < gone {
         last = watch.next().await.expect("retained").pop();
@@ -304,12 +304,12 @@ async fn compaction(store: &dyn Store) {
     assert_eq!(store.watch(Scope::default(), Revision(4)).await.err(), Some(compacted(4)));
     let query = ListQuery { at: Some(Revision(4)), ..ListQuery::default() };
     assert_eq!(store.list(query).await.err(), Some(compacted(4)));
-    assert_eq!(behind.next().await.err(), Some(compacted(2)), "a watcher that fell behind is told");
+    assert_eq!(behind.next().await.err(), Some(compacted(2)), "a watcher that fell behind gets an error");
     assert_eq!(read(store, "a", Some(Revision(5))).await.as_deref(), Some("4"), "the oldest is readable");
     let mut resumed = store.watch(Scope::default(), Revision(5)).await.expect("the oldest can be watched from");
     assert_eq!(collect(&mut resumed, Revision(10)).await.len(), 5);
     assert!(poll_next(&mut current).is_pending(), "a current watcher goes on");
-    assert_eq!(store.compact(Revision(99)).await, Ok(Revision(10)), "only what has happened can be forgotten");
+    assert_eq!(store.compact(Revision(99)).await, Ok(Revision(10)), "compaction stops at the newest revision");
     assert_eq!(read(store, "a", None).await.as_deref(), Some("9"));
 }
 
@@ -317,7 +317,7 @@ async fn times(store: &dyn Store) {
     for n in 1..=3 {
         let mut txn = txn(vec![], vec![put(&key("a"), "1"), put(&key("b"), "1")]);
         txn.at = Time::from_secs(T0.secs() + n * 10);
-        commit(store, txn).await.expect("nothing is required");
+        commit(store, txn).await.expect("no preconditions");
     }
     let at = |secs: i64| Time::from_secs(T0.secs() + secs);
     assert_eq!(store.revision_at(at(5)).await, Ok(Revision(0)));
@@ -325,7 +325,7 @@ async fn times(store: &dyn Store) {
     assert_eq!(store.revision_at(at(29)).await, Ok(Revision(4)));
     assert_eq!(store.revision_at(at(99)).await, Ok(Revision(6)));
     assert_eq!(store.time_of(Revision(3)).await, Ok(at(20)));
-    store.compact(Revision(4)).await.expect("the store answers");
+    store.compact(Revision(4)).await.expect("the store responds");
     assert!(matches!(store.revision_at(at(10)).await, Err(StoreError::Compacted { .. })));
     assert_eq!(store.time_of(Revision(4)).await, Ok(at(20)));
     assert_eq!(store.revision_at(at(20)).await, Ok(Revision(4)));
@@ -334,10 +334,10 @@ async fn times(store: &dyn Store) {
 async fn terms(store: &dyn Store) {
     let in_term = |term: u64| txn(vec![Precondition::Term(term)], vec![put(&key("a"), "1")]);
     assert!(commit(store, in_term(0)).await.is_ok(), "the first term is 0");
-    store.set_term(3).await.expect("the store answers");
+    store.set_term(3).await.expect("the store responds");
     assert_eq!(commit(store, in_term(0)).await, Err(Rejected::Term { expected: 0, found: 3 }));
     assert!(commit(store, in_term(3)).await.is_ok());
-    store.set_term(2).await.expect("the store answers");
+    store.set_term(2).await.expect("the store responds");
     assert!(commit(store, in_term(3)).await.is_ok(), "a term never goes back");
 }
 
@@ -348,17 +348,17 @@ async fn requests(store: &dyn Store) {
     let done = Err(Rejected::Done { request: one, revision: first });
     assert_eq!(commit(store, once(one, vec![put(&key("a"), "1")])).await, done, "it is done once");
     let again = txn(vec![Precondition::Absent(key("a")), Precondition::Once(one)], vec![put(&key("a"), "1")]);
-    assert_eq!(commit(store, again).await, done, "what was done has made the other preconditions false");
+    assert_eq!(commit(store, again).await, done, "the request ID is checked before other preconditions");
     commit(store, txn(vec![], vec![Op::Delete(key("a"))])).await.expect("present");
     assert_eq!(commit(store, once(one, vec![put(&key("a"), "1")])).await, done, "also when it is gone since");
-    assert_eq!(commit(store, once(one, vec![])).await, done, "who changes nothing only asks");
+    assert_eq!(commit(store, once(one, vec![])).await, done, "an empty transaction queries the request");
 
     assert!(commit(store, once(other, vec![])).await.is_ok(), "nothing was done for it");
     let refused = txn(vec![Precondition::Once(other), Precondition::Absent(key("b"))], vec![put(&key("b"), "2")]);
     assert_eq!(commit(store, refused).await, Err(Rejected::Exists(key("b"))));
-    let second = commit(store, once(other, vec![Op::Delete(key("b"))])).await.expect("it was asked for, and not done");
-    store.compact(first).await.expect("the store answers");
+    let second = commit(store, once(other, vec![Op::Delete(key("b"))])).await.expect("not applied before");
+    store.compact(first).await.expect("the store responds");
     let done = Err(Rejected::Done { request: other, revision: second });
     assert_eq!(commit(store, once(other, vec![put(&key("b"), "3")])).await, done, "a removal counts too");
-    assert!(commit(store, once(one, vec![put(&key("a"), "4")])).await.is_ok(), "it is forgotten with the past");
+    assert!(commit(store, once(one, vec![put(&key("a"), "4")])).await.is_ok(), "compaction drops request IDs");
 }

@@ -10,16 +10,16 @@ pub fn advice(object: &Object) -> Vec<String> {
     let mut found = Vec::new();
     for (list, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
         for (at, container) in containers.iter().enumerate() {
-            about_container(container, &format!("{path}.{list}[{at}]"), &mut found);
+            check_container(container, &format!("{path}.{list}[{at}]"), &mut found);
         }
     }
     found
 }
 
-fn about_container(container: &Container, path: &str, found: &mut Vec<String>) {
+fn check_container(container: &Container, path: &str, found: &mut Vec<String>) {
     let resources = &container.resources;
-    about_bytes(&resources.limits, &format!("{path}.resources.limits"), found);
-    about_bytes(&resources.requests, &format!("{path}.resources.requests"), found);
+    check_bytes(&resources.limits, &format!("{path}.resources.limits"), found);
+    check_bytes(&resources.requests, &format!("{path}.resources.requests"), found);
     let mut names = BTreeMap::new();
     for (at, variable) in container.env.iter().enumerate() {
         if names.insert(&variable.name, at).is_some() {
@@ -38,7 +38,7 @@ fn about_container(container: &Container, path: &str, found: &mut Vec<String>) {
 
 /// Finds memory amounts with a fraction of a byte: `m` means thousandths, and `M` was probably
 /// intended.
-fn about_bytes(amounts: &Map<Quantity>, path: &str, found: &mut Vec<String>) {
+fn check_bytes(amounts: &Map<Quantity>, path: &str, found: &mut Vec<String>) {
     for (name, amount) in amounts.iter().filter(|(name, _)| matches!(name.as_str(), "memory" | "ephemeral-storage")) {
         let text = amount.as_str();
         if let Some(number) = text.strip_suffix('m').filter(|_| amount.milli() % 1000 != 0) {
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_named_twice_is_pointed_at() {
+    fn duplicates_cause_a_warning() {
         let env = json!([{"name": "A", "value": "1"}, {"name": "B"}, {"name": "A", "value": "2"}]);
         let ports = json!([{"containerPort": 80}, {"containerPort": 80, "protocol": "UDP"}, {"containerPort": 80}]);
         let found = of(json!({"env": env, "ports": ports}));

@@ -122,8 +122,8 @@ fn identifier(metric: &MetricIdentifier, path: &Path<'_>, errors: &mut Errors) {
     } else if metric.name.contains(['/', '%']) || matches!(metric.name.as_str(), "." | "..") {
         errors.invalid(&path.field("name"), metric.name.as_str(), "must be usable as a part of a path: no '/' or '%'");
     }
-    if let Some(Err(why)) = metric.selector.as_ref().map(Selector::from_labels) {
-        errors.invalid(&path.field("selector"), metric.name.as_str(), why);
+    if let Some(Err(reason)) = metric.selector.as_ref().map(Selector::from_labels) {
+        errors.invalid(&path.field("selector"), metric.name.as_str(), reason);
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) fn job(job: &Job, errors: &mut Errors) {
     if spec.completion_mode == "Indexed" && spec.completions.is_some_and(|c| c > 0) {
         let last = format!("{}-{}", job.metadata.name, spec.completions.unwrap_or(1) - 1);
         let metadata = root.field("metadata");
-        errors.named(&metadata.field("name"), &last, names::label(&last));
+        errors.check_name(&metadata.field("name"), &last, names::label(&last));
     }
     job_spec(spec, &path, errors);
     match &spec.selector {
@@ -59,15 +59,15 @@ pub(super) fn cron_job(cron: &CronJob, errors: &mut Errors) {
     }
     if spec.schedule.is_empty() {
         errors.required(&path.field("schedule"), "a cron schedule, such as \"*/5 * * * *\"");
-    } else if let Err(why) = Cron::parse(&spec.schedule) {
-        errors.invalid(&path.field("schedule"), spec.schedule.as_str(), why.to_string());
+    } else if let Err(reason) = Cron::parse(&spec.schedule) {
+        errors.invalid(&path.field("schedule"), spec.schedule.as_str(), reason.to_string());
     }
     match spec.time_zone.as_deref() {
         None => {}
         Some("") => errors.invalid(&path.field("timeZone"), "", "must be nil or non-empty string"),
         Some(zone) => {
-            if let Err(why) = time_zone(zone) {
-                errors.invalid(&path.field("timeZone"), zone, why);
+            if let Err(reason) = time_zone(zone) {
+                errors.invalid(&path.field("timeZone"), zone, reason);
             }
         }
     }
@@ -161,12 +161,12 @@ fn mode(spec: &JobSpec, path: &Path<'_>, errors: &mut Errors) {
         }
         other => errors.unsupported(&path.field("completionMode"), other, &["NonIndexed", "Indexed"]),
     }
-    if let Some(most) = spec.max_failed_indexes {
+    if let Some(max) = spec.max_failed_indexes {
         let path = path.field("maxFailedIndexes");
         if spec.backoff_limit_per_index.is_none() {
-            errors.invalid(&path, most, "requires backoffLimitPerIndex");
-        } else if most > spec.completions.unwrap_or(0) {
-            errors.invalid(&path, most, "must be less than or equal to completions");
+            errors.invalid(&path, max, "requires backoffLimitPerIndex");
+        } else if max > spec.completions.unwrap_or(0) {
+            errors.invalid(&path, max, "must be less than or equal to completions");
         }
     }
 }
@@ -212,7 +212,7 @@ fn failure_policy(policy: &PodFailurePolicy, spec: &JobSpec, path: &Path<'_>, er
         for (at, condition) in rule.on_pod_conditions.iter().enumerate() {
             let list = path.field("onPodConditions");
             let path = list.index(at);
-            errors.named(&path.field("type"), &condition.kind, names::qualified_name(&condition.kind));
+            errors.check_name(&path.field("type"), &condition.kind, names::qualified_name(&condition.kind));
             if !condition.status.is_empty() {
                 errors.one_of(&path.field("status"), &condition.status, &["False", "True", "Unknown"]);
             }
@@ -264,20 +264,20 @@ fn success_policy(policy: &SuccessPolicy, spec: &JobSpec, path: &Path<'_>, error
         if rule.succeeded_count.is_none() && rule.succeeded_indexes.is_empty() {
             errors.required(&path, "at least one of succeededCount or succeededIndexes must be specified");
         }
-        let mut most = completions;
+        let mut max = completions;
         if !rule.succeeded_indexes.is_empty() {
             let path = path.field("succeededIndexes");
             match Indexes::parse(&rule.succeeded_indexes) {
-                Err(why) => errors.invalid(&path, rule.succeeded_indexes.as_str(), why.to_string()),
+                Err(reason) => errors.invalid(&path, rule.succeeded_indexes.as_str(), reason.to_string()),
                 Ok(indexes) if indexes.last().is_some_and(|last| last >= completions) => {
                     let detail = format!("must contain only indexes below the completions, {completions}");
                     errors.invalid(&path, rule.succeeded_indexes.as_str(), detail);
                 }
-                Ok(indexes) => most = indexes.len(),
+                Ok(indexes) => max = indexes.len(),
             }
         }
-        if let Some(count) = rule.succeeded_count.filter(|count| !(1..=most).contains(count)) {
-            errors.invalid(&path.field("succeededCount"), count, format!("must be from 1 to {most}"));
+        if let Some(count) = rule.succeeded_count.filter(|count| !(1..=max).contains(count)) {
+            errors.invalid(&path.field("succeededCount"), count, format!("must be from 1 to {max}"));
         }
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn config_map(map: &ConfigMap, errors: &mut Errors) {
     let (data, binary) = (root.field("data"), root.field("binaryData"));
     let mut size = 0;
     for (key, value) in map.data.iter() {
-        errors.named(&data.key(key), key, names::config_key(key));
+        errors.check_name(&data.key(key), key, names::config_key(key));
         if map.binary_data.contains_key(key) {
             errors.invalid(&data.key(key), key.as_str(), "duplicate of key present in binaryData");
         }
@@ -30,7 +30,7 @@ pub(super) fn config_map(map: &ConfigMap, errors: &mut Errors) {
 fn bytes(data: &Map<Str>, path: &Path<'_>, errors: &mut Errors) -> usize {
     let mut size = 0;
     for (key, value) in data.iter() {
-        errors.named(&path.key(key), key, names::config_key(key));
+        errors.check_name(&path.key(key), key, names::config_key(key));
         match base64_len(value) {
             Some(len) => size += len,
             // The message omits the value, which may be confidential.

@@ -21,15 +21,15 @@ pub(super) struct PodContext<'a> {
 pub(super) fn check<'a>(
     c: &'a Container,
     init: bool,
-    frame: &mut PodContext<'a>,
+    pod_context: &mut PodContext<'a>,
     path: &Path<'_>,
     errors: &mut Errors,
 ) {
     if c.name.is_empty() {
         errors.required(&path.field("name"), "");
     } else {
-        errors.named(&path.field("name"), &c.name, names::label(&c.name));
-        if !frame.names.insert(&c.name) {
+        errors.check_name(&path.field("name"), &c.name, names::label(&c.name));
+        if !pod_context.names.insert(&c.name) {
             errors.duplicate(&path.field("name"), c.name.as_str());
         }
     }
@@ -44,7 +44,7 @@ pub(super) fn check<'a>(
         env_from(source, &path.field("envFrom").index(at), errors);
     }
     resources(&c.resources, &path.field("resources"), errors);
-    mounts(&c.volume_mounts, frame, &path.field("volumeMounts"), errors);
+    mounts(&c.volume_mounts, pod_context, &path.field("volumeMounts"), errors);
     match (init, c.restart_policy.as_deref()) {
         (_, None) | (true, Some("Always")) => {}
         (true, Some(other)) => errors.unsupported(&path.field("restartPolicy"), other, &["Always"]),
@@ -59,7 +59,7 @@ pub(super) fn check<'a>(
         }
         for (field, hook) in [("postStart", &lifecycle.post_start), ("preStop", &lifecycle.pre_stop)] {
             if let Some(hook) = hook {
-                handler(hook, frame.grace, &path.field(field), errors);
+                handler(hook, pod_context.grace, &path.field(field), errors);
             }
         }
     }
@@ -84,7 +84,7 @@ fn ports(ports: &[ContainerPort], path: &Path<'_>, errors: &mut Errors) {
     for (at, port) in ports.iter().enumerate() {
         let path = path.index(at);
         if !port.name.is_empty() {
-            errors.named(&path.field("name"), &port.name, names::port_name(&port.name));
+            errors.check_name(&path.field("name"), &port.name, names::port_name(&port.name));
             if !seen.insert(&port.name) {
                 errors.duplicate(&path.field("name"), port.name.as_str());
             }
@@ -107,7 +107,7 @@ fn env(var: &EnvVar, path: &Path<'_>, errors: &mut Errors) {
     if var.name.is_empty() {
         errors.required(&path.field("name"), "");
     } else {
-        errors.named(&path.field("name"), &var.name, names::env_name(&var.name));
+        errors.check_name(&path.field("name"), &var.name, names::env_name(&var.name));
     }
     let Some(source) = &var.value_from else { return };
     let path = path.field("valueFrom");
@@ -166,14 +166,14 @@ fn env_source(source: &EnvVarSource, path: &Path<'_>, errors: &mut Errors) {
         if key.key.is_empty() {
             errors.required(&path.field("key"), "");
         } else {
-            errors.named(&path.field("key"), &key.key, names::config_key(&key.key));
+            errors.check_name(&path.field("key"), &key.key, names::config_key(&key.key));
         }
     }
 }
 
 fn env_from(source: &EnvFromSource, path: &Path<'_>, errors: &mut Errors) {
     if !source.prefix.is_empty() {
-        errors.named(&path.field("prefix"), &source.prefix, names::env_name(&source.prefix));
+        errors.check_name(&path.field("prefix"), &source.prefix, names::env_name(&source.prefix));
     }
     let refs = [("configMapRef", &source.config_map_ref), ("secretRef", &source.secret_ref)];
     match refs.iter().filter(|(_, r)| r.is_some()).count() {
@@ -215,7 +215,7 @@ fn reference(name: &str, path: &Path<'_>, errors: &mut Errors) {
     if name.is_empty() {
         errors.required(path, "");
     } else {
-        errors.ratcheting(|errors| errors.named(path, name, names::subdomain(name)));
+        errors.ratcheting(|errors| errors.check_name(path, name, names::subdomain(name)));
     }
 }
 
@@ -223,7 +223,7 @@ fn reference(name: &str, path: &Path<'_>, errors: &mut Errors) {
 pub(super) fn amounts(list: &Map<Quantity>, path: &Path<'_>, errors: &mut Errors) {
     for (name, quantity) in list.iter() {
         let path = path.key(name);
-        errors.named(&path, name, names::qualified_name(name));
+        errors.check_name(&path, name, names::qualified_name(name));
         if quantity.is_negative() {
             errors.invalid(&path, quantity.as_str(), "must be greater than or equal to 0");
         } else if (extended(name) || name == "pods") && quantity.milli() % 1000 != 0 {
@@ -237,13 +237,13 @@ fn extended(name: &str) -> bool {
     name.contains('/') && !name.starts_with("kubernetes.io/")
 }
 
-fn mounts(mounts: &[VolumeMount], frame: &PodContext<'_>, path: &Path<'_>, errors: &mut Errors) {
+fn mounts(mounts: &[VolumeMount], pod_context: &PodContext<'_>, path: &Path<'_>, errors: &mut Errors) {
     let mut paths = BTreeSet::new();
     for (at, mount) in mounts.iter().enumerate() {
         let path = path.index(at);
         if mount.name.is_empty() {
             errors.required(&path.field("name"), "");
-        } else if !frame.volumes.contains(mount.name.as_str()) {
+        } else if !pod_context.volumes.contains(mount.name.as_str()) {
             errors.not_found(&path.field("name"), mount.name.as_str());
         }
         if mount.mount_path.is_empty() {
@@ -365,6 +365,6 @@ fn handler(handler: &LifecycleHandler, grace: i64, path: &Path<'_>, errors: &mut
 pub(super) fn port_or_name(port: &IntOrString, path: &Path<'_>, errors: &mut Errors) {
     match port {
         IntOrString::Int(number) => errors.port(path, *number),
-        IntOrString::Text(name) => errors.named(path, name, names::port_name(name)),
+        IntOrString::Text(name) => errors.check_name(path, name, names::port_name(name)),
     }
 }

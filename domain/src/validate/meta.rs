@@ -17,10 +17,10 @@ pub(super) fn check(kind: Kind, meta: &ObjectMeta, errors: &mut Errors) {
     if meta.name.is_empty() {
         errors.required(&path.field("name"), "name or generateName is required");
     } else {
-        errors.named(&path.field("name"), &meta.name, name_rule(kind, &meta.name));
+        errors.check_name(&path.field("name"), &meta.name, name_rule(kind, &meta.name));
     }
     if !meta.namespace.is_empty() {
-        errors.named(&path.field("namespace"), &meta.namespace, names::label(&meta.namespace));
+        errors.check_name(&path.field("namespace"), &meta.namespace, names::label(&meta.namespace));
     }
     labels(&meta.labels, &path.field("labels"), errors);
     annotations(&meta.annotations, &path.field("annotations"), errors);
@@ -28,7 +28,7 @@ pub(super) fn check(kind: Kind, meta: &ObjectMeta, errors: &mut Errors) {
     for (at, finalizer) in meta.finalizers.iter().enumerate() {
         let list = path.field("finalizers");
         let path = list.index(at);
-        errors.named(&path, finalizer, names::qualified_name(finalizer));
+        errors.check_name(&path, finalizer, names::qualified_name(finalizer));
         if !finalizer.contains('/') && !FINALIZERS.contains(&finalizer.as_str()) {
             let detail = "name is neither a standard finalizer name nor is it fully qualified, as in example.com/name";
             errors.ratcheting(|errors| errors.invalid(&path, finalizer.as_str(), detail));
@@ -47,8 +47,8 @@ fn name_rule(kind: Kind, name: &str) -> names::CheckResult {
 /// Validates labels: qualified keys and short values.
 pub(super) fn labels(labels: &Map<Str>, path: &Path<'_>, errors: &mut Errors) {
     for (key, value) in labels.iter() {
-        errors.named(path, key, names::qualified_name(key));
-        errors.named(path, value, names::label_value(value));
+        errors.check_name(path, key, names::qualified_name(key));
+        errors.check_name(path, value, names::label_value(value));
     }
 }
 
@@ -64,7 +64,7 @@ pub(super) fn annotations(annotations: &Map<Str>, path: &Path<'_>, errors: &mut 
         } else {
             names::qualified_name(key)
         };
-        errors.named(path, key, rule);
+        errors.check_name(path, key, rule);
         size += key.len() + value.len();
     }
     if size > MAX_ANNOTATION_BYTES {
@@ -104,7 +104,7 @@ pub(super) fn selector(selector: &LabelSelector, path: &Path<'_>, errors: &mut E
             other => errors.invalid(&path.field("operator"), other, "not a valid selector operator"),
         }
         for value in &e.values {
-            errors.named(&path.field("values"), value, names::label_value(value));
+            errors.check_name(&path.field("values"), value, names::label_value(value));
         }
     }
 }

@@ -9,7 +9,7 @@ pub(super) fn runtime_class(class: &RuntimeClass, errors: &mut Errors) {
     if class.handler.is_empty() {
         errors.required(&root.field("handler"), "");
     } else {
-        errors.named(&root.field("handler"), &class.handler, names::label(&class.handler));
+        errors.check_name(&root.field("handler"), &class.handler, names::label(&class.handler));
     }
     if let Some(overhead) = &class.overhead {
         let path = root.field("overhead");

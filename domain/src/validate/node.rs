@@ -13,8 +13,8 @@ pub(super) fn check(node: &Node, errors: &mut Errors) {
     let mut seen = BTreeSet::new();
     for (at, taint) in node.spec.taints.iter().enumerate() {
         let path = list.index(at);
-        errors.named(&path.field("key"), &taint.key, names::qualified_name(&taint.key));
-        errors.named(&path.field("value"), &taint.value, names::label_value(&taint.value));
+        errors.check_name(&path.field("key"), &taint.key, names::qualified_name(&taint.key));
+        errors.check_name(&path.field("value"), &taint.value, names::label_value(&taint.value));
         errors.one_of(&path.field("effect"), &taint.effect, &["NoSchedule", "PreferNoSchedule", "NoExecute"]);
         if !seen.insert((&taint.key, &taint.effect)) {
             errors.duplicate(&path, format!("{}:{}", taint.key, taint.effect));

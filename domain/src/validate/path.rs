@@ -101,8 +101,8 @@ impl Errors {
         self.add(FieldError::new(FieldErrorKind::NotFound, path.to_string(), "").value(value));
     }
 
-    pub(super) fn too_long(&mut self, path: &Path<'_>, most_bytes: usize) {
-        self.push(FieldErrorKind::TooLong, path, format!("may not be more than {most_bytes} bytes"));
+    pub(super) fn too_long(&mut self, path: &Path<'_>, max_bytes: usize) {
+        self.push(FieldErrorKind::TooLong, path, format!("may not be more than {max_bytes} bytes"));
     }
 
     pub(super) fn unsupported(&mut self, path: &Path<'_>, value: impl Debug, supported: &[&str]) {
@@ -112,7 +112,7 @@ impl Errors {
     }
 
     /// Reports a value that violates a naming rule.
-    pub(super) fn named(&mut self, path: &Path<'_>, value: &str, checked: CheckResult) {
+    pub(super) fn check_name(&mut self, path: &Path<'_>, value: &str, checked: CheckResult) {
         if let Err(reason) = checked {
             self.invalid(path, value, reason);
         }

@@ -40,7 +40,7 @@ fn term(term: &PodAffinityTerm, path: &Path<'_>, errors: &mut Errors) {
     selector(term.namespace_selector.as_ref(), &path.field("namespaceSelector"), errors);
     for (at, namespace) in term.namespaces.iter().enumerate() {
         let list = path.field("namespaces");
-        errors.named(&list.index(at), namespace, names::label(namespace));
+        errors.check_name(&list.index(at), namespace, names::label(namespace));
     }
     label_keys(&term.match_label_keys, term.label_selector.as_ref(), &path.field("matchLabelKeys"), errors);
     label_keys(&term.mismatch_label_keys, term.label_selector.as_ref(), &path.field("mismatchLabelKeys"), errors);
@@ -59,7 +59,7 @@ pub(super) fn gang(annotations: &Map<Str>, path: &Path<'_>, errors: &mut Errors)
         (None, Some(_)) => errors.required(&path.key(GANG), "set the name of the gang, or remove its size"),
         (Some(_), None) => errors.required(&path.key(GANG_SIZE), "set the number of pods in the gang"),
         (Some(name), Some(size)) => {
-            errors.named(&path.key(GANG), name, names::label(name));
+            errors.check_name(&path.key(GANG), name, names::label(name));
             if !size.parse().is_ok_and(|size| (1..=MAX_GANG_SIZE).contains(&size)) {
                 let detail = format!(
                     "must be an integer from 1 to {MAX_GANG_SIZE}: the number of pods that are scheduled \
@@ -75,7 +75,7 @@ fn key(key: &str, path: &Path<'_>, errors: &mut Errors) {
     if key.is_empty() {
         errors.required(path, "can not be empty");
     } else {
-        errors.named(path, key, names::qualified_name(key));
+        errors.check_name(path, key, names::qualified_name(key));
     }
 }
 
@@ -92,7 +92,7 @@ fn label_keys(keys: &[Str], selector: Option<&LabelSelector>, path: &Path<'_>, e
         errors.forbidden(path, "must not be specified when labelSelector is not set");
     }
     for (at, key) in keys.iter().enumerate() {
-        errors.named(&path.index(at), key, names::qualified_name(key));
+        errors.check_name(&path.index(at), key, names::qualified_name(key));
     }
 }
 
@@ -109,14 +109,14 @@ pub(super) fn spread(list: &[Shared<TopologySpreadConstraint>], path: &Path<'_>,
             &constraint.when_unsatisfiable,
             &["DoNotSchedule", "ScheduleAnyway"],
         );
-        if let Some(least) = constraint.min_domains {
+        if let Some(min) = constraint.min_domains {
             let path = path.field("minDomains");
-            if least <= 0 {
-                errors.invalid(&path, least, "must be greater than zero");
+            if min <= 0 {
+                errors.invalid(&path, min, "must be greater than zero");
             }
             if !constraint.is_hard() {
                 let detail = "can only use minDomains if whenUnsatisfiable=DoNotSchedule, not ScheduleAnyway";
-                errors.invalid(&path, least, detail);
+                errors.invalid(&path, min, detail);
             }
         }
         for (field, policy) in [
@@ -143,7 +143,7 @@ pub(super) fn spread(list: &[Shared<TopologySpreadConstraint>], path: &Path<'_>,
 /// Validates scheduling gates: unique names, and no gates on a pod with a node name.
 pub(super) fn gates(gates: &[PodSchedulingGate], node: &str, path: &Path<'_>, errors: &mut Errors) {
     for (at, gate) in gates.iter().enumerate() {
-        errors.named(&path.index(at).field("name"), &gate.name, names::qualified_name(&gate.name));
+        errors.check_name(&path.index(at).field("name"), &gate.name, names::qualified_name(&gate.name));
         if gates[..at].contains(gate) {
             errors.duplicate(&path.index(at), gate.name.as_str());
         }

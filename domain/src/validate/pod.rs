@@ -44,16 +44,16 @@ pub(super) fn any_template(template: &crate::PodTemplateSpec, path: &Path<'_>, e
 
 fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     let grace = spec.termination_grace_period_seconds.unwrap_or(30);
-    let mut frame = PodContext { volumes: BTreeSet::new(), names: BTreeSet::new(), grace };
-    volumes(&spec.volumes, &mut frame, &path.field("volumes"), errors);
+    let mut pod_context = PodContext { volumes: BTreeSet::new(), names: BTreeSet::new(), grace };
+    volumes(&spec.volumes, &mut pod_context, &path.field("volumes"), errors);
     if spec.containers.is_empty() {
         errors.required(&path.field("containers"), "");
     }
     for (at, c) in spec.containers.iter().enumerate() {
-        container::check(c, false, &mut frame, &path.field("containers").index(at), errors);
+        container::check(c, false, &mut pod_context, &path.field("containers").index(at), errors);
     }
     for (at, c) in spec.init_containers.iter().enumerate() {
-        container::check(c, true, &mut frame, &path.field("initContainers").index(at), errors);
+        container::check(c, true, &mut pod_context, &path.field("initContainers").index(at), errors);
     }
     errors.not_negative(&path.field("terminationGracePeriodSeconds"), grace);
     if let Some(secs) = spec.active_deadline_seconds.filter(|s| !(1..=i64::from(i32::MAX)).contains(s)) {
@@ -68,13 +68,13 @@ fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
         ("priorityClassName", &spec.priority_class_name),
     ] {
         if !value.is_empty() {
-            errors.named(&path.field(field), value, names::subdomain(value));
+            errors.check_name(&path.field(field), value, names::subdomain(value));
         }
     }
     if !spec.hostname.is_empty() {
-        errors.named(&path.field("hostname"), &spec.hostname, names::label(&spec.hostname));
+        errors.check_name(&path.field("hostname"), &spec.hostname, names::label(&spec.hostname));
     }
-    super::lookup::lookup(spec, path, errors);
+    super::dns::check(spec, path, errors);
     for (at, toleration) in spec.tolerations.iter().enumerate() {
         tolerates(toleration, &path.field("tolerations").index(at), errors);
     }
@@ -99,26 +99,26 @@ fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
         for (at, id) in context.supplemental_groups.iter().enumerate() {
             container::user_id(Some(*id), &path.field("supplementalGroups").index(at), errors);
         }
-        errors.ratcheting(|errors| kernel_parameters(context, &path.field("sysctls"), errors));
+        errors.ratcheting(|errors| sysctls(context, &path.field("sysctls"), errors));
     }
 }
 
 /// Validates names of kernel parameters: lower-case letters, digits, `-` and `_`, separated by dots
 /// or slashes.
-fn kernel_parameters(context: &PodSecurityContext, path: &Path<'_>, errors: &mut Errors) {
+fn sysctls(context: &PodSecurityContext, path: &Path<'_>, errors: &mut Errors) {
     let list: Vec<serde_json::Value> =
         context.extra.get("sysctls").and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
     for (at, parameter) in list.iter().enumerate() {
         let name = parameter["name"].as_str().unwrap_or_default();
-        let is_sound = |part: &str| {
+        let is_valid = |part: &str| {
             let ends = [part.bytes().next(), part.bytes().next_back()];
             ends.iter().all(|b| b.is_some_and(inner)) && part.bytes().all(|b| inner(b) || matches!(b, b'-' | b'_'))
         };
         let path = path.index(at);
         if name.is_empty() {
             errors.required(&path.field("name"), "");
-        } else if name.len() > 253 || !name.split(['.', '/']).all(is_sound) {
+        } else if name.len() > 253 || !name.split(['.', '/']).all(is_valid) {
             errors.invalid(
                 &path.field("name"),
                 name,
@@ -128,14 +128,14 @@ fn kernel_parameters(context: &PodSecurityContext, path: &Path<'_>, errors: &mut
     }
 }
 
-fn volumes<'a>(volumes: &'a [Shared<Volume>], frame: &mut PodContext<'a>, path: &Path<'_>, errors: &mut Errors) {
+fn volumes<'a>(volumes: &'a [Shared<Volume>], pod_context: &mut PodContext<'a>, path: &Path<'_>, errors: &mut Errors) {
     for (at, volume) in volumes.iter().enumerate() {
         let path = path.index(at);
         if volume.name.is_empty() {
             errors.required(&path.field("name"), "");
         } else {
-            errors.named(&path.field("name"), &volume.name, names::label(&volume.name));
-            if !frame.volumes.insert(&volume.name) {
+            errors.check_name(&path.field("name"), &volume.name, names::label(&volume.name));
+            if !pod_context.volumes.insert(&volume.name) {
                 errors.duplicate(&path.field("name"), volume.name.as_str());
             }
         }
@@ -223,13 +223,13 @@ const EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 fn tolerates(t: &Toleration, path: &Path<'_>, errors: &mut Errors) {
     if !t.key.is_empty() {
-        errors.named(&path.field("key"), &t.key, names::qualified_name(&t.key));
+        errors.check_name(&path.field("key"), &t.key, names::qualified_name(&t.key));
     } else if t.operator != "Exists" {
         let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
         errors.invalid(&path.field("operator"), t.operator.as_str(), detail);
     }
     match t.operator.as_str() {
-        "" | "Equal" => errors.named(&path.field("value"), &t.value, names::label_value(&t.value)),
+        "" | "Equal" => errors.check_name(&path.field("value"), &t.value, names::label_value(&t.value)),
         "Exists" if !t.value.is_empty() => {
             errors.invalid(&path.field("value"), t.value.as_str(), "value must be empty when `operator` is 'Exists'");
         }

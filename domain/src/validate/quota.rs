@@ -2,7 +2,7 @@
 
 use super::path::{Errors, Path};
 use crate::quantity::Amount;
-use crate::quota::ATTRIBUTES;
+use crate::quota::ATTRIBUTES_SCOPE;
 use crate::{LimitRange, LimitRangeItem, Map, Quantity, ResourceQuota, ScopeRequirement, Str, names};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ const SCOPES: &[(&str, &str)] = &[
     ("NotBestEffort", "BestEffort"),
     ("PriorityClass", ""),
     ("CrossNamespacePodAffinity", ""),
-    (ATTRIBUTES, ""),
+    (ATTRIBUTES_SCOPE, ""),
 ];
 
 /// Validates a quota: known resources with valid amounts, and compatible scopes.
@@ -45,7 +45,7 @@ pub(super) fn resource_quota(quota: &ResourceQuota, errors: &mut Errors) {
             let detail = "must be a standard resource for quota, or one with a group such as count/deployments.apps";
             errors.invalid(&path, name.as_str(), detail);
         } else {
-            errors.named(&path, name, names::qualified_name(name));
+            errors.check_name(&path, name, names::qualified_name(name));
         }
         if quantity.is_negative() {
             errors.invalid(&path, quantity.as_str(), "must be greater than or equal to 0");
@@ -79,7 +79,7 @@ fn extended(name: &str) -> bool {
 
 /// Returns whether a scope applies to a resource.
 fn scope_applies(scope: &str, resource: &str) -> bool {
-    if scope == ATTRIBUTES {
+    if scope == ATTRIBUTES_SCOPE {
         let of_claims = ["persistentvolumeclaims", "count/persistentvolumeclaims", "requests.storage"];
         return of_claims.contains(&resource) || resource.contains(".storageclass.storage.k8s.io/");
     }
@@ -104,7 +104,7 @@ fn scopes(scopes: &[Str], hard: &Map<Quantity>, path: &Path<'_>, errors: &mut Er
 
 fn operator(expression: &ScopeRequirement, path: &Path<'_>, errors: &mut Errors) {
     let ScopeRequirement { scope_name, operator, values, .. } = expression;
-    if scope_name != "PriorityClass" && scope_name != ATTRIBUTES && operator != "Exists" {
+    if scope_name != "PriorityClass" && scope_name != ATTRIBUTES_SCOPE && operator != "Exists" {
         errors.invalid(
             &path.field("operator"),
             operator.as_str(),
@@ -198,10 +198,10 @@ fn check_order(item: &LimitRangeItem, path: &Path<'_>, errors: &mut Errors) {
         ("default", "min", "default"),
         ("default", "default", "max"),
     ] {
-        for (name, least) in lists[less].iter() {
-            let Some(most) = lists[more].get(name).filter(|most| most.amount() < least.amount()) else { continue };
-            let wrong = if less == "min" && field != "min" { most } else { least };
-            let detail = format!("{less} value {least} is greater than {more} value {most}");
+        for (name, min) in lists[less].iter() {
+            let Some(max) = lists[more].get(name).filter(|max| max.amount() < min.amount()) else { continue };
+            let wrong = if less == "min" && field != "min" { max } else { min };
+            let detail = format!("{less} value {min} is greater than {more} value {max}");
             errors.invalid(&path.field(field).key(name), wrong.as_str(), detail);
         }
     }

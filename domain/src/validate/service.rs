@@ -97,7 +97,7 @@ fn ports(ports: &[ServicePort], path: &Path<'_>, errors: &mut Errors) {
                 errors.required(&path.field("name"), "");
             }
         } else {
-            errors.named(&path.field("name"), &port.name, names::label(&port.name));
+            errors.check_name(&path.field("name"), &port.name, names::label(&port.name));
             if !seen_names.insert(&port.name) {
                 errors.duplicate(&path.field("name"), port.name.as_str());
             }
@@ -105,7 +105,7 @@ fn ports(ports: &[ServicePort], path: &Path<'_>, errors: &mut Errors) {
         errors.port(&path.field("port"), port.port);
         if let Some(protocol) = &port.app_protocol {
             let path = path.field("appProtocol");
-            errors.ratcheting(|errors| errors.named(&path, protocol, names::qualified_name(protocol)));
+            errors.ratcheting(|errors| errors.check_name(&path, protocol, names::qualified_name(protocol)));
         }
         if let Some(target) = &port.target_port {
             port_or_name(target, &path.field("targetPort"), errors);
@@ -146,7 +146,7 @@ fn endpoint_ports(ports: &[EndpointPort], path: &Path<'_>, errors: &mut Errors) 
         if name.is_empty() && ports.len() > 1 {
             errors.required(&path.field("name"), "");
         } else if !name.is_empty() {
-            errors.named(&path.field("name"), name, names::label(name));
+            errors.check_name(&path.field("name"), name, names::label(name));
         }
         if !seen.insert(name) {
             errors.duplicate(&path.field("name"), name);

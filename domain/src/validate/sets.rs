@@ -58,7 +58,7 @@ pub(super) fn stateful_set(set: &StatefulSet, errors: &mut Errors) {
     let last = i64::from(set.first_ordinal()) + i64::from(spec.replicas.unwrap_or(1)) - 1;
     let name = format!("{}-{}", set.metadata.name, last.max(0));
     let metadata = root.field("metadata");
-    errors.named(&metadata.field("name"), &name, names::label(&name));
+    errors.check_name(&metadata.field("name"), &name, names::label(&name));
     selector(&spec.selector, &spec.template, "statefulset", errors);
     claims(set, &path, errors);
     // Containers can mount the volumes created from the claim templates.
@@ -78,7 +78,7 @@ fn claims(set: &StatefulSet, path: &Path<'_>, errors: &mut Errors) {
         if meta.name.is_empty() {
             errors.required(&metadata.field("name"), "set the name by which containers mount the claim");
         } else {
-            errors.named(&metadata.field("name"), &meta.name, names::label(&meta.name));
+            errors.check_name(&metadata.field("name"), &meta.name, names::label(&meta.name));
             if !taken.insert(&meta.name) {
                 errors.duplicate(&metadata.field("name"), meta.name.as_str());
             }
@@ -105,10 +105,10 @@ fn stateful_strategy(strategy: &StatefulSetUpdateStrategy, path: &Path<'_>, erro
         }
         ("" | "RollingUpdate", Some(update)) => {
             errors.not_negative(&rolling.field("partition"), update.partition.unwrap_or(0).into());
-            if let Some(most) = &update.max_unavailable {
+            if let Some(max) = &update.max_unavailable {
                 let path = rolling.field("maxUnavailable");
-                if int_or_percent(most, &path, errors) && is_zero(most) {
-                    errors.invalid(&path, most.to_string(), "cannot be 0");
+                if int_or_percent(max, &path, errors) && is_zero(max) {
+                    errors.invalid(&path, max.to_string(), "cannot be 0");
                 }
             }
         }
@@ -134,9 +134,9 @@ pub(super) fn update_stateful_set(new: &StatefulSet, old: &StatefulSet, errors: 
                       'minReadySeconds' are forbidden";
         // Existing claims would not change. A new set with the same name adopts the pods and
         // claims.
-        let way = ": delete the set with --cascade=orphan, which keeps its pods and claims, and create it again";
+        let hint = ": delete the set with --cascade=orphan, which keeps its pods and claims, and create it again";
         let is_claims = as_new.volume_claim_templates != spec.volume_claim_templates;
-        errors.forbidden(&Path::root().field("spec"), format!("{detail}{}", if is_claims { way } else { "" }));
+        errors.forbidden(&Path::root().field("spec"), format!("{detail}{}", if is_claims { hint } else { "" }));
     }
 }
 
@@ -155,8 +155,8 @@ pub(super) fn disruption_budget(budget: &PodDisruptionBudget, errors: &mut Error
     let (path, spec) = (root.field("spec"), &budget.spec);
     match (&spec.min_available, &spec.max_unavailable) {
         (Some(_), Some(_)) => errors.invalid(&path, "", "minAvailable and maxUnavailable cannot be both set"),
-        (Some(least), None) => percent(least, &path.field("minAvailable"), errors),
-        (None, Some(most)) => percent(most, &path.field("maxUnavailable"), errors),
+        (Some(min), None) => percent(min, &path.field("minAvailable"), errors),
+        (None, Some(max)) => percent(max, &path.field("maxUnavailable"), errors),
         (None, None) => {}
     }
     if let Some(selector) = &spec.selector {

@@ -51,18 +51,18 @@ fn source(volume: &PersistentVolume, path: &Path<'_>, errors: &mut Errors) {
         1 => {}
         _ => errors.forbidden(path, "may not specify more than 1 volume type"),
     }
-    let places =
+    let locations =
         [("hostPath", spec.host_path.as_ref().map(|s| &s.path)), ("local", spec.local.as_ref().map(|s| &s.path))];
-    for (field, place) in places {
-        let Some(place) = place else { continue };
+    for (field, location) in locations {
+        let Some(location) = location else { continue };
         let path = path.field(field);
         let path = path.field("path");
-        if place.is_empty() {
+        if location.is_empty() {
             errors.required(&path, "");
-        } else if place.split('/').any(|part| part == "..") {
-            errors.invalid(&path, place.as_str(), "must not contain '..'");
-        } else if field == "local" && !place.starts_with('/') {
-            errors.invalid(&path, place.as_str(), "must be an absolute path");
+        } else if location.split('/').any(|part| part == "..") {
+            errors.invalid(&path, location.as_str(), "must not contain '..'");
+        } else if field == "local" && !location.starts_with('/') {
+            errors.invalid(&path, location.as_str(), "must be an absolute path");
         }
     }
 }
@@ -103,7 +103,7 @@ pub(super) fn claim_spec(spec: &PersistentVolumeClaimSpec, path: &Path<'_>, erro
     }
     common(spec.storage_class_name.as_deref().unwrap_or_default(), &spec.volume_mode, path, errors);
     if !spec.volume_name.is_empty() {
-        errors.named(&path.field("volumeName"), &spec.volume_name, names::subdomain(&spec.volume_name));
+        errors.check_name(&path.field("volumeName"), &spec.volume_name, names::subdomain(&spec.volume_name));
     }
 }
 
@@ -140,7 +140,7 @@ pub(super) fn class(class: &StorageClass, errors: &mut Errors) {
         let detail = "steersman.io/local creates directories on nodes; kubernetes.io/no-provisioner creates no volumes";
         errors.required(&provisioner, detail);
     } else {
-        errors.named(&provisioner, &class.provisioner, names::qualified_name(&class.provisioner.to_lowercase()));
+        errors.check_name(&provisioner, &class.provisioner, names::qualified_name(&class.provisioner.to_lowercase()));
     }
     if !class.reclaim_policy.is_empty() {
         errors.one_of(&root.field("reclaimPolicy"), &class.reclaim_policy, &["Delete", "Retain"]);
@@ -155,7 +155,7 @@ pub(super) fn class(class: &StorageClass, errors: &mut Errors) {
         let path = path.field("matchLabelExpressions");
         for (at, label) in term.match_label_expressions.iter().enumerate() {
             let path = path.index(at);
-            errors.named(&path.field("key"), &label.key, names::qualified_name(&label.key));
+            errors.check_name(&path.field("key"), &label.key, names::qualified_name(&label.key));
             if label.values.is_empty() {
                 errors.required(&path.field("values"), "");
             }
@@ -201,7 +201,7 @@ fn amount(list: &Map<Quantity>, path: &Path<'_>, errors: &mut Errors) {
 
 fn common(class: &str, mode: &str, path: &Path<'_>, errors: &mut Errors) {
     if !class.is_empty() {
-        errors.named(&path.field("storageClassName"), class, names::subdomain(class));
+        errors.check_name(&path.field("storageClassName"), class, names::subdomain(class));
     }
     if !mode.is_empty() {
         errors.one_of(&path.field("volumeMode"), mode, VOLUME_MODES);

@@ -13,18 +13,18 @@ fn object(kind: Kind, value: &Value) -> Object {
 }
 
 /// Merges `patch` into `base` (RFC 7386, without removal).
-fn over(base: &mut Value, patch: &Value) {
+fn merge_patch(base: &mut Value, patch: &Value) {
     match (base, patch) {
         (Value::Object(base), Value::Object(patch)) => {
             for (name, value) in patch {
-                over(base.entry(name.clone()).or_insert(Value::Null), value);
+                merge_patch(base.entry(name.clone()).or_insert(Value::Null), value);
             }
         }
         (base, patch) => *base = patch.clone(),
     }
 }
 
-fn sound(kind: Kind) -> Value {
+fn valid(kind: Kind) -> Value {
     let template = json!({"metadata": {"labels": {"app": "a"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     let workload = json!({"selector": {"matchLabels": {"app": "a"}}, "template": template});
     let rest = match kind {
@@ -58,14 +58,14 @@ fn sound(kind: Kind) -> Value {
         _ => json!({}),
     };
     let mut whole = json!({"metadata": {"name": "a"}});
-    over(&mut whole, &rest);
+    merge_patch(&mut whole, &rest);
     whole
 }
 
 #[track_caller]
-fn breaks(kind: Kind, patch: Value, expected: &str) {
-    let mut value = sound(kind);
-    over(&mut value, &patch);
+fn assert_invalid(kind: Kind, patch: Value, expected: &str) {
+    let mut value = valid(kind);
+    merge_patch(&mut value, &patch);
     let errors: Vec<String> = validate_create(&object(kind, &value)).iter().map(ToString::to_string).collect();
     assert!(errors.iter().any(|e| e.starts_with(expected)), "{kind}: {patch}: {errors:?}");
 }
@@ -73,14 +73,14 @@ fn breaks(kind: Kind, patch: Value, expected: &str) {
 /// Returns a pod with this container as its only one.
 fn container(container: Value) -> Value {
     let mut whole = json!({"name": "c", "image": "i"});
-    over(&mut whole, &container);
+    merge_patch(&mut whole, &container);
     json!({"spec": {"containers": [whole]}})
 }
 
 #[test]
-fn sound_objects_pass() {
+fn valid_objects_pass() {
     for kind in Kind::ALL {
-        assert_eq!(validate_create(&object(*kind, &sound(*kind))), Vec::new(), "{kind}");
+        assert_eq!(validate_create(&object(*kind, &valid(*kind))), Vec::new(), "{kind}");
     }
 }
 
@@ -99,14 +99,14 @@ fn metadata() {
         (json!({"metadata": {"finalizers": ["a b"]}}), "metadata.finalizers[0]: Invalid value"),
         (json!({"metadata": {"ownerReferences": [{"kind": "K"}]}}), "metadata.ownerReferences[0].apiVersion: Invalid"),
     ] {
-        breaks(Kind::ConfigMap, patch, expected);
+        assert_invalid(Kind::ConfigMap, patch, expected);
     }
-    breaks(
+    assert_invalid(
         Kind::Service,
         json!({"metadata": {"name": "1a"}}),
         "metadata.name: Invalid value: \"1a\": a DNS-1035 label",
     );
-    breaks(Kind::Namespace, json!({"metadata": {"name": "a.b"}}), "metadata.name: Invalid value: \"a.b\"");
+    assert_invalid(Kind::Namespace, json!({"metadata": {"name": "a.b"}}), "metadata.name: Invalid value: \"a.b\"");
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn pods() {
         ),
         (container(json!({"restartPolicy": "Always"})), "spec.containers[0].restartPolicy: Forbidden"),
     ] {
-        breaks(Kind::Pod, patch, expected);
+        assert_invalid(Kind::Pod, patch, expected);
     }
 }
 
@@ -212,7 +212,7 @@ fn probes() {
             "spec.containers[0].livenessProbe.httpGet.httpHeaders[0].name: Invalid value: \"a b\"",
         ),
     ] {
-        breaks(Kind::Pod, patch, expected);
+        assert_invalid(Kind::Pod, patch, expected);
     }
 }
 
@@ -261,7 +261,7 @@ fn autoscalers() {
         ),
         (rules(json!({"selectPolicy": "Most"})), "spec.behavior.scaleDown.selectPolicy: Unsupported value: \"Most\""),
     ] {
-        breaks(Kind::HorizontalPodAutoscaler, patch, expected);
+        assert_invalid(Kind::HorizontalPodAutoscaler, patch, expected);
     }
 }
 
@@ -282,14 +282,14 @@ fn services() {
         (json!({"spec": {"clusterIP": "x"}}), "spec.clusterIP: Invalid value: \"x\""),
         (json!({"spec": {"sessionAffinity": "Cookie"}}), "spec.sessionAffinity: Unsupported value: \"Cookie\""),
     ] {
-        breaks(Kind::Service, patch, expected);
+        assert_invalid(Kind::Service, patch, expected);
     }
-    breaks(
+    assert_invalid(
         Kind::EndpointSlice,
         json!({"endpoints": [{"addresses": ["x"]}]}),
         "endpoints[0].addresses[0]: Invalid value: \"x\"",
     );
-    breaks(Kind::Endpoints, json!({"subsets": [{}]}), "subsets[0]: Required value");
+    assert_invalid(Kind::Endpoints, json!({"subsets": [{}]}), "subsets[0]: Required value");
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn placement() {
     let required = |kind: &str, term: Value| json!({"spec": {"affinity": {(kind): {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}});
     let spread = |constraint: Value| {
         let mut whole = json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"});
-        over(&mut whole, &constraint);
+        merge_patch(&mut whole, &constraint);
         json!({"spec": {"topologySpreadConstraints": [whole]}})
     };
     let at = "spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution[0]";
@@ -331,7 +331,7 @@ fn placement() {
         ),
         (json!({"spec": {"preemptionPolicy": "x"}}), "spec.preemptionPolicy: Unsupported value".into()),
     ] {
-        breaks(Kind::Pod, patch, &expected);
+        assert_invalid(Kind::Pod, patch, &expected);
     }
 }
 
@@ -374,12 +374,12 @@ fn the_other_kinds() {
         (Kind::Lease, json!({"spec": {"leaseDurationSeconds": 0}}), "spec.leaseDurationSeconds: Invalid value: 0"),
         (Kind::Event, json!({"involvedObject": {"namespace": "x"}}), "involvedObject.namespace: Invalid value: \"x\""),
     ] {
-        breaks(kind, patch, expected);
+        assert_invalid(kind, patch, expected);
     }
 }
 
 /// Returns objects that violate rules added after they were stored.
-fn of_old_times() -> Vec<(Kind, Value, &'static str)> {
+fn ratcheting_cases() -> Vec<(Kind, Value, &'static str)> {
     let variable = |source: &str, name: &str| {
         container(json!({"env": [{"name": "A", "valueFrom": {source: {"name": name, "key": "k"}}}]}))
     };
@@ -435,47 +435,47 @@ fn of_old_times() -> Vec<(Kind, Value, &'static str)> {
 }
 
 #[test]
-fn rules_that_came_later_hold_for_new_objects_and_changed_fields() {
-    for (kind, patch, expected) in of_old_times() {
-        let mut value = sound(kind);
-        over(&mut value, &patch);
+fn ratcheting_rules_apply_to_new_objects_and_changed_fields() {
+    for (kind, patch, expected) in ratcheting_cases() {
+        let mut value = valid(kind);
+        merge_patch(&mut value, &patch);
         let old = object(kind, &value);
         if expected.is_empty() {
             assert_eq!(validate_create(&old), []);
             continue;
         }
-        breaks(kind, patch, expected);
+        assert_invalid(kind, patch, expected);
         let mut labelled = old.clone();
         labelled.meta_mut().labels.insert("a", "b".into());
         assert_eq!(validate_update(&labelled, &old), [], "{kind}: what was stored may stay");
         assert!(!tolerated(&labelled).is_empty());
         assert!(
-            !validate_update(&old, &object(kind, &sound(kind))).is_empty(),
+            !validate_update(&old, &object(kind, &valid(kind))).is_empty(),
             "{kind}: what changes may not break them"
         );
         let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "r", "uid": "u", "controller": true});
-        over(&mut value, &json!({"metadata": {"ownerReferences": [owner]}}));
+        merge_patch(&mut value, &json!({"metadata": {"ownerReferences": [owner]}}));
         assert_eq!(validate_create(&object(kind, &value)), [], "{kind}: controllers go on with their templates");
     }
 }
 
 #[test]
-fn a_running_job_keeps_its_start_and_says_what_cannot_change_as_it_was_written() {
+fn running_job_keeps_its_start_time_and_errors_show_values_as_written() {
     let began = |time: &str| json!({"status": {"startTime": time}});
     let (first, later) = ("2026-01-02T03:04:05Z", "2026-01-02T03:04:06Z");
-    changes(Kind::Job, began(first), began(later), Some("status.startTime: Invalid value"));
+    check_update(Kind::Job, began(first), began(later), Some("status.startTime: Invalid value"));
     let paused = json!({"spec": {"suspend": true}, "status": {"startTime": first}});
-    changes(Kind::Job, paused, began(later), None);
+    check_update(Kind::Job, paused, began(later), None);
     let many = |completions: i32| json!({"spec": {"completions": completions}});
-    changes(Kind::Job, many(3), many(4), Some("spec.completions: Invalid value: 4: field is immutable"));
+    check_update(Kind::Job, many(3), many(4), Some("spec.completions: Invalid value: 4: field is immutable"));
 }
 
 #[track_caller]
-fn changes(kind: Kind, before: Value, after: Value, expected: Option<&str>) {
-    let (mut old, mut new) = (sound(kind), sound(kind));
-    over(&mut old, &before);
-    over(&mut new, &before);
-    over(&mut new, &after);
+fn check_update(kind: Kind, before: Value, after: Value, expected: Option<&str>) {
+    let (mut old, mut new) = (valid(kind), valid(kind));
+    merge_patch(&mut old, &before);
+    merge_patch(&mut new, &before);
+    merge_patch(&mut new, &after);
     let errors: Vec<String> =
         validate_update(&object(kind, &new), &object(kind, &old)).iter().map(ToString::to_string).collect();
     match expected {
@@ -487,21 +487,21 @@ fn changes(kind: Kind, before: Value, after: Value, expected: Option<&str>) {
 #[test]
 fn updates() {
     let none = json!({});
-    changes(Kind::Pod, none.clone(), container(json!({"image": "other"})), None);
-    changes(Kind::Pod, none.clone(), json!({"spec": {"tolerations": [{"key": "a", "operator": "Exists"}]}}), None);
-    changes(
+    check_update(Kind::Pod, none.clone(), container(json!({"image": "other"})), None);
+    check_update(Kind::Pod, none.clone(), json!({"spec": {"tolerations": [{"key": "a", "operator": "Exists"}]}}), None);
+    check_update(
         Kind::Pod,
         none.clone(),
         container(json!({"command": ["x"]})),
         Some("spec: Forbidden: pod updates may not change"),
     );
-    changes(
+    check_update(
         Kind::Pod,
         json!({"status": {"phase": "Failed"}}),
         json!({"status": {"phase": "Running"}}),
         Some("status.phase: Invalid value"),
     );
-    changes(
+    check_update(
         Kind::Pod,
         json!({"spec": {"tolerations": [{"key": "a", "operator": "Exists"}]}}),
         json!({"spec": {"tolerations": []}}),
@@ -509,37 +509,37 @@ fn updates() {
     );
     let selector =
         json!({"spec": {"selector": {"matchLabels": {"b": "c"}}, "template": {"metadata": {"labels": {"b": "c"}}}}});
-    changes(Kind::Deployment, none.clone(), selector, Some("spec.selector: Invalid value"));
+    check_update(Kind::Deployment, none.clone(), selector, Some("spec.selector: Invalid value"));
     let frozen = json!({"immutable": true, "data": {"a": "YQ=="}});
-    changes(
+    check_update(
         Kind::ConfigMap,
         frozen.clone(),
         json!({"data": {"a": "b"}}),
         Some("data: Forbidden: field is immutable when `immutable` is set"),
     );
-    changes(Kind::Secret, frozen.clone(), json!({"immutable": false}), Some("immutable: Forbidden"));
-    changes(Kind::Secret, frozen, json!({"metadata": {"labels": {"x": "y"}}}), None);
-    changes(
+    check_update(Kind::Secret, frozen.clone(), json!({"immutable": false}), Some("immutable: Forbidden"));
+    check_update(Kind::Secret, frozen, json!({"metadata": {"labels": {"x": "y"}}}), None);
+    check_update(
         Kind::Secret,
         json!({"type": "Opaque"}),
         json!({"type": "x"}),
         Some("type: Invalid value: \"x\": field is immutable"),
     );
-    changes(
+    check_update(
         Kind::PriorityClass,
         none.clone(),
         json!({"value": 7}),
         Some("value: Invalid value: 7: field is immutable"),
     );
     let gated = json!({"spec": {"schedulingGates": [{"name": "a"}, {"name": "b"}]}});
-    changes(Kind::Pod, gated.clone(), json!({"spec": {"schedulingGates": [{"name": "b"}]}}), None);
+    check_update(Kind::Pod, gated.clone(), json!({"spec": {"schedulingGates": [{"name": "b"}]}}), None);
     let narrowed = json!({"spec": {"schedulingGates": [{"name": "b"}], "nodeSelector": {"zone": "a"}}});
-    changes(Kind::Pod, gated, narrowed, None);
-    changes(
+    check_update(Kind::Pod, gated, narrowed, None);
+    check_update(
         Kind::Pod,
         none.clone(),
         json!({"spec": {"schedulingGates": [{"name": "a"}]}}),
         Some("spec: Forbidden: pod updates may not change"),
     );
-    changes(Kind::RuntimeClass, none, json!({"handler": "task"}), Some("handler: Invalid value"));
+    check_update(Kind::RuntimeClass, none, json!({"handler": "task"}), Some("handler: Invalid value"));
 }

@@ -13,9 +13,9 @@ pub trait Explainer: Send + Sync + 'static {
     /// read from memory and do not block for long.
     fn explain(&self, key: &Key) -> Option<Explanation>;
 
-    /// Returns the scheduling decisions for pods, one after the other, as if `among` were all
+    /// Returns the scheduling decisions for pods, one after the other, as if `objects` were all
     /// objects; `None`: unsupported.
-    fn foresee(&self, _pods: &[Arc<Pod>], _among: &[Arc<Stored>], _now: Time) -> Option<Vec<PredictedPlacement>> {
+    fn foresee(&self, _pods: &[Arc<Pod>], _objects: &[Arc<Stored>], _now: Time) -> Option<Vec<PredictedPlacement>> {
         None
     }
 }
@@ -57,9 +57,9 @@ pub struct Explanation {
 pub struct ExplainedNode {
     /// The name of the node.
     pub node: Str,
-    /// Whether the node is feasible for the pod.
+    /// True if the node is feasible for the pod.
     pub feasible: bool,
-    /// Why the node is infeasible; empty if feasible.
+    /// Reason that the node is infeasible; empty if feasible.
     pub reason: String,
     /// Scores from 0 to 100, before weighting.
     pub scores: BTreeMap<Str, i64>,

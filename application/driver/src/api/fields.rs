@@ -11,7 +11,7 @@ const META: &[&str] = &["metadata.name", "metadata.namespace"];
 
 /// Returns the supported fields of a kind, starting with `metadata.name` and `metadata.namespace`.
 pub fn supported_fields(kind: Option<Kind>) -> Vec<&'static str> {
-    let own: &[&str] = match kind {
+    let kind_fields: &[&str] = match kind {
         Some(Kind::Pod) => &[
             "spec.nodeName",
             "spec.restartPolicy",
@@ -43,7 +43,7 @@ pub fn supported_fields(kind: Option<Kind>) -> Vec<&'static str> {
         ],
         _ => &[],
     };
-    META.iter().chain(own).copied().collect()
+    META.iter().chain(kind_fields).copied().collect()
 }
 
 /// Rejects a field selector that the kind does not support.
@@ -167,7 +167,7 @@ mod tests {
     use steersman_domain::ports::Scope;
 
     #[test]
-    fn every_offered_field_has_a_value() {
+    fn every_supported_field_has_a_value() {
         for kind in Kind::ALL {
             let object = Object::from_value(*kind, json!({})).expect("an empty object");
             for path in supported_fields(Some(*kind)) {

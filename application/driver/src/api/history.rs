@@ -89,32 +89,32 @@ impl Api {
     }
 
     /// Returns the retained changes of an object, including earlier objects of the same name.
-    /// Limited to the newest `most` changes.
+    /// Limited to the newest `max` changes.
     ///
     /// # Errors
     /// [`ApiError::NotFound`] if no such object existed in that time.
-    pub async fn history(&self, key: &Key, most: usize) -> Result<History, ApiError> {
+    pub async fn history(&self, key: &Key, max: usize) -> Result<History, ApiError> {
         let (since, newest) = self.kept().await?;
         let (mut changes, mut left_out) = (VecDeque::new(), 0);
         let scope = Scope::namespaced(key.kind, &key.namespace);
-        let own = |change: Change| {
+        let collect = |change: Change| {
             if change.key() == key {
                 changes.push_back(change);
             }
-            if changes.len() > most {
+            if changes.len() > max {
                 changes.pop_front();
                 left_out += 1;
             }
         };
-        self.replay(scope, since.revision, newest.revision, own).await?;
+        self.replay(scope, since.revision, newest.revision, collect).await?;
         if changes.is_empty() && left_out == 0 {
             self.get_at(key, newest.revision).await?;
         }
-        let mut told = Vec::with_capacity(changes.len());
+        let mut timed = Vec::with_capacity(changes.len());
         for change in changes {
-            told.push((self.point(change.revision()).await?.time, change));
+            timed.push((self.point(change.revision()).await?.time, change));
         }
-        Ok(History { since, changes: told, left_out })
+        Ok(History { since, changes: timed, left_out })
     }
 
     /// Returns the objects in scope that differ between two revisions, in key order.
@@ -126,7 +126,7 @@ impl Api {
         }
         // The first known state of each object and its last change.
         let mut found: BTreeMap<Key, (Option<Arc<Stored>>, Change)> = BTreeMap::new();
-        let note = |change: Change| match found.get_mut(change.key()) {
+        let record = |change: Change| match found.get_mut(change.key()) {
             Some((_, last)) => *last = change,
             None => {
                 let before = match &change {
@@ -136,7 +136,7 @@ impl Api {
                 found.insert(change.key().clone(), (before, change));
             }
         };
-        self.replay(scope, from, to, note).await?;
+        self.replay(scope, from, to, record).await?;
         let mut changed = Vec::with_capacity(found.len());
         for (before, last) in found.into_values().filter(|(_, last)| last.key().kind.info().served) {
             let (Change::Put { after: newest, .. } | Change::Delete { last: newest, .. }) = &last;
@@ -155,7 +155,7 @@ impl Api {
         scope: Scope,
         after: Revision,
         until: Revision,
-        mut each: impl FnMut(Change) + Send,
+        mut on_change: impl FnMut(Change) + Send,
     ) -> Result<(), ApiError> {
         let mut watch = match self.store.watch(scope, after).await {
             Ok(watch) => watch,
@@ -164,11 +164,11 @@ impl Api {
         let mut seen = after;
         while watch.progress() < until {
             // The end of the changes is only known by a progress event, which must be requested.
-            let asked = {
+            let polled = {
                 let mut next = watch.next();
                 poll_fn(|context| Poll::Ready(next.as_mut().poll(context))).await
             };
-            let changes = match asked {
+            let changes = match polled {
                 Poll::Ready(changes) => changes,
                 Poll::Pending if watch.progress() >= until => break,
                 Poll::Pending => watch.next().await,
@@ -178,7 +178,7 @@ impl Api {
                 // before.
                 if change.revision() > seen && change.revision() <= until {
                     seen = change.revision();
-                    each(change);
+                    on_change(change);
                 }
             }
         }

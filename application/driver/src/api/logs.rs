@@ -101,12 +101,12 @@ impl Api {
 }
 
 /// Returns the selected container, by Kubernetes' rules.
-fn select_container<'a>(pod: &'a Pod, asked: &str) -> Result<&'a Str, ApiError> {
+fn select_container<'a>(pod: &'a Pod, requested: &str) -> Result<&'a Str, ApiError> {
     let all = || pod.spec.init_containers.iter().chain(&pod.spec.containers);
     let names = |list: &[Shared<Container>]| list.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(" ");
     let name = &pod.metadata.name;
     let default = pod.metadata.annotations.get("kubectl.kubernetes.io/default-container").map_or("", |s| s.as_str());
-    let wanted = if asked.is_empty() { default } else { asked };
+    let wanted = if requested.is_empty() { default } else { requested };
     if !wanted.is_empty() {
         let found = all().find(|c| c.name == wanted).map(|c| &c.name);
         return found.ok_or_else(|| ApiError::BadRequest(format!("container {wanted} is not valid for pod {name}")));
@@ -142,7 +142,7 @@ fn attempt(
         return Err(ApiError::BadRequest(format!("pod {name} does not have a host assigned")));
     }
     if previous {
-        return status.and_then(last_ended).map(Some).ok_or_else(|| {
+        return status.and_then(last_terminated_attempt).map(Some).ok_or_else(|| {
             ApiError::BadRequest(format!("previous terminated container {container:?} in pod {name:?} not found"))
         });
     }
@@ -153,9 +153,9 @@ fn attempt(
             && s.last_state.terminated.is_none()
     });
     if never_started {
-        let why = status.and_then(|s| s.state.waiting.as_ref()).map_or("ContainerCreating", |w| w.reason.as_str());
+        let reason = status.and_then(|s| s.state.waiting.as_ref()).map_or("ContainerCreating", |w| w.reason.as_str());
         return Err(ApiError::BadRequest(format!(
-            "container {container:?} in pod {name:?} is waiting to start: {why}"
+            "container {container:?} in pod {name:?} is waiting to start: {reason}"
         )));
     }
     Ok(None)
@@ -164,7 +164,7 @@ fn attempt(
 /// Returns the attempt of `lastState`: the one before the latest start, or the latest itself while
 /// the container waits for a restart. Source: the kubelet, which reads the log of
 /// `lastState.terminated`.
-fn last_ended(status: &ContainerStatus) -> Option<u32> {
+fn last_terminated_attempt(status: &ContainerStatus) -> Option<u32> {
     let starts = u32::try_from(status.restart_count.0).ok()?;
     if status.state.waiting.is_some() {
         return status.last_state.terminated.is_some().then_some(starts);
@@ -181,9 +181,9 @@ mod tests {
 
     /// Returns the previous attempt for a container state and restart count. `ended`: whether
     /// `lastState` is set.
-    fn before(state: ContainerState, restarts: i32, ended: bool) -> Option<u32> {
+    fn previous_attempt(state: ContainerState, restarts: i32, ended: bool) -> Option<u32> {
         let terminated = ended.then(ContainerStateTerminated::default);
-        last_ended(&ContainerStatus {
+        last_terminated_attempt(&ContainerStatus {
             state,
             last_state: ContainerState { terminated, ..ContainerState::default() },
             restart_count: AlwaysI32(restarts),
@@ -192,19 +192,19 @@ mod tests {
     }
 
     #[test]
-    fn the_run_before_is_the_last_that_ended() {
+    fn previous_attempt_is_the_last_terminated_one() {
         let running =
             || ContainerState { running: Some(ContainerStateRunning::default()), ..ContainerState::default() };
         let waiting =
             || ContainerState { waiting: Some(ContainerStateWaiting::default()), ..ContainerState::default() };
         let ended =
             || ContainerState { terminated: Some(ContainerStateTerminated::default()), ..ContainerState::default() };
-        assert_eq!(before(running(), 0, false), None);
-        assert_eq!(before(running(), 2, true), Some(1));
-        assert_eq!(before(waiting(), 0, false), None, "nothing was started yet");
-        assert_eq!(before(waiting(), 0, true), Some(0), "the first run ended, the second waits");
-        assert_eq!(before(waiting(), 2, true), Some(2), "the third run is the last that ended");
-        assert_eq!(before(ended(), 1, true), Some(0));
-        assert_eq!(before(ended(), 0, false), None);
+        assert_eq!(previous_attempt(running(), 0, false), None);
+        assert_eq!(previous_attempt(running(), 2, true), Some(1));
+        assert_eq!(previous_attempt(waiting(), 0, false), None, "nothing was started yet");
+        assert_eq!(previous_attempt(waiting(), 0, true), Some(0), "the first run ended, the second waits");
+        assert_eq!(previous_attempt(waiting(), 2, true), Some(2), "the third run is the last that ended");
+        assert_eq!(previous_attempt(ended(), 1, true), Some(0));
+        assert_eq!(previous_attempt(ended(), 0, false), None);
     }
 }

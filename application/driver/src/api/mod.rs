@@ -54,7 +54,7 @@ pub struct ApiConfig {
 /// Timeouts for silent nodes, and for eviction of their pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EvictionTimeouts {
-    /// Time without a heartbeat after which a node is unreachable. Every heartbeat response tells
+    /// Time without a heartbeat after which a node is unreachable. Every heartbeat response sends
     /// it to the node.
     pub nodes: Duration,
     /// Default `tolerationSeconds` of pods for the taints `not-ready` and `unreachable`.
@@ -80,7 +80,7 @@ pub struct Api {
     logs: Arc<dyn LogSource>,
     explainer: RwLock<Option<Arc<dyn Explainer>>>,
     /// Serializes retries of writes that conflicted on a ledger, so that none starves.
-    gate: tokio::sync::Mutex<()>,
+    retry_lock: tokio::sync::Mutex<()>,
     /// Metrics reported by hosts, functions and tools.
     reported: Arc<MetricBoard>,
     /// Recent usage of nodes and pods.
@@ -90,7 +90,7 @@ pub struct Api {
     /// Default tolerations, normal and in compatibility mode; shared by all pods.
     tolerations: [[Shared<Toleration>; 2]; 2],
     /// Default toleration of nodes that are not ready, if it differs from that of unreachable ones.
-    not_ready: OnceLock<Shared<Toleration>>,
+    not_ready_toleration: OnceLock<Shared<Toleration>>,
 }
 
 impl std::fmt::Debug for Api {
@@ -130,19 +130,19 @@ impl Api {
             config,
             logs: ports.logs,
             explainer: RwLock::new(None),
-            gate: tokio::sync::Mutex::new(()),
+            retry_lock: tokio::sync::Mutex::new(()),
             reported: Arc::default(),
             used: Arc::default(),
             imageless_runtime: OnceLock::new(),
-            not_ready: OnceLock::new(),
+            not_ready_toleration: OnceLock::new(),
         }
     }
 
     /// Sets how long pods tolerate a node that is not ready, unless they have their own toleration.
     /// Default: as long as an unreachable one. Later calls have no effect.
     pub fn set_not_ready_toleration(&self, toleration: Duration) {
-        let [not_ready, _] = write::create::default_tolerations(toleration);
-        self.not_ready.get_or_init(|| not_ready);
+        let [not_ready_toleration, _] = write::create::default_tolerations(toleration);
+        self.not_ready_toleration.get_or_init(|| not_ready_toleration);
     }
 
     /// Sets the component that explains objects. Later calls replace it.
@@ -194,9 +194,9 @@ impl Api {
     /// Returns the newest revision known to this server; at least `at`, if any server has committed
     /// it.
     pub async fn newest(&self, at: Revision) -> Result<Revision, ApiError> {
-        let known = self.store.head().await?.revision;
-        if known >= at || !self.store.fresh().await? {
-            return Ok(known);
+        let local = self.store.head().await?.revision;
+        if local >= at || !self.store.fresh().await? {
+            return Ok(local);
         }
         Ok(self.store.head().await?.revision)
     }
@@ -213,23 +213,23 @@ impl Api {
         &self,
         selection: &Selection,
         options: &DeleteOptions,
-        how: &WriteOptions,
+        write_options: &WriteOptions,
     ) -> Result<Vec<Arc<Stored>>, ApiError> {
         let page = self.list(selection).await?;
-        let (mut done, mut failed) = (Vec::new(), None);
+        let (mut deleted, mut first_error) = (Vec::new(), None);
         // Batches of 1000: large enough for efficient commits, small enough to let other writes in
         // between.
         for chunk in page.items.chunks(1000) {
             let writes = chunk.iter().map(|s| Write::Delete(s.key.clone(), options.clone())).collect();
-            for answer in self.write(writes, how).await {
-                match answer {
-                    Ok(stored) => done.push(stored),
+            for result in self.write(writes, write_options).await {
+                match result {
+                    Ok(stored) => deleted.push(stored),
                     Err(ApiError::NotFound(_)) => {}
-                    Err(error) => failed = failed.or(Some(error)),
+                    Err(error) => first_error = first_error.or(Some(error)),
                 }
             }
         }
-        failed.map_or(Ok(done), Err)
+        first_error.map_or(Ok(deleted), Err)
     }
 }
 
@@ -247,21 +247,21 @@ impl Client for Api {
 
     async fn watch(&self, selection: &Selection, after: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
         fields::check(selection)?;
-        let inner = match self.store.watch(crate::api::read::select::watched(selection), after).await {
+        let inner = match self.store.watch(crate::api::read::select::watch_scope(selection), after).await {
             // Another server may have announced this revision first.
             Err(StoreError::Future { .. }) if self.store.fresh().await? => {
-                self.store.watch(crate::api::read::select::watched(selection), after).await?
+                self.store.watch(crate::api::read::select::watch_scope(selection), after).await?
             }
             inner => inner?,
         };
-        Ok(crate::api::read::select::selected(inner, selection))
+        Ok(crate::api::read::select::filter_watch(inner, selection))
     }
 
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
         if let (Some(request), false) = (options.request, options.atomic) {
             let [write] = &writes[..] else {
-                let one = "an idempotency key applies to one write: use one for each, or make the writes atomic";
-                return writes.iter().map(|_| Err(ApiError::BadRequest(one.into()))).collect();
+                let message = "an idempotency key applies to one write: use one for each, or make the writes atomic";
+                return writes.iter().map(|_| Err(ApiError::BadRequest(message.into()))).collect();
             };
             if request.told.is_some() {
                 match self.done(request, &crate::api::write::keys::key_of_write(write)).await {

@@ -35,8 +35,8 @@ fn expected_pods(object: &Object) -> Option<(usize, Pod)> {
         Object::ReplicaSet(set) => (count(set.replicas()), Kind::ReplicaSet, &set.spec.template),
         Object::StatefulSet(set) => (count(set.replicas()), Kind::StatefulSet, &set.spec.template),
         Object::Job(job) => {
-            let most = job.spec.completions.unwrap_or(i32::MAX);
-            (count(job.spec.parallelism.unwrap_or(1).min(most)), Kind::Job, &job.spec.template)
+            let max = job.spec.completions.unwrap_or(i32::MAX);
+            (count(job.spec.parallelism.unwrap_or(1).min(max)), Kind::Job, &job.spec.template)
         }
         _ => return None,
     };
@@ -84,26 +84,26 @@ impl Api {
                 admitted.typed::<Pod>().cloned().unwrap_or_default()
             }
         };
-        let named = |at: usize| {
+        let replica = |at: usize| {
             let mut pod = Pod::clone(&pod);
             if count > 1 {
                 pod.metadata.name = format!("{}-{at}", object.meta().name).into();
             }
             Arc::new(pod)
         };
-        let pods: Vec<Arc<Pod>> = (0..count.min(MAX_PREDICTED_PODS)).map(named).collect();
-        let among = self.scheduler_objects(None).await?;
-        Ok(self.explainer().and_then(|explainer| explainer.foresee(&pods, &among, self.now())).unwrap_or_default())
+        let pods: Vec<Arc<Pod>> = (0..count.min(MAX_PREDICTED_PODS)).map(replica).collect();
+        let objects = self.scheduler_objects(None).await?;
+        Ok(self.explainer().and_then(|explainer| explainer.foresee(&pods, &objects, self.now())).unwrap_or_default())
     }
 
     /// Explains an object at an earlier revision. For a pod, the scheduler runs again with the
     /// objects of that revision.
     pub async fn explain_at(&self, key: &Key, at: Revision) -> Result<Explanation, ApiError> {
         let (stored, then) = (self.get_at(key, at).await?, self.point(at).await?.time);
-        let mut told = self.explainer().and_then(|explainer| explainer.explain(key)).unwrap_or_default();
-        told.history.retain(|event| event.time <= then);
+        let mut recorded = self.explainer().and_then(|explainer| explainer.explain(key)).unwrap_or_default();
+        recorded.history.retain(|event| event.time <= then);
         if let Some(pod) = stored.typed::<Pod>() {
-            let (asked, before) = match self.bound_at(pod, at).await? {
+            let (pending, before) = match self.bound_at(pod, at).await? {
                 _ if pod.spec.node_name.is_empty() => (unbound(pod), at),
                 Some(bound) => (unbound(pod), Revision(bound.0.saturating_sub(1))),
                 None => {
@@ -111,17 +111,17 @@ impl Api {
                     return Ok(Explanation {
                         phase: "Bound".into(),
                         summary,
-                        history: told.history,
+                        history: recorded.history,
                         ..Explanation::default()
                     });
                 }
             };
-            let (among, time) = (self.scheduler_objects(Some(before)).await?, self.point(before).await?.time);
-            let foreseen = self.explainer().and_then(|explainer| explainer.foresee(&[asked], &among, time));
-            let Some(PredictedPlacement { node, explanation, .. }) = foreseen.and_then(|mut all| all.pop()) else {
-                return Ok(told);
+            let (objects, time) = (self.scheduler_objects(Some(before)).await?, self.point(before).await?.time);
+            let predicted = self.explainer().and_then(|explainer| explainer.foresee(&[pending], &objects, time));
+            let Some(PredictedPlacement { node, explanation, .. }) = predicted.and_then(|mut all| all.pop()) else {
+                return Ok(recorded);
             };
-            let mut explanation = Explanation { history: told.history, ..explanation };
+            let mut explanation = Explanation { history: recorded.history, ..explanation };
             if !pod.spec.node_name.is_empty() {
                 explanation.phase = "Bound".into();
                 if node != pod.spec.node_name {
@@ -132,11 +132,11 @@ impl Api {
             }
             return Ok(explanation);
         }
-        let last = told.history.last();
+        let last = recorded.history.last();
         let summary = last
             .map_or_else(|| "the scheduling decision of that time is no longer in memory".into(), |e| e.why.clone());
         let phase = if last.is_some() { "Reconciled" } else { "Unknown" };
-        Ok(Explanation { phase: phase.into(), summary, history: told.history, ..Explanation::default() })
+        Ok(Explanation { phase: phase.into(), summary, history: recorded.history, ..Explanation::default() })
     }
 
     /// Returns the revision at which a pod was bound; `None`: it is unbound, or was bound before

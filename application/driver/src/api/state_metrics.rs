@@ -44,7 +44,7 @@ pub struct StateMetrics {
     pub leases: Vec<Arc<Lease>>,
     /// The pods.
     pub pods: Vec<Arc<Pod>>,
-    /// Whether to export series for each pod: about four per container.
+    /// True to export series for each pod: about four per container.
     pub each_pod: bool,
     /// Time of the view.
     pub now: Time,
@@ -54,20 +54,20 @@ impl Api {
     /// Lists nodes and pods. The metrics are computed when the result is read.
     pub async fn census(&self, each_pod: bool) -> Result<StateMetrics, ApiError> {
         Ok(StateMetrics {
-            nodes: self.all_in(None).await?,
-            leases: self.all_in(Some(LEASE_NAMESPACE)).await?,
-            pods: self.all_in(None).await?,
+            nodes: self.list_cached(None).await?,
+            leases: self.list_cached(Some(LEASE_NAMESPACE)).await?,
+            pods: self.list_cached(None).await?,
             each_pod,
             now: self.now(),
         })
     }
 
-    async fn all_in<T: Resource>(&self, namespace: Option<&str>) -> Result<Vec<Arc<T>>, ApiError> {
+    async fn list_cached<T: Resource>(&self, namespace: Option<&str>) -> Result<Vec<Arc<T>>, ApiError> {
         let scope = Scope { namespace: namespace.map(Str::from), ..Scope::kind(T::KIND) };
         // Read from the local cache: monitoring must work especially while the store is
         // unavailable.
-        let known = PageQuery { cached: true, ..PageQuery::default() };
-        let page = self.list_page(&Selection { scope, ..Selection::default() }, &known).await?;
+        let query = PageQuery { cached: true, ..PageQuery::default() };
+        let page = self.list_page(&Selection { scope, ..Selection::default() }, &query).await?;
         Ok(page.items.iter().filter_map(|stored| stored.typed::<T>().cloned()).collect())
     }
 }
@@ -103,10 +103,10 @@ fn seconds(nanos: u64) -> Value<'static> {
 
 impl StateMetrics {
     fn read_nodes(&self, page: &mut dyn Page) {
-        let mut of_each = |family: &Family<'_>, put: &dyn Fn(&Node, &mut dyn Series)| {
+        let mut write_family = |family: &Family<'_>, put: &dyn Fn(&Node, &mut dyn Series)| {
             page.family(family, &mut |series| self.nodes.iter().for_each(|node| put(node, series)));
         };
-        of_each(&NODE_INFO, &|node, series| {
+        write_family(&NODE_INFO, &|node, series| {
             let info = &node.status.node_info;
             let address = node.status.addresses.iter().find(|address| address.kind == "InternalIP");
             let labels = [
@@ -119,10 +119,10 @@ impl StateMetrics {
             ];
             series.put(&labels, Value::Count(1));
         });
-        of_each(&NODE_UNSCHEDULABLE, &|node, series| {
+        write_family(&NODE_UNSCHEDULABLE, &|node, series| {
             series.put(&[("node", &node.metadata.name)], Value::Count(node.spec.unschedulable.into()));
         });
-        of_each(&NODE_CONDITION, &|node, series| {
+        write_family(&NODE_CONDITION, &|node, series| {
             for condition in &node.status.conditions {
                 for (status, written) in [("true", "True"), ("false", "False"), ("unknown", "Unknown")] {
                     let labels = [("node", &*node.metadata.name), ("condition", &*condition.kind), ("status", status)];
@@ -130,8 +130,8 @@ impl StateMetrics {
                 }
             }
         });
-        of_each(&NODE_CAPACITY, &|node, series| amounts(node, &node.status.capacity, series));
-        of_each(&NODE_ALLOCATABLE, &|node, series| amounts(node, &node.status.allocatable, series));
+        write_family(&NODE_CAPACITY, &|node, series| write_quantities(node, &node.status.capacity, series));
+        write_family(&NODE_ALLOCATABLE, &|node, series| write_quantities(node, &node.status.allocatable, series));
         page.family(&HEARTBEAT_AGE, &mut |series| {
             for lease in &self.leases {
                 if let Some(renewed) = &lease.spec.renew_time {
@@ -165,7 +165,7 @@ impl StateMetrics {
 }
 
 /// Writes resource quantities as kube-state-metrics does.
-fn amounts(node: &Node, amounts: &Map<Quantity>, series: &mut dyn Series) {
+fn write_quantities(node: &Node, amounts: &Map<Quantity>, series: &mut dyn Series) {
     for (name, amount) in amounts.iter() {
         let resource: String = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
         let (unit, amount) = match name.as_str() {
@@ -179,7 +179,7 @@ fn amounts(node: &Node, amounts: &Map<Quantity>, series: &mut dyn Series) {
 
 /// Writes container usage with the names of the kubelet's resource metrics.
 fn read_usage(page: &mut dyn Page, usages: &[(&Str, NodeUsage)]) {
-    let mut of_each = |family: &Family<'_>, value: &dyn Fn(&ContainerUsage) -> Option<Value<'static>>| {
+    let mut write_family = |family: &Family<'_>, value: &dyn Fn(&ContainerUsage) -> Option<Value<'static>>| {
         page.family(family, &mut |series| {
             let pods = usages.iter().flat_map(|(node, usage)| usage.pods.iter().map(move |pod| (node.as_str(), pod)));
             for (node, PodUsage { namespace, name, containers, .. }) in pods {
@@ -197,6 +197,6 @@ fn read_usage(page: &mut dyn Page, usages: &[(&Str, NodeUsage)]) {
             }
         });
     };
-    of_each(&CONTAINER_CPU, &|container| Some(seconds(container.cpu_nanos)));
-    of_each(&CONTAINER_MEMORY, &|container| container.memory_bytes.map(Value::Count));
+    write_family(&CONTAINER_CPU, &|container| Some(seconds(container.cpu_nanos)));
+    write_family(&CONTAINER_MEMORY, &|container| container.memory_bytes.map(Value::Count));
 }

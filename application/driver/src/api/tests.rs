@@ -46,13 +46,13 @@ fn config_map() -> Object {
 }
 
 #[tokio::test]
-async fn what_a_store_does_not_confirm_is_not_said_to_be_done() {
+async fn unconfirmed_write_is_not_reported_as_success() {
     type Answer = fn() -> Result<Vec<Result<Committed, Rejected>>, StoreError>;
-    let answers: [(&str, Answer); 2] = [
+    let results: [(&str, Answer); 2] = [
         ("it fails", || Err(StoreError::Unavailable("the disk is full".into()))),
-        ("it answers for fewer than it was asked", || Ok(Vec::new())),
+        ("it returns too few results", || Ok(Vec::new())),
     ];
-    for (what, answer) in answers {
+    for (what, answer) in results {
         let mut store = store();
         store.expect_commit().returning(move |_| answer());
         let api = api(store, Arc::new(ManualClock::default()));
@@ -62,10 +62,10 @@ async fn what_a_store_does_not_confirm_is_not_said_to_be_done() {
 }
 
 #[tokio::test]
-async fn a_store_that_rejects_for_ever_is_given_up() {
+async fn retries_of_rejected_commits_are_bounded() {
     let mut store = store();
-    let asked = Arc::new(AtomicUsize::new(0));
-    let count = asked.clone();
+    let commits = Arc::new(AtomicUsize::new(0));
+    let count = commits.clone();
     store.expect_commit().returning(move |txns| {
         count.fetch_add(1, Ordering::Relaxed);
         let moved = Rejected::Conflict {
@@ -78,8 +78,8 @@ async fn a_store_that_rejects_for_ever_is_given_up() {
     let api = api(store, Arc::new(ManualClock::default()));
     let created = api.create(config_map(), &WriteOptions::default()).await;
     assert!(matches!(created, Err(ApiError::Conflict { .. })), "{created:?}");
-    let asked = asked.load(Ordering::Relaxed);
-    assert!((2..100).contains(&asked), "asked {asked} times");
+    let commits = commits.load(Ordering::Relaxed);
+    assert!((2..100).contains(&commits), "{commits} commits");
 }
 
 #[test]
@@ -113,12 +113,12 @@ fn controllers_list_again_after_a_store_that_failed_or_fell_behind() {
 }
 
 #[tokio::test]
-async fn a_pod_that_begins_to_serve_while_it_is_evicted_costs_its_budget() {
+async fn pod_that_becomes_ready_during_eviction_is_charged_to_its_budget() {
     let mut store = MockStore::new();
     store.expect_fresh().returning(|| Ok(false));
-    let looks = AtomicUsize::new(0);
+    let reads = AtomicUsize::new(0);
     store.expect_get().returning(move |key, _| {
-        let serves = looks.fetch_add(1, Ordering::Relaxed) > 0;
+        let serves = reads.fetch_add(1, Ordering::Relaxed) > 0;
         let status = if serves { "True" } else { "False" };
         let pod = json!({
             "metadata": {"name": "p", "namespace": "default", "labels": {"app": "web"}},
@@ -147,9 +147,9 @@ async fn a_pod_that_begins_to_serve_while_it_is_evicted_costs_its_budget() {
 /// A lagging server that cannot reach the others must not report an object as missing or as
 /// unchanged.
 #[tokio::test]
-async fn a_server_that_cannot_ask_the_others_refuses_nothing_by_what_it_has() {
+async fn partitioned_server_does_not_reject_writes_based_on_local_state() {
     let mut store = MockStore::new();
-    store.expect_fresh().times(2).returning(|| Err(StoreError::Unavailable("nobody leads".into())));
+    store.expect_fresh().times(2).returning(|| Err(StoreError::Unavailable("no leader elected".into())));
     store.expect_get().returning(|key, _| {
         let there = key.name == "m";
         Ok(there.then(|| Arc::new(Stored::new(key.clone(), Revision(1), config_map()))))
@@ -160,9 +160,9 @@ async fn a_server_that_cannot_ask_the_others_refuses_nothing_by_what_it_has() {
     let same = Write::Update(config_map(), steersman_application::client::Part::Main);
     let writes = || vec![delete("one"), delete("other"), same.clone()];
     for atomic in [false, true] {
-        let answers = api.write(writes(), &WriteOptions { atomic, ..WriteOptions::default() }).await;
+        let results = api.write(writes(), &WriteOptions { atomic, ..WriteOptions::default() }).await;
         let unavailable = |answer: &Result<_, ApiError>| matches!(answer, Err(ApiError::Unavailable(_)));
-        assert!(answers.iter().any(unavailable), "{answers:?}");
-        assert!(!answers.iter().any(|answer| matches!(answer, Ok(_) | Err(ApiError::NotFound(_)))), "{answers:?}");
+        assert!(results.iter().any(unavailable), "{results:?}");
+        assert!(!results.iter().any(|answer| matches!(answer, Ok(_) | Err(ApiError::NotFound(_)))), "{results:?}");
     }
 }

@@ -25,11 +25,11 @@ pub struct UsageSample {
 
 impl UsageSample {
     fn new(now: Time, (cpu_nano_cores, memory_bytes): (u64, u64)) -> Self {
-        let fits = |amount: u64| u32::try_from(amount).unwrap_or(u32::MAX);
+        let saturate = |amount: u64| u32::try_from(amount).unwrap_or(u32::MAX);
         UsageSample {
             minute: minute(now),
-            cpu_micro_cores: fits(cpu_nano_cores / 1000),
-            memory_kib: fits(memory_bytes / 1024),
+            cpu_micro_cores: saturate(cpu_nano_cores / 1000),
+            memory_kib: saturate(memory_bytes / 1024),
         }
     }
 
@@ -64,7 +64,7 @@ impl UsageHistory {
     /// Records the current usage of nodes and their pods.
     pub fn record<'a>(&self, now: Time, usages: impl Iterator<Item = (&'a Str, &'a NodeUsage)>) {
         let mut all = self.lock();
-        let mut note = |name: Name, amounts| {
+        let mut add_sample = |name: Name, amounts| {
             if all.len() >= MAX_SERIES && !all.contains_key(&name) {
                 return;
             }
@@ -77,8 +77,8 @@ impl UsageHistory {
             series.push_back(sample);
         };
         for (node, usage) in usages {
-            note((Str::default(), node.clone()), usage.sum());
-            usage.pods.iter().for_each(|pod| note((pod.namespace.clone(), pod.name.clone()), pod.sum()));
+            add_sample((Str::default(), node.clone()), usage.sum());
+            usage.pods.iter().for_each(|pod| add_sample((pod.namespace.clone(), pod.name.clone()), pod.sum()));
         }
         let oldest = minute(now).saturating_sub(MAX_SAMPLES as u32 - 1);
         all.retain(|_, series| {
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_is_kept_a_sample_for_each_minute() {
+    fn retains_one_sample_per_minute_for_an_hour() {
         let (history, node) = (UsageHistory::default(), Str::from("n"));
         for minute in 0..70 {
             let now = Time::from_secs(minute * 60 + 5);

@@ -20,31 +20,31 @@ type NoteId = (Key, Uid, &'static str, &'static str, String);
 
 /// Counts equal notes.
 #[derive(Debug, Default)]
-pub(super) struct EventBook {
-    known: BTreeMap<NoteId, Arc<Event>>,
+pub(super) struct EventCorrelator {
+    cached: BTreeMap<NoteId, Arc<Event>>,
     order: VecDeque<NoteId>,
-    made: u64,
+    sequence: u64,
 }
 
-impl EventBook {
+impl EventCorrelator {
     /// Returns the write that records a note of a controller.
     pub(super) fn record(&mut self, controller: &'static str, note: Note, now: Time) -> Write {
         let id = (note.about.clone(), note.uid.clone(), controller, note.reason, note.message.clone());
-        if let Some(known) = self.known.get_mut(&id)
-            && known.last_timestamp.is_some_and(|last| now.since(last) <= AGGREGATION_WINDOW)
+        if let Some(cached) = self.cached.get_mut(&id)
+            && cached.last_timestamp.is_some_and(|last| now.since(last) <= AGGREGATION_WINDOW)
         {
-            let event = Arc::make_mut(known);
+            let event = Arc::make_mut(cached);
             event.count = event.count.saturating_add(1);
             event.last_timestamp = Some(now.truncated());
-            return Write::Update(Object::Event(Arc::clone(known)), Part::Main);
+            return Write::Update(Object::Event(Arc::clone(cached)), Part::Main);
         }
-        self.made += 1;
-        let event = Arc::new(new_event(controller, note, now, self.made));
-        if self.known.insert(id.clone(), Arc::clone(&event)).is_none() {
+        self.sequence += 1;
+        let event = Arc::new(new_event(controller, note, now, self.sequence));
+        if self.cached.insert(id.clone(), Arc::clone(&event)).is_none() {
             if self.order.len() >= MAX_CACHED_NOTES
                 && let Some(oldest) = self.order.pop_front()
             {
-                self.known.remove(&oldest);
+                self.cached.remove(&oldest);
             }
             self.order.push_back(id);
         }
@@ -53,24 +53,24 @@ impl EventBook {
 
     /// Returns the write that records a healing action. Each has its own object, because readers
     /// count them.
-    pub(super) fn heal(&mut self, controller: &'static str, heal: Heal) -> Write {
-        self.made += 1;
+    pub(super) fn record_heal(&mut self, controller: &'static str, heal: Heal) -> Write {
+        self.sequence += 1;
         let at = heal.event.timestamp;
-        let name = unique_name(&heal.about, &heal.uid, at, self.made);
+        let name = unique_name(&heal.about, &heal.uid, at, self.sequence);
         Write::Create(Object::Event(Arc::new(heal.event.to_event(reference(&heal.about, heal.uid), name, controller))))
     }
 
     /// Drops events that could not be written, for example because they expired. The next equal
     /// note creates a new object.
-    pub(super) fn apply_results(&mut self, writes: &[Write], answers: &[Result<Arc<Stored>, ApiError>]) {
-        for (write, answer) in writes.iter().zip(answers) {
+    pub(super) fn apply_results(&mut self, writes: &[Write], results: &[Result<Arc<Stored>, ApiError>]) {
+        for (write, result) in writes.iter().zip(results) {
             if let (Write::Create(Object::Event(event)) | Write::Update(Object::Event(event), _), Err(_)) =
-                (write, answer)
+                (write, result)
             {
                 let name = &event.metadata.name;
-                self.known.retain(|_, known| known.metadata.name != *name);
-                let known = &self.known;
-                self.order.retain(|id| known.contains_key(id));
+                self.cached.retain(|_, cached| cached.metadata.name != *name);
+                let cached = &self.cached;
+                self.order.retain(|id| cached.contains_key(id));
             }
         }
     }
@@ -78,9 +78,9 @@ impl EventBook {
 
 /// Two processes practically never share both the microsecond and the counter for one object. If
 /// they did, one event would be lost.
-fn unique_name(about: &Key, uid: &Uid, now: Time, made: u64) -> Str {
+fn unique_name(about: &Key, uid: &Uid, now: Time, sequence: u64) -> Str {
     let unique =
-        steersman_application::controllers::fnv64(&[uid.as_str(), &now.micros().to_string(), &made.to_string()]);
+        steersman_application::controllers::fnv64(&[uid.as_str(), &now.micros().to_string(), &sequence.to_string()]);
     format!("{}.{unique:016x}", about.name).into()
 }
 
@@ -96,10 +96,10 @@ fn reference(about: &Key, uid: Uid) -> ObjectReference {
     }
 }
 
-fn new_event(controller: &'static str, note: Note, now: Time, made: u64) -> Event {
+fn new_event(controller: &'static str, note: Note, now: Time, sequence: u64) -> Event {
     let about = &note.about;
     let namespace: Str = if about.kind.info().namespaced { about.namespace.clone() } else { "default".into() };
-    let name = unique_name(about, &note.uid, now, made);
+    let name = unique_name(about, &note.uid, now, sequence);
     Event {
         metadata: ObjectMeta { name, namespace, ..Default::default() },
         involved_object: reference(about, note.uid),
@@ -116,7 +116,7 @@ fn new_event(controller: &'static str, note: Note, now: Time, made: u64) -> Even
 }
 
 /// Returns a note about a rejected write, with Kubernetes' message.
-pub(super) fn refusal(about: &Key, uid: Uid, write: &Write, error: &ApiError) -> Note {
+pub(super) fn rejection_note(about: &Key, uid: Uid, write: &Write, error: &ApiError) -> Note {
     let (reason, message) = match write {
         Write::Create(object) if object.kind() == Kind::ReplicaSet => {
             ("ReplicaSetCreateError", format!("Failed to create new replica set {:?}: {error}", object.meta().name))
@@ -129,8 +129,12 @@ pub(super) fn refusal(about: &Key, uid: Uid, write: &Write, error: &ApiError) ->
 }
 
 /// Returns a note if a pod was created from a template that validation would now reject.
-pub(super) fn outdated(owner: &Object, writes: &[Write], answers: &[Result<Arc<Stored>, ApiError>]) -> Option<Note> {
-    let pods = writes.iter().zip(answers).filter_map(|(write, answer)| match (write, answer) {
+pub(super) fn outdated_template_note(
+    owner: &Object,
+    writes: &[Write],
+    results: &[Result<Arc<Stored>, ApiError>],
+) -> Option<Note> {
+    let pods = writes.iter().zip(results).filter_map(|(write, result)| match (write, result) {
         (Write::Create(Object::Pod(_)), Ok(stored)) => Some(&stored.object),
         _ => None,
     });
@@ -168,7 +172,7 @@ mod tests {
 
     #[test]
     fn equal_notes_are_counted_for_ten_minutes() {
-        let mut book = EventBook::default();
+        let mut book = EventCorrelator::default();
         let mut record = |message, secs| event(&book.record("rs", note(message), Time::from_secs(secs)));
         let (created, first) = record("a", 0);
         assert!(created && first.metadata.name.starts_with("web.") && first.kind == "Warning");
@@ -181,8 +185,8 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_lost_events_begin_anew() {
-        let mut book = EventBook::default();
+    fn memory_is_bounded_and_lost_events_are_recreated() {
+        let mut book = EventCorrelator::default();
         let write = book.record("rs", note("a"), Time::from_secs(0));
         let again = book.record("rs", note("a"), Time::from_secs(1));
         assert!(!event(&again).0);
@@ -191,6 +195,6 @@ mod tests {
         for n in 0..MAX_CACHED_NOTES + 10 {
             book.record("rs", note(&n.to_string()), Time::from_secs(3));
         }
-        assert_eq!((book.known.len(), book.order.len()), (MAX_CACHED_NOTES, MAX_CACHED_NOTES));
+        assert_eq!((book.cached.len(), book.order.len()), (MAX_CACHED_NOTES, MAX_CACHED_NOTES));
     }
 }

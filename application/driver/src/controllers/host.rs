@@ -2,7 +2,7 @@
 //! Every step is a pure function of its input, so that the simulator can run the same steps in
 //! seeded order.
 
-use super::events::{EventBook, outdated, refusal};
+use super::events::{EventCorrelator, outdated_template_note, rejection_note};
 use super::meter::{ControllerCounters, ControllerMeter};
 use super::queue::Queue;
 use super::quota_waits::QuotaWaits;
@@ -28,7 +28,7 @@ const MAX_KEYS_PER_TURN: usize = 50;
 struct Controller {
     reconciler: Box<dyn Reconciler>,
     queue: Queue,
-    figures: Arc<ControllerCounters>,
+    counters: Arc<ControllerCounters>,
 }
 
 /// The reconciliation of one key.
@@ -41,14 +41,14 @@ struct Reconciliation {
     heals: Vec<Heal>,
     requeue_after: Option<Duration>,
     /// The error expected for a write that was not attempted.
-    held_back: Option<ApiError>,
+    quota_error: Option<ApiError>,
 }
 
 /// One pass: the writes for the decisions on one snapshot.
 pub struct Pass {
     /// Writes to send as one group, in this order.
     pub writes: Vec<Write>,
-    looks: Vec<Reconciliation>,
+    reconciled: Vec<Reconciliation>,
     /// The snapshot of the pass, and its time.
     snapshot: Snapshot,
     now: Moment,
@@ -57,18 +57,18 @@ pub struct Pass {
 impl Pass {
     /// Returns whether no key was reconciled.
     pub fn is_empty(&self) -> bool {
-        self.looks.is_empty()
+        self.reconciled.is_empty()
     }
 
     /// Returns the number of reconciled keys.
     pub fn len(&self) -> usize {
-        self.looks.len()
+        self.reconciled.len()
     }
 }
 
 impl std::fmt::Debug for Pass {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Pass").field("keys", &self.looks.len()).field("writes", &self.writes).finish()
+        f.debug_struct("Pass").field("keys", &self.reconciled.len()).field("writes", &self.writes).finish()
     }
 }
 
@@ -76,9 +76,9 @@ impl std::fmt::Debug for Pass {
 pub struct ControllerHost {
     snapshot: Snapshot,
     controllers: Vec<Controller>,
-    events: EventBook,
-    whys: ReasonLog,
-    waits: QuotaWaits,
+    events: EventCorrelator,
+    reason_log: ReasonLog,
+    quota_waits: QuotaWaits,
     /// Metrics only; no decision depends on them.
     meter: Option<Arc<ControllerMeter>>,
     /// Index of the first controller in the next pass.
@@ -93,16 +93,16 @@ impl std::fmt::Debug for ControllerHost {
 }
 
 impl ControllerHost {
-    /// Creates controllers without state. `whys` is shared with the explainer.
-    pub fn new(reconcilers: Vec<Box<dyn Reconciler>>, whys: ReasonLog) -> Self {
-        let with = |reconciler| Controller { reconciler, queue: Queue::default(), figures: Arc::default() };
-        let controllers = reconcilers.into_iter().map(with).collect();
+    /// Creates controllers without state. `reason_log` is shared with the explainer.
+    pub fn new(reconcilers: Vec<Box<dyn Reconciler>>, reason_log: ReasonLog) -> Self {
+        let controller = |reconciler| Controller { reconciler, queue: Queue::default(), counters: Arc::default() };
+        let controllers = reconcilers.into_iter().map(controller).collect();
         ControllerHost {
             snapshot: Snapshot::default(),
             controllers,
-            events: EventBook::default(),
-            whys,
-            waits: QuotaWaits::default(),
+            events: EventCorrelator::default(),
+            reason_log,
+            quota_waits: QuotaWaits::default(),
             meter: None,
             first: 0,
         }
@@ -112,7 +112,7 @@ impl ControllerHost {
     #[must_use]
     pub fn counted_by(mut self, meter: Arc<ControllerMeter>) -> Self {
         for controller in &mut self.controllers {
-            controller.figures = meter.of(controller.reconciler.name());
+            controller.counters = meter.counters(controller.reconciler.name());
         }
         self.meter = Some(meter);
         self
@@ -120,7 +120,7 @@ impl ControllerHost {
 
     fn record_queue_depths(&self) {
         for controller in &self.controllers {
-            controller.figures.depth.set(controller.queue.len());
+            controller.counters.depth.set(controller.queue.len());
         }
     }
 
@@ -136,7 +136,7 @@ impl ControllerHost {
             self.snapshot.put(stored);
         }
         self.snapshot.advance(page.revision);
-        self.waits = QuotaWaits::default();
+        self.quota_waits = QuotaWaits::default();
         for controller in &mut self.controllers {
             controller.queue = Queue::default();
             for key in controller.reconciler.all(&self.snapshot) {
@@ -155,7 +155,7 @@ impl ControllerHost {
                     controller.queue.add(key);
                 }
             }
-            for (controller, key) in self.waits.woken(change, &self.snapshot) {
+            for (controller, key) in self.quota_waits.take_unblocked(change, &self.snapshot) {
                 self.controllers[controller].queue.add(key);
             }
         }
@@ -173,14 +173,14 @@ impl ControllerHost {
         self.controllers.iter().filter_map(|c| c.queue.wait(seen, monotonic)).min()
     }
 
-    /// Reconciles ready keys on one snapshot. Each pass must be settled before the next.
+    /// Reconciles ready keys on one snapshot. Apply its results before the next pass.
     pub fn pass(&mut self, now: Moment) -> Pass {
-        let mut pass = Pass { writes: Vec::new(), looks: Vec::new(), snapshot: self.snapshot.clone(), now };
+        let mut pass = Pass { writes: Vec::new(), reconciled: Vec::new(), snapshot: self.snapshot.clone(), now };
         let count = self.controllers.len();
         let (mut at, mut idle) = (self.first, 0);
-        while idle < count && pass.looks.len() < MAX_KEYS_PER_PASS && pass.writes.len() < MAX_WRITES_PER_PASS {
-            let limit = MAX_KEYS_PER_TURN.min(MAX_KEYS_PER_PASS - pass.looks.len());
-            idle = if self.turn(at % count, limit, &mut pass) == 0 { idle + 1 } else { 0 };
+        while idle < count && pass.reconciled.len() < MAX_KEYS_PER_PASS && pass.writes.len() < MAX_WRITES_PER_PASS {
+            let limit = MAX_KEYS_PER_TURN.min(MAX_KEYS_PER_PASS - pass.reconciled.len());
+            idle = if self.reconcile_keys(at % count, limit, &mut pass) == 0 { idle + 1 } else { 0 };
             at += 1;
         }
         self.first = at.checked_rem(count).unwrap_or(0);
@@ -188,27 +188,27 @@ impl ControllerHost {
     }
 
     /// Reconciles up to `limit` keys of one controller. Returns their number.
-    fn turn(&mut self, index: usize, limit: usize, pass: &mut Pass) -> usize {
+    fn reconcile_keys(&mut self, index: usize, limit: usize, pass: &mut Pass) -> usize {
         let controller = &mut self.controllers[index];
         let keys = controller.queue.take(limit, pass.snapshot.revision(), pass.now.monotonic);
         let taken = keys.len();
-        let mut began = self.meter.as_ref().map(|meter| meter.monotonic());
+        let mut started = self.meter.as_ref().map(|meter| meter.monotonic());
         for key in keys {
             if pass.writes.len() >= MAX_WRITES_PER_PASS {
                 controller.queue.add(key);
                 continue;
             }
             let mut outcome = controller.reconciler.reconcile(&pass.snapshot, &key, pass.now);
-            if let (Some(began), Some(meter)) = (&mut began, &self.meter) {
+            if let (Some(started), Some(meter)) = (&mut started, &self.meter) {
                 let now = meter.monotonic();
-                controller.figures.work.took(now.saturating_sub(*began));
-                *began = now;
+                controller.counters.work.took(now.saturating_sub(*started));
+                *started = now;
             }
-            let held_back = self.waits.hold_back((index, &key), &mut outcome, &pass.snapshot);
-            self.whys.note(&key, controller.reconciler.name(), outcome.why, pass.now.time);
+            let quota_error = self.quota_waits.suppress_writes((index, &key), &mut outcome, &pass.snapshot);
+            self.reason_log.record(&key, controller.reconciler.name(), outcome.why, pass.now.time);
             let start = pass.writes.len();
             pass.writes.extend(outcome.writes);
-            pass.looks.push(Reconciliation {
+            pass.reconciled.push(Reconciliation {
                 controller: index,
                 key,
                 writes: start..pass.writes.len(),
@@ -216,24 +216,25 @@ impl ControllerHost {
                 notes_of_writes: outcome.notes_of_writes,
                 heals: outcome.heals,
                 requeue_after: outcome.requeue_after,
-                held_back,
+                quota_error,
             });
         }
         taken
     }
 
     /// Applies the results of a pass, one for each write in order. Returns the events to write,
-    /// whose results go to `recorded`.
-    pub fn apply_results(&mut self, pass: Pass, answers: &[Result<Arc<Stored>, ApiError>], now: Moment) -> Vec<Write> {
+    /// whose results go to `apply_event_results`.
+    pub fn apply_results(&mut self, pass: Pass, results: &[Result<Arc<Stored>, ApiError>], now: Moment) -> Vec<Write> {
         if let Some(meter) = &self.meter {
             meter.passes.took(now.monotonic.saturating_sub(pass.now.monotonic));
         }
         let mut events = Vec::new();
-        for look in pass.looks {
-            let lost = || vec![Err(ApiError::Unavailable("no response from the server".into())); look.writes.len()];
-            let answers = answers.get(look.writes.clone()).map_or_else(lost, <[_]>::to_vec);
-            let writes = pass.writes.get(look.writes.clone()).unwrap_or_default();
-            events.extend(self.apply_key_results(look, writes, &answers, (pass.snapshot.revision(), now)));
+        for item in pass.reconciled {
+            let no_response =
+                || vec![Err(ApiError::Unavailable("no response from the server".into())); item.writes.len()];
+            let results = results.get(item.writes.clone()).map_or_else(no_response, <[_]>::to_vec);
+            let writes = pass.writes.get(item.writes.clone()).unwrap_or_default();
+            events.extend(self.apply_key_results(item, writes, &results, (pass.snapshot.revision(), now)));
         }
         self.record_queue_depths();
         events
@@ -241,59 +242,59 @@ impl ControllerHost {
 
     fn apply_key_results(
         &mut self,
-        look: Reconciliation,
+        item: Reconciliation,
         writes: &[Write],
-        answers: &[Result<Arc<Stored>, ApiError>],
+        results: &[Result<Arc<Stored>, ApiError>],
         (seen, now): (Revision, Moment),
     ) -> Vec<Write> {
-        let Controller { reconciler, queue, figures } = &mut self.controllers[look.controller];
+        let Controller { reconciler, queue, counters } = &mut self.controllers[item.controller];
         let name = reconciler.name();
-        let newest = answers.iter().flatten().map(|s| s.revision).max().unwrap_or_default();
-        let refused =
-            writes.iter().zip(answers).find_map(|(w, a)| Some(w).zip(a.as_ref().err().filter(|e| is_reportable(e))));
-        reconciler.answered(&look.key, refused.map(|(_, error)| error).or(look.held_back.as_ref()));
-        let failed = answers.iter().any(Result::is_err);
-        figures.settled(writes.len(), failed, refused.is_some());
-        let mut notes: Vec<Note> = if failed { Vec::new() } else { look.notes };
-        let succeeded = |at: usize| answers.get(at).is_some_and(Result::is_ok);
-        notes.extend(look.notes_of_writes.into_iter().filter(|(at, _)| succeeded(*at)).map(|(_, note)| note));
-        notes.extend(self.snapshot.object(&look.key).and_then(|owner| outdated(owner, writes, answers)));
-        if let Some(after) = look.requeue_after {
-            queue.add_at(&look.key, now.monotonic + after);
+        let newest = results.iter().flatten().map(|s| s.revision).max().unwrap_or_default();
+        let rejected =
+            writes.iter().zip(results).find_map(|(w, a)| Some(w).zip(a.as_ref().err().filter(|e| is_reportable(e))));
+        reconciler.answered(&item.key, rejected.map(|(_, error)| error).or(item.quota_error.as_ref()));
+        let failed = results.iter().any(Result::is_err);
+        counters.record(writes.len(), failed, rejected.is_some());
+        let mut notes: Vec<Note> = if failed { Vec::new() } else { item.notes };
+        let succeeded = |at: usize| results.get(at).is_some_and(Result::is_ok);
+        notes.extend(item.notes_of_writes.into_iter().filter(|(at, _)| succeeded(*at)).map(|(_, note)| note));
+        notes.extend(self.snapshot.object(&item.key).and_then(|owner| outdated_template_note(owner, writes, results)));
+        if let Some(after) = item.requeue_after {
+            queue.add_at(&item.key, now.monotonic + after);
         }
-        match (refused, failed, writes.is_empty()) {
+        match (rejected, failed, writes.is_empty()) {
             (Some((write, error)), ..) => {
-                match self.waits.note((look.controller, &look.key), write, error, &self.snapshot) {
+                match self.quota_waits.record((item.controller, &item.key), write, error, &self.snapshot) {
                     // Reconciled once more to record the reason, then not until the quota has
                     // capacity.
-                    true => queue.stale(&look.key, newest.max(Revision(seen.0 + 1)), now.monotonic),
-                    false => queue.failed(&look.key, newest, now.monotonic),
+                    true => queue.stale(&item.key, newest.max(Revision(seen.0 + 1)), now.monotonic),
+                    false => queue.failed(&item.key, newest, now.monotonic),
                 }
-                tracing::warn!(controller = name, key = %look.key, %error, "a write of a controller was rejected");
-                if let Some(object) = self.snapshot.object(&look.key) {
-                    notes.push(refusal(&look.key, object.meta().uid.clone(), write, error));
+                tracing::warn!(controller = name, key = %item.key, %error, "a write of a controller was rejected");
+                if let Some(object) = self.snapshot.object(&item.key) {
+                    notes.push(rejection_note(&item.key, object.meta().uid.clone(), write, error));
                 }
             }
-            (None, true, _) => queue.stale(&look.key, newest.max(Revision(seen.0 + 1)), now.monotonic),
-            (None, false, false) => queue.written(&look.key, newest, now.monotonic),
-            (None, false, true) => queue.settled(&look.key),
+            (None, true, _) => queue.stale(&item.key, newest.max(Revision(seen.0 + 1)), now.monotonic),
+            (None, false, false) => queue.written(&item.key, newest, now.monotonic),
+            (None, false, true) => queue.settled(&item.key),
         }
-        if self.snapshot.object(&look.key).is_none() {
-            queue.forget(&look.key);
+        if self.snapshot.object(&item.key).is_none() {
+            queue.forget(&item.key);
         }
         // Failures caused by a stale snapshot are decided again.
-        let heals = look.heals.into_iter().filter_map(|mut heal| {
-            let answer = heal.write.and_then(|at| answers.get(at));
-            heal.event.success = answer.is_none_or(Result::is_ok);
-            answer.is_none_or(|answer| answer.as_ref().err().is_none_or(is_reportable)).then_some(heal)
+        let heals = item.heals.into_iter().filter_map(|mut heal| {
+            let result = heal.write.and_then(|at| results.get(at));
+            heal.event.success = result.is_none_or(Result::is_ok);
+            result.is_none_or(|result| result.as_ref().err().is_none_or(is_reportable)).then_some(heal)
         });
-        let heals: Vec<Write> = heals.map(|heal| self.events.heal(name, heal)).collect();
+        let heals: Vec<Write> = heals.map(|heal| self.events.record_heal(name, heal)).collect();
         notes.into_iter().map(|note| self.events.record(name, note, now.time)).chain(heals).collect()
     }
 
-    /// Applies the results of the events that `settle` returned.
-    pub fn apply_event_results(&mut self, events: &[Write], answers: &[Result<Arc<Stored>, ApiError>]) {
-        self.events.apply_results(events, answers);
+    /// Applies the results of the events that `apply_results` returned.
+    pub fn apply_event_results(&mut self, events: &[Write], results: &[Result<Arc<Stored>, ApiError>]) {
+        self.events.apply_results(events, results);
     }
 }
 

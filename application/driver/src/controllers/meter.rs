@@ -30,10 +30,10 @@ pub(super) struct ControllerCounters {
 
 impl ControllerCounters {
     /// Counts a reconciled object and its writes.
-    pub(super) fn settled(&self, writes: usize, failed: bool, refused: bool) {
+    pub(super) fn record(&self, writes: usize, failed: bool, rejected: bool) {
         self.writes.add(writes as u64);
         self.retries.add(failed.into());
-        self.refusals.add(refused.into());
+        self.refusals.add(rejected.into());
     }
 }
 
@@ -60,7 +60,7 @@ impl ControllerMeter {
         self.clock.monotonic()
     }
 
-    pub(super) fn of(&self, controller: &str) -> Arc<ControllerCounters> {
+    pub(super) fn counters(&self, controller: &str) -> Arc<ControllerCounters> {
         self.controllers.of(controller)
     }
 }
@@ -70,15 +70,16 @@ impl Meter for ControllerMeter {
         let all: Vec<(Str, Arc<ControllerCounters>)> = self.controllers.all();
         let mut counts = |family: &Family<'_>, label: &str, count: fn(&ControllerCounters) -> u64| {
             page.family(family, &mut |series| {
-                all.iter().for_each(|(name, figures)| series.put(&[(label, name)], Value::Count(count(figures))));
+                all.iter().for_each(|(name, counters)| series.put(&[(label, name)], Value::Count(count(counters))));
             });
         };
-        counts(&DEPTH, "name", |figures| figures.depth.get());
-        counts(&RETRIES, "name", |figures| figures.retries.get());
-        counts(&WRITES, "controller", |figures| figures.writes.get());
-        counts(&REFUSALS, "controller", |figures| figures.refusals.get());
+        counts(&DEPTH, "name", |counters| counters.depth.get());
+        counts(&RETRIES, "name", |counters| counters.retries.get());
+        counts(&WRITES, "controller", |counters| counters.writes.get());
+        counts(&REFUSALS, "controller", |counters| counters.refusals.get());
         page.family(&WORK, &mut |series| {
-            all.iter().for_each(|(name, figures)| series.put(&[("name", name)], Value::Spread(&figures.work.spread())));
+            all.iter()
+                .for_each(|(name, counters)| series.put(&[("name", name)], Value::Spread(&counters.work.spread())));
         });
         page.family(&PASSES, &mut |series| series.put(&[], Value::Spread(&self.passes.spread())));
     }

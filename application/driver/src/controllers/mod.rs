@@ -39,7 +39,7 @@ type EventResults = (Vec<Write>, Vec<Result<Arc<Stored>, ApiError>>);
 /// This is safe, because the next run starts with a list.
 pub async fn run(mut host: ControllerHost, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
     loop {
-        if let Err(error) = follow(&mut host, &*client, &*clock).await {
+        if let Err(error) = list_and_watch(&mut host, &*client, &*clock).await {
             tracing::warn!(%error, "controllers are relisting");
             clock.sleep(RETRY_INTERVAL).await;
         }
@@ -47,34 +47,34 @@ pub async fn run(mut host: ControllerHost, client: Arc<dyn Client>, clock: Arc<d
 }
 
 /// Lists and watches until an error occurs.
-async fn follow(host: &mut ControllerHost, client: &dyn Client, clock: &dyn Clock) -> Result<(), ApiError> {
+async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &dyn Clock) -> Result<(), ApiError> {
     let selection = Selection::default();
     let page = client.list(&selection).await?;
     host.reset(&page);
     let mut watch = client.watch(&selection, page.revision).await?;
     drop(page);
-    let mut telling: BackgroundWrite<'_, EventResults> = BackgroundWrite::new();
+    let mut event_writer: BackgroundWrite<'_, EventResults> = BackgroundWrite::new();
     loop {
-        telling.run_alongside(collect_changes(host, &mut *watch, clock)).await?;
-        for (events, answers) in telling.take_results() {
-            host.apply_event_results(&events, &answers);
+        event_writer.run_alongside(collect_changes(host, &mut *watch, clock)).await?;
+        for (events, results) in event_writer.take_results() {
+            host.apply_event_results(&events, &results);
         }
         let pass = host.pass(moment(clock));
         if pass.is_empty() {
             continue;
         }
         let options = WriteOptions { field_manager: "controllers".into(), ..WriteOptions::default() };
-        let answers = match pass.writes.is_empty() {
+        let results = match pass.writes.is_empty() {
             true => Vec::new(),
-            false => telling.run_alongside(client.write(pass.writes.clone(), &options)).await,
+            false => event_writer.run_alongside(client.write(pass.writes.clone(), &options)).await,
         };
-        let events = host.apply_results(pass, &answers, moment(clock));
+        let events = host.apply_results(pass, &results, moment(clock));
         if !events.is_empty() {
-            let tell = async move {
-                let answers = client.write(events.clone(), &options).await;
-                (events, answers)
+            let write_events = async move {
+                let results = client.write(events.clone(), &options).await;
+                (events, results)
             };
-            telling.begin(tell).await;
+            event_writer.start(write_events).await;
         }
     }
 }

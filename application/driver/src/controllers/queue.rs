@@ -28,7 +28,7 @@ pub struct Queue {
     ready: BTreeSet<Key>,
     held: BTreeMap<Key, Hold>,
     timers: BTreeMap<Key, Duration>,
-    alarms: BTreeSet<(Duration, Key)>,
+    deadlines: BTreeSet<(Duration, Key)>,
     failures: BTreeMap<Key, u32>,
     last: Option<Key>,
 }
@@ -57,19 +57,19 @@ impl Queue {
         }
         self.cancel(key);
         self.timers.insert(key.clone(), at);
-        self.alarms.insert((at, key.clone()));
+        self.deadlines.insert((at, key.clone()));
     }
 
     fn cancel(&mut self, key: &Key) {
         if let Some(at) = self.timers.remove(key) {
-            self.alarms.remove(&(at, key.clone()));
+            self.deadlines.remove(&(at, key.clone()));
         }
     }
 
     /// Queues the keys whose timers have expired.
     pub fn tick(&mut self, now: Duration) {
-        while self.alarms.first().is_some_and(|(at, _)| *at <= now)
-            && let Some((_, key)) = self.alarms.pop_first()
+        while self.deadlines.first().is_some_and(|(at, _)| *at <= now)
+            && let Some((_, key)) = self.deadlines.pop_first()
         {
             self.timers.remove(&key);
             self.ready.insert(key);
@@ -143,7 +143,7 @@ impl Queue {
 
     /// Returns the time until the next work; zero: now; `None`: until the next change.
     pub fn wait(&self, seen: Revision, now: Duration) -> Option<Duration> {
-        let mut next = self.alarms.first().map(|(at, _)| *at);
+        let mut next = self.deadlines.first().map(|(at, _)| *at);
         for key in &self.ready {
             match self.held.get(key) {
                 Some(hold) if self.is_held(key, seen, now) => {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn goes_round_so_that_no_key_starves() {
+    fn round_robin_starves_no_key() {
         let mut queue = Queue::default();
         for name in ["a", "b", "c", "a"] {
             queue.add(key(name));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_key_waits_for_the_world_to_move() {
+    fn stale_key_waits_for_a_newer_snapshot() {
         let mut queue = Queue::default();
         queue.stale(&key("a"), Revision(4), NOW);
         assert!(queue.take(1, Revision(3), NOW).is_empty());

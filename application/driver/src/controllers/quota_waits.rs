@@ -12,7 +12,7 @@ use steersman_domain::{Key, Kind, ResourceQuota};
 /// A create request that exceeded a quota.
 #[derive(Debug)]
 struct BlockedCreate {
-    refusal: ApiError,
+    error: ApiError,
     kind: Kind,
     namespace: String,
     exceeded: ExceededQuota,
@@ -21,7 +21,7 @@ struct BlockedCreate {
 }
 
 impl BlockedCreate {
-    fn holds(&self, snapshot: &Snapshot) -> bool {
+    fn is_still_exceeded(&self, snapshot: &Snapshot) -> bool {
         self.exceeded.holds(snapshot.get::<ResourceQuota>(&self.namespace, &self.exceeded.quota).map(|quota| &**quota))
     }
 }
@@ -36,62 +36,70 @@ fn generation(key: &Key, snapshot: &Snapshot) -> i64 {
 
 impl QuotaWaits {
     /// Records a create request that exceeded a quota. Returns whether the error was of this kind.
-    pub(super) fn note(&mut self, who: (usize, &Key), write: &Write, error: &ApiError, snapshot: &Snapshot) -> bool {
+    pub(super) fn record(
+        &mut self,
+        waiter: (usize, &Key),
+        write: &Write,
+        error: &ApiError,
+        snapshot: &Snapshot,
+    ) -> bool {
         let (Write::Create(object) | Write::Replace(object, _), ApiError::QuotaExceeded { key, exceeded }) =
             (write, error)
         else {
             return false;
         };
         let wait = BlockedCreate {
-            refusal: error.clone(),
+            error: error.clone(),
             kind: object.kind(),
             namespace: key.namespace.to_string(),
             exceeded: exceeded.clone(),
-            generation: generation(who.1, snapshot),
+            generation: generation(waiter.1, snapshot),
         };
-        self.0.insert((who.0, who.1.clone()), wait);
+        self.0.insert((waiter.0, waiter.1.clone()), wait);
         true
     }
 
     /// Removes writes that would be rejected again from an outcome. Returns the expected error.
-    pub(super) fn hold_back(
+    pub(super) fn suppress_writes(
         &mut self,
-        who: (usize, &Key),
+        waiter: (usize, &Key),
         outcome: &mut Outcome,
         snapshot: &Snapshot,
     ) -> Option<ApiError> {
         if self.0.is_empty() {
             return None;
         }
-        let at = (who.0, who.1.clone());
+        let at = (waiter.0, waiter.1.clone());
         let wait = self.0.get(&at)?;
-        if wait.generation != generation(who.1, snapshot) || !wait.holds(snapshot) {
+        if wait.generation != generation(waiter.1, snapshot) || !wait.is_still_exceeded(snapshot) {
             self.0.remove(&at);
             return None;
         }
-        let goes = |write: &Write| !matches!(write, Write::Create(object) | Write::Replace(object, _) if object.kind() == wait.kind);
-        let going: Vec<bool> = outcome.writes.iter().map(goes).collect();
-        outcome.writes.retain(goes);
+        let is_allowed = |write: &Write| !matches!(write, Write::Create(object) | Write::Replace(object, _) if object.kind() == wait.kind);
+        let allowed: Vec<bool> = outcome.writes.iter().map(is_allowed).collect();
+        outcome.writes.retain(is_allowed);
         // Notes keep the index of their write.
-        outcome.notes_of_writes.retain(|(at, _)| going.get(*at) == Some(&true));
+        outcome.notes_of_writes.retain(|(at, _)| allowed.get(*at) == Some(&true));
         for (at, _) in &mut outcome.notes_of_writes {
-            *at = going.iter().take(*at).filter(|goes| **goes).count();
+            *at = allowed.iter().take(*at).filter(|is_allowed| **is_allowed).count();
         }
         outcome.why.push(format!("waiting for quota: {}", wait.exceeded));
-        Some(wait.refusal.clone())
+        Some(wait.error.clone())
     }
 
     /// Returns the keys that can proceed after a change.
-    pub(super) fn woken(&mut self, change: &Change, snapshot: &Snapshot) -> Vec<(usize, Key)> {
+    pub(super) fn take_unblocked(&mut self, change: &Change, snapshot: &Snapshot) -> Vec<(usize, Key)> {
         let (kind, namespace) = (change.key().kind, change.key().namespace.as_str());
         if self.0.is_empty() || !matches!(kind, Kind::ResourceQuota | Kind::LimitRange) {
             return Vec::new();
         }
         // A LimitRange sets the defaults of containers, and so the requested resources.
-        let over =
-            |wait: &BlockedCreate| wait.namespace == namespace && (kind == Kind::LimitRange || !wait.holds(snapshot));
-        let woken: Vec<_> = self.0.iter().filter(|(_, wait)| over(wait)).map(|(who, _)| who.clone()).collect();
-        woken.iter().for_each(|who| drop(self.0.remove(who)));
-        woken
+        let is_unblocked = |wait: &BlockedCreate| {
+            wait.namespace == namespace && (kind == Kind::LimitRange || !wait.is_still_exceeded(snapshot))
+        };
+        let unblocked: Vec<_> =
+            self.0.iter().filter(|(_, wait)| is_unblocked(wait)).map(|(waiter, _)| waiter.clone()).collect();
+        unblocked.iter().for_each(|waiter| drop(self.0.remove(waiter)));
+        unblocked
     }
 }

@@ -35,7 +35,7 @@ impl ReasonLog {
     }
 
     /// Stores reasons. An empty list keeps the previous ones.
-    pub(super) fn note(&self, key: &Key, controller: &'static str, reasons: Vec<String>, now: Time) {
+    pub(super) fn record(&self, key: &Key, controller: &'static str, reasons: Vec<String>, now: Time) {
         if reasons.is_empty() {
             return;
         }
@@ -50,8 +50,8 @@ impl ReasonLog {
         }
         let list = inner.records.entry(key.clone()).or_default();
         match list.iter_mut().find(|w| w.controller == controller) {
-            Some(why) if why.reasons == reasons => {}
-            Some(why) => (why.since, why.reasons) = (now, reasons),
+            Some(entry) if entry.reasons == reasons => {}
+            Some(entry) => (entry.since, entry.reasons) = (now, reasons),
             None => list.push(Reasons { controller, since: now, reasons }),
         }
     }
@@ -68,20 +68,20 @@ mod tests {
     use steersman_domain::Kind;
 
     #[test]
-    fn keeps_the_last_reasons_and_since_when() {
+    fn keeps_the_latest_reasons_and_their_start_time() {
         let whys = ReasonLog::default();
         let key = Key::new(Kind::Deployment, "d", "web");
         let at = Time::from_secs;
         for (reason, time) in [("a", 1), ("a", 2), ("b", 3)] {
-            whys.note(&key, "x", vec![reason.to_owned()], at(time));
+            whys.record(&key, "x", vec![reason.to_owned()], at(time));
             let since = if time == 3 { 3 } else { 1 };
             let expected = Reasons { controller: "x", since: at(since), reasons: vec![reason.to_owned()] };
             assert_eq!(whys.get(&key), [expected]);
         }
-        whys.note(&key, "x", Vec::new(), at(4));
+        whys.record(&key, "x", Vec::new(), at(4));
         assert_eq!(whys.get(&key).len(), 1);
         for n in 0..MAX_KEYS {
-            whys.note(&Key::new(Kind::Pod, "d", &n.to_string()), "x", vec![String::new()], at(5));
+            whys.record(&Key::new(Kind::Pod, "d", &n.to_string()), "x", vec![String::new()], at(5));
         }
         assert_eq!(whys.get(&key), [], "bounded: the oldest is forgotten");
     }

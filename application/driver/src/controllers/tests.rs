@@ -42,15 +42,15 @@ fn page(cluster: &TestCluster) -> ListPage {
 /// Sends a pass. Writes its events too, and returns them.
 fn send(host: &mut ControllerHost, cluster: &mut TestCluster) -> (usize, Vec<Write>) {
     let pass = host.pass(cluster.now());
-    let (count, answers) = (pass.writes.len(), pass.writes.iter().map(|w| cluster.write(w)).collect::<Vec<_>>());
-    let events = host.apply_results(pass, &answers, cluster.now());
-    let answers: Vec<_> = events.iter().map(|w| cluster.write(w)).collect();
-    host.apply_event_results(&events, &answers);
+    let (count, results) = (pass.writes.len(), pass.writes.iter().map(|w| cluster.write(w)).collect::<Vec<_>>());
+    let events = host.apply_results(pass, &results, cluster.now());
+    let results: Vec<_> = events.iter().map(|w| cluster.write(w)).collect();
+    host.apply_event_results(&events, &results);
     (count, events)
 }
 
 #[test]
-fn a_key_waits_until_the_world_has_seen_its_writes() {
+fn key_waits_until_the_snapshot_contains_its_writes() {
     let mut cluster = TestCluster::default();
     cluster.create(deployment(3));
     let mut host = host(vec![Box::<Deployments>::default(), Box::<ReplicaSets>::default()]);
@@ -118,8 +118,8 @@ impl Reconciler for Notes {
         let Some(map) = snapshot.get::<ConfigMap>(&key.namespace, &key.name) else { return Outcome::default() };
         let uid = map.metadata.uid.clone();
         let note = Note { about: key.clone(), uid, is_warning: false, reason: "Seen", message: "seen".into() };
-        let why = vec!["it is there".to_owned()];
-        Outcome { notes: vec![note], requeue_after: Some(Duration::from_secs(60)), why, ..Outcome::default() }
+        let reason = vec!["it is there".to_owned()];
+        Outcome { notes: vec![note], requeue_after: Some(Duration::from_secs(60)), why: reason, ..Outcome::default() }
     }
 }
 
@@ -131,8 +131,8 @@ fn passes_are_bounded_and_reasons_are_kept() {
         map.metadata.name = format!("c{n:04}").into();
         cluster.create(map);
     }
-    let whys = ReasonLog::default();
-    let mut host = ControllerHost::new(vec![Box::new(Notes)], whys.clone());
+    let reason_log = ReasonLog::default();
+    let mut host = ControllerHost::new(vec![Box::new(Notes)], reason_log.clone());
     host.reset(&page(&cluster));
     let mut sizes = Vec::new();
     for _ in 0..4 {
@@ -143,8 +143,8 @@ fn passes_are_bounded_and_reasons_are_kept() {
     }
     assert_eq!(sizes, [500, 500, 200, 0]);
     assert_eq!(host.wait(cluster.now().monotonic), Some(Duration::from_secs(60)));
-    let why = whys.get(&Key::new(Kind::ConfigMap, "d", "c0007"));
-    assert_eq!((why[0].controller, why[0].reasons.as_slice()), ("notes", &["it is there".to_owned()][..]));
+    let reason = reason_log.get(&Key::new(Kind::ConfigMap, "d", "c0007"));
+    assert_eq!((reason[0].controller, reason[0].reasons.as_slice()), ("notes", &["it is there".to_owned()][..]));
     cluster.advance(60);
     assert_eq!(host.pass(cluster.now()).len(), 500, "the timers rang");
 }
@@ -162,9 +162,9 @@ impl Shared {
         self.cluster.lock().expect("no holder panics")
     }
 
-    fn fails(&self, what: &'static str) -> bool {
+    fn fails(&self, operation: &'static str) -> bool {
         let mut failures = self.failures.lock().expect("no holder panics");
-        let at = failures.iter().position(|f| *f == what);
+        let at = failures.iter().position(|f| *f == operation);
         at.map(|at| failures.remove(at)).is_some()
     }
 }
@@ -215,14 +215,14 @@ impl Client for Fake {
     }
 
     async fn write(&self, writes: Vec<Write>, _: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
-        let answers = writes.iter().map(|w| self.0.cluster().write(w)).collect();
+        let results = writes.iter().map(|w| self.0.cluster().write(w)).collect();
         self.0.changed.notify_waiters();
-        answers
+        results
     }
 }
 
 #[tokio::test]
-async fn the_loop_survives_failures_and_comes_to_rest() {
+async fn loop_survives_failures_and_becomes_idle() {
     let mut cluster = TestCluster::default();
     cluster.create(deployment(3));
     let shared = Arc::new(Shared {

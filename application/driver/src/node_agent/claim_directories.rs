@@ -29,7 +29,7 @@ fn options() -> WriteOptions {
     WriteOptions { field_manager: "node-agent".into(), ..WriteOptions::default() }
 }
 
-fn with(volume: &Volume, change: impl FnOnce(&mut Vec<Str>)) -> Object {
+fn with_finalizers(volume: &Volume, change: impl FnOnce(&mut Vec<Str>)) -> Object {
     let mut volume = PersistentVolume::clone(volume);
     change(&mut volume.metadata.finalizers);
     Object::PersistentVolume(Arc::new(volume))
@@ -58,8 +58,8 @@ impl ClaimDirectories {
             if volume.metadata.has_finalizer(DIRECTORY) {
                 let lost = || {
                     let path = self.directories.root().join(name.as_str());
-                    let mend = "restore it, or delete the claim to start with an empty one";
-                    RuntimeError::Unavailable(format!("volume {name}: directory {} is missing: {mend}", path.display()))
+                    let hint = "restore it, or delete the claim to start with an empty one";
+                    RuntimeError::Unavailable(format!("volume {name}: directory {} is missing: {hint}", path.display()))
                 };
                 return if self.directories.exists(name).await? { Ok(()) } else { Err(lost()) };
             }
@@ -67,8 +67,8 @@ impl ClaimDirectories {
                 return Err(RuntimeError::Unavailable(format!("volume {name} is being deleted")));
             }
             self.directories.make(name).await?;
-            let made = with(&volume, |finalizers| finalizers.push(DIRECTORY.into()));
-            match self.client.update(made, Part::Main, &options()).await {
+            let updated = with_finalizers(&volume, |finalizers| finalizers.push(DIRECTORY.into()));
+            match self.client.update(updated, Part::Main, &options()).await {
                 Ok(_) => return Ok(()),
                 // The directory is still empty.
                 Err(ApiError::NotFound(_)) => return self.directories.remove(name).await,
@@ -84,14 +84,14 @@ impl ClaimDirectories {
 
     /// Removes the directories of deleted volumes. Never returns.
     pub(super) async fn run(self: Arc<Self>, registry: Arc<Registry>) {
-        let own = Requirement::In(VOLUME_NODE.into(), vec![self.node.clone()]);
+        let on_this_node = Requirement::In(VOLUME_NODE.into(), vec![self.node.clone()]);
         let selection = Selection {
             scope: Scope::kind(Kind::PersistentVolume),
-            labels: Selector(vec![own]),
+            labels: Selector(vec![on_this_node]),
             ..Selection::default()
         };
         loop {
-            if let Err(error) = self.follow(&registry, &selection).await {
+            if let Err(error) = self.list_and_watch(&registry, &selection).await {
                 tracing::debug!(node = %self.node, %error, "relisting the volumes of the node");
             }
             self.clock.sleep(RETRY_INTERVAL).await;
@@ -99,26 +99,26 @@ impl ClaimDirectories {
     }
 
     /// Lists and watches until an error occurs.
-    async fn follow(&self, registry: &Registry, selection: &Selection) -> Result<(), ApiError> {
+    async fn list_and_watch(&self, registry: &Registry, selection: &Selection) -> Result<(), ApiError> {
         let page = self.client.list(selection).await?;
-        let mut ending: BTreeMap<Str, Volume> = BTreeMap::new();
-        let see = |volume: &Volume, ending: &mut BTreeMap<Str, Volume>| match is_ours(volume) {
-            true => drop(ending.insert(volume.metadata.name.clone(), Arc::clone(volume))),
-            false => drop(ending.remove(&volume.metadata.name)),
+        let mut terminating: BTreeMap<Str, Volume> = BTreeMap::new();
+        let track = |volume: &Volume, terminating: &mut BTreeMap<Str, Volume>| match awaits_directory_removal(volume) {
+            true => drop(terminating.insert(volume.metadata.name.clone(), Arc::clone(volume))),
+            false => drop(terminating.remove(&volume.metadata.name)),
         };
-        page.items.iter().filter_map(|stored| stored.typed()).for_each(|volume| see(volume, &mut ending));
+        page.items.iter().filter_map(|stored| stored.typed()).for_each(|volume| track(volume, &mut terminating));
         let after: Revision = page.revision;
         let mut changes = self.client.watch(selection, after).await?;
         loop {
             let mut failed = false;
-            for volume in std::mem::take(&mut ending).into_values() {
+            for volume in std::mem::take(&mut terminating).into_values() {
                 if let Err(error) = self.remove(registry, &volume).await {
                     tracing::warn!(volume = %volume.metadata.name, %error, "removing the directory of a volume failed");
-                    ending.insert(volume.metadata.name.clone(), volume);
+                    terminating.insert(volume.metadata.name.clone(), volume);
                     failed = true;
                 }
             }
-            let rest = async {
+            let retry_timer = async {
                 match failed {
                     true => self.clock.sleep(RETRY_INTERVAL).await,
                     false => std::future::pending().await,
@@ -128,10 +128,10 @@ impl ClaimDirectories {
                 biased;
                 changes = changes.next() => for change in changes? {
                     if let Change::Put { after, .. } = &change && let Some(volume) = after.typed() {
-                        see(volume, &mut ending);
+                        track(volume, &mut terminating);
                     }
                 },
-                () = rest => {}
+                () = retry_timer => {}
             }
         }
     }
@@ -152,8 +152,8 @@ impl ClaimDirectories {
         if volume.spec.reclaim_policy != "Retain" {
             self.directories.remove(&volume.metadata.name).await.map_err(|error| error.to_string())?;
         }
-        let free = with(volume, |finalizers| finalizers.clear());
-        match self.client.update(free, Part::Main, &options()).await {
+        let finalized = with_finalizers(volume, |finalizers| finalizers.clear());
+        match self.client.update(finalized, Part::Main, &options()).await {
             Ok(_) | Err(ApiError::NotFound(_)) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
@@ -161,6 +161,6 @@ impl ClaimDirectories {
 }
 
 /// Returns whether only the removal of its directory still blocks the deletion of a volume.
-fn is_ours(volume: &PersistentVolume) -> bool {
+fn awaits_directory_removal(volume: &PersistentVolume) -> bool {
     volume.metadata.is_deleting() && volume.metadata.finalizers == [DIRECTORY]
 }

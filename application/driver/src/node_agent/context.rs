@@ -31,8 +31,8 @@ impl Context {
     }
 
     /// Records an event about the pod.
-    pub(super) fn record_event(&self, told: EventRecord) {
-        self.shared.record_event(&self.pod, told);
+    pub(super) fn record_event(&self, event: EventRecord) {
+        self.shared.record_event(&self.pod, event);
     }
 
     /// Returns why a step cannot proceed.

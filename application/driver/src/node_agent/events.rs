@@ -33,8 +33,8 @@ type EventId = (Uid, &'static str, String, Str);
 
 /// Counts equal events.
 #[derive(Debug, Default)]
-pub(super) struct EventBook {
-    known: BTreeMap<EventId, Arc<Event>>,
+pub(super) struct EventCorrelator {
+    cached: BTreeMap<EventId, Arc<Event>>,
     order: VecDeque<EventId>,
 }
 
@@ -42,50 +42,53 @@ pub(super) struct EventBook {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum EventWrite {
     New(Arc<Event>),
-    Again(Arc<Event>),
+    Repeated(Arc<Event>),
 }
 
 impl EventWrite {
     pub(super) fn object(&self) -> Object {
         match self {
-            EventWrite::New(event) | EventWrite::Again(event) => Object::Event(Arc::clone(event)),
+            EventWrite::New(event) | EventWrite::Repeated(event) => Object::Event(Arc::clone(event)),
         }
     }
 }
 
-impl EventBook {
+impl EventCorrelator {
     /// Records an event. `random` is the suffix of a new object's name.
     pub(super) fn record(
         &mut self,
         node: &str,
         pod: &Pod,
-        told: EventRecord,
+        record: EventRecord,
         (now, random): (Time, u64),
     ) -> EventWrite {
-        let id: EventId = (pod.metadata.uid.clone(), told.reason, told.message.clone(), told.container.clone());
-        if let Some(known) = self.known.get_mut(&id) {
-            let event = Arc::make_mut(known);
+        let id: EventId = (pod.metadata.uid.clone(), record.reason, record.message.clone(), record.container.clone());
+        if let Some(cached) = self.cached.get_mut(&id) {
+            let event = Arc::make_mut(cached);
             event.count = event.count.saturating_add(1);
             event.last_timestamp = Some(now);
-            return EventWrite::Again(Arc::clone(known));
+            return EventWrite::Repeated(Arc::clone(cached));
         }
-        let event = Arc::new(new_event(node, pod, told, (now, random)));
+        let event = Arc::new(new_event(node, pod, record, (now, random)));
         if self.order.len() >= MAX_CACHED_EVENTS
             && let Some(oldest) = self.order.pop_front()
         {
-            self.known.remove(&oldest);
+            self.cached.remove(&oldest);
         }
         self.order.push_back(id.clone());
-        self.known.insert(id, Arc::clone(&event));
+        self.cached.insert(id, Arc::clone(&event));
         EventWrite::New(event)
     }
 }
 
-fn new_event(node: &str, pod: &Pod, told: EventRecord, (now, random): (Time, u64)) -> Event {
-    let init = pod.spec.init_containers.iter().any(|c| c.name == told.container);
+fn new_event(node: &str, pod: &Pod, record: EventRecord, (now, random): (Time, u64)) -> Event {
+    let init = pod.spec.init_containers.iter().any(|c| c.name == record.container);
     let list = if init { "initContainers" } else { "containers" };
-    let field_path =
-        if told.container.is_empty() { Str::default() } else { format!("spec.{list}{{{}}}", told.container).into() };
+    let field_path = if record.container.is_empty() {
+        Str::default()
+    } else {
+        format!("spec.{list}{{{}}}", record.container).into()
+    };
     Event {
         metadata: ObjectMeta {
             name: format!("{}.{random:016x}", pod.metadata.name).into(),
@@ -102,13 +105,13 @@ fn new_event(node: &str, pod: &Pod, told: EventRecord, (now, random): (Time, u64
             field_path,
             ..ObjectReference::default()
         },
-        reason: told.reason.into(),
-        message: told.message.into(),
+        reason: record.reason.into(),
+        message: record.message.into(),
         source: EventSource { component: COMPONENT.into(), host: node.into(), ..EventSource::default() },
         first_timestamp: Some(now),
         last_timestamp: Some(now),
         count: 1,
-        kind: if told.warning { "Warning" } else { "Normal" }.into(),
+        kind: if record.warning { "Warning" } else { "Normal" }.into(),
         reporting_component: COMPONENT.into(),
         reporting_instance: node.into(),
         ..Event::default()
@@ -124,21 +127,21 @@ mod tests {
 
     #[test]
     fn equal_events_are_counted() {
-        let mut book = EventBook::default();
+        let mut correlator = EventCorrelator::default();
         let mut pod = Pod::default();
         pod.metadata.name = "p".into();
-        let told = || EventRecord::warning("BackOff", "c", "back-off");
+        let record = || EventRecord::warning("BackOff", "c", "back-off");
         let at = Time::from_secs;
-        let EventWrite::New(first) = book.record("n", &pod, told(), (at(1), 7)) else { panic!("new") };
+        let EventWrite::New(first) = correlator.record("n", &pod, record(), (at(1), 7)) else { panic!("new") };
         assert_eq!((first.metadata.name.as_str(), first.count), ("p.0000000000000007", 1));
         assert_eq!(first.involved_object.field_path, "spec.containers{c}");
-        let EventWrite::Again(second) = book.record("n", &pod, told(), (at(5), 8)) else { panic!("again") };
+        let EventWrite::Repeated(second) = correlator.record("n", &pod, record(), (at(5), 8)) else { panic!("again") };
         assert_eq!((second.metadata.name.as_str(), second.count), ("p.0000000000000007", 2));
         assert_eq!((second.first_timestamp, second.last_timestamp), (Some(at(1)), Some(at(5))));
         for n in 0..MAX_CACHED_EVENTS {
-            book.record("n", &pod, EventRecord::normal("X", "", n.to_string()), (at(6), 9));
+            correlator.record("n", &pod, EventRecord::normal("X", "", n.to_string()), (at(6), 9));
         }
-        assert_eq!(book.known.len(), MAX_CACHED_EVENTS);
-        assert!(matches!(book.record("n", &pod, told(), (at(7), 10)), EventWrite::New(_)));
+        assert_eq!(correlator.cached.len(), MAX_CACHED_EVENTS);
+        assert!(matches!(correlator.record("n", &pod, record(), (at(7), 10)), EventWrite::New(_)));
     }
 }

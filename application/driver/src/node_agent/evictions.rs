@@ -11,7 +11,7 @@ pub(super) async fn evict_over_limit(shared: &Shared) {
     for runtime in shared.runtimes.values() {
         for full in runtime.full_volumes().await {
             if let (Some(view), Some(inbox)) = (shared.registry.view(&full.pod), shared.registry.inbox(&full.pod)) {
-                inbox.observed(Observation::Evicted { message: message(&view.pod, &full).into() });
+                inbox.push(Observation::Evicted { message: message(&view.pod, &full).into() });
             }
         }
     }

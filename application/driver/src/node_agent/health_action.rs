@@ -1,4 +1,4 @@
-//! What probes and lifecycle hooks ask the runtime to do.
+//! Runtime actions of probes and lifecycle hooks.
 
 use steersman_domain::ports::HealthAction;
 use steersman_domain::{Container, HttpGetAction, IntOrString, Probe, Str};
@@ -33,14 +33,14 @@ pub(super) fn http_action(container: &Container, get: &HttpGetAction) -> Result<
     })
 }
 
-fn port(container: &Container, port: &IntOrString, what: &str) -> Result<u16, String> {
-    let named = |name: &Str| container.ports.iter().find(|p| p.name == *name).map(|p| p.container_port);
+fn port(container: &Container, port: &IntOrString, field: &str) -> Result<u16, String> {
+    let by_name = |name: &Str| container.ports.iter().find(|p| p.name == *name).map(|p| p.container_port);
     let number = match port {
         IntOrString::Int(port) => Some(*port),
-        IntOrString::Text(name) => named(name).or_else(|| name.parse().ok()),
+        IntOrString::Text(name) => by_name(name).or_else(|| name.parse().ok()),
     };
     let number = number.and_then(|n| u16::try_from(n).ok()).filter(|&p| p > 0);
-    number.ok_or_else(|| format!("{what}.port must be a number from 1 to 65535 or the name of a port"))
+    number.ok_or_else(|| format!("{field}.port must be a number from 1 to 65535 or the name of a port"))
 }
 
 #[cfg(test)]
@@ -50,8 +50,8 @@ mod tests {
 
     #[test]
     fn ports_are_numbers_or_names() {
-        let named = ContainerPort { name: "web".into(), container_port: 8080, ..ContainerPort::default() };
-        let container = Container { ports: vec![named], ..Container::default() };
+        let by_name = ContainerPort { name: "web".into(), container_port: 8080, ..ContainerPort::default() };
+        let container = Container { ports: vec![by_name], ..Container::default() };
         let port = |p: IntOrString| port(&container, &p, "httpGet");
         assert_eq!(port(IntOrString::Text("web".into())), Ok(8080));
         assert_eq!(port(IntOrString::Int(81)), Ok(81));

@@ -24,13 +24,13 @@ pub(super) async fn run_hook(
     let HookTarget { pod, ip, container } = *target;
     if let Some(exec) = &hook.exec {
         let command: Vec<String> = exec.command.iter().map(ToString::to_string).collect();
-        let answer = runtime.exec(pod, &container.name, &command, timeout).await.map_err(|e| e.to_string())?;
-        return match answer.exit_code {
+        let result = runtime.exec(pod, &container.name, &command, timeout).await.map_err(|e| e.to_string())?;
+        return match result.exit_code {
             0 => Ok(()),
             code => Err(format!(
                 "command '{}' exited with {code}: {}",
                 command.join(" "),
-                String::from_utf8_lossy(&answer.output).trim()
+                String::from_utf8_lossy(&result.output).trim()
             )),
         };
     }

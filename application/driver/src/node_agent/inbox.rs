@@ -20,15 +20,15 @@ pub(super) struct Messages {
 #[derive(Debug)]
 pub(super) struct Inbox {
     uid: Uid,
-    mail: Mutex<Messages>,
-    bell: Notify,
+    messages: Mutex<Messages>,
+    notify: Notify,
     /// Last start configuration by container.
-    known: Mutex<BTreeMap<Str, Sources>>,
+    cached_sources: Mutex<BTreeMap<Str, Sources>>,
 }
 
 impl Inbox {
     pub(super) fn new(uid: Uid) -> Self {
-        Inbox { uid, mail: Mutex::default(), bell: Notify::new(), known: Mutex::default() }
+        Inbox { uid, messages: Mutex::default(), notify: Notify::new(), cached_sources: Mutex::default() }
     }
 
     pub(super) fn uid(&self) -> &Uid {
@@ -37,35 +37,35 @@ impl Inbox {
 
     /// Stores the start configuration of a container, for restarts while the API is unreachable.
     pub(super) fn store_sources(&self, container: &Str, sources: &Sources) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.insert(container.clone(), sources.clone());
+        let mut cached_sources = self.cached_sources.lock().unwrap_or_else(PoisonError::into_inner);
+        cached_sources.insert(container.clone(), sources.clone());
     }
 
     /// Returns the last start configuration of a container.
     pub(super) fn last_sources(&self, container: &str) -> Option<Sources> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(container).cloned()
+        self.cached_sources.lock().unwrap_or_else(PoisonError::into_inner).get(container).cloned()
     }
 
     /// Delivers a newer version of the object. Older versions are ignored.
-    pub(super) fn deliver(&self, pod: &Arc<Pod>) {
-        let mut mail = self.lock();
-        let newer = mail.pod.as_ref().is_none_or(|p| p.metadata.resource_version < pod.metadata.resource_version);
+    pub(super) fn update_pod(&self, pod: &Arc<Pod>) {
+        let mut messages = self.lock();
+        let newer = messages.pod.as_ref().is_none_or(|p| p.metadata.resource_version < pod.metadata.resource_version);
         if newer {
-            mail.pod = Some(Arc::clone(pod));
+            messages.pod = Some(Arc::clone(pod));
         }
-        drop(mail);
-        self.bell.notify_one();
+        drop(messages);
+        self.notify.notify_one();
     }
 
-    pub(super) fn observed(&self, observation: Observation) {
-        let mut mail = self.lock();
+    pub(super) fn push(&self, observation: Observation) {
+        let mut messages = self.lock();
         // These observations only trigger a refresh, so duplicates are dropped.
-        let repeated = observation == Observation::SourcesChanged && mail.observations.contains(&observation);
+        let repeated = observation == Observation::SourcesChanged && messages.observations.contains(&observation);
         if !repeated {
-            mail.observations.push_back(observation);
+            messages.observations.push_back(observation);
         }
-        drop(mail);
-        self.bell.notify_one();
+        drop(messages);
+        self.notify.notify_one();
     }
 
     pub(super) fn take(&self) -> Messages {
@@ -74,10 +74,10 @@ impl Inbox {
 
     /// Waits for a message. Cancel-safe.
     pub(super) async fn wait_for_message(&self) {
-        self.bell.notified().await;
+        self.notify.notified().await;
     }
 
     fn lock(&self) -> MutexGuard<'_, Messages> {
-        self.mail.lock().unwrap_or_else(PoisonError::into_inner)
+        self.messages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,6 +1,6 @@
 //! Reads the logs of the node's pods.
 
-use super::registry::View;
+use super::registry::PodView;
 use super::shared::Shared;
 use crate::api::logs::LogSource;
 use std::sync::Arc;
@@ -24,38 +24,43 @@ impl std::fmt::Debug for AgentLogs {
 #[async_trait::async_trait]
 impl LogSource for AgentLogs {
     async fn logs(&self, node: &str, pod: &Key, query: LogQuery) -> Result<Box<dyn LogStream>, ApiError> {
-        let not_here = || ApiError::NotFound(pod.clone());
-        let view = self.shared.registry.view(&query.pod).ok_or_else(not_here)?;
+        let not_found = || ApiError::NotFound(pod.clone());
+        let view = self.shared.registry.view(&query.pod).ok_or_else(not_found)?;
         let runtime = match view.handler.map(|h| self.shared.runtimes.get(h)) {
             Some(Some(runtime)) => Arc::clone(runtime),
-            Some(None) | None => return Err(ApiError::BadRequest(waiting(&view, &query))),
+            Some(None) | None => return Err(ApiError::BadRequest(waiting_message(&view, &query))),
         };
         let Some(status) = status_of(&view, &query) else {
             let (container, pod) = (&query.container, &pod.name);
             return Err(ApiError::BadRequest(format!("container {container:?} in pod {pod:?} is not available")));
         };
         if !ever_started(status) {
-            return Err(ApiError::BadRequest(waiting(&view, &query)));
+            return Err(ApiError::BadRequest(waiting_message(&view, &query)));
         }
         let (container, previous) = (query.container.clone(), query.attempt.is_some());
-        let (follow, attempt, left) = (query.follow && !previous, status.restart_count.0, query.limit_bytes);
+        let (follow, attempt, remaining) = (query.follow && !previous, status.restart_count.0, query.limit_bytes);
         let uid = query.pod.clone();
         match runtime.logs(query).await {
-            Ok(log) if follow => {
-                Ok(Box::new(FollowedLog { log, left, shared: Arc::clone(&self.shared), pod: uid, container, attempt }))
-            }
+            Ok(log) if follow => Ok(Box::new(FollowedLog {
+                log,
+                remaining,
+                shared: Arc::clone(&self.shared),
+                pod: uid,
+                container,
+                attempt,
+            })),
             Ok(log) => Ok(log),
-            Err(RuntimeError::NotFound(_)) if could_not_run(status).is_some() => Err(ApiError::BadRequest(format!(
+            Err(RuntimeError::NotFound(_)) if start_error(status).is_some() => Err(ApiError::BadRequest(format!(
                 "container {container:?} in pod {:?} has no log because it could not be started: {}",
                 pod.name,
-                could_not_run(status).unwrap_or_default()
+                start_error(status).unwrap_or_default()
             ))),
             Err(RuntimeError::NotFound(_)) if previous => Err(ApiError::BadRequest(format!(
                 "previous terminated container {container:?} in pod {:?} not found",
                 pod.name
             ))),
-            Err(RuntimeError::NotFound(what)) => Err(ApiError::BadRequest(format!(
-                "the log of container {container:?} is no longer available: the runtime has no record of {what}"
+            Err(RuntimeError::NotFound(missing)) => Err(ApiError::BadRequest(format!(
+                "the log of container {container:?} is no longer available: the runtime has no record of {missing}"
             ))),
             Err(error @ (RuntimeError::Refused(_) | RuntimeError::CannotRun { .. })) => {
                 Err(ApiError::BadRequest(error.to_string()))
@@ -75,7 +80,7 @@ const EXIT_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 struct FollowedLog {
     log: Box<dyn LogStream>,
     /// Remaining bytes of the limit; `None`: unlimited.
-    left: Option<u64>,
+    remaining: Option<u64>,
     shared: Arc<Shared>,
     pod: Uid,
     container: Str,
@@ -90,19 +95,19 @@ impl LogStream for FollowedLog {
         match &next {
             Some(text) => {
                 let length = u64::try_from(text.len()).unwrap_or(u64::MAX);
-                self.left = self.left.map(|left| left.saturating_sub(length));
+                self.remaining = self.remaining.map(|remaining| remaining.saturating_sub(length));
             }
             // A log that ends at its byte limit says nothing about the container.
-            None if self.left == Some(0) => {}
+            None if self.remaining == Some(0) => {}
             None => {
-                let says_so = |pod: &Pod| {
+                let reports_exit = |pod: &Pod| {
                     let status = &pod.status;
                     let mut all = status.container_statuses.iter().chain(&status.init_container_statuses);
-                    all.find(|s| s.name == self.container).is_none_or(|s| has_ended(s, self.attempt))
+                    all.find(|s| s.name == self.container).is_none_or(|s| has_exited(s, self.attempt))
                 };
                 tokio::select! {
                     biased;
-                    () = self.shared.registry.wait_until(&self.pod, says_so) => {}
+                    () = self.shared.registry.wait_until(&self.pod, reports_exit) => {}
                     () = self.shared.clock.sleep(EXIT_STATUS_TIMEOUT) => {}
                 }
             }
@@ -112,20 +117,20 @@ impl LogStream for FollowedLog {
 }
 
 /// Returns whether a status reports the exit of this attempt.
-fn has_ended(status: &ContainerStatus, attempt: i32) -> bool {
+fn has_exited(status: &ContainerStatus, attempt: i32) -> bool {
     let (state, last) = (&status.state, &status.last_state);
-    let over = state.terminated.is_some() || state.waiting.is_some() && last.terminated.is_some();
-    status.restart_count.0 > attempt || status.restart_count.0 == attempt && over
+    let terminated = state.terminated.is_some() || state.waiting.is_some() && last.terminated.is_some();
+    status.restart_count.0 > attempt || status.restart_count.0 == attempt && terminated
 }
 
 /// Returns why the program of a container never ran.
-fn could_not_run(status: &ContainerStatus) -> Option<&str> {
+fn start_error(status: &ContainerStatus) -> Option<&str> {
     let ends = [&status.state.terminated, &status.last_state.terminated];
     let end = ends.into_iter().flatten().next()?;
     (end.container_id.is_empty() && !end.message.is_empty()).then_some(end.message.as_str())
 }
 
-fn status_of<'a>(view: &'a View, query: &LogQuery) -> Option<&'a ContainerStatus> {
+fn status_of<'a>(view: &'a PodView, query: &LogQuery) -> Option<&'a ContainerStatus> {
     let status = &view.status;
     status.container_statuses.iter().chain(&status.init_container_statuses).find(|s| s.name == query.container)
 }
@@ -134,7 +139,7 @@ fn ever_started(status: &ContainerStatus) -> bool {
     status.state.waiting.is_none() || status.last_state.terminated.is_some()
 }
 
-fn waiting(view: &View, query: &LogQuery) -> String {
+fn waiting_message(view: &PodView, query: &LogQuery) -> String {
     let status = status_of(view, query);
     let reason = status.and_then(|s| s.state.waiting.as_ref()).map_or("ContainerCreating", |w| w.reason.as_str());
     format!(

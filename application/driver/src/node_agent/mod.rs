@@ -16,7 +16,7 @@ mod evictions;
 mod health_action;
 mod hooks;
 mod inbox;
-mod lease_contact;
+mod lease_fence;
 mod logs;
 mod node;
 mod panic_monitor;
@@ -36,10 +36,10 @@ pub(crate) mod simulated;
 #[cfg(test)]
 mod tests;
 
-pub use crate::node_agent::simulated::directories::SimulatedDirectories;
-pub use crate::node_agent::simulated::life::{
+pub use crate::node_agent::simulated::behavior::{
     CPU, EXIT_CODE, MEMORY, READY_AFTER, RUN_FOR, STOP_AFTER, SimulatedLife, UNWELL_AFTER,
 };
+pub use crate::node_agent::simulated::directories::SimulatedDirectories;
 pub use crate::node_agent::simulated::runtime::{Script, SimulatedConfig, SimulatedRuntime};
 pub use config::AgentConfig;
 pub use logs::AgentLogs;
@@ -50,7 +50,7 @@ pub use usage::Unmeasured;
 
 use crate::spawner::Spawner;
 use claim_directories::ClaimDirectories;
-use lease_contact::LeaseContact;
+use lease_fence::LeaseFence;
 use panic_monitor::{MonitoredSpawner, PanicMonitor};
 use registry::Registry;
 use shared::Shared;
@@ -80,7 +80,7 @@ pub enum Stop {
     LeavePods,
 }
 
-/// How an agent ended.
+/// Cause of an agent's exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// By request.
@@ -120,7 +120,7 @@ impl std::fmt::Debug for AgentPorts {
 /// The agent of one node. One process can hold hundreds: each has five tasks, plus one per pod.
 pub struct Agent {
     shared: Arc<Shared>,
-    fall: Arc<PanicMonitor>,
+    panic_monitor: Arc<PanicMonitor>,
 }
 
 impl std::fmt::Debug for Agent {
@@ -139,9 +139,10 @@ impl Agent {
     pub fn new(config: AgentConfig, ports: AgentPorts) -> Self {
         let runtimes: BTreeMap<&'static str, Arc<dyn Runtime>> =
             ports.runtimes.into_iter().map(|r| (r.handler(), r)).collect();
-        let fall = Arc::<PanicMonitor>::default();
+        let panic_monitor = Arc::<PanicMonitor>::default();
         let AgentPorts { client, clock, .. } = ports;
-        let spawner: Arc<dyn Spawner> = Arc::new(MonitoredSpawner { spawner: ports.spawner, fall: fall.clone() });
+        let spawner: Arc<dyn Spawner> =
+            Arc::new(MonitoredSpawner { spawner: ports.spawner, panic_monitor: panic_monitor.clone() });
         let directories = ports.directories.map(|directories| {
             let (node, client, clock) = (config.node_name.clone(), client.clone(), clock.clone());
             Arc::new(ClaimDirectories { node, client, clock, directories })
@@ -156,12 +157,12 @@ impl Agent {
             writes: Arc::new(WriteQueue::default()),
             sources: Arc::new(SourceWatches::new(client.clone(), clock.clone(), spawner.clone())),
             registry: Arc::new(Registry::default()),
-            contact: LeaseContact::new(clock.clone()),
+            fence: LeaseFence::new(clock.clone()),
             client,
             clock,
             spawner,
         };
-        Agent { fall, shared: Arc::new(shared) }
+        Agent { panic_monitor, shared: Arc::new(shared) }
     }
 
     /// Returns access to the logs of the agent's pods; valid while it runs.
@@ -185,17 +186,17 @@ impl Agent {
         let directories = shared.directories.clone().map(|directories| {
             shared.spawner.spawn("agent-directories", Box::pin(directories.run(shared.registry.clone())))
         });
-        let asked = tokio::select! {
+        let request = tokio::select! {
             biased;
-            asked = stop_requested(&mut stop) => asked,
-            () = self.fall.happened() => return Ended::Panicked,
+            request = stop_requested(&mut stop) => request,
+            () = self.panic_monitor.panicked() => return Ended::Panicked,
             never = pods::run(Arc::clone(shared)) => match never {},
         };
-        if asked != Stop::LeavePods {
+        if request != Stop::LeavePods {
             tokio::select! {
                 biased;
-                () = self.fall.happened() => return Ended::Panicked,
-                () = self.stop_pods(asked, &mut stop) => {}
+                () = self.panic_monitor.panicked() => return Ended::Panicked,
+                () = self.stop_pods(request, &mut stop) => {}
             }
         }
         tokio::select! {
@@ -209,9 +210,9 @@ impl Agent {
 
     /// Stops all pods in parallel, each within its grace period. [`Stop::KillPods`] and
     /// [`Stop::LeavePods`] cut this short.
-    async fn stop_pods(&self, asked: Stop, stop: &mut watch::Receiver<Stop>) {
-        let events = pods::follow_runtimes(&self.shared).await;
-        self.request_pod_stop(asked);
+    async fn stop_pods(&self, request: Stop, stop: &mut watch::Receiver<Stop>) {
+        let events = pods::route_runtime_events(&self.shared).await;
+        self.request_pod_stop(request);
         let cut_short = async {
             loop {
                 let Ok(()) = stop.changed().await else { return };
@@ -235,17 +236,17 @@ impl Agent {
     /// Resolves when no container has run for `FINAL_WRITE_TIMEOUT`, even if the final statuses are
     /// not written.
     async fn writes_abandoned(&self) {
-        let mut quiet = Duration::ZERO;
-        while quiet < FINAL_WRITE_TIMEOUT {
+        let mut idle = Duration::ZERO;
+        while idle < FINAL_WRITE_TIMEOUT {
             self.shared.clock.sleep(POLL_INTERVAL).await;
-            quiet = if self.shared.registry.is_quiet() { quiet + POLL_INTERVAL } else { Duration::ZERO };
+            idle = if self.shared.registry.is_idle() { idle + POLL_INTERVAL } else { Duration::ZERO };
         }
     }
 
-    fn request_pod_stop(&self, asked: Stop) {
+    fn request_pod_stop(&self, request: Stop) {
         for (inbox, pod) in self.shared.registry.all() {
-            let grace = if asked == Stop::KillPods { Duration::ZERO } else { grace(&pod) };
-            inbox.observed(Observation::StopAsked { grace });
+            let grace = if request == Stop::KillPods { Duration::ZERO } else { grace(&pod) };
+            inbox.push(Observation::StopRequested { grace });
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::config::{AgentConfig, resource_list};
 use super::evictions;
-use super::lease_contact::Renewal;
+use super::lease_fence::Renewal;
 use super::shared::Shared;
 use super::usage::Sampler;
 use std::path::Path;
@@ -65,14 +65,14 @@ fn desired_status(
     now: Time,
 ) -> NodeStatus {
     let mut status = existing.clone();
-    status.capacity = with_foreign(resource_list(&config.capacity), &existing.capacity);
-    status.allocatable = with_foreign(resource_list(&config.allocatable()), &existing.allocatable);
+    status.capacity = with_extended_resources(resource_list(&config.capacity), &existing.capacity);
+    status.allocatable = with_extended_resources(resource_list(&config.allocatable()), &existing.allocatable);
     status.addresses = config.addresses.clone();
     status.node_info = config.node_info.clone();
     status.daemon_endpoints.kubelet_endpoint.port = config.traffic_port.into();
     status.runtime_handlers =
         handlers.iter().map(|&h| NodeRuntimeHandler { name: h.into(), ..NodeRuntimeHandler::default() }).collect();
-    let own = [
+    let pressure = [
         Condition::new(
             "MemoryPressure",
             false,
@@ -84,7 +84,7 @@ fn desired_status(
         Condition::new("PIDPressure", false, "KubeletHasSufficientPID", "the node has sufficient PID available", now),
     ];
     let ready = Condition::new("Ready", true, "KubeletReady", "the agent is posting ready status", now);
-    for mut condition in own.into_iter().chain(runtime_conditions.iter().cloned()).chain([ready]) {
+    for mut condition in pressure.into_iter().chain(runtime_conditions.iter().cloned()).chain([ready]) {
         condition.last_transition_time = condition.last_transition_time.or(Some(now));
         let kind = condition.kind.clone();
         set_condition(&mut status.conditions, condition);
@@ -97,10 +97,10 @@ fn desired_status(
 
 /// Returns the agent's resources together with extended resources (`example.com/gpu`) that others
 /// wrote into the status. As in Kubernetes, operators or device plug-ins advertise those.
-fn with_foreign(own: Map<Quantity>, existing: &Map<Quantity>) -> Map<Quantity> {
-    let foreign = existing.iter().filter(|(name, _)| name.contains('/') && !own.contains_key(name));
-    let mut list = own.clone();
-    for (name, amount) in foreign {
+fn with_extended_resources(configured: Map<Quantity>, existing: &Map<Quantity>) -> Map<Quantity> {
+    let extended = existing.iter().filter(|(name, _)| name.contains('/') && !configured.contains_key(name));
+    let mut list = configured.clone();
+    for (name, amount) in extended {
         list.insert(name.clone(), amount.clone());
     }
     list
@@ -108,12 +108,12 @@ fn with_foreign(own: Map<Quantity>, existing: &Map<Quantity>) -> Map<Quantity> {
 
 /// Returns whether two statuses differ in more than heartbeat times.
 pub(super) fn differs(a: &NodeStatus, b: &NodeStatus) -> bool {
-    let still = |s: &NodeStatus| {
+    let without_heartbeats = |s: &NodeStatus| {
         let mut s = s.clone();
         s.conditions.iter_mut().for_each(|c| c.last_heartbeat_time = None);
         s
     };
-    still(a) != still(b)
+    without_heartbeats(a) != without_heartbeats(b)
 }
 
 /// Returns the renewed node lease.
@@ -146,8 +146,8 @@ const RENEWALS_PER_LEASE: u32 = 4;
 
 /// Returns the lease duration from the server's last response.
 fn lease_duration(lease: Option<&Lease>) -> Duration {
-    let said = lease.and_then(|lease| lease.spec.lease_duration_seconds).and_then(|secs| u64::try_from(secs).ok());
-    said.filter(|secs| *secs > 0).map_or(DEFAULT_LEASE_DURATION, Duration::from_secs)
+    let seconds = lease.and_then(|lease| lease.spec.lease_duration_seconds).and_then(|secs| u64::try_from(secs).ok());
+    seconds.filter(|secs| *secs > 0).map_or(DEFAULT_LEASE_DURATION, Duration::from_secs)
 }
 
 /// State of the task between iterations.
@@ -158,24 +158,24 @@ struct NodeTaskState {
     status_at: Option<Duration>,
     /// Revision of the node and conditions of the runtimes at the last check that found nothing to
     /// write.
-    still: Option<(Revision, Vec<Condition>)>,
+    unchanged: Option<(Revision, Vec<Condition>)>,
     sampler: Sampler,
 }
 
 /// Registers the node, then renews its lease and status. Never returns.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let mut known = NodeTaskState::default();
+    let mut state = NodeTaskState::default();
     loop {
-        let limit = lease_duration(known.lease.as_deref()) / RENEWALS_PER_LEASE;
-        let done = {
-            let mut work = pin!(round(&shared, &mut known));
+        let limit = lease_duration(state.lease.as_deref()) / RENEWALS_PER_LEASE;
+        let result = {
+            let mut work = pin!(heartbeat(&shared, &mut state));
             let in_time = tokio::select! {
                 biased;
-                done = &mut work => Some(done),
+                result = &mut work => Some(result),
                 () = shared.clock.sleep(limit) => None,
             };
             match in_time {
-                Some(done) => done,
+                Some(result) => result,
                 None => {
                     // A connection to a hanging server can stay open for long, and the node would
                     // be marked unreachable. Switching cancels pending requests.
@@ -184,15 +184,15 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 }
             }
         };
-        let wait = match done {
+        let wait = match result {
             Ok(()) => {
-                let renewal = lease_duration(known.lease.as_deref()) / RENEWALS_PER_LEASE;
+                let renewal = lease_duration(state.lease.as_deref()) / RENEWALS_PER_LEASE;
                 renewal.min(shared.config.lease_interval).min(shared.config.usage_interval)
             }
             Err(error) => {
                 tracing::warn!(node = %shared.config.node_name, %error, "updating the node status or lease failed");
                 // The cached lease may be outdated and cause the error.
-                known.lease = None;
+                state.lease = None;
                 RETRY_INTERVAL.min(shared.config.lease_interval)
             }
         };
@@ -200,14 +200,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-async fn round(shared: &Shared, known: &mut NodeTaskState) -> Result<(), ApiError> {
-    let node = keep_node(shared, known).await?;
-    let usage = known.sampler.sample(shared).await;
-    let sent = shared.clock.monotonic();
-    let lease = keep_lease(shared, known.lease.as_ref(), &node, usage).await?;
-    let holds = lease_duration(Some(&lease));
-    known.lease = Some(lease);
-    shared.contact.renewed(Renewal { sent, holds }, &shared.registry, &shared.runtimes).await;
+async fn heartbeat(shared: &Shared, state: &mut NodeTaskState) -> Result<(), ApiError> {
+    let node = sync_node(shared, state).await?;
+    let usage = state.sampler.sample(shared).await;
+    let sent_at = shared.clock.monotonic();
+    let lease = renew_lease(shared, state.lease.as_ref(), &node, usage).await?;
+    let duration = lease_duration(Some(&lease));
+    state.lease = Some(lease);
+    shared.fence.record_renewal(Renewal { sent_at, duration }, &shared.registry, &shared.runtimes).await;
     evictions::evict_over_limit(shared).await;
     Ok(())
 }
@@ -221,7 +221,7 @@ fn typed<T: Resource>(object: &Object) -> Result<Arc<T>, ApiError> {
     found.ok_or_else(|| ApiError::Unavailable(format!("unexpected response from the server: not a {}", T::KIND)))
 }
 
-async fn keep_node(shared: &Shared, known: &mut NodeTaskState) -> Result<Arc<Node>, ApiError> {
+async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Node>, ApiError> {
     let key = Key::cluster(Kind::Node, &shared.config.node_name);
     let existing = match shared.client.get(&key).await {
         Ok(stored) => Some((typed::<Node>(&stored.object)?, stored.revision)),
@@ -234,10 +234,10 @@ async fn keep_node(shared: &Shared, known: &mut NodeTaskState) -> Result<Arc<Nod
         conditions.extend(runtime.conditions().await);
     }
     let elapsed = shared.clock.monotonic();
-    let due = known.status_at.is_none_or(|at| elapsed.saturating_sub(at) >= shared.config.status_interval);
-    if let (false, Some(node), Some((at, said))) = (due, &existing, &known.still)
+    let due = state.status_at.is_none_or(|at| elapsed.saturating_sub(at) >= shared.config.status_interval);
+    if let (false, Some(node), Some((at, last_conditions))) = (due, &existing, &state.unchanged)
         && revision == Some(*at)
-        && *said == conditions
+        && *last_conditions == conditions
     {
         return Ok(Arc::clone(node));
     }
@@ -256,24 +256,24 @@ async fn keep_node(shared: &Shared, known: &mut NodeTaskState) -> Result<Arc<Nod
     };
     let stored = typed::<Node>(&stored)?;
     if !due && !differs(&stored.status, &node.status) {
-        known.still = revision.map(|revision| (revision, conditions));
+        state.unchanged = revision.map(|revision| (revision, conditions));
         return Ok(stored);
     }
     node.metadata = stored.metadata.clone();
     node.spec = stored.spec.clone();
     let written = shared.client.update(Object::Node(Arc::new(node)), Part::Status, &options()).await?;
-    known.status_at = Some(elapsed);
+    state.status_at = Some(elapsed);
     typed(&written.object)
 }
 
-async fn keep_lease(
+async fn renew_lease(
     shared: &Shared,
-    known: Option<&Arc<Lease>>,
+    cached: Option<&Arc<Lease>>,
     node: &Node,
     usage: Option<NodeUsage>,
 ) -> Result<Arc<Lease>, ApiError> {
     let key = Key::new(Kind::Lease, LEASE_NAMESPACE, &shared.config.node_name);
-    let existing = match known {
+    let existing = match cached {
         Some(lease) => Some(Arc::clone(lease)),
         None => match shared.client.get(&key).await {
             Ok(stored) => Some(typed::<Lease>(&stored.object)?),
@@ -299,7 +299,7 @@ mod tests {
     use steersman_domain::{Map, Quantity, Str, Taint};
 
     #[test]
-    fn the_operators_settings_stay() {
+    fn operator_settings_are_preserved() {
         let mut config = AgentConfig::new("n1");
         config.capacity.cpu_milli = 4000;
         config.reserved.cpu_milli = 500;
@@ -336,13 +336,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_holds_as_long_as_the_server_says() {
+    fn lease_duration_comes_from_the_server() {
         let mut lease = Lease::default();
-        let told = |lease: &Lease| lease_duration(Some(lease)).as_secs();
-        assert_eq!((lease_duration(None), told(&lease)), (DEFAULT_LEASE_DURATION, 40));
+        let seconds = |lease: &Lease| lease_duration(Some(lease)).as_secs();
+        assert_eq!((lease_duration(None), seconds(&lease)), (DEFAULT_LEASE_DURATION, 40));
         lease.spec.lease_duration_seconds = Some(3);
-        assert_eq!(told(&lease), 3);
+        assert_eq!(seconds(&lease), 3);
         lease.spec.lease_duration_seconds = Some(-3);
-        assert_eq!(told(&lease), 40);
+        assert_eq!(seconds(&lease), 40);
     }
 }

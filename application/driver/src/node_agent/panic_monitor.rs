@@ -10,21 +10,21 @@ use tokio::sync::Notify;
 /// Signals that a task has panicked.
 #[derive(Debug, Default)]
 pub(super) struct PanicMonitor {
-    happened: AtomicBool,
-    news: Notify,
+    panicked: AtomicBool,
+    notify: Notify,
 }
 
 impl PanicMonitor {
     /// Waits until a task panics.
-    pub(super) async fn happened(&self) {
-        let mut news = std::pin::pin!(self.news.notified());
+    pub(super) async fn panicked(&self) {
+        let mut notified = std::pin::pin!(self.notify.notified());
         loop {
-            news.as_mut().enable();
-            if self.happened.load(Ordering::Acquire) {
+            notified.as_mut().enable();
+            if self.panicked.load(Ordering::Acquire) {
                 return;
             }
-            news.as_mut().await;
-            news.set(self.news.notified());
+            notified.as_mut().await;
+            notified.set(self.notify.notified());
         }
     }
 }
@@ -35,8 +35,8 @@ struct PanicGuard(Arc<PanicMonitor>);
 impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.happened.store(true, Ordering::Release);
-            self.0.news.notify_waiters();
+            self.0.panicked.store(true, Ordering::Release);
+            self.0.notify.notify_waiters();
         }
     }
 }
@@ -44,16 +44,16 @@ impl Drop for PanicGuard {
 /// A spawner whose tasks are monitored for panics.
 pub(super) struct MonitoredSpawner {
     pub(super) spawner: Arc<dyn Spawner>,
-    pub(super) fall: Arc<PanicMonitor>,
+    pub(super) panic_monitor: Arc<PanicMonitor>,
 }
 
 impl Spawner for MonitoredSpawner {
     fn spawn(&self, name: &'static str, task: Task) -> SpawnHandle {
-        let witness = PanicGuard(self.fall.clone());
-        let watched = async move {
-            let _witness = witness;
+        let guard = PanicGuard(self.panic_monitor.clone());
+        let monitored = async move {
+            let _guard = guard;
             task.await;
         };
-        self.spawner.spawn(name, Box::pin(watched))
+        self.spawner.spawn(name, Box::pin(monitored))
     }
 }

@@ -3,7 +3,7 @@
 
 use super::events::EventRecord;
 use super::inbox::Inbox;
-use super::registry::View;
+use super::registry::PodView;
 use super::shared::Shared;
 use super::worker::Worker;
 use crate::spawner::SpawnHandle;
@@ -12,7 +12,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Selection};
-use steersman_application::pod::{Observation, PodRuntimeState, is_workable};
+use steersman_application::pod::{Observation, PodRuntimeState, has_containers};
 use steersman_domain::ports::{Change, Runtime, RuntimeEvent, RuntimeEvents, SandboxRecord, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
 use steersman_domain::{Kind, Pod, Revision, Uid};
@@ -32,15 +32,15 @@ pub(super) async fn run(shared: Arc<Shared>) -> Infallible {
     for runtime in shared.runtimes.values() {
         subscriptions.push((Arc::clone(runtime), runtime.events().await));
     }
-    let held = list_sandboxes(&shared).await;
-    let (mut revision, leftovers) = take_over(&shared, held).await;
-    let _leftovers = shared.spawner.spawn("agent-leftovers", Box::pin(remove_orphans(Arc::clone(&shared), leftovers)));
+    let sandboxes = list_sandboxes(&shared).await;
+    let (mut revision, orphans) = adopt_pods(&shared, sandboxes).await;
+    let _orphans = shared.spawner.spawn("agent-leftovers", Box::pin(remove_orphans(Arc::clone(&shared), orphans)));
     let _routes: Vec<SpawnHandle> =
         subscriptions.into_iter().map(|(runtime, events)| spawn_route(&shared, runtime, events)).collect();
     loop {
         if let Ok(mut stream) = shared.client.watch(&selection(&shared), revision).await {
             while let Ok(changes) = stream.next().await {
-                changes.into_iter().for_each(|change| changed(&shared, change));
+                changes.into_iter().for_each(|change| apply_change(&shared, change));
             }
         }
         // The watch failed or expired: list again to find missed changes.
@@ -50,13 +50,13 @@ pub(super) async fn run(shared: Arc<Shared>) -> Infallible {
 }
 
 /// Routes runtime events until dropped.
-pub(super) async fn follow_runtimes(shared: &Arc<Shared>) -> Vec<SpawnHandle> {
+pub(super) async fn route_runtime_events(shared: &Arc<Shared>) -> Vec<SpawnHandle> {
     let mut routes = Vec::with_capacity(shared.runtimes.len());
     for runtime in shared.runtimes.values() {
         let events = runtime.events().await;
         routes.push(spawn_route(shared, Arc::clone(runtime), events));
     }
-    catch_up(shared).await;
+    report_missed_exits(shared).await;
     routes
 }
 
@@ -71,12 +71,12 @@ async fn route(shared: Arc<Shared>, runtime: Arc<dyn Runtime>, mut events: Box<d
         match events.next().await {
             Some(RuntimeEvent::Exited { pod, container }) => {
                 if let Some(inbox) = shared.registry.inbox(&pod) {
-                    inbox.observed(Observation::Exited { record: container });
+                    inbox.push(Observation::Exited { record: container });
                 }
             }
             Some(RuntimeEvent::SandboxLost { pod, message }) => {
                 if let Some(inbox) = shared.registry.inbox(&pod) {
-                    inbox.observed(Observation::SandboxLost { message });
+                    inbox.push(Observation::SandboxLost { message });
                 }
             }
             Some(RuntimeEvent::Warned { pod, container, reason, message }) => {
@@ -87,18 +87,18 @@ async fn route(shared: Arc<Shared>, runtime: Arc<dyn Runtime>, mut events: Box<d
             None => {
                 shared.clock.sleep(RETRY_INTERVAL).await;
                 events = runtime.events().await;
-                catch_up(&shared).await;
+                report_missed_exits(&shared).await;
             }
         }
     }
 }
 
 /// Reports exits that the workers may have missed; repeated reports have no effect.
-async fn catch_up(shared: &Shared) {
+async fn report_missed_exits(shared: &Shared) {
     for (uid, (_, record)) in list_sandboxes(shared).await {
         let Some(inbox) = shared.registry.inbox(&uid) else { continue };
         for container in record.containers.into_iter().filter(|c| c.exit.is_some()) {
-            inbox.observed(Observation::Exited { record: container });
+            inbox.push(Observation::Exited { record: container });
         }
     }
 }
@@ -147,37 +147,37 @@ fn log_unreachable(shared: &Shared, error: &ApiError) {
 
 /// Starts a worker for every pod of the node and adopts its sandbox. Returns the orphaned
 /// sandboxes.
-async fn take_over(shared: &Arc<Shared>, mut held: SandboxesByPod) -> (Revision, SandboxesByPod) {
+async fn adopt_pods(shared: &Arc<Shared>, mut sandboxes: SandboxesByPod) -> (Revision, SandboxesByPod) {
     let (pods, revision) = list(shared).await;
     for pod in pods {
-        let sandbox = held.remove(&pod.metadata.uid);
+        let sandbox = sandboxes.remove(&pod.metadata.uid);
         let sandbox = sandbox.as_ref().map(|(handler, record)| (*handler, record));
         let state = PodRuntimeState::restore(&pod, sandbox, shared.clock.now());
-        work_on(shared, &pod, state);
+        spawn_worker(shared, &pod, state);
     }
-    (revision, held)
+    (revision, sandboxes)
 }
 
 /// Removes the sandboxes of deleted pods until none is left. Their processes would otherwise run
 /// unnoticed.
-async fn remove_orphans(shared: Arc<Shared>, mut leftovers: SandboxesByPod) {
-    let mut pause = RETRY_INTERVAL;
-    while !leftovers.is_empty() {
-        let mut stay = SandboxesByPod::new();
-        for (uid, (handler, record)) in leftovers {
+async fn remove_orphans(shared: Arc<Shared>, mut orphans: SandboxesByPod) {
+    let mut backoff = RETRY_INTERVAL;
+    while !orphans.is_empty() {
+        let mut remaining = SandboxesByPod::new();
+        for (uid, (handler, record)) in orphans {
             tracing::info!(pod = %record.spec.name, "removing the sandbox of a deleted pod");
             if let Some(runtime) = shared.runtimes.get(handler)
                 && let Err(error) = runtime.remove_sandbox(&uid).await
             {
                 tracing::warn!(pod = %record.spec.name, %error, "removing the sandbox of a deleted pod failed, \
                     retrying");
-                stay.insert(uid, (handler, record));
+                remaining.insert(uid, (handler, record));
             }
         }
-        leftovers = stay;
-        if !leftovers.is_empty() {
-            shared.clock.sleep(pause).await;
-            pause = (pause * 2).min(MAX_RETRY_INTERVAL);
+        orphans = remaining;
+        if !orphans.is_empty() {
+            shared.clock.sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_RETRY_INTERVAL);
         }
     }
 }
@@ -188,41 +188,41 @@ async fn relist(shared: &Arc<Shared>) -> Revision {
     let present: BTreeSet<Uid> = pods.iter().map(|p| p.metadata.uid.clone()).collect();
     for (inbox, _) in shared.registry.all() {
         if !present.contains(inbox.uid()) {
-            inbox.observed(Observation::Gone);
+            inbox.push(Observation::Gone);
         }
     }
-    shared.registry.retain_ended(&present);
-    pods.iter().for_each(|pod| put(shared, pod));
+    shared.registry.retain_terminated(&present);
+    pods.iter().for_each(|pod| upsert_pod(shared, pod));
     revision
 }
 
-fn changed(shared: &Arc<Shared>, change: Change) {
+fn apply_change(shared: &Arc<Shared>, change: Change) {
     match change {
         Change::Put { before, after } => {
             // A pod that was deleted and recreated between two lists is a different pod.
             let replaced = before.as_ref().and_then(|b| b.typed::<Pod>()).map(|b| b.metadata.uid.clone());
             let Some(pod) = after.typed::<Pod>() else { return };
             if let Some(old) = replaced.filter(|old| *old != pod.metadata.uid) {
-                shared.registry.gone(&old);
+                shared.registry.mark_deleted(&old);
             }
-            put(shared, pod);
+            upsert_pod(shared, pod);
         }
         Change::Delete { before, .. } => {
             if let Some(pod) = before.typed::<Pod>() {
-                shared.registry.gone(&pod.metadata.uid);
+                shared.registry.mark_deleted(&pod.metadata.uid);
             }
         }
     }
 }
 
-fn put(shared: &Arc<Shared>, pod: &Arc<Pod>) {
+fn upsert_pod(shared: &Arc<Shared>, pod: &Arc<Pod>) {
     let uid = &pod.metadata.uid;
     if let Some(inbox) = shared.registry.inbox(uid) {
-        inbox.deliver(pod);
-    } else if !shared.registry.has_ended(uid) {
+        inbox.update_pod(pod);
+    } else if !shared.registry.has_terminated(uid) {
         let mut state = PodRuntimeState::restore(pod, None, shared.clock.now());
         state.rejected = rejection_reason(shared, pod);
-        work_on(shared, pod, state);
+        spawn_worker(shared, pod, state);
     }
 }
 
@@ -232,11 +232,11 @@ fn rejection_reason(shared: &Shared, pod: &Pod) -> Option<(steersman_domain::Str
     if pod.is_terminal() || pod.metadata.is_deleting() {
         return None;
     }
-    if !is_workable(pod) {
+    if !has_containers(pod) {
         return Some(("InvalidPod".into(), "the pod has no containers".into()));
     }
     let capacity = usize::try_from(shared.config.allocatable().pods).unwrap_or(0);
-    let used = shared.registry.active();
+    let used = shared.registry.active_count();
     (used >= capacity).then(|| {
         let message =
             format!("Node didn't have enough resource: pods, requested: 1, used: {used}, capacity: {capacity}");
@@ -244,9 +244,9 @@ fn rejection_reason(shared: &Shared, pod: &Pod) -> Option<(steersman_domain::Str
     })
 }
 
-fn work_on(shared: &Arc<Shared>, pod: &Arc<Pod>, state: PodRuntimeState) {
+fn spawn_worker(shared: &Arc<Shared>, pod: &Arc<Pod>, state: PodRuntimeState) {
     let inbox = Arc::new(Inbox::new(pod.metadata.uid.clone()));
-    let view = View { pod: Arc::clone(pod), status: pod.status.clone(), handler: state.sandbox.handler() };
+    let view = PodView { pod: Arc::clone(pod), status: pod.status.clone(), handler: state.sandbox.handler() };
     let worker = Worker::new(Arc::clone(shared), Arc::clone(&inbox), Arc::clone(pod), state);
-    shared.registry.enter(inbox, view, || shared.spawner.spawn("agent-pod", Box::pin(worker.run())));
+    shared.registry.insert(inbox, view, || shared.spawner.spawn("agent-pod", Box::pin(worker.run())));
 }

@@ -6,7 +6,7 @@ use super::context::{Context, RETRY_INTERVAL};
 use super::events::EventRecord;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::pod::{Observation, does_not_accept, tcp_ports};
+use steersman_application::pod::{Observation, closed_port_message, tcp_ports};
 use steersman_domain::ports::{Runtime, RuntimeError};
 use steersman_domain::{Container, Shared as Sub, Time};
 
@@ -28,39 +28,39 @@ pub(super) async fn wait(
 ) {
     let (clock, name) = (&context.shared.clock, &container.name);
     let age = clock.now().since(started_at).min(MAX_PORT_WAIT);
-    let began = clock.monotonic().saturating_sub(age);
+    let started = clock.monotonic().saturating_sub(age);
     for port in tcp_ports(&container) {
-        let mut named = false;
-        let open = opens(&context, &*runtime, port);
+        let mut reported = false;
+        let open = wait_until_open(&context, &*runtime, port);
         tokio::pin!(open);
         loop {
-            let until = began + if named { MAX_PORT_WAIT } else { REPORT_CLOSED_AFTER };
+            let until = started + if reported { MAX_PORT_WAIT } else { REPORT_CLOSED_AFTER };
             tokio::select! {
                 biased;
-                is_known = &mut open => match is_known {
+                exists = &mut open => match exists {
                     true => break,
                     // The sandbox is gone, which is reported separately.
                     false => return,
                 },
                 () = clock.sleep(until.saturating_sub(clock.monotonic())), if runtime.handler() != SIMULATED => {
-                    let wrong = does_not_accept(port);
-                    if named {
-                        let message = format!("{wrong}: container {name} is considered ready without it");
+                    let problem = closed_port_message(port);
+                    if reported {
+                        let message = format!("{problem}: container {name} is considered ready without it");
                         context.record_event(EventRecord::warning("Unhealthy", name, message));
-                        return context.inbox.observed(Observation::PortsOpen { container: name.clone(), attempt });
+                        return context.inbox.push(Observation::PortsOpen { container: name.clone(), attempt });
                     }
-                    named = true;
-                    context.record_event(EventRecord::warning("Unhealthy", name, wrong));
-                    context.inbox.observed(Observation::PortClosed { container: name.clone(), attempt, port });
+                    reported = true;
+                    context.record_event(EventRecord::warning("Unhealthy", name, problem));
+                    context.inbox.push(Observation::PortClosed { container: name.clone(), attempt, port });
                 }
             }
         }
     }
-    context.inbox.observed(Observation::PortsOpen { container: name.clone(), attempt });
+    context.inbox.push(Observation::PortsOpen { container: name.clone(), attempt });
 }
 
 /// Resolves when a port accepts connections; `false`: the pod no longer exists.
-async fn opens(context: &Context, runtime: &dyn Runtime, port: u16) -> bool {
+async fn wait_until_open(context: &Context, runtime: &dyn Runtime, port: u16) -> bool {
     loop {
         match runtime.ports_open(&context.pod.metadata.uid, &[port]).await {
             Ok(()) => return true,

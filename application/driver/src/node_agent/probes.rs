@@ -20,16 +20,16 @@ pub(super) struct ProbeTask {
     pub(super) attempt: u32,
     pub(super) kind: ProbeKind,
     pub(super) started_at: Time,
-    /// Whether the container started under an earlier agent, possibly like all others of the node.
+    /// True if the container started under an earlier agent, possibly like all others of the node.
     pub(super) adopted: bool,
     /// The last result that the worker knows.
-    pub(super) well: Option<bool>,
+    pub(super) healthy: Option<bool>,
 }
 
 /// Runs until further results are irrelevant: a startup probe ends with its first result, a
 /// liveness probe when the container must restart.
-pub(super) async fn watch(context: Context, watch: ProbeTask) {
-    let ProbeTask { runtime, ip, container, attempt, kind, started_at, adopted, mut well } = watch;
+pub(super) async fn run(context: Context, task: ProbeTask) {
+    let ProbeTask { runtime, ip, container, attempt, kind, started_at, adopted, mut healthy } = task;
     let Some(probe) = container.probe(kind).cloned() else { return };
     let clock = Arc::clone(&context.shared.clock);
     let action = probe_action(&container, &probe);
@@ -50,34 +50,34 @@ pub(super) async fn watch(context: Context, watch: ProbeTask) {
         // probes over time.
         clock.sleep(initial_offset(probe.period(), &context.pod.metadata.uid, &container.name, kind)).await;
     }
-    let (mut good, mut bad) = (0_u32, 0_u32);
+    let (mut successes, mut failures) = (0_u32, 0_u32);
     loop {
         let due = clock.monotonic() + probe.period();
         let outcome = match &action {
             Ok(action) => run_probe(&*runtime, &check(action), &*clock).await,
-            Err(why) => Err(Unhealthy(why.clone())),
+            Err(reason) => Err(Unhealthy(reason.clone())),
         };
         match outcome {
-            Ok(()) => (good, bad) = (good.saturating_add(1), 0),
+            Ok(()) => (successes, failures) = (successes.saturating_add(1), 0),
             Err(error) => {
-                (good, bad) = (0, bad.saturating_add(1));
+                (successes, failures) = (0, failures.saturating_add(1));
                 let message = format!("{} probe failed: {error}", kind.name());
                 context.record_event(EventRecord::warning("Unhealthy", &container.name, message));
             }
         }
-        let now = match (good >= probe.successes(), bad >= probe.failures()) {
+        let current = match (successes >= probe.successes(), failures >= probe.failures()) {
             (true, _) => Some(true),
             (_, true) => Some(false),
-            (false, false) => well,
+            (false, false) => healthy,
         };
-        if now != well
-            && let Some(is_well) = now
+        if current != healthy
+            && let Some(is_healthy) = current
         {
-            well = now;
+            healthy = current;
             let container = container.name.clone();
-            context.inbox.observed(Observation::Health { container, attempt, probe: kind, well: is_well });
+            context.inbox.push(Observation::Health { container, attempt, probe: kind, well: is_healthy });
         }
-        match (kind, now) {
+        match (kind, current) {
             (ProbeKind::Startup, Some(_)) | (ProbeKind::Liveness, Some(false)) => return,
             (ProbeKind::Startup | ProbeKind::Liveness | ProbeKind::Readiness, _) => {}
         }
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn probes_that_are_taken_over_together_are_spread_over_their_period() {
+    fn probes_of_adopted_containers_are_spread_over_their_period() {
         let period = Duration::from_secs(10);
         let part = |n: u32| initial_offset(period, &Uid::from(n.to_string().as_str()), "c", ProbeKind::Readiness);
         let mut seconds = [0; 10];

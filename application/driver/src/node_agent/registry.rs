@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 /// State of a pod for log readers.
 #[derive(Clone, Debug)]
-pub(super) struct View {
+pub(super) struct PodView {
     pub(super) pod: Arc<Pod>,
     pub(super) status: PodStatus,
     /// Runtime of the sandbox, if there is one.
@@ -19,10 +19,10 @@ pub(super) struct View {
 
 struct Entry {
     inbox: Arc<Inbox>,
-    view: View,
+    view: PodView,
     /// Aborts the worker when the agent ends.
     worker: SpawnHandle,
-    /// Whether the deletion of the object was observed.
+    /// True if the deletion of the object was observed.
     is_gone: bool,
 }
 
@@ -31,7 +31,7 @@ struct Pods {
     entries: BTreeMap<Uid, Entry>,
     /// Pods that have terminated here while their objects still exist, for example because of
     /// finalizers.
-    ended: BTreeSet<Uid>,
+    terminated: BTreeSet<Uid>,
 }
 
 /// The pods of the node and their workers.
@@ -57,25 +57,25 @@ impl Registry {
     }
 
     /// Returns whether a pod has terminated here.
-    pub(super) fn has_ended(&self, uid: &Uid) -> bool {
-        self.lock().ended.contains(uid)
+    pub(super) fn has_terminated(&self, uid: &Uid) -> bool {
+        self.lock().terminated.contains(uid)
     }
 
     /// Returns the number of pods that have not completed.
-    pub(super) fn active(&self) -> usize {
+    pub(super) fn active_count(&self) -> usize {
         self.lock().entries.values().filter(|e| !e.view.status.phase.is_terminal()).count()
     }
 
     /// Adds a pod and starts its worker, unless it has one. The worker cannot end before it is
     /// added.
-    pub(super) fn enter(&self, inbox: Arc<Inbox>, view: View, start: impl FnOnce() -> SpawnHandle) {
+    pub(super) fn insert(&self, inbox: Arc<Inbox>, view: PodView, start: impl FnOnce() -> SpawnHandle) {
         let mut pods = self.lock();
         let uid = inbox.uid().clone();
         pods.entries.entry(uid).or_insert_with(|| Entry { inbox, view, worker: start(), is_gone: false });
     }
 
     /// Updates the state for log readers.
-    pub(super) fn show(&self, uid: &Uid, view: View) {
+    pub(super) fn set_view(&self, uid: &Uid, view: PodView) {
         if let Some(entry) = self.lock().entries.get_mut(uid) {
             entry.view = view;
         }
@@ -83,12 +83,12 @@ impl Registry {
     }
 
     /// Returns the state of a pod for log readers.
-    pub(super) fn view(&self, uid: &Uid) -> Option<View> {
+    pub(super) fn view(&self, uid: &Uid) -> Option<PodView> {
         self.lock().entries.get(uid).map(|e| e.view.clone())
     }
 
     /// Returns whether no container is known to run.
-    pub(super) fn is_quiet(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         let runs = |entry: &Entry| {
             let status = &entry.view.status;
             let all = status.init_container_statuses.iter().chain(&status.container_statuses);
@@ -98,13 +98,13 @@ impl Registry {
     }
 
     /// Removes a pod whose worker is done. The worker calls it last.
-    pub(super) fn ended(&self, uid: &Uid, object_gone: bool) {
+    pub(super) fn remove(&self, uid: &Uid, object_gone: bool) {
         let mut pods = self.lock();
         let entry = pods.entries.remove(uid);
         // The delete event may have arrived too late for the worker.
-        let told = entry.as_ref().is_some_and(|e| e.inbox.take().observations.contains(&Observation::Gone));
-        if !object_gone && !told {
-            pods.ended.insert(uid.clone());
+        let delete_queued = entry.as_ref().is_some_and(|e| e.inbox.take().observations.contains(&Observation::Gone));
+        if !object_gone && !delete_queued {
+            pods.terminated.insert(uid.clone());
         }
         drop(pods);
         if let Some(entry) = entry {
@@ -116,18 +116,18 @@ impl Registry {
 
     /// Reports the deletion of a pod to its worker. Holds the lock, so that a worker that is about
     /// to end is informed too.
-    pub(super) fn gone(&self, uid: &Uid) {
+    pub(super) fn mark_deleted(&self, uid: &Uid) {
         let mut pods = self.lock();
-        pods.ended.remove(uid);
+        pods.terminated.remove(uid);
         if let Some(entry) = pods.entries.get_mut(uid) {
             entry.is_gone = true;
-            entry.inbox.observed(Observation::Gone);
+            entry.inbox.push(Observation::Gone);
         }
     }
 
     /// Drops terminated pods whose objects no longer exist.
-    pub(super) fn retain_ended(&self, present: &BTreeSet<Uid>) {
-        self.lock().ended.retain(|uid| present.contains(uid));
+    pub(super) fn retain_terminated(&self, present: &BTreeSet<Uid>) {
+        self.lock().terminated.retain(|uid| present.contains(uid));
     }
 
     /// Waits until no deleted pod uses a claim: after a deletion without grace period, it may still
@@ -135,10 +135,10 @@ impl Registry {
     pub(super) async fn wait_for_unused_claim(&self, claim: &Key) {
         loop {
             let changed = self.changed.notified();
-            let has = |pod: &Pod| {
+            let uses_claim = |pod: &Pod| {
                 pod.metadata.namespace == claim.namespace && pod.claims().any(|(_, name)| name == claim.name)
             };
-            if !self.lock().entries.values().any(|e| e.is_gone && has(&e.view.pod)) {
+            if !self.lock().entries.values().any(|e| e.is_gone && uses_claim(&e.view.pod)) {
                 return;
             }
             changed.await;
@@ -147,10 +147,10 @@ impl Registry {
 
     /// Waits until the object of a pod meets a condition, or the pod no longer belongs to this
     /// node. Cancel-safe.
-    pub(super) async fn wait_until(&self, uid: &Uid, is_so: impl Fn(&Pod) -> bool) {
+    pub(super) async fn wait_until(&self, uid: &Uid, predicate: impl Fn(&Pod) -> bool) {
         loop {
             let changed = self.changed.notified();
-            if self.lock().entries.get(uid).is_none_or(|e| is_so(&e.view.pod)) {
+            if self.lock().entries.get(uid).is_none_or(|e| predicate(&e.view.pod)) {
                 return;
             }
             changed.await;

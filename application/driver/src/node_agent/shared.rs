@@ -1,10 +1,10 @@
-//! What the tasks of an agent share: its settings, the ports, and the state that several tasks
+//! Shared data of an agent's tasks: its settings, the ports, and the state that several tasks
 //! change.
 
 use super::claim_directories::ClaimDirectories;
 use super::config::AgentConfig;
 use super::events::EventRecord;
-use super::lease_contact::LeaseContact;
+use super::lease_fence::LeaseFence;
 use super::registry::Registry;
 use super::source_watches::SourceWatches;
 use super::traffic::TrafficDrain;
@@ -32,12 +32,12 @@ pub(super) struct Shared {
     pub(super) writes: Arc<WriteQueue>,
     pub(super) sources: Arc<SourceWatches>,
     pub(super) registry: Arc<Registry>,
-    pub(super) contact: LeaseContact,
+    pub(super) fence: LeaseFence,
 }
 
 impl Shared {
     /// Records an event about a pod.
-    pub(super) fn record_event(&self, pod: &Pod, told: EventRecord) {
-        self.writes.event(&self.config.node_name, pod, told, (self.clock.now(), self.entropy.random()));
+    pub(super) fn record_event(&self, pod: &Pod, event: EventRecord) {
+        self.writes.push_event(&self.config.node_name, pod, event, (self.clock.now(), self.entropy.random()));
     }
 }

@@ -46,7 +46,7 @@ pub(super) async fn fetch_volumes(
 
 /// Reads everything that the environment of a container needs: the objects of these keys, and
 /// services if `enableServiceLinks` is set.
-pub(super) async fn of_container(client: &dyn Client, pod: &Pod, keys: Vec<Key>) -> Result<Sources, ApiError> {
+pub(super) async fn fetch_for_container(client: &dyn Client, pod: &Pod, keys: Vec<Key>) -> Result<Sources, ApiError> {
     let mut found = fetch(client, keys).await?;
     if pod.spec.enable_service_links != Some(false) {
         found.services = services(client, &pod.metadata.namespace).await?;
@@ -109,7 +109,7 @@ impl SourceWatches {
     fn notify(&self, key: &Key) {
         let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         for inbox in entries.get(key).into_iter().flat_map(|e| e.subscribers.values()) {
-            inbox.observed(Observation::SourcesChanged);
+            inbox.push(Observation::SourcesChanged);
         }
     }
 }

@@ -51,8 +51,8 @@ impl Sampler {
             let mut containers = Vec::new();
             for container in reading.containers {
                 let key = (reading.pod.clone(), container.name.clone());
-                let known = before.get(&key).filter(|(attempt, _)| *attempt == container.attempt);
-                if let (Some((_, cpu)), Some(window)) = (known, window) {
+                let previous = before.get(&key).filter(|(attempt, _)| *attempt == container.attempt);
+                if let (Some((_, cpu)), Some(window)) = (previous, window) {
                     containers.push(ContainerUsage {
                         name: container.name,
                         // A decreasing counter counts as no usage.
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_a_core_is_half_a_second_of_work_a_second() {
+    fn converts_cpu_time_to_nanocores() {
         assert_eq!(per_second(5_000_000_000, Duration::from_secs(10)), 500_000_000);
         assert_eq!(per_second(0, Duration::from_secs(10)), 0);
         assert_eq!(per_second(u64::MAX, Duration::from_nanos(1)), u64::MAX);

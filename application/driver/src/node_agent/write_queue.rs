@@ -1,7 +1,7 @@
 //! Statuses and events of all pods of a node that are to be written. Only the newest status of each
 //! pod is kept.
 
-use super::events::{EventBook, EventRecord, EventWrite};
+use super::events::{EventCorrelator, EventRecord, EventWrite};
 use super::inbox::Inbox;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,20 +17,20 @@ const MAX_QUEUED_EVENTS: usize = 1000;
 
 /// A queued status.
 #[derive(Clone, Debug)]
-pub(super) struct Pending {
+pub(super) struct PendingStatus {
     /// The newest known version of the pod; its revision is the precondition.
     pub(super) base: Arc<Pod>,
     pub(super) status: PodStatus,
     pub(super) inbox: Arc<Inbox>,
-    /// Whether the worker waits for the write, and whether the object is then deleted.
+    /// `Some` if the worker waits for the write; `Some(true)` if the object is then deleted.
     pub(super) report: Option<bool>,
 }
 
 #[derive(Default)]
 struct Queue {
-    statuses: BTreeMap<Uid, Pending>,
+    statuses: BTreeMap<Uid, PendingStatus>,
     events: VecDeque<EventWrite>,
-    book: EventBook,
+    correlator: EventCorrelator,
     busy: bool,
 }
 
@@ -38,7 +38,7 @@ struct Queue {
 #[derive(Default)]
 pub(super) struct WriteQueue {
     queue: Mutex<Queue>,
-    bell: Notify,
+    notify: Notify,
     idle: Notify,
 }
 
@@ -46,7 +46,7 @@ impl WriteQueue {
     /// Waits until something is queued.
     pub(super) async fn wait(&self) {
         self.idle.notify_waiters();
-        self.bell.notified().await;
+        self.notify.notified().await;
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
@@ -55,24 +55,24 @@ impl WriteQueue {
 
     /// Queues a status, replacing an older one of the same pod. A worker that waited for the old
     /// one waits for the new one.
-    pub(super) fn status(&self, mut pending: Pending) {
+    pub(super) fn push_status(&self, mut pending: PendingStatus) {
         let mut queue = self.lock();
         let uid = pending.inbox.uid().clone();
         pending.report = pending.report.or(queue.statuses.get(&uid).and_then(|older| older.report));
         queue.statuses.insert(uid, pending);
         drop(queue);
-        self.bell.notify_one();
+        self.notify.notify_one();
     }
 
     /// Queues an event.
-    pub(super) fn event(&self, node: &str, pod: &Pod, told: EventRecord, when: (Time, u64)) {
+    pub(super) fn push_event(&self, node: &str, pod: &Pod, event: EventRecord, stamp: (Time, u64)) {
         let mut queue = self.lock();
-        let write = queue.book.record(node, pod, told, when);
+        let write = queue.correlator.record(node, pod, event, stamp);
         if queue.events.len() < MAX_QUEUED_EVENTS {
             queue.events.push_back(write);
         }
         drop(queue);
-        self.bell.notify_one();
+        self.notify.notify_one();
     }
 
     /// Waits until the queue is empty.
@@ -90,7 +90,7 @@ impl WriteQueue {
     }
 
     /// Returns the next batch; `None`: nothing is queued.
-    pub(super) fn take(&self) -> Option<(Vec<Pending>, Vec<EventWrite>)> {
+    pub(super) fn take(&self) -> Option<(Vec<PendingStatus>, Vec<EventWrite>)> {
         let mut queue = self.lock();
         let mut statuses = Vec::new();
         while statuses.len() < MAX_BATCH
@@ -105,7 +105,7 @@ impl WriteQueue {
 
     /// Requeues a failed status, unless a newer one is queued. The newer one inherits its follow-up
     /// actions.
-    pub(super) fn put_back(&self, pending: Pending) {
+    pub(super) fn requeue(&self, pending: PendingStatus) {
         let (mut queue, report) = (self.lock(), pending.report);
         let waiting = queue.statuses.entry(pending.inbox.uid().clone()).or_insert(pending);
         waiting.report = waiting.report.or(report);
@@ -117,23 +117,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_for_the_last_status_is_not_forgotten_over_a_newer_one() {
+    fn newer_status_inherits_the_waiting_worker() {
         let (writer, inbox) = (WriteQueue::default(), Arc::new(Inbox::new(Uid("1".into()))));
         let status = |message: &str, report| {
             let status = PodStatus { message: message.into(), ..PodStatus::default() };
-            Pending { base: Arc::default(), status, inbox: inbox.clone(), report }
+            PendingStatus { base: Arc::default(), status, inbox: inbox.clone(), report }
         };
         let taken = || {
             let (mut statuses, _) = writer.take().expect("something waits");
             let pending = statuses.pop().expect("a status");
             (pending.status.message.to_string(), pending.report)
         };
-        writer.status(status("last", Some(true)));
-        writer.status(status("newer", None));
+        writer.push_status(status("last", Some(true)));
+        writer.push_status(status("newer", None));
         assert_eq!(taken(), ("newer".into(), Some(true)));
         // The previous write was in progress when the newer status was queued, and failed.
-        writer.status(status("newer", None));
-        writer.put_back(status("last", Some(true)));
+        writer.push_status(status("newer", None));
+        writer.requeue(status("last", Some(true)));
         assert_eq!(taken(), ("newer".into(), Some(true)));
     }
 }

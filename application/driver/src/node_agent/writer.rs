@@ -2,7 +2,7 @@
 //! request. A final status is retried until the API has accepted it or the object is gone.
 
 use super::events::EventWrite;
-use super::write_queue::{Pending, WriteQueue};
+use super::write_queue::{PendingStatus, WriteQueue};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Write, WriteOptions};
@@ -19,9 +19,9 @@ enum WriteResult {
     /// The object was deleted or replaced by another of the same name.
     Gone,
     /// Retry after a delay.
-    Again(Box<Pending>),
+    Retry(Box<PendingStatus>),
     /// Another client wrote concurrently: retry at once, based on its version.
-    Rebased(Box<Pending>),
+    Rebased(Box<PendingStatus>),
 }
 
 /// Runs the writer task.
@@ -32,12 +32,12 @@ pub(super) async fn run(queue: Arc<WriteQueue>, client: Arc<dyn Client>, clock: 
             queue.wait().await;
             continue;
         };
-        let again = write(&queue, &*client, statuses, events).await;
-        if again.is_empty() {
+        let retries = write(&queue, &*client, statuses, events).await;
+        if retries.is_empty() {
             wait = RETRY_DELAYS.0;
             continue;
         }
-        again.into_iter().for_each(|pending| queue.put_back(pending));
+        retries.into_iter().for_each(|pending| queue.requeue(pending));
         clock.sleep(wait).await;
         wait = (wait * 2).min(RETRY_DELAYS.1);
     }
@@ -51,53 +51,58 @@ fn options() -> WriteOptions {
 async fn write(
     queue: &WriteQueue,
     client: &dyn Client,
-    statuses: Vec<Pending>,
+    statuses: Vec<PendingStatus>,
     events: Vec<EventWrite>,
-) -> Vec<Pending> {
-    let (changed, same): (Vec<Pending>, Vec<Pending>) = statuses.into_iter().partition(|p| p.status != p.base.status);
+) -> Vec<PendingStatus> {
+    let (changed, unchanged): (Vec<PendingStatus>, Vec<PendingStatus>) =
+        statuses.into_iter().partition(|p| p.status != p.base.status);
     let mut writes: Vec<Write> = changed.iter().map(status_write).collect();
     writes.extend(events.iter().map(|event| match event {
         EventWrite::New(_) => Write::Create(event.object()),
-        EventWrite::Again(_) => Write::Update(event.object(), Part::Main),
+        EventWrite::Repeated(_) => Write::Update(event.object(), Part::Main),
     }));
-    let mut answers = if writes.is_empty() { Vec::new() } else { client.write(writes, &options()).await };
-    let event_answers = answers.split_off(changed.len().min(answers.len()));
-    renew_events(client, &events, event_answers).await;
+    let mut results = if writes.is_empty() { Vec::new() } else { client.write(writes, &options()).await };
+    let event_results = results.split_off(changed.len().min(results.len()));
+    recreate_events(client, &events, event_results).await;
 
-    let (mut again, mut deletes) = (Vec::new(), Vec::new());
-    let mut answers = answers.into_iter();
+    let (mut retries, mut deletes) = (Vec::new(), Vec::new());
+    let mut results = results.into_iter();
     for mut pending in changed {
-        let answer = answers.next().unwrap_or_else(|| Err(ApiError::Unavailable("no response from the server".into())));
-        match fate(client, &mut pending, answer).await {
+        let result = results.next().unwrap_or_else(|| Err(ApiError::Unavailable("no response from the server".into())));
+        match handle_response(client, &mut pending, result).await {
             WriteResult::Written => deletes.push(pending),
-            WriteResult::Gone => reported(&pending),
-            WriteResult::Again(pending) => again.push(*pending),
-            WriteResult::Rebased(pending) => queue.put_back(*pending),
+            WriteResult::Gone => notify_reported(&pending),
+            WriteResult::Retry(pending) => retries.push(*pending),
+            WriteResult::Rebased(pending) => queue.requeue(*pending),
         }
     }
-    deletes.extend(same);
-    again.extend(finish(client, deletes).await);
-    again
+    deletes.extend(unchanged);
+    retries.extend(finish(client, deletes).await);
+    retries
 }
 
-fn status_write(pending: &Pending) -> Write {
+fn status_write(pending: &PendingStatus) -> Write {
     let mut pod = Pod::clone(&pending.base);
     pod.status = pending.status.clone();
     Write::Update(Object::Pod(Arc::new(pod)), Part::Status)
 }
 
-fn reported(pending: &Pending) {
+fn notify_reported(pending: &PendingStatus) {
     if pending.report.is_some() {
-        pending.inbox.observed(Observation::Reported);
+        pending.inbox.push(Observation::Reported);
     }
 }
 
 /// Interprets the response to a status write.
-async fn fate(client: &dyn Client, pending: &mut Pending, answer: Result<Arc<Stored>, ApiError>) -> WriteResult {
-    match answer {
+async fn handle_response(
+    client: &dyn Client,
+    pending: &mut PendingStatus,
+    result: Result<Arc<Stored>, ApiError>,
+) -> WriteResult {
+    match result {
         Ok(stored) => {
             if let Some(pod) = stored.typed::<Pod>() {
-                pending.inbox.deliver(pod);
+                pending.inbox.update_pod(pod);
                 pending.base = Arc::clone(pod);
             }
             WriteResult::Written
@@ -114,7 +119,7 @@ async fn fate(client: &dyn Client, pending: &mut Pending, answer: Result<Arc<Sto
                 None => WriteResult::Gone,
             },
             Err(ApiError::NotFound(_)) => WriteResult::Gone,
-            Err(_) => WriteResult::Again(Box::new(pending.clone())),
+            Err(_) => WriteResult::Retry(Box::new(pending.clone())),
         },
         Err(error @ (ApiError::Invalid { .. } | ApiError::BadRequest(_) | ApiError::NotSupported(_))) => {
             // A retry would not help.
@@ -130,19 +135,19 @@ async fn fate(client: &dyn Client, pending: &mut Pending, answer: Result<Arc<Sto
             | ApiError::Unavailable(_)
             | ApiError::Late(_)
             | ApiError::Unauthorized(_),
-        ) => WriteResult::Again(Box::new(pending.clone())),
+        ) => WriteResult::Retry(Box::new(pending.clone())),
     }
 }
 
 /// Deletes the objects of terminated pods, and notifies the waiting workers.
-async fn finish(client: &dyn Client, written: Vec<Pending>) -> Vec<Pending> {
-    let (deletes, others): (Vec<Pending>, Vec<Pending>) =
+async fn finish(client: &dyn Client, written: Vec<PendingStatus>) -> Vec<PendingStatus> {
+    let (deletes, others): (Vec<PendingStatus>, Vec<PendingStatus>) =
         written.into_iter().partition(|pending| pending.report == Some(true));
-    others.iter().for_each(reported);
+    others.iter().for_each(notify_reported);
     if deletes.is_empty() {
         return Vec::new();
     }
-    let write = |pending: &Pending| {
+    let write = |pending: &PendingStatus| {
         let options = DeleteOptions {
             grace_period_seconds: Some(0),
             uid: Some(pending.base.metadata.uid.clone()),
@@ -150,26 +155,26 @@ async fn finish(client: &dyn Client, written: Vec<Pending>) -> Vec<Pending> {
         };
         Write::Delete(pending.base.key(), options)
     };
-    let answers = client.write(deletes.iter().map(write).collect(), &options()).await;
-    let mut again = Vec::new();
-    let mut answers = answers.into_iter();
+    let results = client.write(deletes.iter().map(write).collect(), &options()).await;
+    let mut retries = Vec::new();
+    let mut results = results.into_iter();
     for pending in deletes {
-        match answers.next() {
-            Some(Ok(_) | Err(ApiError::NotFound(_))) => reported(&pending),
+        match results.next() {
+            Some(Ok(_) | Err(ApiError::NotFound(_))) => notify_reported(&pending),
             // Either another client wrote concurrently, or another object has the name now.
-            Some(Err(ApiError::Conflict { .. })) if is_gone(client, &pending).await => reported(&pending),
+            Some(Err(ApiError::Conflict { .. })) if is_gone(client, &pending).await => notify_reported(&pending),
             Some(Err(error)) => {
                 tracing::debug!(pod = %pending.base.metadata.name, %error, "deleting a terminated pod failed, retrying");
-                again.push(pending);
+                retries.push(pending);
             }
-            None => again.push(pending),
+            None => retries.push(pending),
         }
     }
-    again
+    retries
 }
 
 /// Returns whether the object of a status is known to be gone.
-async fn is_gone(client: &dyn Client, pending: &Pending) -> bool {
+async fn is_gone(client: &dyn Client, pending: &PendingStatus) -> bool {
     match client.get(&pending.base.key()).await {
         Ok(stored) => stored.object.meta().uid != pending.base.metadata.uid,
         Err(error) => matches!(error, ApiError::NotFound(_)),
@@ -177,13 +182,13 @@ async fn is_gone(client: &dyn Client, pending: &Pending) -> bool {
 }
 
 /// Recreates the objects of counted events that have expired.
-async fn renew_events(client: &dyn Client, events: &[EventWrite], answers: Vec<Result<Arc<Stored>, ApiError>>) {
-    let lost = events.iter().zip(&answers).filter(|(event, answer)| {
-        matches!(event, EventWrite::Again(_)) && matches!(answer, Err(ApiError::NotFound(_)))
+async fn recreate_events(client: &dyn Client, events: &[EventWrite], results: Vec<Result<Arc<Stored>, ApiError>>) {
+    let expired = events.iter().zip(&results).filter(|(event, result)| {
+        matches!(event, EventWrite::Repeated(_)) && matches!(result, Err(ApiError::NotFound(_)))
     });
-    let writes: Vec<Write> = lost.map(|(event, _)| Write::Create(event.object())).collect();
+    let writes: Vec<Write> = expired.map(|(event, _)| Write::Create(event.object())).collect();
     if !writes.is_empty() {
-        let renewed = client.write(writes, &options()).await;
-        tracing::debug!(events = renewed.len(), "recreated expired events");
+        let recreated = client.write(writes, &options()).await;
+        tracing::debug!(events = recreated.len(), "recreated expired events");
     }
 }

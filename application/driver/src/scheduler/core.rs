@@ -2,10 +2,10 @@
 //! back in.
 
 use super::meter::{Attempt, SchedulerMeter};
-use super::moves::Rebalancer;
-use super::pass::{Group, Pass, bind, sorted};
+use super::pass::{Group, Pass, bind, group_decisions};
 use super::phase::WaitReason;
 use super::queue::Queue;
+use super::rebalancer::Rebalancer;
 use super::records::Records;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use steersman_domain::{
 
 /// Maximum number of pods per pass; limits the group in the store and the delay until the next
 /// change is seen.
-const BATCH: usize = 1000;
+const MAX_PODS_PER_PASS: usize = 1000;
 
 /// The scheduler without its event loop.
 pub struct SchedulerCore {
@@ -87,7 +87,7 @@ impl SchedulerCore {
     pub fn apply(&mut self, change: &Change) {
         match change {
             Change::Put { after, .. } => self.put(after),
-            Change::Delete { last, .. } => self.removed(last),
+            Change::Delete { last, .. } => self.remove(last),
         }
     }
 
@@ -103,7 +103,7 @@ impl SchedulerCore {
             }
             Object::PodDisruptionBudget(budget) => {
                 self.put_budget(budget);
-                self.rebalancer.iter_mut().for_each(Rebalancer::unsettle);
+                self.rebalancer.iter_mut().for_each(Rebalancer::request_run);
                 false
             }
             Object::PersistentVolumeClaim(claim) => self.nodes.put_claim(claim),
@@ -126,11 +126,11 @@ impl SchedulerCore {
             return false;
         }
         self.gated.remove(&pod.key());
-        let waits = pod.spec.node_name.is_empty() && pod.is_active() && self.context.profile(pod).is_some();
-        if !waits {
+        let is_pending = pod.spec.node_name.is_empty() && pod.is_active() && self.context.profile(pod).is_some();
+        if !is_pending {
             self.queue.remove(&pod.key());
             let freed = self.nodes.put_pod(pod);
-            self.expect_usage(pod);
+            self.estimate_usage(pod);
             return freed;
         }
         let gates = &pod.spec.scheduling_gates;
@@ -141,7 +141,7 @@ impl SchedulerCore {
             self.queue.remove(&pod.key());
             self.gated.insert(pod.key());
             let names: Vec<&str> = gates.iter().map(|g| g.name.as_str()).collect();
-            self.records.gated(
+            self.records.record_gated(
                 &pod.key(),
                 format!("waiting for scheduling gates: {}", names.join(", ")),
                 self.clock.now(),
@@ -161,7 +161,7 @@ impl SchedulerCore {
         }
     }
 
-    fn removed(&mut self, stored: &Stored) {
+    fn remove(&mut self, stored: &Stored) {
         let wake = match &stored.object {
             Object::Node(node) => {
                 self.nodes.remove_node(&node.metadata.name);
@@ -203,32 +203,32 @@ impl SchedulerCore {
         if !self.queue.is_idle() {
             return Some(Duration::ZERO);
         }
-        let moves = self.rebalancer.as_ref().and_then(|rebalancer| rebalancer.due(self.nodes.changes()));
+        let moves = self.rebalancer.as_ref().and_then(|rebalancer| rebalancer.next_run(self.nodes.changes()));
         let next = self.queue.next_tick().into_iter().chain(moves).min();
         next.map(|at| at.saturating_sub(self.clock.monotonic()))
     }
 
-    /// Decides on ready pods. Placements are applied at once; `settle` reverts those that fail.
+    /// Decides on ready pods. Placements apply at once; `apply_results` reverts those that fail.
     pub fn pass(&mut self) -> Pass {
-        let began = self.clock.monotonic();
-        self.queue.tick(began);
-        let pods = self.queue.take(BATCH);
+        let started_at = self.clock.monotonic();
+        self.queue.tick(started_at);
+        let pods = self.queue.take(MAX_PODS_PER_PASS);
         let decisions = self.scheduler.schedule(&mut self.nodes, &pods, &self.context);
-        let (bound, groups) = sorted(&decisions, &self.nodes);
+        let (bound, groups) = group_decisions(&decisions, &self.nodes);
         let mut writes: Vec<Write> = bound.iter().filter_map(|at| bind(&decisions[*at])).collect();
         let mut victims = Vec::new();
         for decision in &decisions {
             match &decision.placement {
                 Placement::Node(_) => {}
-                Placement::Unschedulable(why) => {
+                Placement::Unschedulable(reason) => {
                     self.queue.unschedulable(&decision.pod.key());
-                    writes.extend(self.unschedulable(&decision.pod, why, ""));
+                    writes.extend(self.unschedulable_writes(&decision.pod, reason, ""));
                 }
                 Placement::Preempt(preemption) => {
                     self.queue.unschedulable(&decision.pod.key());
-                    let why = format!("{} It {}.", preemption.unschedulable, preemption.why);
-                    writes.extend(self.unschedulable(&decision.pod, &why, &preemption.node));
-                    self.meter.preempted(preemption.victims.len());
+                    let reason = format!("{} It {}.", preemption.unschedulable, preemption.why);
+                    writes.extend(self.unschedulable_writes(&decision.pod, &reason, &preemption.node));
+                    self.meter.record_preemption(preemption.victims.len());
                     victims.extend(preemption.victims.iter().map(|victim| (victim.clone(), decision.pod.clone())));
                 }
             }
@@ -237,73 +237,77 @@ impl SchedulerCore {
                 Placement::Unschedulable(_) => self.queue.wait_reason(&decision.pod.key()),
                 Placement::Preempt(_) => Some(WaitReason::Victims),
             };
-            self.records.decided(decision, waits_for, self.clock.now());
+            self.records.record_decision(decision, waits_for, self.clock.now());
         }
         let victims: Vec<(usize, Key, Arc<Pod>)> = victims
             .into_iter()
-            .filter_map(|(victim, by)| self.evict(&victim, &by, &mut writes).map(|at| (at, victim, by)))
+            .filter_map(|(victim, preemptor)| {
+                self.evict(&victim, &preemptor, &mut writes).map(|at| (at, victim, preemptor))
+            })
             .collect();
-        self.meter.waiting(self.queue.census(), self.gated.len());
-        Pass { decisions, writes, bound, groups, began, victims }
+        self.meter.set_pending(self.queue.census(), self.gated.len());
+        Pass { decisions, writes, bound, groups, started_at, victims }
     }
 
     /// Returns the writes for a group of decisions. Called when its turn comes, because earlier
     /// groups may have bound the volumes it needs.
     pub fn group(&mut self, pass: &Pass, decisions: &[usize]) -> Group {
-        let (mut bound, mut asked, mut is_lost) = (BTreeMap::new(), BTreeMap::new(), false);
+        let (mut bound, mut requested, mut volumes_taken) = (BTreeMap::new(), BTreeMap::new(), false);
         let pods = || decisions.iter().filter_map(|at| pass.decisions.get(*at)).map(|decision| &decision.pod);
         for pod in pods() {
             match self.nodes.volume_writes(&pod.key()) {
                 Some(due) => {
                     bound.extend(due.bound);
-                    asked.extend(due.asked);
+                    requested.extend(due.asked);
                 }
-                None => is_lost = true,
+                None => volumes_taken = true,
             }
         }
-        if asked.is_empty() && !is_lost {
+        if requested.is_empty() && !volumes_taken {
             return Group::Together(pass.binds(decisions).into_iter().chain(bound.into_values().flatten()).collect());
         }
         let mut writes = Vec::new();
         for pod in pods() {
             let (key, now) = (pod.key(), self.clock.now());
             self.nodes.remove_pod(&key);
-            if is_lost {
+            if volumes_taken {
                 self.queue.failed(&key, self.clock.monotonic());
-                self.records.failed(&key, "its volumes were bound to other claims meanwhile".into(), now);
+                self.records.record_failure(&key, "its volumes were bound to other claims meanwhile".into(), now);
                 continue;
             }
-            let whom: Vec<&str> = asked.values().map(|(_, whom)| whom.as_str()).collect();
-            let why = format!("waiting for {}", whom.join(", and for "));
+            let awaited: Vec<&str> = requested.values().map(|(_, awaited)| awaited.as_str()).collect();
+            let reason = format!("waiting for {}", awaited.join(", and for "));
             self.queue.unschedulable(&key);
-            writes.extend(self.unschedulable(pod, &why, ""));
-            self.records.waits(&key, why, now);
+            writes.extend(self.unschedulable_writes(pod, &reason, ""));
+            self.records.record_volume_wait(&key, reason, now);
         }
-        let asked = asked.into_values().map(|(write, _)| write).filter(|_| !is_lost);
-        Group::Waits(asked.chain(writes).collect())
+        let requested = requested.into_values().map(|(write, _)| write).filter(|_| !volumes_taken);
+        Group::Waits(requested.chain(writes).collect())
     }
 
     /// Appends the writes that preempt a pod: first the reason, then the deletion. Returns the
     /// index of the deletion.
-    fn evict(&self, victim: &Key, by: &Pod, writes: &mut Vec<Write>) -> Option<usize> {
+    fn evict(&self, victim: &Key, preemptor: &Pod, writes: &mut Vec<Write>) -> Option<usize> {
         let pod = self.nodes.bound(victim)?;
-        let mut told = Pod::clone(pod);
+        let mut updated = Pod::clone(pod);
         let message = format!(
             "default-scheduler: preempting to accommodate a higher priority pod ({}/{})",
-            by.metadata.namespace, by.metadata.name
+            preemptor.metadata.namespace, preemptor.metadata.name
         );
         let now = self.clock.now().truncated();
         let condition = Condition::new("DisruptionTarget", true, "PreemptionByScheduler", &message, now);
-        if set_condition(&mut told.status.conditions, condition) {
+        if set_condition(&mut updated.status.conditions, condition) {
             // The status update may fail if the pod has changed; the deletion must not.
-            told.metadata.resource_version = pod.metadata.resource_version;
-            writes.push(Write::Update(Object::Pod(Arc::new(told)), Part::Status));
+            updated.metadata.resource_version = pod.metadata.resource_version;
+            writes.push(Write::Update(Object::Pod(Arc::new(updated)), Part::Status));
         }
         let options = DeleteOptions { uid: Some(pod.metadata.uid.clone()), ..DeleteOptions::default() };
         writes.push(Write::Delete(victim.clone(), options));
         let deletion = writes.len() - 1;
-        let preempted =
-            format!("Preempted by pod {}/{} on node {}", by.metadata.namespace, by.metadata.name, pod.spec.node_name);
+        let preempted = format!(
+            "Preempted by pod {}/{} on node {}",
+            preemptor.metadata.namespace, preemptor.metadata.name, pod.spec.node_name
+        );
         writes.push(self.event(pod, "Normal", "Preempted", preempted));
         Some(deletion)
     }
@@ -313,21 +317,21 @@ impl SchedulerCore {
         &mut self,
         pass: &Pass,
         decisions: &[usize],
-        answers: &[Result<Arc<Stored>, ApiError>],
+        results: &[Result<Arc<Stored>, ApiError>],
     ) -> Vec<Write> {
         let mut events = Vec::new();
-        let binds = || decisions.iter().filter_map(|at| pass.decisions.get(*at)).zip(answers);
-        self.count(
+        let binds = || decisions.iter().filter_map(|at| pass.decisions.get(*at)).zip(results);
+        self.record_attempts(
             pass,
-            binds().map(|(decision, answer)| match answer {
+            binds().map(|(decision, result)| match result {
                 Ok(_) => (decision, Attempt::Scheduled),
                 Err(_) => (decision, Attempt::Error),
             }),
         );
-        for (decision, answer) in binds() {
+        for (decision, result) in binds() {
             let Placement::Node(node) = &decision.placement else { continue };
             let key = decision.pod.key();
-            match answer {
+            match result {
                 Ok(stored) => {
                     self.put(stored);
                     let pod = &decision.pod.metadata;
@@ -341,45 +345,52 @@ impl SchedulerCore {
                 Err(error) => {
                     self.nodes.remove_pod(&key);
                     self.queue.failed(&key, self.clock.monotonic());
-                    self.records.failed(&key, format!("binding to {node} failed: {error}"), self.clock.now());
+                    self.records.record_failure(&key, format!("binding to {node} failed: {error}"), self.clock.now());
                 }
             }
         }
         // Volumes and claims that were written with the binds.
-        answers.iter().skip(decisions.len()).flatten().for_each(|stored| self.put(stored));
+        results.iter().skip(decisions.len()).flatten().for_each(|stored| self.put(stored));
         events
     }
 
     /// Applies the results of the writes of a pass. Returns the events to record.
-    pub fn apply_results(&mut self, pass: &Pass, answers: &[Result<Arc<Stored>, ApiError>]) -> Vec<Write> {
-        let events = self.apply_bind_results(pass, &pass.bound, answers);
-        let waits = |decision: &&Decision| !matches!(decision.placement, Placement::Node(_));
-        self.count(pass, pass.decisions.iter().filter(waits).map(|decision| (decision, Attempt::Unschedulable)));
-        for (at, victim, by) in &pass.victims {
-            match answers.get(*at) {
+    pub fn apply_results(&mut self, pass: &Pass, results: &[Result<Arc<Stored>, ApiError>]) -> Vec<Write> {
+        let events = self.apply_bind_results(pass, &pass.bound, results);
+        let is_pending = |decision: &&Decision| !matches!(decision.placement, Placement::Node(_));
+        self.record_attempts(
+            pass,
+            pass.decisions.iter().filter(is_pending).map(|decision| (decision, Attempt::Unschedulable)),
+        );
+        for (at, victim, preemptor) in &pass.victims {
+            match results.get(*at) {
                 Some(Ok(stored)) => self.put_deleted(stored),
                 // Already gone; the watch reports it.
                 Some(Err(ApiError::NotFound(_))) | None => {}
                 Some(Err(error)) => {
                     self.nodes.set_going(victim, false);
-                    self.queue.failed(&by.key(), self.clock.monotonic());
-                    self.records.failed(&by.key(), format!("ending {victim} failed: {error}"), self.clock.now());
+                    self.queue.failed(&preemptor.key(), self.clock.monotonic());
+                    self.records.record_failure(
+                        &preemptor.key(),
+                        format!("ending {victim} failed: {error}"),
+                        self.clock.now(),
+                    );
                 }
             }
         }
-        self.meter.waiting(self.queue.census(), self.gated.len());
+        self.meter.set_pending(self.queue.census(), self.gated.len());
         events
     }
 
     /// Counts the results of decisions.
-    fn count<'a>(&self, pass: &Pass, attempts: impl Iterator<Item = (&'a Decision, Attempt)>) {
+    fn record_attempts<'a>(&self, pass: &Pass, attempts: impl Iterator<Item = (&'a Decision, Attempt)>) {
         let mut counts = BTreeMap::<(&str, Attempt), usize>::new();
         for (decision, attempt) in attempts {
             *counts.entry((decision.pod.scheduler_name(), attempt)).or_default() += 1;
         }
-        let took = self.clock.monotonic().saturating_sub(pass.began);
+        let elapsed = self.clock.monotonic().saturating_sub(pass.started_at);
         for ((profile, attempt), pods) in counts {
-            self.meter.attempted(profile, attempt, (pods, took));
+            self.meter.record_attempts(profile, attempt, (pods, elapsed));
         }
     }
 
@@ -394,15 +405,15 @@ impl SchedulerCore {
 
     /// Returns the condition and event that say why a pod is pending, and its nominated node. Empty
     /// if nothing has changed.
-    fn unschedulable(&self, pod: &Arc<Pod>, why: &str, nominated: &str) -> Vec<Write> {
+    fn unschedulable_writes(&self, pod: &Arc<Pod>, reason: &str, nominated: &str) -> Vec<Write> {
         let mut changed = Pod::clone(pod);
-        let condition = Condition::new("PodScheduled", false, "Unschedulable", why, self.clock.now().truncated());
-        let told = set_condition(&mut changed.status.conditions, condition);
-        if !told && changed.status.nominated_node_name == nominated {
+        let condition = Condition::new("PodScheduled", false, "Unschedulable", reason, self.clock.now().truncated());
+        let is_new = set_condition(&mut changed.status.conditions, condition);
+        if !is_new && changed.status.nominated_node_name == nominated {
             return Vec::new();
         }
         changed.status.nominated_node_name = nominated.into();
-        let event = told.then(|| self.event(pod, "Warning", "FailedScheduling", why.to_owned()));
+        let event = is_new.then(|| self.event(pod, "Warning", "FailedScheduling", reason.to_owned()));
         [Write::Update(Object::Pod(Arc::new(changed)), Part::Status)].into_iter().chain(event).collect()
     }
 

@@ -34,7 +34,7 @@ struct Attempts {
 }
 
 impl Attempts {
-    fn of(&self, attempt: Attempt) -> &Histogram {
+    fn histogram(&self, attempt: Attempt) -> &Histogram {
         match attempt {
             Attempt::Scheduled => &self.scheduled,
             Attempt::Unschedulable => &self.unschedulable,
@@ -71,17 +71,17 @@ impl Default for SchedulerMeter {
 
 impl SchedulerMeter {
     /// Counts attempts of a profile and their duration.
-    pub(super) fn attempted(&self, profile: &str, attempt: Attempt, (pods, took): (usize, Duration)) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        self.profiles.of(profile).of(attempt).observe(micros, pods as u64);
+    pub(super) fn record_attempts(&self, profile: &str, attempt: Attempt, (pods, elapsed): (usize, Duration)) {
+        let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
+        self.profiles.of(profile).histogram(attempt).observe(micros, pods as u64);
     }
 
-    pub(super) fn preempted(&self, victims: usize) {
+    pub(super) fn record_preemption(&self, victims: usize) {
         self.preemptions.inc();
         self.victims.observe(victims as u64, 1);
     }
 
-    pub(super) fn waiting(&self, queue: QueueLengths, gated: usize) {
+    pub(super) fn set_pending(&self, queue: QueueLengths, gated: usize) {
         self.active.set(queue.ready);
         self.backoff.set(queue.backing_off);
         self.unschedulable.set(queue.unschedulable);
@@ -98,17 +98,17 @@ impl Meter for SchedulerMeter {
                 (Attempt::Unschedulable, "unschedulable"),
                 (Attempt::Error, "error"),
             ] {
-                all.push((profile.clone(), result, attempts.of(attempt).spread()));
+                all.push((profile.clone(), result, attempts.histogram(attempt).spread()));
             }
         }
         page.family(&ATTEMPTS, &mut |series| {
-            for (profile, result, spread) in &all {
-                series.put(&[("profile", profile), ("result", result)], Value::Count(spread.count()));
+            for (profile, result, buckets) in &all {
+                series.put(&[("profile", profile), ("result", result)], Value::Count(buckets.count()));
             }
         });
         page.family(&DURATION, &mut |series| {
-            for (profile, result, spread) in &all {
-                series.put(&[("profile", profile), ("result", result)], Value::Spread(spread));
+            for (profile, result, buckets) in &all {
+                series.put(&[("profile", profile), ("result", result)], Value::Spread(buckets));
             }
         });
         page.family(&PENDING, &mut |series| {

@@ -4,10 +4,10 @@
 
 mod core;
 mod meter;
-mod moves;
 mod pass;
 mod phase;
 mod queue;
+mod rebalancer;
 mod records;
 mod usage;
 
@@ -33,7 +33,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Runs the scheduler until the future is dropped.
 pub async fn run(mut core: SchedulerCore, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
     loop {
-        if let Err(error) = follow(&mut core, &*client, &*clock).await {
+        if let Err(error) = list_and_watch(&mut core, &*client, &*clock).await {
             tracing::warn!(%error, "scheduler is relisting");
             clock.sleep(RETRY_INTERVAL).await;
         }
@@ -41,20 +41,20 @@ pub async fn run(mut core: SchedulerCore, client: Arc<dyn Client>, clock: Arc<dy
 }
 
 /// Lists and watches until an error occurs.
-async fn follow(core: &mut SchedulerCore, client: &dyn Client, clock: &dyn Clock) -> Result<(), ApiError> {
+async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &dyn Clock) -> Result<(), ApiError> {
     core.reset();
     let mut namespaces = open(core, client, Kind::Namespace).await?;
     let mut classes = open(core, client, Kind::RuntimeClass).await?;
     let mut budgets = open(core, client, Kind::PodDisruptionBudget).await?;
-    let mut storage = Storage {
+    let mut storage = StorageWatches {
         classes: open(core, client, Kind::StorageClass).await?,
         volumes: open(core, client, Kind::PersistentVolume).await?,
         claims: open(core, client, Kind::PersistentVolumeClaim).await?,
     };
     let mut nodes = open(core, client, Kind::Node).await?;
     let mut pods = open(core, client, Kind::Pod).await?;
-    let mut heartbeats = Heartbeats::open(core, client).await?;
-    let mut telling: BackgroundWrite<'_, ()> = BackgroundWrite::new();
+    let mut heartbeats = LeaseWatch::open(core, client).await?;
+    let mut event_writer: BackgroundWrite<'_, ()> = BackgroundWrite::new();
     loop {
         let changed = async {
             tokio::select! {
@@ -69,8 +69,8 @@ async fn follow(core: &mut SchedulerCore, client: &dyn Client, clock: &dyn Clock
                 () = wait(core.wait(), clock) => Ok(Vec::new()),
             }
         };
-        let changes = telling.run_alongside(changed).await?;
-        take_in(core, &changes);
+        let changes = event_writer.run_alongside(changed).await?;
+        apply_changes(core, &changes);
         // Includes all available changes in this pass. Changes of claims are applied before their
         // pods.
         drain(core, &mut pods).await?;
@@ -82,27 +82,27 @@ async fn follow(core: &mut SchedulerCore, client: &dyn Client, clock: &dyn Clock
         if pass.decisions.is_empty() {
             let moves = core.moves();
             if !moves.is_empty() {
-                let answers = client.write(moves.iter().map(moves::eviction).collect(), &options).await;
-                let events = core.moved(&moves, &answers);
-                telling.begin(write_events(client, events, options)).await;
+                let results = client.write(moves.iter().map(rebalancer::eviction).collect(), &options).await;
+                let events = core.moved(&moves, &results);
+                event_writer.start(write_events(client, events, options)).await;
             }
             continue;
         }
-        let answers = telling.run_alongside(client.write(pass.writes.clone(), &options)).await;
-        let mut events = core.apply_results(&pass, &answers);
-        let together = WriteOptions { atomic: true, ..options.clone() };
+        let results = event_writer.run_alongside(client.write(pass.writes.clone(), &options)).await;
+        let mut events = core.apply_results(&pass, &results);
+        let atomic = WriteOptions { atomic: true, ..options.clone() };
         for group in &pass.groups {
             match core.group(&pass, group) {
                 Group::Together(writes) => {
-                    let answers = telling.run_alongside(client.write(writes, &together)).await;
-                    events.extend(core.apply_bind_results(&pass, group, &answers));
+                    let results = event_writer.run_alongside(client.write(writes, &atomic)).await;
+                    events.extend(core.apply_bind_results(&pass, group, &results));
                 }
                 // Rejected writes are repeated when the pods are next tried.
                 Group::Waits(writes) => drop(client.write(writes, &options).await),
             }
         }
         if !events.is_empty() {
-            telling.begin(write_events(client, events, options)).await;
+            event_writer.start(write_events(client, events, options)).await;
         }
     }
 }
@@ -113,13 +113,13 @@ async fn write_events(client: &dyn Client, events: Vec<Write>, options: WriteOpt
 }
 
 /// Watches of volumes, claims and storage classes.
-struct Storage {
+struct StorageWatches {
     classes: Box<dyn WatchStream>,
     volumes: Box<dyn WatchStream>,
     claims: Box<dyn WatchStream>,
 }
 
-impl Storage {
+impl StorageWatches {
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
         tokio::select! {
             biased;
@@ -131,14 +131,14 @@ impl Storage {
 }
 
 /// Watch of the node leases, which contain pod usage. Only needed for rebalancing.
-struct Heartbeats(Option<Box<dyn WatchStream>>);
+struct LeaseWatch(Option<Box<dyn WatchStream>>);
 
-impl Heartbeats {
+impl LeaseWatch {
     async fn open(core: &mut SchedulerCore, client: &dyn Client) -> Result<Self, ApiError> {
         if core.rebalancer.is_none() {
-            return Ok(Heartbeats(None));
+            return Ok(LeaseWatch(None));
         }
-        Ok(Heartbeats(Some(open_scope(core, client, Scope::namespaced(Kind::Lease, LEASE_NAMESPACE)).await?)))
+        Ok(LeaseWatch(Some(open_scope(core, client, Scope::namespaced(Kind::Lease, LEASE_NAMESPACE)).await?)))
     }
 
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
@@ -167,7 +167,7 @@ async fn open_scope(
     client.watch(&selection, after).await
 }
 
-fn take_in(core: &mut SchedulerCore, changes: &[Change]) {
+fn apply_changes(core: &mut SchedulerCore, changes: &[Change]) {
     for change in changes {
         core.apply(change);
     }
@@ -177,7 +177,7 @@ async fn drain(core: &mut SchedulerCore, stream: &mut Box<dyn WatchStream>) -> R
     loop {
         tokio::select! {
             biased;
-            changes = stream.next() => take_in(core, &changes?),
+            changes = stream.next() => apply_changes(core, &changes?),
             () = std::future::ready(()) => return Ok(()),
         }
     }

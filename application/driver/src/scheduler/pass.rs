@@ -20,7 +20,7 @@ pub struct Pass {
     /// a pod whose claims are bound with it.
     pub groups: Vec<Vec<usize>>,
     /// Start time, by the monotonic clock.
-    pub(super) began: Duration,
+    pub(super) started_at: Duration,
     /// Preempted pods: index of the deletion in `writes`, key, and preemptor.
     pub(super) victims: Vec<(usize, Key, Arc<Pod>)>,
 }
@@ -49,8 +49,8 @@ pub enum Group {
 }
 
 /// Returns the decisions to bind individually, and those to execute in groups.
-pub(super) fn sorted(decisions: &[Decision], nodes: &Nodes) -> (Vec<usize>, Vec<Vec<usize>>) {
-    let (mut alone, mut groups) = (Vec::new(), Vec::<Vec<usize>>::new());
+pub(super) fn group_decisions(decisions: &[Decision], nodes: &Nodes) -> (Vec<usize>, Vec<Vec<usize>>) {
+    let (mut singles, mut groups) = (Vec::new(), Vec::<Vec<usize>>::new());
     let mut last = None;
     for (at, decision) in decisions.iter().enumerate() {
         if !matches!(decision.placement, Placement::Node(_)) {
@@ -61,7 +61,7 @@ pub(super) fn sorted(decisions: &[Decision], nodes: &Nodes) -> (Vec<usize>, Vec<
                 groups.push(vec![at]);
                 last = None;
             }
-            None => alone.push(at),
+            None => singles.push(at),
             Some(gang) => {
                 let name = (gang.namespace, gang.name);
                 match groups.last_mut().filter(|_| last == Some(name)) {
@@ -72,5 +72,5 @@ pub(super) fn sorted(decisions: &[Decision], nodes: &Nodes) -> (Vec<usize>, Vec<
             }
         }
     }
-    (alone, groups)
+    (singles, groups)
 }

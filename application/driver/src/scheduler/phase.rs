@@ -1,6 +1,6 @@
-//! What pods wait for, and how scheduling attempts end.
+//! Wait reasons and scheduling phases of pods, and outcomes of scheduling attempts.
 
-/// What a pending pod waits for.
+/// The event that a pending pod waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitReason {
     /// Earlier pods in the queue.

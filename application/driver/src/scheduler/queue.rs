@@ -25,14 +25,14 @@ enum QueueState {
 #[derive(Clone, Debug)]
 struct PendingPod {
     pod: Arc<Pod>,
-    place: QueueState,
+    state: QueueState,
     failures: u32,
     /// Sequence number of arrival.
     arrival: u64,
 }
 
 impl PendingPod {
-    fn turn(&self, key: &Key) -> (Reverse<i32>, u64, Key) {
+    fn sort_key(&self, key: &Key) -> (Reverse<i32>, u64, Key) {
         (Reverse(self.pod.priority()), self.arrival, key.clone())
     }
 }
@@ -73,17 +73,17 @@ impl Queue {
             {
                 let same = waiting.pod.spec == pod.spec && waiting.pod.metadata.labels == pod.metadata.labels;
                 waiting.pod = pod.clone();
-                if !same && waiting.place == QueueState::Unschedulable {
-                    waiting.place = QueueState::Ready;
-                    self.ready.insert(waiting.turn(&key));
+                if !same && waiting.state == QueueState::Unschedulable {
+                    waiting.state = QueueState::Ready;
+                    self.ready.insert(waiting.sort_key(&key));
                 }
             }
             _ => {
                 self.remove(&key);
                 self.arrivals += 1;
                 let arrival = self.arrivals;
-                let waiting = PendingPod { pod: pod.clone(), place: QueueState::Ready, failures: 0, arrival };
-                self.ready.insert(waiting.turn(&key));
+                let waiting = PendingPod { pod: pod.clone(), state: QueueState::Ready, failures: 0, arrival };
+                self.ready.insert(waiting.sort_key(&key));
                 if let Some(gang) = gang_key(pod) {
                     self.gangs.entry(gang).or_default().insert(key.clone());
                 }
@@ -95,7 +95,7 @@ impl Queue {
     /// Removes a pod.
     pub fn remove(&mut self, key: &Key) {
         if let Some(waiting) = self.pods.remove(key) {
-            self.ready.remove(&waiting.turn(key));
+            self.ready.remove(&waiting.sort_key(key));
             if let Some(gang) = gang_key(&waiting.pod)
                 && let Some(members) = self.gangs.get_mut(&gang)
             {
@@ -119,12 +119,12 @@ impl Queue {
             match gang_key(&waiting.pod).and_then(|gang| self.gangs.get(&gang)) {
                 None => taken.push(waiting.pod.clone()),
                 Some(members) => {
-                    let mates = members.iter().filter_map(|key| self.pods.get_key_value(key));
-                    let mut mates: Vec<(&Key, &PendingPod)> =
-                        mates.filter(|(_, w)| !matches!(w.place, QueueState::BackingOff(_))).collect();
-                    mates.sort_by_key(|(_, w)| w.arrival);
-                    for (key, waiting) in mates {
-                        self.ready.remove(&waiting.turn(key));
+                    let gang_pods = members.iter().filter_map(|key| self.pods.get_key_value(key));
+                    let mut gang_pods: Vec<(&Key, &PendingPod)> =
+                        gang_pods.filter(|(_, w)| !matches!(w.state, QueueState::BackingOff(_))).collect();
+                    gang_pods.sort_by_key(|(_, w)| w.arrival);
+                    for (key, waiting) in gang_pods {
+                        self.ready.remove(&waiting.sort_key(key));
                         taken.push(waiting.pod.clone());
                     }
                 }
@@ -136,7 +136,7 @@ impl Queue {
     /// Marks a pod as unschedulable.
     pub fn unschedulable(&mut self, key: &Key) {
         if let Some(waiting) = self.pods.get_mut(key) {
-            waiting.place = QueueState::Unschedulable;
+            waiting.state = QueueState::Unschedulable;
         }
     }
 
@@ -145,26 +145,26 @@ impl Queue {
         if let Some(waiting) = self.pods.get_mut(key) {
             let backoff = INITIAL_BACKOFF.saturating_mul(1 << waiting.failures.min(16)).min(MAX_BACKOFF);
             waiting.failures += 1;
-            waiting.place = QueueState::BackingOff(now + backoff);
+            waiting.state = QueueState::BackingOff(now + backoff);
         }
     }
 
     /// Makes all unschedulable pods ready after a change that may have made room. Returns their
     /// number.
     pub fn wake(&mut self) -> usize {
-        self.make_ready(|place| place == QueueState::Unschedulable)
+        self.make_ready(|state| state == QueueState::Unschedulable)
     }
 
     /// Makes pods ready whose back-off has ended. Returns their number.
     pub fn tick(&mut self, now: Duration) -> usize {
-        self.make_ready(|place| matches!(place, QueueState::BackingOff(until) if until <= now))
+        self.make_ready(|state| matches!(state, QueueState::BackingOff(until) if until <= now))
     }
 
-    fn make_ready(&mut self, which: impl Fn(QueueState) -> bool) -> usize {
+    fn make_ready(&mut self, predicate: impl Fn(QueueState) -> bool) -> usize {
         let mut count = 0;
-        for (key, waiting) in self.pods.iter_mut().filter(|(_, w)| which(w.place)) {
-            waiting.place = QueueState::Ready;
-            self.ready.insert(waiting.turn(key));
+        for (key, waiting) in self.pods.iter_mut().filter(|(_, w)| predicate(w.state)) {
+            waiting.state = QueueState::Ready;
+            self.ready.insert(waiting.sort_key(key));
             count += 1;
         }
         count
@@ -172,7 +172,7 @@ impl Queue {
 
     /// Returns the end of the next back-off.
     pub fn next_tick(&self) -> Option<Duration> {
-        let until = |w: &PendingPod| match w.place {
+        let until = |w: &PendingPod| match w.state {
             QueueState::BackingOff(until) => Some(until),
             QueueState::Ready | QueueState::Unschedulable => None,
         };
@@ -181,15 +181,15 @@ impl Queue {
 
     /// Counts the pending pods.
     pub fn census(&self) -> QueueLengths {
-        let mut census = QueueLengths::default();
+        let mut lengths = QueueLengths::default();
         for waiting in self.pods.values() {
-            match waiting.place {
-                QueueState::Ready => census.ready += 1,
-                QueueState::BackingOff(_) => census.backing_off += 1,
-                QueueState::Unschedulable => census.unschedulable += 1,
+            match waiting.state {
+                QueueState::Ready => lengths.ready += 1,
+                QueueState::BackingOff(_) => lengths.backing_off += 1,
+                QueueState::Unschedulable => lengths.unschedulable += 1,
             }
         }
-        census
+        lengths
     }
 
     /// Returns whether no pod is ready.
@@ -204,7 +204,7 @@ impl Queue {
 
     /// Returns what a pod waits for; `None` if it is not in the queue.
     pub fn wait_reason(&self, key: &Key) -> Option<WaitReason> {
-        self.pods.get(key).map(|w| match w.place {
+        self.pods.get(key).map(|w| match w.state {
             QueueState::Ready => WaitReason::Turn,
             QueueState::BackingOff(_) => WaitReason::BackOff,
             QueueState::Unschedulable if w.pod.claims().next().is_some() => WaitReason::ChangeOrVolumes,
@@ -238,7 +238,7 @@ mod tests {
         let mut status_only = Pod::clone(&pod("a"));
         status_only.status.reason = "x".into();
         queue.put(&Arc::new(status_only));
-        assert!(queue.is_idle(), "a change of status wakes nobody");
+        assert!(queue.is_idle(), "a change of status wakes no pod");
         assert_eq!((queue.wake(), queue.tick(INITIAL_BACKOFF)), (1, 1));
         assert_eq!(queue.take(9).len(), 2);
         queue.failed(&pod("b").key(), Duration::ZERO);

@@ -25,7 +25,7 @@ pub struct Record {
     pub summary: String,
     /// Its verdicts by node, in name order, at most 100.
     pub verdicts: NodeVerdicts,
-    /// What the pod waits for; `None`: nothing.
+    /// The event that the pod waits for; `None`: nothing.
     pub waits_for: Option<&'static str>,
     /// Decisions, oldest first; consecutive equal ones are combined.
     pub history: VecDeque<(Time, String)>,
@@ -38,7 +38,7 @@ pub struct Record {
 struct Event {
     time: Time,
     outcome: Outcome,
-    why: String,
+    reason: String,
 }
 
 /// Records by pod. Cheap to clone; shared between the driver that writes them and the explainer.
@@ -62,7 +62,7 @@ impl Record {
 
     /// Returns the decisions with their outcomes, oldest first.
     pub fn decisions(&self) -> impl Iterator<Item = (Time, Outcome, &str)> {
-        self.history.iter().zip(&self.outcomes).map(|((time, why), outcome)| (*time, *outcome, why.as_str()))
+        self.history.iter().zip(&self.outcomes).map(|((time, reason), outcome)| (*time, *outcome, reason.as_str()))
     }
 
     fn weight(&self) -> usize {
@@ -76,41 +76,46 @@ impl Records {
         self.lock().records.get(pod).cloned()
     }
 
-    pub(super) fn decided(&self, decision: &Decision, waits_for: Option<WaitReason>, now: Time) {
-        let (outcome, why) = match &decision.placement {
-            Placement::Node(node) => (Outcome::Placed, placed(node, decision)),
-            Placement::Unschedulable(why) => (Outcome::NotPlaced, why.clone()),
+    pub(super) fn record_decision(&self, decision: &Decision, waits_for: Option<WaitReason>, now: Time) {
+        let (outcome, reason) = match &decision.placement {
+            Placement::Node(node) => (Outcome::Placed, placement_summary(node, decision)),
+            Placement::Unschedulable(reason) => (Outcome::NotPlaced, reason.clone()),
             Placement::Preempt(preemption) => {
                 (Outcome::NotPlaced, format!("{} {}", preemption.unschedulable, preemption.why))
             }
         };
         let verdicts = match &decision.placement {
             _ if decision.verdicts.len() <= MAX_NODES => decision.verdicts.clone(),
-            placement => NodeVerdicts::each(shortened(&decision.verdicts.list(), placement)),
+            placement => NodeVerdicts::each(truncate_verdicts(&decision.verdicts.list(), placement)),
         };
-        self.note(&decision.pod.key(), Event { time: now, outcome, why }, waits_for, Some(verdicts));
+        self.update(&decision.pod.key(), Event { time: now, outcome, reason }, waits_for, Some(verdicts));
     }
 
-    pub(super) fn failed(&self, pod: &Key, why: String, now: Time) {
-        self.note(pod, Event { time: now, outcome: Outcome::NotPlaced, why }, Some(WaitReason::BackOff), None);
+    pub(super) fn record_failure(&self, pod: &Key, reason: String, now: Time) {
+        self.update(pod, Event { time: now, outcome: Outcome::NotPlaced, reason }, Some(WaitReason::BackOff), None);
     }
 
-    pub(super) fn gated(&self, pod: &Key, why: String, now: Time) {
-        self.note(pod, Event { time: now, outcome: Outcome::NotPlaced, why }, Some(WaitReason::SchedulingGates), None);
+    pub(super) fn record_gated(&self, pod: &Key, reason: String, now: Time) {
+        self.update(
+            pod,
+            Event { time: now, outcome: Outcome::NotPlaced, reason },
+            Some(WaitReason::SchedulingGates),
+            None,
+        );
     }
 
-    pub(super) fn moved(&self, key: &Key, why: String, now: Time) {
-        self.note(key, Event { time: now, outcome: Outcome::Moved, why }, None, None);
+    pub(super) fn record_move(&self, key: &Key, reason: String, now: Time) {
+        self.update(key, Event { time: now, outcome: Outcome::Moved, reason }, None, None);
     }
 
-    pub(super) fn waits(&self, pod: &Key, why: String, now: Time) {
-        self.note(pod, Event { time: now, outcome: Outcome::NotPlaced, why }, Some(WaitReason::Volumes), None);
+    pub(super) fn record_volume_wait(&self, pod: &Key, reason: String, now: Time) {
+        self.update(pod, Event { time: now, outcome: Outcome::NotPlaced, reason }, Some(WaitReason::Volumes), None);
     }
 
-    fn note(&self, pod: &Key, event: Event, waits_for: Option<WaitReason>, verdicts: Option<NodeVerdicts>) {
+    fn update(&self, pod: &Key, event: Event, waits_for: Option<WaitReason>, verdicts: Option<NodeVerdicts>) {
         let inner = &mut *self.lock();
         match inner.records.get(pod) {
-            Some(known) => inner.weight -= known.weight(),
+            Some(existing) => inner.weight -= existing.weight(),
             None => inner.order.push_back(pod.clone()),
         }
         let record = inner.records.entry(pod.clone()).or_insert_with(|| Record {
@@ -124,14 +129,14 @@ impl Records {
         record.phase = waits_for.into();
         record.waits_for = waits_for.map(WaitReason::as_str);
         record.verdicts = verdicts.unwrap_or_else(|| record.verdicts.clone());
-        if record.summary != event.why {
+        if record.summary != event.reason {
             if record.history.len() >= MAX_HISTORY {
                 record.history.pop_front();
                 record.outcomes.pop_front();
             }
-            record.history.push_back((event.time, event.why.clone()));
+            record.history.push_back((event.time, event.reason.clone()));
             record.outcomes.push_back(event.outcome);
-            record.summary = event.why;
+            record.summary = event.reason;
         }
         inner.weight += record.weight();
         while inner.weight > MAX_VERDICTS
@@ -149,21 +154,21 @@ impl Records {
 }
 
 /// Returns at most [`MAX_NODES`] verdicts, in name order, always with the selected node.
-fn shortened(verdicts: &[NodeVerdict], placement: &Placement) -> Vec<NodeVerdict> {
+fn truncate_verdicts(verdicts: &[NodeVerdict], placement: &Placement) -> Vec<NodeVerdict> {
     let chosen = |verdict: &NodeVerdict| matches!(placement, Placement::Node(node) if *node == verdict.node);
     let first = verdicts.iter().filter(|v| chosen(v));
-    let mut kept: Vec<NodeVerdict> =
+    let mut retained: Vec<NodeVerdict> =
         first.chain(verdicts.iter().filter(|v| !chosen(v))).take(MAX_NODES).cloned().collect();
-    kept.sort_by(|a, b| a.node.cmp(&b.node));
-    kept
+    retained.sort_by(|a, b| a.node.cmp(&b.node));
+    retained
 }
 
-fn placed(node: &str, decision: &Decision) -> String {
+fn placement_summary(node: &str, decision: &Decision) -> String {
     let verdicts = decision.verdicts.list();
     let feasible = verdicts.iter().filter(|v| v.rejected.is_none()).count();
     let total = verdicts.iter().find(|v| v.node == node).map_or(0, |v| v.total);
-    let which = if verdicts.len() < decision.nodes { "scored" } else { "feasible" };
-    format!("placed on {node}: the best of {feasible} {which} among {} nodes, score {total}", decision.nodes)
+    let label = if verdicts.len() < decision.nodes { "scored" } else { "feasible" };
+    format!("placed on {node}: the best of {feasible} {label} among {} nodes, score {total}", decision.nodes)
 }
 
 #[cfg(test)]
@@ -182,20 +187,20 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_go_when_all_take_more_than_may_be() {
+    fn oldest_records_are_dropped_at_the_size_limit() {
         let records = Records::default();
         let key = |n: usize| Key::new(Kind::Pod, "default", &format!("p-{n}"));
-        let note = |n: usize, verdicts: &NodeVerdicts| {
-            let event = Event { time: Time::default(), outcome: Outcome::Placed, why: "why".into() };
-            records.note(&key(n), event, None, Some(verdicts.clone()));
+        let update = |n: usize, verdicts: &NodeVerdicts| {
+            let event = Event { time: Time::default(), outcome: Outcome::Placed, reason: "why".into() };
+            records.update(&key(n), event, None, Some(verdicts.clone()));
         };
         let (few, many) = (verdicts(4), verdicts(96));
-        (0..125_000).for_each(|n| note(n, &few));
+        (0..125_000).for_each(|n| update(n, &few));
         assert!(records.get(&key(0)).is_some(), "a hundred thousand of which few nodes were looked at");
         // An updated record replaces the previous one and keeps its age.
-        (0..5).for_each(|_| note(124_999, &few));
+        (0..5).for_each(|_| update(124_999, &few));
         assert!(records.get(&key(0)).is_some());
-        note(125_000, &many);
+        update(125_000, &many);
         let gone = (0..125_000).filter(|n| records.get(&key(*n)).is_none()).collect::<Vec<_>>();
         assert_eq!(gone, (0..13).collect::<Vec<_>>(), "as many of the oldest as it takes the room of");
         assert!(records.get(&key(125_000)).is_some_and(|record| record.verdicts.len() == 96));

@@ -20,7 +20,7 @@ const REPORT_THRESHOLD_DIVISOR: i64 = 20;
 struct Mean {
     used: Weight,
     /// Last reported value.
-    told: Weight,
+    reported: Weight,
 }
 
 /// Measured usage of the pods of a node, and its time.
@@ -39,9 +39,9 @@ pub(super) struct UsageAverages {
 }
 
 /// Returns `from`, moved towards `to` by a fraction.
-fn toward(from: Weight, to: Weight, part: i64, of: i64) -> Weight {
+fn toward(from: Weight, to: Weight, part: i64, whole: i64) -> Weight {
     let step = |from: i64, to: i64| {
-        let step = i128::from(to - from) * i128::from(part) / i128::from(of.max(1));
+        let step = i128::from(to - from) * i128::from(part) / i128::from(whole.max(1));
         from + i64::try_from(step).unwrap_or(0)
     };
     Weight { cpu_milli: step(from.cpu_milli, to.cpu_milli), memory_bytes: step(from.memory_bytes, to.memory_bytes) }
@@ -54,8 +54,8 @@ fn differs(a: Weight, b: Weight) -> bool {
 
 impl UsageAverages {
     /// Returns the last reported usage of a pod.
-    pub(super) fn of(&self, node: &str, pod: &Uid) -> Option<Weight> {
-        self.nodes.get(node)?.pods.get(pod).map(|mean| mean.told)
+    pub(super) fn of_pod(&self, node: &str, pod: &Uid) -> Option<Weight> {
+        self.nodes.get(node)?.pods.get(pod).map(|mean| mean.reported)
     }
 
     /// Returns the expected usage of a pod of this owner.
@@ -65,20 +65,20 @@ impl UsageAverages {
 
     /// Applies a heartbeat. Returns the pods whose usage has changed. `owner` returns the owner of
     /// a pod.
-    pub(super) fn take(
+    pub(super) fn record(
         &mut self,
         node: &Str,
         usage: &NodeUsage,
         owner: impl Fn(&Uid) -> Option<Uid>,
     ) -> Vec<(Uid, Weight)> {
-        let known = self.nodes.entry(node.clone()).or_default();
-        if known.at.replace(usage.at) == Some(usage.at) {
+        let sample = self.nodes.entry(node.clone()).or_default();
+        if sample.at.replace(usage.at) == Some(usage.at) {
             return Vec::new();
         }
-        let before = std::mem::take(&mut known.pods);
+        let before = std::mem::take(&mut sample.pods);
         let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
         let (part, whole) = (millis(usage.window().min(AVERAGING_PERIOD)), millis(AVERAGING_PERIOD));
-        let mut shifted = Vec::new();
+        let mut changed = Vec::new();
         for pod in &usage.pods {
             let (cpu, memory) = pod.sum();
             let now = Weight {
@@ -87,22 +87,22 @@ impl UsageAverages {
             };
             let owner = owner(&pod.uid);
             let expected = owner.as_ref().and_then(|owner| self.owners.get(owner)).copied().unwrap_or_default();
-            let mut mean = before.get(&pod.uid).copied().unwrap_or(Mean { used: expected, told: expected });
+            let mut mean = before.get(&pod.uid).copied().unwrap_or(Mean { used: expected, reported: expected });
             mean.used = toward(mean.used, now, part, whole);
             if let Some(owner) = owner {
                 self.owners.insert(owner, toward(expected, mean.used, 1, OWNER_AVERAGE_DIVISOR));
             }
-            if differs(mean.used, mean.told) {
-                mean.told = mean.used;
-                shifted.push((pod.uid.clone(), mean.used));
+            if differs(mean.used, mean.reported) {
+                mean.reported = mean.used;
+                changed.push((pod.uid.clone(), mean.used));
             }
-            known.pods.insert(pod.uid.clone(), mean);
+            sample.pods.insert(pod.uid.clone(), mean);
         }
-        shifted
+        changed
     }
 
     /// Drops the data of a removed node.
-    pub(super) fn forget(&mut self, node: &str) {
+    pub(super) fn remove_node(&mut self, node: &str) {
         self.nodes.remove(node);
         if self.nodes.is_empty() {
             self.owners.clear();
@@ -131,29 +131,29 @@ mod tests {
     }
 
     #[test]
-    fn only_load_that_lasts_is_told_and_new_pods_are_expected_to_do_as_the_others() {
+    fn only_sustained_load_is_reported_and_new_pods_start_at_the_owner_average() {
         let mut loads = UsageAverages::default();
         let owner = |_: &Uid| Some(Uid::from("web"));
         let node = Str::from("n1");
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for beat in 0..90 {
             // One peak of ten seconds, then a constant load.
             let milli = if beat == 5 || beat > 30 { 1000 } else { 0 };
             let usage = heartbeat(beat * 10, &[("a", milli)]);
-            told.extend(loads.take(&node, &usage, owner).into_iter().map(|(_, used)| (beat, used.cpu_milli)));
-            assert_eq!(loads.take(&node, &usage, owner), [], "the same heartbeat again is no news");
+            reported.extend(loads.record(&node, &usage, owner).into_iter().map(|(_, used)| (beat, used.cpu_milli)));
+            assert_eq!(loads.record(&node, &usage, owner), [], "the same heartbeat again is no news");
         }
-        let most = |until: i64| told.iter().filter(|(beat, _)| *beat <= until).map(|(_, milli)| *milli).max();
-        assert!(most(30).is_none_or(|milli| milli < 50), "{told:?}");
-        assert!(most(90).is_some_and(|milli| (780..=900).contains(&milli)), "{told:?}");
-        assert!(told.len() < 60, "not every heartbeat is news: {}", told.len());
+        let max = |until: i64| reported.iter().filter(|(beat, _)| *beat <= until).map(|(_, milli)| *milli).max();
+        assert!(max(30).is_none_or(|milli| milli < 50), "{reported:?}");
+        assert!(max(90).is_some_and(|milli| (780..=900).contains(&milli)), "{reported:?}");
+        assert!(reported.len() < 60, "not every heartbeat is reported: {}", reported.len());
 
         let expected = loads.of_owner(&"web".into()).expect("known").cpu_milli;
         assert!((800..=1000).contains(&expected), "{expected}");
-        let first = loads.take(&"n2".into(), &heartbeat(900, &[("b", 1000)]), owner);
+        let first = loads.record(&"n2".into(), &heartbeat(900, &[("b", 1000)]), owner);
         assert_eq!(first, [], "it does as was expected of it");
         for node in ["n1", "n2"] {
-            loads.forget(node);
+            loads.remove_node(node);
         }
         assert_eq!(loads.of_owner(&"web".into()), None);
     }

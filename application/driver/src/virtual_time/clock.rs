@@ -15,8 +15,8 @@ const EPOCH: Time = Time::from_secs(1_704_067_200);
 struct State {
     now: Duration,
     /// Wakers by deadline and order of registration.
-    waiting: BTreeMap<(Duration, u64), Waker>,
-    begun: u64,
+    timers: BTreeMap<(Duration, u64), Waker>,
+    sequence: u64,
 }
 
 /// A virtual clock that stands still while any task can run; clones share the time. It starts at
@@ -33,7 +33,7 @@ impl VirtualClock {
     /// Returns the deadline of the next timer, as time since the start; `None` if there are no
     /// timers.
     pub fn next(&self) -> Option<Duration> {
-        self.lock().waiting.first_key_value().map(|(&(end, _), _)| end)
+        self.lock().timers.first_key_value().map(|(&(end, _), _)| end)
     }
 
     /// Advances to the next timer and wakes its waiters. Returns whether there was one. Call it
@@ -41,11 +41,11 @@ impl VirtualClock {
     pub fn jump(&self) -> bool {
         let due = {
             let mut state = self.lock();
-            let Some((&(first, _), _)) = state.waiting.first_key_value() else { return false };
+            let Some((&(first, _), _)) = state.timers.first_key_value() else { return false };
             let now = state.now.max(first);
             state.now = now;
-            let later = state.waiting.split_off(&(now, u64::MAX));
-            std::mem::replace(&mut state.waiting, later)
+            let later = state.timers.split_off(&(now, u64::MAX));
+            std::mem::replace(&mut state.timers, later)
         };
         due.into_values().for_each(Waker::wake);
         true
@@ -57,7 +57,7 @@ struct TimerGuard<'a>(&'a VirtualClock, (Duration, u64));
 
 impl Drop for TimerGuard<'_> {
     fn drop(&mut self) {
-        let waker = self.0.lock().waiting.remove(&self.1);
+        let waker = self.0.lock().timers.remove(&self.1);
         // Dropped outside the lock: the last waker of a task may drop the task.
         drop(waker);
     }
@@ -76,19 +76,19 @@ impl Clock for VirtualClock {
     async fn sleep(&self, duration: Duration) {
         let key = {
             let mut state = self.lock();
-            state.begun += 1;
-            (state.now.saturating_add(duration), state.begun)
+            state.sequence += 1;
+            (state.now.saturating_add(duration), state.sequence)
         };
-        let waiting = TimerGuard(self, key);
+        let guard = TimerGuard(self, key);
         poll_fn(|context| {
             let mut state = self.lock();
             if state.now >= key.0 {
                 return Poll::Ready(());
             }
-            state.waiting.insert(key, context.waker().clone());
+            state.timers.insert(key, context.waker().clone());
             Poll::Pending
         })
         .await;
-        drop(waiting);
+        drop(guard);
     }
 }

@@ -25,13 +25,13 @@ pub enum Order {
     Seeded(u64),
 }
 
-/// Why a run cannot continue.
+/// Reason that a run cannot continue.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stalled {
     /// Deadlock: no task is ready and there is no timer.
     #[error(
         "deadlock at {at:?}: no task is ready and there is no timer; tasks that wait for something outside of the \
-            simulation: {}", listed(.tasks)
+            simulation: {}", format_tasks(.tasks)
     )]
     Idle {
         /// Virtual time.
@@ -41,7 +41,7 @@ pub enum Stalled {
     },
     /// Livelock: tasks keep running without advancing the clock.
     #[error(
-        "livelock at {at:?}: more than {MAX_STEPS_WITHOUT_TIME} steps without advancing the clock; running tasks: {}", listed(.tasks)
+        "livelock at {at:?}: more than {MAX_STEPS_WITHOUT_TIME} steps without advancing the clock; running tasks: {}", format_tasks(.tasks)
     )]
     Circling {
         /// Virtual time.
@@ -61,7 +61,7 @@ pub enum Stalled {
     },
 }
 
-fn listed(tasks: &BTreeMap<&'static str, usize>) -> String {
+fn format_tasks(tasks: &BTreeMap<&'static str, usize>) -> String {
     let each = tasks.iter().map(|(name, count)| if *count == 1 { (*name).into() } else { format!("{count} {name}") });
     let all: Vec<String> = each.collect();
     if all.is_empty() { "none".into() } else { all.join(", ") }
@@ -71,7 +71,7 @@ fn listed(tasks: &BTreeMap<&'static str, usize>) -> String {
 pub struct Executor {
     tasks: Tasks,
     clock: VirtualClock,
-    dice: Option<SeededRng>,
+    rng: Option<SeededRng>,
     limit: Duration,
 }
 
@@ -88,11 +88,11 @@ impl std::fmt::Debug for Executor {
 impl Executor {
     /// Creates an executor without tasks, with its clock at the start.
     pub fn new(order: Order) -> Self {
-        let dice = match order {
+        let rng = match order {
             Order::Arrival => None,
             Order::Seeded(seed) => Some(SeededRng::new(seed)),
         };
-        Executor { tasks: Tasks::default(), clock: VirtualClock::default(), dice, limit: DEFAULT_TIME_LIMIT }
+        Executor { tasks: Tasks::default(), clock: VirtualClock::default(), rng, limit: DEFAULT_TIME_LIMIT }
     }
 
     /// Sets the limit of a run in virtual time; default 30 days.
@@ -123,30 +123,30 @@ impl Executor {
     pub fn run<F: Future>(&mut self, future: F) -> Result<F::Output, Stalled> {
         let mut root = pin!(future);
         let tasks = self.tasks.clone();
-        tasks.enter_root();
+        tasks.add_root();
         // However this run ends, a later one must not find its root.
         let _leave = RootGuard(&tasks);
-        let mut moved = self.tasks.steps();
+        let mut last_advance = self.tasks.steps();
         let end = self.clock.monotonic().saturating_add(self.limit);
         loop {
-            let next = self.tasks.next(|count| self.dice.as_ref().map_or(0, |dice| dice.below(count)));
-            let Some(turn) = next else {
+            let next = self.tasks.next(|count| self.rng.as_ref().map_or(0, |rng| rng.below(count)));
+            let Some(ready) = next else {
                 if !self.clock.jump() {
                     return Err(Stalled::Idle { at: self.clock.monotonic(), tasks: self.tasks.names() });
                 }
-                moved = self.tasks.steps();
+                last_advance = self.tasks.steps();
                 if self.clock.monotonic() > end {
                     return Err(Stalled::Late { at: self.clock.monotonic(), limit: self.limit });
                 }
                 continue;
             };
-            if self.tasks.steps() - moved > MAX_STEPS_WITHOUT_TIME {
+            if self.tasks.steps() - last_advance > MAX_STEPS_WITHOUT_TIME {
                 return Err(Stalled::Circling { at: self.clock.monotonic(), tasks: self.tasks.names() });
             }
-            let mut context = Context::from_waker(&turn.waker);
-            match turn.future {
+            let mut context = Context::from_waker(&ready.waker);
+            match ready.future {
                 None => {
-                    debug_assert_eq!(turn.id, ROOT, "only the root has no future here");
+                    debug_assert_eq!(ready.id, ROOT, "only the root has no future here");
                     if let Poll::Ready(output) = root.as_mut().poll(&mut context) {
                         return Ok(output);
                     }
@@ -156,9 +156,9 @@ impl Executor {
                         // Its destructors run while it still counts as alive, like those of a
                         // completed future.
                         drop(task);
-                        self.tasks.ended(turn.id);
+                        self.tasks.complete(ready.id);
                     }
-                    Poll::Pending => self.tasks.pending(turn.id, task),
+                    Poll::Pending => self.tasks.park(ready.id, task),
                 },
             }
         }
@@ -176,6 +176,6 @@ struct RootGuard<'a>(&'a Tasks);
 
 impl Drop for RootGuard<'_> {
     fn drop(&mut self) {
-        self.0.leave_root();
+        self.0.remove_root();
     }
 }

@@ -29,9 +29,9 @@ impl SeededRng {
         usize::try_from(self.random() % bound).expect("below a usize")
     }
 
-    /// Returns a duration of whole microseconds up to `longest`.
-    pub fn duration(&self, longest: Duration) -> Duration {
-        let micros = u64::try_from(longest.as_micros()).unwrap_or(u64::MAX - 1);
+    /// Returns a duration of whole microseconds up to `max`.
+    pub fn duration(&self, max: Duration) -> Duration {
+        let micros = u64::try_from(max.as_micros()).unwrap_or(u64::MAX - 1);
         Duration::from_micros(if micros == 0 { 0 } else { self.random() % (micros + 1) })
     }
 }

@@ -10,7 +10,7 @@ use std::task::{Wake, Waker};
 /// Id of the root future of a run; spawned tasks start at 1.
 pub(super) const ROOT: u64 = 0;
 
-struct Live {
+struct TaskEntry {
     name: &'static str,
     /// `None` during a poll, and for the root.
     future: Option<Task>,
@@ -21,11 +21,11 @@ struct Live {
 
 #[derive(Default)]
 struct State {
-    live: BTreeMap<u64, Live>,
+    live: BTreeMap<u64, TaskEntry>,
     /// Ready tasks: step and id. Entries of tasks that were aborted or polled since are skipped.
     ready: VecDeque<(u64, u64)>,
     /// Tasks woken by the last step, unordered.
-    fresh: Vec<u64>,
+    woken: Vec<u64>,
     /// Aborted tasks. Their destructors run between two steps, in the order of aborts.
     aborted: Vec<Task>,
     spawned: u64,
@@ -38,19 +38,19 @@ impl State {
         let now = self.steps;
         if let Some(live) = self.live.get_mut(&id).filter(|live| live.ready.is_none()) {
             live.ready = Some(now);
-            self.fresh.push(id);
+            self.woken.push(id);
         }
     }
 
-    fn remove(&mut self, id: u64) -> Option<Live> {
+    fn remove(&mut self, id: u64) -> Option<TaskEntry> {
         self.live.remove(&id)
     }
 
     /// Takes the next ready task. `choose` selects an index if there are several.
     fn take_ready(&mut self, choose: &mut impl FnMut(usize) -> usize) -> Option<u64> {
-        self.fresh.sort_unstable();
+        self.woken.sort_unstable();
         let now = self.steps;
-        self.ready.extend(self.fresh.drain(..).map(|id| (now, id)));
+        self.ready.extend(self.woken.drain(..).map(|id| (now, id)));
         loop {
             let count = self.ready.len();
             let at = if count < 2 { 0 } else { choose(count) };
@@ -86,15 +86,15 @@ impl Tasks {
     }
 
     /// Adds the root future of a run as ready.
-    pub(super) fn enter_root(&self) {
+    pub(super) fn add_root(&self) {
         let waker = self.waker(ROOT);
         let mut state = self.lock();
-        state.live.insert(ROOT, Live { name: "root", future: None, waker, ready: None });
+        state.live.insert(ROOT, TaskEntry { name: "root", future: None, waker, ready: None });
         state.make_ready(ROOT);
     }
 
     /// Removes the root future of a run.
-    pub(super) fn leave_root(&self) {
+    pub(super) fn remove_root(&self) {
         let root = self.lock().remove(ROOT);
         drop(root);
     }
@@ -110,7 +110,7 @@ impl Tasks {
         state.spawned += 1;
         let id = state.spawned;
         let waker = self.waker(id);
-        state.live.insert(id, Live { name, future: Some(task), waker, ready: None });
+        state.live.insert(id, TaskEntry { name, future: Some(task), waker, ready: None });
         state.make_ready(id);
         id
     }
@@ -135,7 +135,7 @@ impl Tasks {
     }
 
     /// Puts a pending task back, or drops it if it was aborted meanwhile.
-    pub(super) fn pending(&self, id: u64, future: Task) {
+    pub(super) fn park(&self, id: u64, future: Task) {
         let mut state = self.lock();
         match state.live.get_mut(&id) {
             Some(live) => live.future = Some(future),
@@ -144,7 +144,7 @@ impl Tasks {
     }
 
     /// Removes a completed task.
-    pub(super) fn ended(&self, id: u64) {
+    pub(super) fn complete(&self, id: u64) {
         let live = self.lock().remove(id);
         drop(live);
     }
@@ -152,11 +152,11 @@ impl Tasks {
     /// Runs the destructors of aborted tasks, which may abort others.
     fn drop_aborted(&self) {
         loop {
-            let doomed = std::mem::take(&mut self.lock().aborted);
-            if doomed.is_empty() {
+            let aborted = std::mem::take(&mut self.lock().aborted);
+            if aborted.is_empty() {
                 return;
             }
-            drop(doomed);
+            drop(aborted);
         }
     }
 
@@ -180,7 +180,7 @@ impl Tasks {
             let mut state = self.lock();
             state.closed = true;
             state.ready.clear();
-            state.fresh.clear();
+            state.woken.clear();
             std::mem::take(&mut state.live)
         };
         drop(live);

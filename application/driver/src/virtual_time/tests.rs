@@ -12,7 +12,7 @@ use tokio::sync::{Notify, oneshot};
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// Yields to all other ready tasks.
-async fn yielded() {
+async fn yield_now() {
     let mut polled = false;
     poll_fn(|context| {
         if std::mem::replace(&mut polled, true) {
@@ -25,7 +25,7 @@ async fn yielded() {
 }
 
 /// Returns the order in which five tasks take three turns each.
-fn turns(order: Order) -> Vec<usize> {
+fn poll_order(order: Order) -> Vec<usize> {
     let mut executor = Executor::new(order);
     let taken = Arc::<Mutex<Vec<usize>>>::default();
     let handles: Vec<_> = (0..5)
@@ -34,7 +34,7 @@ fn turns(order: Order) -> Vec<usize> {
             let task = async move {
                 for _ in 0..3 {
                     taken.lock().expect("no holder panics").push(number);
-                    yielded().await;
+                    yield_now().await;
                 }
             };
             executor.spawner().spawn("turns", Box::pin(task))
@@ -48,10 +48,10 @@ fn turns(order: Order) -> Vec<usize> {
 
 #[test]
 fn the_order_of_ready_tasks_is_chosen_by_the_seed() {
-    assert_eq!(turns(Order::Arrival), [0, 1, 2, 3, 4, 0, 1, 2, 3, 4, 0, 1, 2, 3, 4]);
-    let seeded: Vec<Vec<usize>> = (0..20).map(|seed| turns(Order::Seeded(seed))).collect();
+    assert_eq!(poll_order(Order::Arrival), [0, 1, 2, 3, 4, 0, 1, 2, 3, 4, 0, 1, 2, 3, 4]);
+    let seeded: Vec<Vec<usize>> = (0..20).map(|seed| poll_order(Order::Seeded(seed))).collect();
     for (seed, taken) in (0..20).zip(&seeded) {
-        assert_eq!(turns(Order::Seeded(seed)), *taken, "seed {seed}");
+        assert_eq!(poll_order(Order::Seeded(seed)), *taken, "seed {seed}");
         assert_eq!(taken.len(), 15);
     }
     let distinct: std::collections::BTreeSet<_> = seeded.iter().collect();
@@ -68,7 +68,7 @@ fn time_passes_only_when_nothing_is_left_to_do() {
         let task = async move {
             clock.sleep(Duration::from_secs(seconds)).await;
             for _ in 0..10 {
-                yielded().await;
+                yield_now().await;
             }
             seen.lock().expect("no holder panics").push((seconds, clock.monotonic()));
         };
@@ -82,7 +82,7 @@ fn time_passes_only_when_nothing_is_left_to_do() {
 }
 
 #[test]
-fn a_wait_that_is_given_up_moves_no_clock() {
+fn cancelled_sleep_does_not_advance_the_clock() {
     let mut executor = Executor::new(Order::Arrival);
     let clock = executor.clock().clone();
     let waits = clock.clone();
@@ -99,7 +99,7 @@ fn a_wait_that_is_given_up_moves_no_clock() {
 }
 
 #[test]
-fn who_waits_for_nothing_is_told_so() {
+fn deadlock_is_reported() {
     let mut executor = Executor::new(Order::Seeded(3));
     executor.spawner().spawn("stuck", Box::pin(pending())).detach();
     let stalled = executor.run(pending::<()>()).expect_err("nothing can happen");
@@ -110,7 +110,7 @@ fn who_waits_for_nothing_is_told_so() {
 }
 
 #[test]
-fn who_waits_while_clocks_tick_is_told_in_the_end() {
+fn endless_wait_with_timers_hits_the_time_limit() {
     let mut executor = Executor::new(Order::Arrival);
     executor.set_limit(24 * HOUR);
     let clock = executor.clock().clone();
@@ -125,9 +125,9 @@ fn who_waits_while_clocks_tick_is_told_in_the_end() {
 }
 
 /// Records when it is dropped.
-struct Falls(Arc<Mutex<Vec<&'static str>>>, &'static str);
+struct DropRecorder(Arc<Mutex<Vec<&'static str>>>, &'static str);
 
-impl Drop for Falls {
+impl Drop for DropRecorder {
     fn drop(&mut self) {
         self.0.lock().expect("no holder panics").push(self.1);
     }
@@ -135,15 +135,15 @@ impl Drop for Falls {
 
 #[test]
 fn dropping_a_handle_ends_the_task_and_dropping_the_executor_ends_all() {
-    let fallen = Arc::<Mutex<Vec<&'static str>>>::default();
+    let dropped = Arc::<Mutex<Vec<&'static str>>>::default();
     let mut executor = Executor::new(Order::Arrival);
     let spawner = executor.spawner();
     let spawn = |name: &'static str| {
-        let falls = Falls(fallen.clone(), name);
+        let recorder = DropRecorder(dropped.clone(), name);
         spawner.spawn(
             name,
             Box::pin(async move {
-                let _falls = falls;
+                let _recorder = recorder;
                 pending().await
             }),
         )
@@ -151,11 +151,11 @@ fn dropping_a_handle_ends_the_task_and_dropping_the_executor_ends_all() {
     let first = spawn("first");
     spawn("second").detach();
     executor.run(async { drop(first) }).expect("it ends");
-    executor.run(yielded()).expect("it ends");
-    assert_eq!(*fallen.lock().expect("no holder panics"), ["first"]);
+    executor.run(yield_now()).expect("it ends");
+    assert_eq!(*dropped.lock().expect("no holder panics"), ["first"]);
     drop(executor);
     spawn("third").detach();
-    assert_eq!(*fallen.lock().expect("no holder panics"), ["first", "second", "third"]);
+    assert_eq!(*dropped.lock().expect("no holder panics"), ["first", "second", "third"]);
 }
 
 #[test]
@@ -163,11 +163,11 @@ fn a_task_may_abort_itself() {
     let mut executor = Executor::new(Order::Arrival);
     let (sender, receiver) = oneshot::channel::<crate::spawner::SpawnHandle>();
     let reached = Arc::new(Notify::new());
-    let told = reached.clone();
+    let notify = reached.clone();
     let task = async move {
         drop(receiver.await.expect("it is sent"));
-        yielded().await;
-        told.notify_one();
+        yield_now().await;
+        notify.notify_one();
     };
     let handle = executor.spawner().spawn("itself", Box::pin(task));
     executor.run(async { drop(sender.send(handle)) }).expect("it ends");
@@ -176,7 +176,7 @@ fn a_task_may_abort_itself() {
 
 #[test]
 #[should_panic(expected = "a task of the cluster fell over")]
-fn a_panic_of_a_task_is_the_callers() {
+fn task_panic_propagates_to_the_caller() {
     let mut executor = Executor::new(Order::Arrival);
     executor.spawner().spawn("falls", Box::pin(async { panic!("a task of the cluster fell over") })).detach();
     let clock = executor.clock().clone();
@@ -184,12 +184,12 @@ fn a_panic_of_a_task_is_the_callers() {
 }
 
 #[test]
-fn dice_of_one_seed_fall_alike() {
-    let fall = |dice: SeededRng| -> Vec<usize> { (0..50).map(|_| dice.below(6)).collect() };
-    assert_eq!(fall(SeededRng::new(7)), fall(SeededRng::new(7)));
-    assert_ne!(fall(SeededRng::of(7, 1)), fall(SeededRng::of(7, 2)));
-    assert_eq!((1..=6).filter(|face| fall(SeededRng::new(7)).contains(&(face - 1))).count(), 6);
-    let dice = SeededRng::new(1);
-    assert!((0..100).all(|_| dice.duration(HOUR) <= HOUR));
-    assert_eq!((dice.below(0), dice.below(1), dice.duration(Duration::ZERO)), (0, 0, Duration::ZERO));
+fn same_seed_gives_the_same_sequence() {
+    let guard = |rng: SeededRng| -> Vec<usize> { (0..50).map(|_| rng.below(6)).collect() };
+    assert_eq!(guard(SeededRng::new(7)), guard(SeededRng::new(7)));
+    assert_ne!(guard(SeededRng::of(7, 1)), guard(SeededRng::of(7, 2)));
+    assert_eq!((1..=6).filter(|face| guard(SeededRng::new(7)).contains(&(face - 1))).count(), 6);
+    let rng = SeededRng::new(1);
+    assert!((0..100).all(|_| rng.duration(HOUR) <= HOUR));
+    assert_eq!((rng.below(0), rng.below(1), rng.duration(Duration::ZERO)), (0, 0, Duration::ZERO));
 }

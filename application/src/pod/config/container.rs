@@ -47,17 +47,17 @@ pub fn start_options(container: &Container) -> StartOptions {
 
 /// Returns the user and group ids: the container's security context overrides that of the pod.
 fn identity(pod: &Pod, container: &Container) -> Result<Identity, ConfigError> {
-    let of_pod = pod.spec.security_context.as_deref();
-    let own = container.security_context.as_ref();
-    let user = own.and_then(|c| c.run_as_user).or(of_pod.and_then(|p| p.run_as_user));
-    let group = own.and_then(|c| c.run_as_group).or(of_pod.and_then(|p| p.run_as_group));
-    let non_root = own.and_then(|c| c.run_as_non_root).or(of_pod.and_then(|p| p.run_as_non_root));
+    let pod_context = pod.spec.security_context.as_deref();
+    let context = container.security_context.as_ref();
+    let user = context.and_then(|c| c.run_as_user).or(pod_context.and_then(|p| p.run_as_user));
+    let group = context.and_then(|c| c.run_as_group).or(pod_context.and_then(|p| p.run_as_group));
+    let non_root = context.and_then(|c| c.run_as_non_root).or(pod_context.and_then(|p| p.run_as_non_root));
     let mut supplemental = Vec::new();
-    for id in of_pod.iter().flat_map(|p| p.supplemental_groups.iter().chain(&p.fs_group)) {
+    for id in pod_context.iter().flat_map(|p| p.supplemental_groups.iter().chain(&p.fs_group)) {
         supplemental.push(numeric_id("supplementalGroups", *id)?);
     }
-    let capabilities = own.and_then(|c| c.capabilities.as_ref());
-    let privileged = own.and_then(|c| c.privileged) == Some(true);
+    let capabilities = context.and_then(|c| c.capabilities.as_ref());
+    let privileged = context.and_then(|c| c.privileged) == Some(true);
     Ok(Identity {
         user: user.map(|id| numeric_id("runAsUser", id)).transpose()?,
         group: group.map(|id| numeric_id("runAsGroup", id)).transpose()?,
@@ -66,8 +66,8 @@ fn identity(pod: &Pod, container: &Container) -> Result<Identity, ConfigError> {
         add_capabilities: capabilities.map(|c| c.add.clone()).unwrap_or_default(),
         drop_capabilities: capabilities.map(|c| c.drop.clone()).unwrap_or_default(),
         privileged,
-        read_only_root: own.and_then(|c| c.read_only_root_filesystem) == Some(true),
-        allow_privilege_escalation: privileged || own.and_then(|c| c.allow_privilege_escalation) == Some(true),
+        read_only_root: context.and_then(|c| c.read_only_root_filesystem) == Some(true),
+        allow_privilege_escalation: privileged || context.and_then(|c| c.allow_privilege_escalation) == Some(true),
     })
 }
 
@@ -90,7 +90,7 @@ fn limits(container: &Container, pids_limit: i64) -> Limits {
 
 fn mounts(pod: &Pod, container: &Container) -> Vec<Mount> {
     // A claim can be read-only for the whole pod.
-    let lent = |name: &str| {
+    let is_read_only_claim = |name: &str| {
         let volume = pod.spec.volumes.iter().find(|volume| volume.name == name);
         volume.and_then(|volume| volume.persistent_volume_claim.as_ref()).is_some_and(|claim| claim.read_only)
     };
@@ -98,7 +98,7 @@ fn mounts(pod: &Pod, container: &Container) -> Vec<Mount> {
         volume: m.name.clone(),
         path: PathBuf::from(m.mount_path.as_str()),
         sub_path: PathBuf::from(m.sub_path.as_str()),
-        read_only: m.read_only || lent(&m.name),
+        read_only: m.read_only || is_read_only_claim(&m.name),
     };
     container.volume_mounts.iter().map(mount).collect()
 }

@@ -32,14 +32,14 @@ pub fn dns_settings(pod: &Pod, dns: Option<&str>) -> DnsSettings {
     DnsSettings {
         first,
         host,
-        last: own(pod),
+        last: pod_resolver(pod),
         full_name: pod.full_name().unwrap_or_default().into(),
         hosts: pod.spec.host_aliases.iter().map(|a| (a.ip.clone(), a.hostnames.clone())).collect(),
     }
 }
 
 /// Returns the resolver configuration from the pod's `dnsConfig`.
-fn own(pod: &Pod) -> Resolver {
+fn pod_resolver(pod: &Pod) -> Resolver {
     let Some(config) = &pod.spec.dns_config else { return Resolver::default() };
     let options = config.options.iter().map(|option| match &option.value {
         Some(value) if !value.is_empty() => format!("{}:{value}", option.name).into(),
@@ -53,8 +53,8 @@ fn own(pod: &Pod) -> Resolver {
 /// # Errors
 /// If the pod sets `setHostnameAsFQDN` and its FQDN is too long.
 pub fn host_name(pod: &Pod) -> Result<Str, String> {
-    let whole = pod.full_name().filter(|_| pod.spec.set_hostname_as_fqdn == Some(true));
-    match whole {
+    let fqdn = pod.full_name().filter(|_| pod.spec.set_hostname_as_fqdn == Some(true));
+    match fqdn {
         Some(name) if name.len() > MAX_HOST_NAME_BYTES => Err(format!(
             "the FQDN {name:?} has {} characters, but host names are limited to {MAX_HOST_NAME_BYTES}: shorten hostname, \
                 subdomain or namespace, or omit setHostnameAsFQDN",
@@ -75,13 +75,13 @@ mod tests {
     }
 
     /// Formats nameservers, search domains and options.
-    fn shown(resolver: &Resolver) -> String {
+    fn render(resolver: &Resolver) -> String {
         let parts = [&resolver.nameservers, &resolver.searches, &resolver.options];
         parts.map(|part| part.iter().map(Str::as_str).collect::<Vec<_>>().join(",")).join(" ")
     }
 
     #[test]
-    fn policies_choose_who_is_asked() {
+    fn dns_policy_selects_the_resolvers() {
         let cluster = "127.64.0.10 data.svc.cluster.local,svc.cluster.local,cluster.local ndots:5";
         let config = json!({"nameservers": ["1.1.1.1"], "searches": ["corp"], "options": [{"name": "ndots", "value": "2"}, {"name": "edns0"}]});
         let table = [
@@ -106,7 +106,7 @@ mod tests {
         for (spec, dns, first, host, last) in table {
             let made = dns_settings(&pod(spec.clone()), dns);
             assert_eq!(
-                (shown(&made.first).as_str(), made.host, shown(&made.last).as_str()),
+                (render(&made.first).as_str(), made.host, render(&made.last).as_str()),
                 (first, host, last),
                 "{spec}"
             );
@@ -114,14 +114,14 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_has_a_whole_name_beneath_its_service() {
+    fn pod_has_an_fqdn_under_its_service() {
         let plain = pod(json!({"hostname": "a"}));
         assert_eq!((dns_settings(&plain, None).full_name.as_str(), host_name(&plain)), ("", Ok("a".into())));
         let named = pod(json!({"subdomain": "db"}));
         assert_eq!(dns_settings(&named, None).full_name, "db-0.db.data.svc.cluster.local");
         assert_eq!(host_name(&named), Ok("db-0".into()));
-        let whole = pod(json!({"subdomain": "db", "setHostnameAsFQDN": true}));
-        assert_eq!(host_name(&whole), Ok("db-0.db.data.svc.cluster.local".into()));
+        let fqdn = pod(json!({"subdomain": "db", "setHostnameAsFQDN": true}));
+        assert_eq!(host_name(&fqdn), Ok("db-0.db.data.svc.cluster.local".into()));
         let long = pod(json!({"subdomain": "a-rather-long-name-of-a-service-indeed", "setHostnameAsFQDN": true}));
         let error = host_name(&long).expect_err("too long");
         assert!(error.contains("limited to 64") && error.contains("omit setHostnameAsFQDN"), "{error}");

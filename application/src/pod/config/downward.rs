@@ -11,13 +11,13 @@ pub(super) fn value(pod: &Pod, file: &DownwardApiVolumeFile, allocatable: &Resou
     if let Some(field) = &file.resource_field_ref {
         let name = &field.container_name;
         let found = find_container(pod, name).ok_or_else(|| ConfigError(format!("container {name} not found")))?;
-        return amount(found.1, field, allocatable);
+        return resource_field(found.1, field, allocatable);
     }
     let path = file.field_ref.as_ref().map_or("", |field| field.field_path.as_str());
     match path {
-        "metadata.labels" => Ok(lines(&pod.metadata.labels)),
-        "metadata.annotations" => Ok(lines(&pod.metadata.annotations)),
-        _ => of_metadata(pod, path).ok_or_else(|| ConfigError(format!("unsupported fieldPath: {path}"))),
+        "metadata.labels" => Ok(format_map(&pod.metadata.labels)),
+        "metadata.annotations" => Ok(format_map(&pod.metadata.annotations)),
+        _ => metadata_field(pod, path).ok_or_else(|| ConfigError(format!("unsupported fieldPath: {path}"))),
     }
 }
 
@@ -30,15 +30,15 @@ pub fn has_downward_files(pod: &Pod) -> bool {
 }
 
 /// Returns a metadata field of the pod; `None` if the path is not one.
-pub(super) fn of_metadata(pod: &Pod, path: &str) -> Option<String> {
+pub(super) fn metadata_field(pod: &Pod, path: &str) -> Option<String> {
     let meta = &pod.metadata;
-    let of = |map: &Map<Str>, key: &str| map.get(key).map_or_else(String::new, ToString::to_string);
+    let lookup = |map: &Map<Str>, key: &str| map.get(key).map_or_else(String::new, ToString::to_string);
     let quoted = |prefix: &str| path.strip_prefix(prefix)?.strip_prefix("['")?.strip_suffix("']");
     if let Some(key) = quoted("metadata.labels") {
-        return Some(of(&meta.labels, key));
+        return Some(lookup(&meta.labels, key));
     }
     if let Some(key) = quoted("metadata.annotations") {
-        return Some(of(&meta.annotations, key));
+        return Some(lookup(&meta.annotations, key));
     }
     match path {
         "metadata.name" => Some(meta.name.to_string()),
@@ -49,7 +49,7 @@ pub(super) fn of_metadata(pod: &Pod, path: &str) -> Option<String> {
 }
 
 /// Formats one line per entry: key, `=` and quoted value.
-fn lines(map: &Map<Str>) -> String {
+fn format_map(map: &Map<Str>) -> String {
     let line = |(key, value): (&Str, &Str)| {
         let mut text = format!("{key}=\"");
         for c in value.chars() {
@@ -71,7 +71,7 @@ fn lines(map: &Map<Str>) -> String {
 }
 
 /// Returns a request or limit of a container, in units of the divisor.
-pub(super) fn amount(
+pub(super) fn resource_field(
     container: &Container,
     field: &ResourceFieldSelector,
     allocatable: &Resources,
@@ -107,6 +107,6 @@ pub(super) fn amount(
 }
 
 fn ceil_div(amount: i64, divisor: i64) -> i64 {
-    let whole = amount.checked_div(divisor).unwrap_or(0);
-    if amount.checked_rem(divisor).unwrap_or(0) > 0 { whole + 1 } else { whole }
+    let quotient = amount.checked_div(divisor).unwrap_or(0);
+    if amount.checked_rem(divisor).unwrap_or(0) > 0 { quotient + 1 } else { quotient }
 }

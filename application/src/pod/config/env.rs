@@ -52,7 +52,7 @@ impl Environment {
 
 /// Builds the environment of a container.
 pub fn environment(input: EnvInput<'_>) -> Result<Environment, ConfigError> {
-    let mut set = given(input);
+    let mut set = node_defaults(input);
     set.extend(service_env(&input.sources.services));
     let mut skipped = Vec::new();
     env_from(input, &mut set, &mut skipped)?;
@@ -68,23 +68,23 @@ pub fn environment(input: EnvInput<'_>) -> Result<Environment, ConfigError> {
             set.insert(variable.name.to_string(), value);
         }
     }
-    let mut own = Vec::with_capacity(order.len());
+    let mut explicit = Vec::with_capacity(order.len());
     for name in order {
         if let Some(value) = set.remove(&name) {
-            own.push((name, value));
+            explicit.push((name, value));
         }
     }
-    let variables = set.into_iter().chain(own).collect();
+    let variables = set.into_iter().chain(explicit).collect();
     Ok(Environment { variables, skipped })
 }
 
 /// Returns the variables that the node adds.
-fn given(input: EnvInput<'_>) -> BTreeMap<String, String> {
+fn node_defaults(input: EnvInput<'_>) -> BTreeMap<String, String> {
     let meta = &input.pod.metadata;
-    let home = if input.container.working_dir.is_empty() { "/" } else { &input.container.working_dir };
+    let home_dir = if input.container.working_dir.is_empty() { "/" } else { &input.container.working_dir };
     let mut env: BTreeMap<String, String> = [
         ("HOSTNAME", host_name(input.pod).unwrap_or_else(|_| input.pod.hostname()).to_string()),
-        ("HOME", home.to_owned()),
+        ("HOME", home_dir.to_owned()),
         ("POD_IP", input.pod_ip.to_string()),
         ("POD_NAME", meta.name.to_string()),
         ("POD_NAMESPACE", meta.namespace.to_string()),
@@ -114,7 +114,7 @@ fn env_from(
 ) -> Result<(), ConfigError> {
     let namespace = &input.pod.metadata.namespace;
     for from in &input.container.env_from {
-        let (what, name, data) = if let Some(reference) = &from.config_map_ref {
+        let (kind, name, data) = if let Some(reference) = &from.config_map_ref {
             let data = input.sources.config_map(namespace, &reference.name, reference.optional == Some(true))?;
             ("ConfigMap", &reference.name, data.map(config_texts))
         } else if let Some(reference) = &from.secret_ref {
@@ -123,20 +123,20 @@ fn env_from(
         } else {
             continue;
         };
-        let mut bad = Vec::new();
+        let mut invalid = Vec::new();
         for (key, value) in data.into_iter().flatten() {
             let name = format!("{}{key}", from.prefix);
             if names::env_name(&name).is_ok() {
                 set.insert(name, value);
             } else {
-                bad.push(name);
+                invalid.push(name);
             }
         }
-        if !bad.is_empty() {
+        if !invalid.is_empty() {
             skipped.push(format!(
-                "Keys [{}] from the EnvFrom {what} {namespace}/{name} were skipped since they are considered invalid \
+                "Keys [{}] from the EnvFrom {kind} {namespace}/{name} were skipped since they are considered invalid \
                  environment variable names.",
-                bad.join(", ")
+                invalid.join(", ")
             ));
         }
     }
@@ -182,7 +182,7 @@ fn resolve(input: EnvInput<'_>, source: &EnvVarSource) -> Result<Option<String>,
 
 fn field_value(input: EnvInput<'_>, field: &ObjectFieldSelector) -> Result<String, ConfigError> {
     let (pod, path) = (input.pod, field.field_path.as_str());
-    if let Some(value) = downward::of_metadata(pod, path) {
+    if let Some(value) = downward::metadata_field(pod, path) {
         return Ok(value);
     }
     let first_host = || input.host_ips.first().map_or_else(String::new, ToString::to_string);
@@ -204,5 +204,5 @@ fn resource_value(input: EnvInput<'_>, field: &ResourceFieldSelector) -> Result<
             .ok_or_else(|| ConfigError(format!("container {} not found", field.container_name)))?
             .1
     };
-    downward::amount(container, field, input.allocatable)
+    downward::resource_field(container, field, input.allocatable)
 }

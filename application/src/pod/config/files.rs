@@ -21,12 +21,12 @@ pub(super) struct FileProjection<'a> {
     pub(super) items: &'a [KeyToPath],
     /// File mode of keys without their own.
     pub(super) mode: Option<i32>,
-    /// Whether the object and its keys may be missing.
+    /// True if the object and its keys may be missing.
     pub(super) optional: bool,
 }
 
 /// Returns the keys of a ConfigMap as files.
-pub(super) fn of_config_map(
+pub(super) fn config_map_files(
     namespace: &str,
     from: &FileProjection<'_>,
     sources: &Sources,
@@ -41,7 +41,11 @@ pub(super) fn of_config_map(
 }
 
 /// Returns the keys of a Secret as files.
-pub(super) fn of_secret(namespace: &str, from: &FileProjection<'_>, sources: &Sources) -> Result<Files, ConfigError> {
+pub(super) fn secret_files(
+    namespace: &str,
+    from: &FileProjection<'_>,
+    sources: &Sources,
+) -> Result<Files, ConfigError> {
     let FileProjection { name, optional, .. } = *from;
     let Some(secret) = sources.secret(namespace, name, optional)? else { return Ok(Vec::new()) };
     let mut data: Map<Vec<u8>> = Map::new();
@@ -52,7 +56,7 @@ pub(super) fn of_secret(namespace: &str, from: &FileProjection<'_>, sources: &So
 }
 
 /// Returns pod fields as files.
-pub(super) fn of_pod(
+pub(super) fn downward_api_files(
     pod: &Pod,
     items: &[DownwardApiVolumeFile],
     mode: Option<i32>,
@@ -60,34 +64,34 @@ pub(super) fn of_pod(
 ) -> Result<Files, ConfigError> {
     let file = |item: &DownwardApiVolumeFile| {
         let value = downward::value(pod, item, allocatable)?;
-        Ok((confined(&item.path)?, value.into_bytes(), bits(item.mode.or(mode))))
+        Ok((confined_path(&item.path)?, value.into_bytes(), mode_bits(item.mode.or(mode))))
     };
     items.iter().map(file).collect()
 }
 
-fn files(what: &str, data: &Map<Vec<u8>>, from: &FileProjection<'_>) -> Result<Files, ConfigError> {
+fn files(source: &str, data: &Map<Vec<u8>>, from: &FileProjection<'_>) -> Result<Files, ConfigError> {
     let FileProjection { items, optional, .. } = *from;
-    let mode = |own: Option<i32>| bits(own.or(from.mode));
+    let mode = |item_mode: Option<i32>| mode_bits(item_mode.or(from.mode));
     if items.is_empty() {
         return Ok(data.iter().map(|(key, value)| (PathBuf::from(key.as_str()), value.clone(), mode(None))).collect());
     }
     let mut list = Vec::with_capacity(items.len());
     for item in items {
         match data.get(&item.key) {
-            Some(value) => list.push((confined(&item.path)?, value.clone(), mode(item.mode))),
+            Some(value) => list.push((confined_path(&item.path)?, value.clone(), mode(item.mode))),
             None if optional => {}
-            None => return Err(ConfigError(format!("{what} references non-existent config key: {}", item.key))),
+            None => return Err(ConfigError(format!("{source} references non-existent config key: {}", item.key))),
         }
     }
     Ok(list)
 }
 
-fn bits(mode: Option<i32>) -> u32 {
+fn mode_bits(mode: Option<i32>) -> u32 {
     u32::try_from(mode.unwrap_or(DEFAULT_MODE)).unwrap_or(0) & 0o777
 }
 
 /// Returns a relative path that stays inside the volume.
-fn confined(path: &Str) -> Result<PathBuf, ConfigError> {
+fn confined_path(path: &Str) -> Result<PathBuf, ConfigError> {
     let inside = !path.is_empty() && Path::new(path.as_str()).components().all(|c| matches!(c, Component::Normal(_)));
     if inside {
         Ok(PathBuf::from(path.as_str()))

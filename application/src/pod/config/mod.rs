@@ -20,4 +20,4 @@ pub use env::{EnvInput, Environment, environment};
 pub use error::ConfigError;
 pub use expand::expand;
 pub use sources::Sources;
-pub use volumes::{NodeContext, own_directory, volume_content};
+pub use volumes::{NodeContext, local_volume, volume_content};

@@ -22,9 +22,9 @@ impl Sources {
         self.objects.get(&Key::new(T::KIND, namespace, name)).and_then(Option::as_ref)?.typed::<T>()
     }
 
-    fn find(&self, kind: Kind, what: &str, namespace: &str, name: &str) -> Result<&Arc<Stored>, ConfigError> {
+    fn find(&self, kind: Kind, kind_name: &str, namespace: &str, name: &str) -> Result<&Arc<Stored>, ConfigError> {
         let found = self.objects.get(&Key::new(kind, namespace, name)).and_then(Option::as_ref);
-        found.ok_or_else(|| ConfigError(format!("{what} \"{name}\" not found")))
+        found.ok_or_else(|| ConfigError(format!("{kind_name} \"{name}\" not found")))
     }
 
     /// Returns a ConfigMap; `None` if it is optional and does not exist.
@@ -57,10 +57,10 @@ impl Sources {
 }
 
 /// Decodes a base64 value. The error names the object and key.
-pub(super) fn decode_base64(what: &str, name: &str, key: &str, text: &str) -> Result<Vec<u8>, ConfigError> {
+pub(super) fn decode_base64(kind_name: &str, name: &str, key: &str, text: &str) -> Result<Vec<u8>, ConfigError> {
     base64::engine::general_purpose::STANDARD
         .decode(text)
-        .map_err(|e| ConfigError(format!("key {key} of {what} {name} is not valid base64: {e}")))
+        .map_err(|e| ConfigError(format!("key {key} of {kind_name} {name} is not valid base64: {e}")))
 }
 
 /// Returns the text values of a ConfigMap by key.

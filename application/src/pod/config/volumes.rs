@@ -1,7 +1,7 @@
 //! Builds the content of a pod's volumes from the pod and the objects it refers to. Pure.
 
 use super::error::ConfigError;
-use super::files::{FileProjection, of_config_map, of_pod, of_secret};
+use super::files::{FileProjection, config_map_files, downward_api_files, secret_files};
 use super::sources::Sources;
 use std::path::Path;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub fn volume_content(
     pod: &Pod,
     volume: &Volume,
     sources: &Sources,
-    place: &NodeContext<'_>,
+    context: &NodeContext<'_>,
 ) -> Result<VolumeContent, ConfigError> {
     let namespace = &pod.metadata.namespace;
     if let Some(empty) = &volume.empty_dir {
@@ -38,24 +38,24 @@ pub fn volume_content(
     }
     if let Some(source) = &volume.config_map {
         let from = projection(&source.name, &source.items, source.default_mode, source.optional);
-        return Ok(VolumeContent::Files { files: of_config_map(namespace, &from, sources)?, secret: false });
+        return Ok(VolumeContent::Files { files: config_map_files(namespace, &from, sources)?, secret: false });
     }
     if let Some(source) = &volume.secret {
         let from = projection(&source.secret_name, &source.items, source.default_mode, source.optional);
-        return Ok(VolumeContent::Files { files: of_secret(namespace, &from, sources)?, secret: true });
+        return Ok(VolumeContent::Files { files: secret_files(namespace, &from, sources)?, secret: true });
     }
     if let Some(source) = &volume.downward_api {
-        let files = of_pod(pod, &source.items, source.default_mode, place.allocatable)?;
+        let files = downward_api_files(pod, &source.items, source.default_mode, context.allocatable)?;
         return Ok(VolumeContent::Files { files, secret: false });
     }
     if let Some(source) = &volume.projected {
-        return projected(pod, source, sources, place);
+        return projected(pod, source, sources, context);
     }
     if let Some(host) = &volume.host_path {
         return host_path(&host.path, &host.kind);
     }
     if volume.claim_of(&pod.metadata.name).is_some() {
-        return persistent(bound(pod, volume, sources)?, sources, place);
+        return persistent(bound_volume(pod, volume, sources)?, sources, context);
     }
     let kind = volume.extra.iter().next().map_or("no source", |(name, _)| name);
     Err(ConfigError(format!(
@@ -66,55 +66,59 @@ pub fn volume_content(
 }
 
 /// Returns the persistent volume of the claim that a pod's volume refers to.
-fn bound<'a>(pod: &Pod, volume: &Volume, sources: &'a Sources) -> Result<&'a Arc<PersistentVolume>, ConfigError> {
-    let (namespace, name) = (&pod.metadata.namespace, volume.claim_of(&pod.metadata.name).unwrap_or_default());
-    let wrong = |why: String| ConfigError(format!("persistentvolumeclaim {name:?} {why}"));
-    let claim = sources.get::<PersistentVolumeClaim>(namespace, &name).ok_or_else(|| wrong("not found".into()))?;
-    if !volume.may_have(pod, claim) {
-        return Err(wrong("was not created for the pod (pod is not owner)".into()));
-    }
-    let bound = &claim.spec.volume_name;
-    if bound.is_empty() {
-        return Err(wrong("is not bound to a volume yet".into()));
-    }
-    let found = sources.get::<PersistentVolume>("", bound).filter(|found| found.belongs_to(claim));
-    found.ok_or_else(|| wrong(format!("is not bound to volume {bound:?}")))
-}
-
-/// Returns the volume of a claim if it is a directory on this node.
-pub fn own_directory<'a>(
+fn bound_volume<'a>(
     pod: &Pod,
     volume: &Volume,
     sources: &'a Sources,
-    place: &NodeContext<'_>,
+) -> Result<&'a Arc<PersistentVolume>, ConfigError> {
+    let (namespace, name) = (&pod.metadata.namespace, volume.claim_of(&pod.metadata.name).unwrap_or_default());
+    let error = |reason: String| ConfigError(format!("persistentvolumeclaim {name:?} {reason}"));
+    let claim = sources.get::<PersistentVolumeClaim>(namespace, &name).ok_or_else(|| error("not found".into()))?;
+    if !volume.may_have(pod, claim) {
+        return Err(error("was not created for the pod (pod is not owner)".into()));
+    }
+    let volume_name = &claim.spec.volume_name;
+    if volume_name.is_empty() {
+        return Err(error("is not bound to a volume yet".into()));
+    }
+    let found = sources.get::<PersistentVolume>("", volume_name).filter(|found| found.belongs_to(claim));
+    found.ok_or_else(|| error(format!("is not bound to volume {volume_name:?}")))
+}
+
+/// Returns the volume of a claim if it is a directory on this node.
+pub fn local_volume<'a>(
+    pod: &Pod,
+    volume: &Volume,
+    sources: &'a Sources,
+    context: &NodeContext<'_>,
 ) -> Option<&'a Arc<PersistentVolume>> {
     volume.claim_of(&pod.metadata.name)?;
-    bound(pod, volume, sources).ok().filter(|volume| volume.made_by() == Some(place.node))
+    bound_volume(pod, volume, sources).ok().filter(|volume| volume.made_by() == Some(context.node))
 }
 
 fn persistent(
     volume: &PersistentVolume,
     sources: &Sources,
-    place: &NodeContext<'_>,
+    context: &NodeContext<'_>,
 ) -> Result<VolumeContent, ConfigError> {
     let (name, spec) = (&volume.metadata.name, &volume.spec);
-    let wrong = |why: String| Err(ConfigError(format!("volume {name} {why}")));
-    let node = sources.get::<Node>("", place.node);
-    if node.is_some_and(|node| !volume.is_reachable_from(place.node, &node.metadata.labels)) {
-        let node = place.node;
-        return wrong(format!("is not reachable from node {node}: delete the pod, so that it is rescheduled"));
+    let error = |reason: String| Err(ConfigError(format!("volume {name} {reason}")));
+    let node = sources.get::<Node>("", context.node);
+    if node.is_some_and(|node| !volume.is_reachable_from(context.node, &node.metadata.labels)) {
+        let node = context.node;
+        return error(format!("is not reachable from node {node}: delete the pod, so that it is rescheduled"));
     }
     if spec.volume_mode == "Block" {
-        return wrong("is a block device, which this node does not support: use volumeMode Filesystem".into());
+        return error("is a block device, which this node does not support: use volumeMode Filesystem".into());
     }
-    match (volume.made_by().and(place.root), &spec.local, &spec.host_path) {
+    match (volume.made_by().and(context.root), &spec.local, &spec.host_path) {
         // Resolved by name instead of the stored path, because the data directory may have moved.
         (Some(root), ..) => Ok(VolumeContent::Persistent { path: root.join(name.as_str()) }),
         (None, Some(local), _) => Ok(VolumeContent::Persistent { path: local.path.as_str().into() }),
         (None, None, Some(host)) => host_path(&host.path, &host.kind),
         (None, None, None) => {
             let kind = spec.extra.iter().next().map_or("no source", |(name, _)| name);
-            wrong(format!("has the unsupported type {kind}: use local or hostPath"))
+            error(format!("has the unsupported type {kind}: use local or hostPath"))
         }
     }
 }
@@ -133,20 +137,20 @@ fn projected(
     pod: &Pod,
     volume: &ProjectedVolumeSource,
     sources: &Sources,
-    place: &NodeContext<'_>,
+    context: &NodeContext<'_>,
 ) -> Result<VolumeContent, ConfigError> {
     let (namespace, mode) = (&pod.metadata.namespace, volume.default_mode);
     let (mut files, mut has_secret) = (Vec::new(), false);
     for source in &volume.sources {
         if let Some(map) = &source.config_map {
             let from = projection(&map.name, &map.items, mode, map.optional);
-            files.extend(of_config_map(namespace, &from, sources)?);
+            files.extend(config_map_files(namespace, &from, sources)?);
         } else if let Some(secret) = &source.secret {
             has_secret = true;
             let from = projection(&secret.name, &secret.items, mode, secret.optional);
-            files.extend(of_secret(namespace, &from, sources)?);
+            files.extend(secret_files(namespace, &from, sources)?);
         } else if let Some(downward) = &source.downward_api {
-            files.extend(of_pod(pod, &downward.items, mode, place.allocatable)?);
+            files.extend(downward_api_files(pod, &downward.items, mode, context.allocatable)?);
         } else {
             let kind = source.extra.iter().next().map_or("no source", |(name, _)| name);
             return Err(ConfigError(format!(
@@ -202,8 +206,8 @@ mod tests {
     #[test]
     fn keys_become_files() {
         let made = |v: &Volume| {
-            let place = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
-            volume_content(&Pod::default(), v, &sources(), &place)
+            let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
+            volume_content(&Pod::default(), v, &sources(), &context)
         };
         let all = VolumeContent::Files {
             files: vec![
@@ -225,21 +229,21 @@ mod tests {
     #[test]
     fn other_kinds_are_refused_by_name() {
         let volume: Volume = serde_json::from_str(r#"{"name":"v","nfs":{"path":"/"}}"#).expect("valid");
-        let place = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
+        let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
         let error =
-            volume_content(&Pod::default(), &volume, &Sources::default(), &place).expect_err("cannot be mounted");
+            volume_content(&Pod::default(), &volume, &Sources::default(), &context).expect_err("cannot be mounted");
         assert!(error.0.contains("nfs"), "{error}");
     }
 
     #[test]
     fn projected_volumes_hold_the_files_of_all_their_sources() {
-        let place = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
+        let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
         let pod = json!({"metadata": {"name": "p", "labels": {"b": "2", "a": "x\"y"}}, "spec": {"containers": [
             {"name": "c", "resources": {"limits": {"memory": "64Mi"}}}]}});
         let pod: Pod = serde_json::from_value(pod).expect("a pod");
         let made = |sources_: Value| {
             let volume = json!({"name": "v", "projected": {"defaultMode": 0o400, "sources": sources_}});
-            volume_content(&pod, &serde_json::from_value(volume).expect("a volume"), &sources(), &place)
+            volume_content(&pod, &serde_json::from_value(volume).expect("a volume"), &sources(), &context)
         };
         let all = json!([
             {"configMap": {"name": "m", "items": [{"key": "a", "path": "conf/a"}]}},
@@ -266,7 +270,7 @@ b="2""#
     }
 
     /// Returns the volume content for a pod on n1 whose claim is bound to this volume.
-    fn claimed(volume: Value) -> Result<VolumeContent, ConfigError> {
+    fn content_of_claim(volume: Value) -> Result<VolumeContent, ConfigError> {
         let mut whole =
             json!({"metadata": {"name": "pv"}, "spec": {"claimRef": {"name": "c", "namespace": "d", "uid": "u"}}});
         for part in ["metadata", "spec"] {
@@ -300,10 +304,10 @@ b="2""#
         let made = json!({"metadata": {"labels": {"steersman.io/node": "n1"},
             "annotations": {"pv.kubernetes.io/provisioned-by": "steersman.io/local"}}, "spec": {"local": {"path": "/old/pv"}}});
         let is = |path: &str| Ok(VolumeContent::Persistent { path: path.into() });
-        assert_eq!(claimed(made), is("/data/volumes/pv"), "by its name, wherever the data directory was");
-        assert_eq!(claimed(json!({"spec": {"local": {"path": "/mnt/a"}}})), is("/mnt/a"));
+        assert_eq!(content_of_claim(made), is("/data/volumes/pv"), "by its name, wherever the data directory was");
+        assert_eq!(content_of_claim(json!({"spec": {"local": {"path": "/mnt/a"}}})), is("/mnt/a"));
         let host = json!({"spec": {"hostPath": {"path": "/srv", "type": "DirectoryOrCreate"}}});
-        assert_eq!(claimed(host), Ok(VolumeContent::Host { path: "/srv".into(), create: true }));
+        assert_eq!(content_of_claim(host), Ok(VolumeContent::Host { path: "/srv".into(), create: true }));
         let elsewhere = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [
             {"key": "zone", "operator": "In", "values": ["b"]}]}]}});
         for (volume, expected) in [
@@ -315,7 +319,7 @@ b="2""#
                 "is not bound to volume \"pv\"",
             ),
         ] {
-            let error = claimed(volume).expect_err("cannot be mounted");
+            let error = content_of_claim(volume).expect_err("cannot be mounted");
             assert!(error.0.contains(expected), "{error}");
         }
     }

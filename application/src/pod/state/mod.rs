@@ -9,7 +9,7 @@ use super::container_run::ContainerRun;
 use super::deadlines::{Deadline, Deadlines};
 use super::observation::{Block, Observation};
 use super::roles::{Role, all_containers, find_container};
-use super::step::{EndCause, Progress};
+use super::step::{Progress, TerminationCause};
 use std::net::Ipv4Addr;
 use steersman_domain::ports::ContainerRecord;
 use steersman_domain::{Map, Pod, Str, Time};
@@ -19,7 +19,7 @@ use steersman_domain::{Map, Pod, Str, Time};
 pub enum SandboxState {
     /// There is none.
     Absent {
-        /// Why the last attempt to create it failed.
+        /// Reason why the last attempt to create it failed.
         blocked: Option<Block>,
     },
     /// The runtime creates it.
@@ -69,21 +69,21 @@ impl SandboxState {
 /// State of all volumes of the pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct VolumesState {
-    /// Whether all have been prepared at least once.
+    /// True if all have been prepared at least once.
     pub(super) ready: bool,
-    /// Whether they are being prepared.
+    /// True if they are being prepared.
     pub(super) preparing: bool,
-    /// Whether a source has changed since they were prepared.
+    /// True if a source has changed since they were prepared.
     pub(super) stale: bool,
-    /// Why the last attempt to prepare them failed.
+    /// Reason why the last attempt to prepare them failed.
     pub(super) blocked: Option<Block>,
 }
 
 /// A termination in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct End {
-    /// Why the pod terminates.
-    pub cause: EndCause,
+pub struct Termination {
+    /// Reason why the pod terminates.
+    pub cause: TerminationCause,
     /// Progress of removing the pod from the proxies.
     pub(super) drain: Progress,
     /// Progress of writing the final status, and of deleting the object if that is the cause.
@@ -108,7 +108,7 @@ pub struct PodRuntimeState {
     /// Progress of releasing a terminated pod's address and volumes. Its logs stay.
     pub(super) release: Progress,
     /// Set once the pod terminates.
-    pub end: Option<End>,
+    pub termination: Option<Termination>,
     /// Times at which the machine continues without an observation.
     pub(super) deadlines: Deadlines,
 }
@@ -122,9 +122,9 @@ impl PodRuntimeState {
             started_at: Some(pod.status.start_time.unwrap_or(now)),
             sandbox: SandboxState::Absent { blocked: None },
             volumes: VolumesState::default(),
-            containers: all_containers(pod).map(|(_, c)| (c.name.clone(), ContainerRun::fresh())).collect(),
-            release: Progress::Todo,
-            end: None,
+            containers: all_containers(pod).map(|(_, c)| (c.name.clone(), ContainerRun::new())).collect(),
+            release: Progress::NotStarted,
+            termination: None,
             deadlines: Deadlines::default(),
         }
     }
@@ -136,7 +136,7 @@ impl PodRuntimeState {
 
     /// Returns when the remaining containers are killed, if the pod terminates.
     pub fn kill_at(&self) -> Option<Time> {
-        self.end.as_ref().and_then(|_| self.deadlines.at(&Deadline::Kill))
+        self.termination.as_ref().and_then(|_| self.deadlines.at(&Deadline::Kill))
     }
 
     /// Returns the state of a container.
@@ -150,12 +150,12 @@ impl PodRuntimeState {
     }
 
     /// Returns whether an observation reports the death of a process that may have served traffic.
-    pub fn is_death(&self, pod: &Pod, observation: &Observation) -> bool {
+    pub fn is_endpoint_lost(&self, pod: &Pod, observation: &Observation) -> bool {
         let served = |name: &str| find_container(pod, name).is_some_and(|(role, _)| role != Role::Init);
         let is_current = |record: &ContainerRecord| {
             self.run(&record.name).is_some_and(|run| run.attempt == record.attempt && run.is_alive())
         };
-        self.end.is_none()
+        self.termination.is_none()
             && match observation {
                 Observation::SandboxLost { .. } => true,
                 observation => observation.exit().is_some_and(|record| served(&record.name) && is_current(record)),

@@ -1,13 +1,13 @@
 //! Applies observations to the state of a pod. Pure and idempotent: late and repeated observations
 //! have no effect.
 
-use super::{End, PodRuntimeState, SandboxState, VolumesState};
+use super::{PodRuntimeState, SandboxState, Termination, VolumesState};
 use crate::pod::container_run::{ContainerPhase, ProbeStates, Running};
 use crate::pod::deadlines::Deadline;
-use crate::pod::exits::{INTERRUPTED, container_id, terminated, unknown_end};
+use crate::pod::exits::{INTERRUPTED, container_id, terminated, unknown_exit};
 use crate::pod::observation::{Block, Observation, StartFailure};
 use crate::pod::roles::{Role, find_container};
-use crate::pod::step::{EndCause, Progress, Step};
+use crate::pod::step::{Progress, Step, TerminationCause};
 use std::time::Duration;
 use steersman_domain::ports::ContainerRecord;
 use steersman_domain::{AlwaysI32, ContainerStateTerminated, Pod, Str, Time};
@@ -35,18 +35,18 @@ impl PodRuntimeState {
             }
             Step::ProbePorts { container, attempt } => {
                 if let Some(r) = self.running(container, *attempt) {
-                    r.ports = Progress::Doing;
+                    r.ports = Progress::Running;
                 }
             }
             Step::Watch { container, attempt, probe } => {
                 if let Some(r) = self.running(container, *attempt) {
-                    r.probes.of_mut(*probe).watched = true;
+                    r.probes.of_mut(*probe).active = true;
                 }
             }
-            Step::Begin { cause, deadline } => self.begin_end(*cause, *deadline),
+            Step::Begin { cause, deadline } => self.begin_termination(*cause, *deadline),
             Step::Drain { until } => {
-                if let Some(end) = &mut self.end {
-                    end.drain = Progress::Doing;
+                if let Some(end) = &mut self.termination {
+                    end.drain = Progress::Running;
                     self.deadlines.set(Deadline::DrainTimeout, *until);
                 }
             }
@@ -56,10 +56,10 @@ impl PodRuntimeState {
                 }
             }
             Step::RemoveSandbox { handler } => self.sandbox = SandboxState::Removing { handler },
-            Step::Release { .. } => self.release = Progress::Doing,
+            Step::Release { .. } => self.release = Progress::Running,
             Step::Report { .. } => {
-                if let Some(end) = &mut self.end {
-                    end.report = Progress::Doing;
+                if let Some(end) = &mut self.termination {
+                    end.report = Progress::Running;
                 }
             }
             Step::Wait { .. } | Step::Done => {}
@@ -96,9 +96,9 @@ impl PodRuntimeState {
                     r.closed_port = Some(port);
                 }
             }
-            Observation::Health { container, attempt, probe, well } => {
+            Observation::Health { container, attempt, probe, well: healthy } => {
                 if let Some(r) = self.running(&container, attempt) {
-                    r.probes.of_mut(probe).well = Some(well);
+                    r.probes.of_mut(probe).well = Some(healthy);
                 }
             }
             Observation::Exited { record } => self.exited(pod, &record),
@@ -110,29 +110,29 @@ impl PodRuntimeState {
                 }
             }
             Observation::Drained => {
-                if let Some(end) = &mut self.end {
+                if let Some(end) = &mut self.termination {
                     end.drain = Progress::Done;
                 }
             }
             Observation::Removed(outcome) => self.removed(pod, outcome, now),
             Observation::Released(Ok(())) => self.release = Progress::Done,
             Observation::Released(Err(_)) => {
-                self.release = Progress::Todo;
+                self.release = Progress::NotStarted;
                 self.deadlines.set(Deadline::ReleaseRetry, now.after(RETRY_INTERVAL));
             }
             Observation::Reported => {
-                if let Some(end) = &mut self.end {
+                if let Some(end) = &mut self.termination {
                     end.report = Progress::Done;
                 }
             }
             Observation::Evicted { message } => self.evicted = self.evicted.take().or(Some(message)),
-            Observation::Gone => self.begin_end(EndCause::Gone, now),
-            Observation::StopAsked { grace } => {
+            Observation::Gone => self.begin_termination(TerminationCause::Gone, now),
+            Observation::StopRequested { grace } => {
                 let deadline = now.after(grace);
-                match &self.end {
-                    None => self.begin_end(EndCause::AgentStop, deadline),
-                    Some(end) if end.cause == EndCause::DeadlineExceeded => {
-                        self.begin_end(EndCause::AgentStop, deadline);
+                match &self.termination {
+                    None => self.begin_termination(TerminationCause::AgentStop, deadline),
+                    Some(end) if end.cause == TerminationCause::DeadlineExceeded => {
+                        self.begin_termination(TerminationCause::AgentStop, deadline);
                     }
                     Some(_) => self.shorten(deadline, now),
                 }
@@ -143,7 +143,7 @@ impl PodRuntimeState {
     /// Applies a shorter grace period from a later request: moves the deadline and a running drain
     /// forward, never back.
     pub fn shorten(&mut self, deadline: Time, now: Time) {
-        if self.end.is_some() && self.deadlines.at(&Deadline::Kill).is_some_and(|kill| deadline < kill) {
+        if self.termination.is_some() && self.deadlines.at(&Deadline::Kill).is_some_and(|kill| deadline < kill) {
             self.set_kill(deadline);
             self.deadlines.bring_forward(&Deadline::DrainTimeout, now.after(deadline.since(now) / 2));
         }
@@ -154,13 +154,14 @@ impl PodRuntimeState {
         self.deadlines.set(Deadline::ExitReports, at.after(EXIT_REPORT_TIMEOUT));
     }
 
-    fn begin_end(&mut self, cause: EndCause, deadline: Time) {
-        let continued = self.end.as_ref().filter(|end| end.cause != EndCause::DeadlineExceeded || self.any_alive());
+    fn begin_termination(&mut self, cause: TerminationCause, deadline: Time) {
+        let continued =
+            self.termination.as_ref().filter(|end| end.cause != TerminationCause::DeadlineExceeded || self.any_alive());
         let drain = match continued {
             // A deleted object has no grace period: its address may be reused at any time.
-            _ if cause == EndCause::Gone => Progress::Done,
+            _ if cause == TerminationCause::Gone => Progress::Done,
             Some(end) => end.drain,
-            None => Progress::Todo,
+            None => Progress::NotStarted,
         };
         match continued.and_then(|_| self.deadlines.at(&Deadline::Kill)) {
             Some(kill) => self.set_kill(kill.min(deadline)),
@@ -169,7 +170,7 @@ impl PodRuntimeState {
                 self.deadlines.set(Deadline::DrainTimeout, deadline);
             }
         }
-        self.end = Some(End { cause, drain, report: Progress::Todo });
+        self.termination = Some(Termination { cause, drain, report: Progress::NotStarted });
     }
 
     fn running(&mut self, container: &str, attempt: u32) -> Option<&mut Running> {
@@ -213,14 +214,14 @@ impl PodRuntimeState {
         if run.phase != ContainerPhase::Starting {
             return;
         }
-        run.used = true;
+        run.attempt_started = true;
         run.phase = ContainerPhase::Running(Running {
             id: container_id(handler, &record.id),
             image,
             started_at: record.started_at,
             adopted: false,
             hook_done: !hook,
-            ports: Progress::Todo,
+            ports: Progress::NotStarted,
             closed_port: None,
             probes: ProbeStates::default(),
             stopping: false,
@@ -249,32 +250,35 @@ impl PodRuntimeState {
                     finished_at: Some(now),
                     ..ContainerStateTerminated::default()
                 };
-                self.deadlines.after_exit(container, run.end(end));
+                self.deadlines.after_exit(container, run.record_exit(end));
             }
         }
     }
 
     fn exited(&mut self, pod: &Pod, record: &ContainerRecord) {
         let handler = self.handler();
-        let (ending, stopped) = (self.end.is_some(), self.end.as_ref().is_some_and(|e| e.cause == EndCause::AgentStop));
+        let (terminating, stopped) = (
+            self.termination.is_some(),
+            self.termination.as_ref().is_some_and(|e| e.cause == TerminationCause::AgentStop),
+        );
         let Some(exit) = &record.exit else { return };
         let Some(run) = self.containers.get_mut(&record.name).filter(|r| r.attempt == record.attempt) else { return };
         if !run.is_alive() {
             return;
         }
         let mut end = terminated(handler, record, exit);
-        let mut renewed = false;
+        let mut image_changed = false;
         if let ContainerPhase::Running(r) = &run.phase {
             end.container_id = r.id.clone();
             end.started_at = Some(r.started_at);
             let image = find_container(pod, &record.name).map(|(_, c)| &c.image);
-            renewed = r.stopping && !ending && image.is_some_and(|image| *image != r.image);
+            image_changed = r.stopping && !terminating && image.is_some_and(|image| *image != r.image);
         }
         if stopped {
             end.reason = INTERRUPTED.into();
         }
-        self.deadlines.after_exit(&record.name, run.end(end));
-        if renewed {
+        self.deadlines.after_exit(&record.name, run.record_exit(end));
+        if image_changed {
             // Stopped to run a new image, which is not a crash.
             run.crashes = 0;
             run.schedule_restart();
@@ -284,8 +288,8 @@ impl PodRuntimeState {
     fn vanished(&mut self, container: &str, attempt: u32, now: Time) {
         let Some(run) = self.containers.get_mut(container).filter(|r| r.attempt == attempt) else { return };
         if let ContainerPhase::Running(r) = &run.phase {
-            let end = unknown_end("the runtime has no record of the container", Some(r.started_at), &r.id, now);
-            self.deadlines.after_exit(container, run.end(end));
+            let end = unknown_exit("the runtime has no record of the container", Some(r.started_at), &r.id, now);
+            self.deadlines.after_exit(container, run.record_exit(end));
         }
     }
 
@@ -298,8 +302,8 @@ impl PodRuntimeState {
         for (name, run) in self.containers.iter_mut() {
             match &run.phase {
                 ContainerPhase::Running(r) => {
-                    let end = unknown_end(&message, Some(r.started_at), &r.id, now);
-                    self.deadlines.after_exit(name, run.end(end));
+                    let end = unknown_exit(&message, Some(r.started_at), &r.id, now);
+                    self.deadlines.after_exit(name, run.record_exit(end));
                 }
                 ContainerPhase::Starting => run.phase = ContainerPhase::Waiting { blocked: None },
                 ContainerPhase::Waiting { .. } | ContainerPhase::Exited(_) => {}
@@ -322,22 +326,22 @@ impl PodRuntimeState {
         for (name, run) in self.containers.iter_mut() {
             let end = match &run.phase {
                 ContainerPhase::Running(r) => {
-                    unknown_end("killed when its sandbox was removed", Some(r.started_at), &r.id, now)
+                    unknown_exit("killed when its sandbox was removed", Some(r.started_at), &r.id, now)
                 }
                 ContainerPhase::Starting => {
-                    unknown_end("killed when its sandbox was removed", None, &Str::default(), now)
+                    unknown_exit("killed when its sandbox was removed", None, &Str::default(), now)
                 }
                 ContainerPhase::Waiting { .. } | ContainerPhase::Exited(_) => continue,
             };
-            self.deadlines.after_exit(name, run.end(end));
+            self.deadlines.after_exit(name, run.record_exit(end));
         }
-        if self.end.is_none() {
-            self.repeat_init(pod);
+        if self.termination.is_none() {
+            self.reset_init_containers(pod);
         }
     }
 
     /// Resets init containers: a new sandbox has empty volumes, so they must run again.
-    pub(super) fn repeat_init(&mut self, pod: &Pod) {
+    pub(super) fn reset_init_containers(&mut self, pod: &Pod) {
         for (name, run) in self.containers.iter_mut() {
             let init = find_container(pod, name).is_some_and(|(role, _)| role == Role::Init);
             if init && run.has_succeeded() {

@@ -4,7 +4,7 @@
 use super::{PodRuntimeState, SandboxState};
 use crate::pod::backoff;
 use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Running};
-use crate::pod::exits::{INTERRUPTED, UNKNOWN_END, container_id, terminated, unknown_end};
+use crate::pod::exits::{INTERRUPTED, STATUS_UNKNOWN, container_id, terminated, unknown_exit};
 use crate::pod::roles::{Role, all_containers};
 use crate::pod::step::Progress;
 use steersman_domain::ports::{ContainerRecord, SandboxRecord};
@@ -34,8 +34,8 @@ impl PodRuntimeState {
             let record = sandbox.and_then(|(h, s)| Some((h, s.containers.iter().find(|c| c.name == container.name)?)));
             let run = match (record, status) {
                 (Some((handler, record)), status) => adopt(handler, record, container, status),
-                (None, Some(status)) => remember(pod, role, status, now),
-                (None, None) => ContainerRun::fresh(),
+                (None, Some(status)) => from_status(pod, role, status, now),
+                (None, None) => ContainerRun::new(),
             };
             if let ContainerPhase::Exited(end) = &run.phase {
                 state.deadlines.after_exit(&container.name, backoff::due_at(end, run.crashes));
@@ -43,7 +43,7 @@ impl PodRuntimeState {
             state.containers.insert(container.name.clone(), run);
         }
         if sandbox.is_none() && !pod.is_terminal() {
-            state.repeat_init(pod);
+            state.reset_init_containers(pod);
         }
         state
     }
@@ -70,38 +70,38 @@ fn adopt(
             started_at: record.started_at,
             adopted: true,
             hook_done: true,
-            ports: if was_ready { Progress::Done } else { Progress::Todo },
+            ports: if was_ready { Progress::Done } else { Progress::NotStarted },
             closed_port: None,
-            probes: ProbeStates::known(same && status.is_some_and(|s| s.started == Some(true)), was_ready),
+            probes: ProbeStates::adopted(same && status.is_some_and(|s| s.started == Some(true)), was_ready),
             stopping: false,
         }),
         Some(exit) => ContainerPhase::Exited(terminated(handler, record, exit)),
     };
     let crashes = u32::from(record.exit.is_some());
-    ContainerRun { attempt: record.attempt, used: true, phase, last, crashes }
+    ContainerRun { attempt: record.attempt, attempt_started: true, phase, last, crashes }
 }
 
 /// Recovers a container without a record in the runtime from its status.
-fn remember(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> ContainerRun {
+fn from_status(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> ContainerRun {
     let attempt = u32::try_from(status.restart_count.0).unwrap_or(0);
-    let ended = |end: ContainerStateTerminated| ContainerRun {
+    let exited = |end: ContainerStateTerminated| ContainerRun {
         attempt,
-        used: true,
+        attempt_started: true,
         phase: ContainerPhase::Exited(end),
         last: status.last_state.terminated.clone(),
         crashes: 0,
     };
     if let Some(running) = &status.state.running {
         let message = "the container no longer existed when the agent restarted";
-        let mut run = ended(unknown_end(message, running.started_at, &status.container_id, now));
+        let mut run = exited(unknown_exit(message, running.started_at, &status.container_id, now));
         if !pod.is_terminal() {
             run.schedule_restart();
         }
         return run;
     }
     if let Some(end) = &status.state.terminated {
-        let mut run = ended(end.clone());
-        let interrupted = end.reason == INTERRUPTED || end.reason == UNKNOWN_END;
+        let mut run = exited(end.clone());
+        let interrupted = end.reason == INTERRUPTED || end.reason == STATUS_UNKNOWN;
         if !pod.is_terminal() && (interrupted || role == Role::Sidecar) {
             run.schedule_restart();
         }
@@ -110,7 +110,7 @@ fn remember(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> Conta
     match &status.last_state.terminated {
         // It was waiting for a restart.
         Some(last) => {
-            let mut run = ended(last.clone());
+            let mut run = exited(last.clone());
             run.last = None;
             if pod.is_terminal() {
                 return run;
@@ -118,6 +118,6 @@ fn remember(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> Conta
             run.schedule_restart();
             run
         }
-        None => ContainerRun { attempt, ..ContainerRun::fresh() },
+        None => ContainerRun { attempt, ..ContainerRun::new() },
     }
 }

@@ -32,7 +32,7 @@ fn sources() -> Sources {
     }
 }
 
-fn built(container: &str) -> Result<Environment, ConfigError> {
+fn build(container: &str) -> Result<Environment, ConfigError> {
     let mut pod = pod("p-1", &format!(r#"{{"containers":[{container}],"serviceAccountName":"sa"}}"#));
     pod.metadata.labels.insert("app", "web".into());
     let container = pod.spec.containers[0].clone();
@@ -51,15 +51,15 @@ fn built(container: &str) -> Result<Environment, ConfigError> {
 
 /// Builds a container with these variables (JSON) and checks some of the values.
 fn check(env: &str, expected: &[(&str, Option<&str>)]) {
-    let made = built(&format!(r#"{{"name":"a","env":[{env}]}}"#)).expect("builds");
+    let made = build(&format!(r#"{{"name":"a","env":[{env}]}}"#)).expect("builds");
     for (name, value) in expected {
         assert_eq!(made.get(name), *value, "{name} in {env}");
     }
 }
 
 #[test]
-fn the_node_fills_in_what_is_not_set() {
-    let made = built(
+fn node_defaults_apply_to_unset_variables() {
+    let made = build(
         r#"{"name":"a","ports":[{"containerPort":53,"protocol":"UDP"},{"containerPort":8080,"name":"web-ui"}],
             "env":[{"name":"POD_NAME","value":"mine"}]}"#,
     )
@@ -83,7 +83,7 @@ fn the_node_fills_in_what_is_not_set() {
 }
 
 #[test]
-fn values_expand_from_what_comes_before() {
+fn values_expand_earlier_variables() {
     check(
         r#"{"name":"A","value":"1"},{"name":"B","value":"$(A)-$(C)-$$(A)"},{"name":"C","value":"$(B)"},
            {"name":"D","value":"$(DB_SERVICE_HOST):$(DB_SERVICE_PORT)"}"#,
@@ -113,7 +113,7 @@ fn references_are_resolved() {
 
 #[test]
 fn resources_are_divided_and_rounded_up() {
-    let made = built(
+    let made = build(
         r#"{"name":"a","resources":{"limits":{"memory":"100Mi"},"requests":{"cpu":"1500m"}},"env":[
             {"name":"C","valueFrom":{"resourceFieldRef":{"resource":"requests.cpu"}}},
             {"name":"M","valueFrom":{"resourceFieldRef":{"resource":"requests.cpu","divisor":"1m"}}},
@@ -125,8 +125,8 @@ fn resources_are_divided_and_rounded_up() {
 }
 
 #[test]
-fn whole_objects_come_with_a_prefix_and_bad_names_are_told() {
-    let made = built(
+fn env_from_applies_the_prefix_and_reports_invalid_names() {
+    let made = build(
         r#"{"name":"a","envFrom":[{"configMapRef":{"name":"map"}},{"prefix":"S_","secretRef":{"name":"secret"}},
             {"configMapRef":{"name":"none","optional":true}}],"env":[{"name":"OVER","value":"own"}]}"#,
     )
@@ -147,7 +147,7 @@ fn errors_name_what_is_missing() {
         ),
         (r#"{"name":"X","valueFrom":{"fieldRef":{"fieldPath":"spec.x"}}}"#, "unsupported fieldPath: spec.x"),
     ] {
-        let error = built(&format!(r#"{{"name":"a","env":[{env}]}}"#)).expect_err(env);
+        let error = build(&format!(r#"{{"name":"a","env":[{env}]}}"#)).expect_err(env);
         assert_eq!(error.0, expected);
     }
 }

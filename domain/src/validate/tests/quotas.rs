@@ -1,6 +1,6 @@
 //! Tests the rules of quotas and limit ranges.
 
-use super::{breaks, changes};
+use super::{assert_invalid, check_update};
 use crate::Kind;
 use serde_json::{Value, json};
 
@@ -43,13 +43,13 @@ fn quotas() {
             "spec.scopeSelector.matchExpressions[0].operator: Invalid value: \"In\": must be Exists",
         ),
     ] {
-        breaks(Kind::ResourceQuota, json!({"spec": spec}), expected);
+        assert_invalid(Kind::ResourceQuota, json!({"spec": spec}), expected);
     }
     let good = json!({"spec": {"hard": {
         "cpu": "100m", "pods": "3", "requests.nvidia.com/gpu": "2", "count/deployments.apps": "4", "hugepages-2Mi": "4Mi",
         "gold.storageclass.storage.k8s.io/requests.storage": "500m", "services.nodeports": "0"}}});
-    changes(Kind::ResourceQuota, good.clone(), json!({"spec": {"hard": {"pods": "9"}}}), None);
-    changes(
+    check_update(Kind::ResourceQuota, good.clone(), json!({"spec": {"hard": {"pods": "9"}}}), None);
+    check_update(
         Kind::ResourceQuota,
         good,
         json!({"spec": {"scopes": ["Terminating"]}}),
@@ -84,6 +84,6 @@ fn limit_ranges() {
         ),
         (json!({"type": "PersistentVolumeClaim"}), "spec.limits[0].limits: Required value"),
     ] {
-        breaks(Kind::LimitRange, json!({"spec": {"limits": [item]}}), expected);
+        assert_invalid(Kind::LimitRange, json!({"spec": {"limits": [item]}}), expected);
     }
 }

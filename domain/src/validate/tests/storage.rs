@@ -1,6 +1,6 @@
 //! Tests the rules of volumes, claims and storage classes.
 
-use super::{breaks, changes};
+use super::{assert_invalid, check_update};
 use crate::Kind;
 use serde_json::json;
 
@@ -26,13 +26,18 @@ fn volumes() {
         (json!({"persistentVolumeReclaimPolicy": "Recycle"}), "spec.persistentVolumeReclaimPolicy: Unsupported value"),
         (json!({"volumeMode": "Tape"}), "spec.volumeMode: Unsupported value: \"Tape\""),
     ] {
-        breaks(Kind::PersistentVolume, json!({"spec": spec}), expected);
+        assert_invalid(Kind::PersistentVolume, json!({"spec": spec}), expected);
     }
     let kind = Kind::PersistentVolume;
     let none = json!({});
-    changes(kind, none.clone(), json!({"spec": {"hostPath": {"path": "/b"}}}), Some("spec: Forbidden: spec.persist"));
-    changes(kind, none.clone(), json!({"spec": {"persistentVolumeReclaimPolicy": "Delete"}}), None);
-    changes(kind, none, json!({"spec": {"claimRef": {"name": "c", "namespace": "d"}}}), None);
+    check_update(
+        kind,
+        none.clone(),
+        json!({"spec": {"hostPath": {"path": "/b"}}}),
+        Some("spec: Forbidden: spec.persist"),
+    );
+    check_update(kind, none.clone(), json!({"spec": {"persistentVolumeReclaimPolicy": "Delete"}}), None);
+    check_update(kind, none, json!({"spec": {"claimRef": {"name": "c", "namespace": "d"}}}), None);
 }
 
 #[test]
@@ -50,17 +55,22 @@ fn claims() {
             "spec.selector.matchExpressions[0].operator: Invalid value",
         ),
     ] {
-        breaks(Kind::PersistentVolumeClaim, json!({"spec": spec}), expected);
+        assert_invalid(Kind::PersistentVolumeClaim, json!({"spec": spec}), expected);
     }
     let kind = Kind::PersistentVolumeClaim;
-    let (none, asks) = (json!({}), |much: &str| json!({"spec": {"resources": {"requests": {"storage": much}}}}));
+    let (none, request) = (json!({}), |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}}));
     let bound = json!({"spec": {"volumeName": "v"}, "status": {"phase": "Bound"}});
-    changes(kind, none.clone(), json!({"spec": {"volumeName": "v"}}), None);
-    changes(kind, none.clone(), json!({"spec": {"storageClassName": "fast"}}), None);
-    changes(kind, none, asks("2Gi"), Some("spec: Forbidden: spec is immutable after creation"));
-    changes(kind, bound.clone(), asks("2Gi"), None);
-    changes(kind, bound.clone(), asks("1"), Some("spec.resources.requests[storage]: Forbidden: a claim cannot shrink"));
-    changes(kind, bound, json!({"spec": {"volumeName": "w"}}), Some("spec: Forbidden: spec is immutable"));
+    check_update(kind, none.clone(), json!({"spec": {"volumeName": "v"}}), None);
+    check_update(kind, none.clone(), json!({"spec": {"storageClassName": "fast"}}), None);
+    check_update(kind, none, request("2Gi"), Some("spec: Forbidden: spec is immutable after creation"));
+    check_update(kind, bound.clone(), request("2Gi"), None);
+    check_update(
+        kind,
+        bound.clone(),
+        request("1"),
+        Some("spec.resources.requests[storage]: Forbidden: a claim cannot shrink"),
+    );
+    check_update(kind, bound, json!({"spec": {"volumeName": "w"}}), Some("spec: Forbidden: spec is immutable"));
 }
 
 #[test]
@@ -75,14 +85,14 @@ fn classes() {
             "allowedTopologies[0].matchLabelExpressions[0].values: Required value",
         ),
     ] {
-        breaks(Kind::StorageClass, patch, expected);
+        assert_invalid(Kind::StorageClass, patch, expected);
     }
     let change = json!({"provisioner": "example.com/other"});
-    changes(
+    check_update(
         Kind::StorageClass,
         json!({}),
         change,
         Some("provisioner: Forbidden: updates to provisioner are forbidden"),
     );
-    changes(Kind::StorageClass, json!({}), json!({"allowVolumeExpansion": true}), None);
+    check_update(Kind::StorageClass, json!({}), json!({"allowVolumeExpansion": true}), None);
 }

@@ -21,7 +21,7 @@ fn workloads() {
                 "spec.template.spec.activeDeadlineSeconds: Forbidden",
             ),
         ] {
-            breaks(kind, patch, expected);
+            assert_invalid(kind, patch, expected);
         }
     }
     for (strategy, expected) in [
@@ -37,9 +37,9 @@ fn workloads() {
             "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: \"101%\"",
         ),
     ] {
-        breaks(Kind::Deployment, json!({"spec": {"strategy": strategy}}), expected);
+        assert_invalid(Kind::Deployment, json!({"spec": {"strategy": strategy}}), expected);
     }
-    breaks(
+    assert_invalid(
         Kind::Deployment,
         json!({"spec": {"minReadySeconds": 10, "progressDeadlineSeconds": 10}}),
         "spec.progressDeadlineSeconds: Invalid value: 10: must be greater",
@@ -52,7 +52,7 @@ fn jobs() {
     let codes = |codes: Value| rule(json!({"action": "FailJob", "onExitCodes": codes}));
     let indexed = |more: Value| {
         let mut spec = json!({"completionMode": "Indexed", "completions": 3});
-        over(&mut spec, &more);
+        merge_patch(&mut spec, &more);
         json!({"spec": spec})
     };
     for (patch, expected) in [
@@ -100,18 +100,18 @@ fn jobs() {
             "spec.successPolicy.rules[0].succeededCount: Invalid value: 4: must be from 1 to 3",
         ),
     ] {
-        breaks(Kind::Job, patch, expected);
+        assert_invalid(Kind::Job, patch, expected);
     }
     let none = json!({});
     let image = json!({"spec": {"template": {"spec": {"terminationGracePeriodSeconds": 7}}}});
-    changes(Kind::Job, none.clone(), image, Some("spec.template: Invalid value"));
-    changes(Kind::Job, none.clone(), json!({"spec": {"completions": 5}}), Some("spec.completions: Invalid value"));
-    changes(Kind::Job, none, json!({"spec": {"parallelism": 5, "suspend": true}}), None);
+    check_update(Kind::Job, none.clone(), image, Some("spec.template: Invalid value"));
+    check_update(Kind::Job, none.clone(), json!({"spec": {"completions": 5}}), Some("spec.completions: Invalid value"));
+    check_update(Kind::Job, none, json!({"spec": {"parallelism": 5, "suspend": true}}), None);
     let moved = json!({"spec": {"template": {"spec": {"nodeSelector": {"zone": "a"}}}}});
-    changes(Kind::Job, json!({"spec": {"suspend": true}}), moved, None);
+    check_update(Kind::Job, json!({"spec": {"suspend": true}}), moved, None);
     let grown = json!({"spec": {"completions": 5, "parallelism": 5}});
     let even = json!({"spec": {"completionMode": "Indexed", "completions": 3, "parallelism": 3}});
-    changes(Kind::Job, even, grown, None);
+    check_update(Kind::Job, even, grown, None);
 }
 
 #[test]
@@ -144,9 +144,9 @@ fn cron_jobs() {
             "spec.jobTemplate.spec.manualSelector: Unsupported value",
         ),
     ] {
-        breaks(Kind::CronJob, patch, expected);
+        assert_invalid(Kind::CronJob, patch, expected);
     }
-    changes(Kind::CronJob, json!({}), json!({"spec": {"schedule": "* * * * *", "suspend": true}}), None);
+    check_update(Kind::CronJob, json!({}), json!({"spec": {"schedule": "* * * * *", "suspend": true}}), None);
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn sets() {
         ),
         (daemon(json!({"maxSurge": "a"})), "spec.updateStrategy.rollingUpdate.maxSurge: Invalid value: \"a\""),
     ] {
-        breaks(Kind::DaemonSet, patch, expected);
+        assert_invalid(Kind::DaemonSet, patch, expected);
     }
     for (patch, expected) in [
         (json!({"spec": {"podManagementPolicy": "Some"}}), "spec.podManagementPolicy: Unsupported value: \"Some\""),
@@ -184,9 +184,9 @@ fn sets() {
             "spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"0%\": cannot be 0",
         ),
     ] {
-        breaks(Kind::StatefulSet, patch, expected);
+        assert_invalid(Kind::StatefulSet, patch, expected);
     }
-    breaks(Kind::ControllerRevision, json!({"data": null}), "data: Required value");
+    assert_invalid(Kind::ControllerRevision, json!({"data": null}), "data: Required value");
     let bounds = |spec: Value| json!({"spec": spec});
     for (patch, expected) in [
         (
@@ -197,24 +197,24 @@ fn sets() {
         (bounds(json!({"maxUnavailable": -1})), "spec.maxUnavailable: Invalid value: -1"),
         (bounds(json!({"unhealthyPodEvictionPolicy": "x"})), "spec.unhealthyPodEvictionPolicy: Unsupported value"),
     ] {
-        breaks(Kind::PodDisruptionBudget, patch, expected);
+        assert_invalid(Kind::PodDisruptionBudget, patch, expected);
     }
     let none = json!({});
-    changes(
+    check_update(
         Kind::StatefulSet,
         none.clone(),
         json!({"spec": {"serviceName": "x"}}),
         Some("spec: Forbidden: updates to"),
     );
-    changes(Kind::StatefulSet, none.clone(), json!({"spec": {"replicas": 7, "minReadySeconds": 1}}), None);
-    changes(Kind::ControllerRevision, none, json!({"data": {"a": 1}}), Some("data: Invalid value"));
+    check_update(Kind::StatefulSet, none.clone(), json!({"spec": {"replicas": 7, "minReadySeconds": 1}}), None);
+    check_update(Kind::ControllerRevision, none, json!({"data": {"a": 1}}), Some("data: Invalid value"));
 }
 
 #[test]
 fn claims_of_sets() {
     let claims = |templates: Value| json!({"spec": {"volumeClaimTemplates": templates}});
-    let asks = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-    let data = json!({"metadata": {"name": "data"}, "spec": asks});
+    let claim_spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let data = json!({"metadata": {"name": "data"}, "spec": claim_spec});
     for (patch, expected) in [
         (claims(json!([{"spec": {}}])), "spec.volumeClaimTemplates[0].metadata.name: Required value"),
         (claims(json!([data, data])), "spec.volumeClaimTemplates[1].metadata.name: Duplicate value: \"data\""),
@@ -227,12 +227,17 @@ fn claims_of_sets() {
             "spec.persistentVolumeClaimRetentionPolicy.whenScaled: Unsupported value: \"Keep\"",
         ),
     ] {
-        breaks(Kind::StatefulSet, patch, expected);
+        assert_invalid(Kind::StatefulSet, patch, expected);
     }
     let none = json!({});
     let policy = json!({"whenDeleted": "Delete", "whenScaled": "Retain"});
-    changes(Kind::StatefulSet, none.clone(), json!({"spec": {"persistentVolumeClaimRetentionPolicy": policy}}), None);
-    changes(
+    check_update(
+        Kind::StatefulSet,
+        none.clone(),
+        json!({"spec": {"persistentVolumeClaimRetentionPolicy": policy}}),
+        None,
+    );
+    check_update(
         Kind::StatefulSet,
         claims(json!([data])),
         claims(json!([])),
@@ -250,8 +255,8 @@ fn claims_of_sets() {
             json!({"spec": {"containers": [{"name": "c", "image": "i", "volumeMounts": [mount]}]}});
         whole
     };
-    changes(Kind::StatefulSet, mounts("data"), none.clone(), None);
-    breaks(
+    check_update(Kind::StatefulSet, mounts("data"), none.clone(), None);
+    assert_invalid(
         Kind::StatefulSet,
         mounts("date"),
         "spec.template.spec.containers[0].volumeMounts[0].name: Not found: \"date\"",

@@ -11,7 +11,7 @@ use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_domain::{Key, Kind, Node, Object, Pod, PriorityClass, Resource as _, RuntimeClass, Str};
 
 /// Default preemption policy.
-const PREEMPTS: Str = Str::new_static("PreemptLowerPriority");
+const DEFAULT_PREEMPTION_POLICY: Str = Str::new_static("PreemptLowerPriority");
 
 impl WriteBatch<'_> {
     /// Sets priority and overhead. Returns an error if values in the request contradict the
@@ -43,7 +43,7 @@ impl WriteBatch<'_> {
         }
         // The `default` account is created shortly after its namespace.
         let key = Key::new(Kind::ServiceAccount, &pod.metadata.namespace, account);
-        if !matches!(account.as_str(), "" | "default") && self.shared(&key).await?.is_none() {
+        if !matches!(account.as_str(), "" | "default") && self.get_cached(&key).await?.is_none() {
             errors.push(missing("spec.serviceAccountName", account, "serviceaccounts"));
         }
         if errors.is_empty() {
@@ -54,7 +54,7 @@ impl WriteBatch<'_> {
 
     /// Returns whether a RuntimeClass has this name, or a node offers a runtime of this name.
     async fn is_runtime(&mut self, name: &str) -> Result<bool, ApiError> {
-        if self.shared(&Key::cluster(Kind::RuntimeClass, name)).await?.is_some() {
+        if self.get_cached(&Key::cluster(Kind::RuntimeClass, name)).await?.is_some() {
             return Ok(true);
         }
         let query = ListQuery { scope: Scope::kind(Kind::Node), ..ListQuery::default() };
@@ -63,28 +63,28 @@ impl WriteBatch<'_> {
     }
 
     async fn admit_priority(&mut self, pod: &mut Arc<Pod>, errors: &mut Vec<FieldError>) -> Result<(), ApiError> {
-        let named = pod.spec.priority_class_name.clone();
-        let class = if named.is_empty() {
+        let class_name = pod.spec.priority_class_name.clone();
+        let class = if class_name.is_empty() {
             self.default_priority_class().await?
         } else {
-            let key = Key::cluster(Kind::PriorityClass, &named);
-            let Some(class) = self.shared(&key).await?.and_then(|stored| stored.typed::<PriorityClass>().cloned())
+            let key = Key::cluster(Kind::PriorityClass, &class_name);
+            let Some(class) = self.get_cached(&key).await?.and_then(|stored| stored.typed::<PriorityClass>().cloned())
             else {
                 let object = key_of(&Object::Pod(pod.clone()));
                 let message = format!(
-                    "no PriorityClass with name {named} was found: create it, or use one of `kubectl get \
+                    "no PriorityClass with name {class_name} was found: create it, or use one of `kubectl get \
                         priorityclasses`"
                 );
                 return Err(ApiError::Forbidden { key: object, message });
             };
             Some(class)
         };
-        let wanted = class.as_ref().map_or(0, |c| c.value);
+        let priority = class.as_ref().map_or(0, |c| c.value);
         let policy = class.as_ref().and_then(|c| c.preemption_policy.clone());
-        if pod.spec.priority.is_some_and(|p| p != wanted) {
+        if pod.spec.priority.is_some_and(|p| p != priority) {
             let detail = format!(
                 "the integer value of priority ({}) must not be provided in pod spec; priority admission computed \
-                 {wanted} from the given PriorityClass name",
+                 {priority} from the given PriorityClass name",
                 pod.priority()
             );
             errors.push(FieldError::new(FieldErrorKind::Forbidden, "spec.priority", detail));
@@ -96,8 +96,8 @@ impl WriteBatch<'_> {
             errors.push(FieldError::new(FieldErrorKind::Forbidden, "spec.preemptionPolicy", detail));
         }
         let spec = &mut Arc::make_mut(pod).spec;
-        spec.priority = Some(wanted);
-        spec.preemption_policy.get_or_insert_with(|| policy.unwrap_or(PREEMPTS));
+        spec.priority = Some(priority);
+        spec.preemption_policy.get_or_insert_with(|| policy.unwrap_or(DEFAULT_PREEMPTION_POLICY));
         if let Some(class) = class {
             spec.priority_class_name = class.metadata.name.clone();
         }
@@ -107,8 +107,8 @@ impl WriteBatch<'_> {
     /// Returns the global default PriorityClass; of several the one with the lowest value, as in
     /// Kubernetes.
     async fn default_priority_class(&mut self) -> Result<Option<Arc<PriorityClass>>, ApiError> {
-        if let Some(known) = &self.default_priority {
-            return Ok(known.clone());
+        if let Some(cached) = &self.default_priority {
+            return Ok(cached.clone());
         }
         let query = ListQuery { scope: Scope::kind(Kind::PriorityClass), ..ListQuery::default() };
         let page = self.api.store.list(query).await?;
@@ -123,7 +123,7 @@ impl WriteBatch<'_> {
         let fixed = if class.is_empty() {
             None
         } else {
-            let stored = self.shared(&Key::cluster(Kind::RuntimeClass, &class)).await?;
+            let stored = self.get_cached(&Key::cluster(Kind::RuntimeClass, &class)).await?;
             let class = stored.as_ref().and_then(|s| s.typed::<RuntimeClass>());
             class.and_then(|c| c.overhead.as_ref().map(|o| o.pod_fixed.clone()))
         };

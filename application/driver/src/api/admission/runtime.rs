@@ -21,7 +21,7 @@ impl Api {
     /// Returns the runtime class of a new pod without `runtimeClassName`.
     pub(crate) fn runtime_of(&self, spec: &PodSpec) -> Str {
         match self.imageless_runtime.get() {
-            Some(handler) if image(spec).is_none() => handler.clone(),
+            Some(handler) if first_image(spec).is_none() => handler.clone(),
             _ => self.config.default_runtime.clone(),
         }
     }
@@ -29,12 +29,12 @@ impl Api {
     /// Returns warnings about an object that replaces `old`: new probable mistakes, and invalid
     /// fields that are only kept because they were stored before validation rejected them.
     pub fn warnings(&self, new: &Object, old: Option<&Object>) -> Vec<String> {
-        let known = old.map(|old| self.mistakes(old)).unwrap_or_default();
-        let mut warnings = self.mistakes(new);
-        warnings.retain(|warning| !known.contains(warning));
+        let old_warnings = old.map(|old| self.lint(old)).unwrap_or_default();
+        let mut warnings = self.lint(new);
+        warnings.retain(|warning| !old_warnings.contains(warning));
         if old.is_some() {
-            let kept = tolerated(new).into_iter();
-            warnings.extend(kept.map(|error| {
+            let tolerated_errors = tolerated(new).into_iter();
+            warnings.extend(tolerated_errors.map(|error| {
                 format!(
                     "{error} (kept because it was stored before; new objects are \
                 rejected)"
@@ -44,29 +44,29 @@ impl Api {
         warnings
     }
 
-    fn mistakes(&self, object: &Object) -> Vec<String> {
-        let mut found = advice(object);
+    fn lint(&self, object: &Object) -> Vec<String> {
+        let mut warnings = advice(object);
         if let Some(handler) = self.imageless_runtime.get()
             && let Some((path, spec)) = object.pod_spec()
             && (spec.runtime_class_name.is_empty() || spec.runtime_class_name == self.config.default_runtime)
-            && let Some((place, image)) = image(spec)
+            && let Some((container, image)) = first_image(spec)
         {
-            found.push(format!(
-                "{path}.{place}.image: {image:?} cannot run: no node runs images yet, so the pod stays Pending. To \
+            warnings.push(format!(
+                "{path}.{container}.image: {image:?} cannot run: no node runs images yet, so the pod stays Pending. To \
                     run the command on the host instead, set runtimeClassName: {handler}, or start the server \
                     with --default-runtime {handler}"
             ));
         }
-        found
+        warnings
     }
 }
 
 /// Returns the first image of a pod, and its position.
-fn image(spec: &PodSpec) -> Option<(String, &Str)> {
+fn first_image(spec: &PodSpec) -> Option<(String, &Str)> {
     let lists = [("initContainers", &spec.init_containers), ("containers", &spec.containers)];
     lists.into_iter().find_map(|(list, containers)| {
-        let named = |image: &Str| !image.is_empty() && image != NO_IMAGE;
-        let at = containers.iter().position(|container| named(&container.image))?;
+        let is_image = |image: &Str| !image.is_empty() && image != NO_IMAGE;
+        let at = containers.iter().position(|container| is_image(&container.image))?;
         Some((format!("{list}[{at}]"), &containers[at].image))
     })
 }

@@ -11,13 +11,13 @@ use steersman_domain::{
     default_class,
 };
 
-fn hold(meta: &mut ObjectMeta, finalizer: &str) {
+fn add_finalizer(meta: &mut ObjectMeta, finalizer: &str) {
     if !meta.has_finalizer(finalizer) {
         meta.finalizers.push(finalizer.into());
     }
 }
 
-fn or_else(field: &mut Str, default: &'static str) {
+fn default_if_empty(field: &mut Str, default: &'static str) {
     if field.is_empty() {
         *field = Str::new_static(default);
     }
@@ -29,15 +29,15 @@ impl WriteBatch<'_> {
         match object {
             Object::PersistentVolume(volume) => {
                 let volume = Arc::make_mut(volume);
-                hold(&mut volume.metadata, VOLUME_PROTECTION);
-                or_else(&mut volume.spec.reclaim_policy, "Retain");
-                or_else(&mut volume.spec.volume_mode, "Filesystem");
+                add_finalizer(&mut volume.metadata, VOLUME_PROTECTION);
+                default_if_empty(&mut volume.spec.reclaim_policy, "Retain");
+                default_if_empty(&mut volume.spec.volume_mode, "Filesystem");
                 volume.status.phase = "Pending".into();
             }
             Object::PersistentVolumeClaim(claim) => {
                 let claim = Arc::make_mut(claim);
-                hold(&mut claim.metadata, CLAIM_PROTECTION);
-                or_else(&mut claim.spec.volume_mode, "Filesystem");
+                add_finalizer(&mut claim.metadata, CLAIM_PROTECTION);
+                default_if_empty(&mut claim.spec.volume_mode, "Filesystem");
                 claim.status.phase = "Pending".into();
                 if claim.spec.storage_class_name.is_none() {
                     claim.spec.storage_class_name = self.default_class().await?;
@@ -49,8 +49,8 @@ impl WriteBatch<'_> {
     }
 
     async fn default_class(&mut self) -> Result<Option<Str>, ApiError> {
-        if let Some(known) = &self.default_storage_class {
-            return Ok(known.clone());
+        if let Some(cached) = &self.default_storage_class {
+            return Ok(cached.clone());
         }
         let query = ListQuery { scope: Scope::kind(Kind::StorageClass), ..ListQuery::default() };
         let page = self.api.store.list(query).await?;
@@ -61,7 +61,7 @@ impl WriteBatch<'_> {
     }
 
     /// Allows a larger request only if the storage class permits expansion.
-    pub(crate) async fn admit_growth(
+    pub(crate) async fn admit_expansion(
         &mut self,
         new: &PersistentVolumeClaim,
         old: &PersistentVolumeClaim,
@@ -69,7 +69,7 @@ impl WriteBatch<'_> {
         if new.size() <= old.size() {
             return Ok(());
         }
-        let class = self.shared(&Key::cluster(Kind::StorageClass, new.class())).await?;
+        let class = self.get_cached(&Key::cluster(Kind::StorageClass, new.class())).await?;
         let class = class.as_ref().and_then(|stored| stored.typed::<StorageClass>());
         if class.is_some_and(|class| class.allow_volume_expansion == Some(true)) {
             return Ok(());

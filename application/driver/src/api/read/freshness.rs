@@ -11,9 +11,9 @@ pub(crate) enum Freshness {
     #[default]
     Unknown,
     /// Up to date with everything that was committed before the call.
-    Known,
+    Confirmed,
     /// Cannot be determined. A retry would only wait for the same timeout again.
-    Away(ApiError),
+    Unavailable(ApiError),
 }
 
 impl Api {
@@ -24,16 +24,16 @@ impl Api {
     /// If freshness cannot be determined.
     pub(crate) async fn confirm_fresh(&self, freshness: &mut Freshness) -> Result<bool, ApiError> {
         match freshness {
-            Freshness::Known => Ok(true),
-            Freshness::Away(error) => Err(error.clone()),
+            Freshness::Confirmed => Ok(true),
+            Freshness::Unavailable(error) => Err(error.clone()),
             Freshness::Unknown => match self.store.fresh().await {
-                Ok(others_write) => {
-                    *freshness = Freshness::Known;
-                    Ok(!others_write)
+                Ok(has_other_writers) => {
+                    *freshness = Freshness::Confirmed;
+                    Ok(!has_other_writers)
                 }
                 Err(error) => {
                     let error = ApiError::from(error);
-                    *freshness = Freshness::Away(error.clone());
+                    *freshness = Freshness::Unavailable(error.clone());
                     Err(error)
                 }
             },

@@ -16,7 +16,7 @@ pub struct PageQuery {
     pub limit: usize,
     /// Revision to read; `None`: the latest.
     pub at: Option<Revision>,
-    /// Whether to read from this server's local state, which may lag behind. Otherwise the server
+    /// True to read from this server's local state, which may lag behind. Otherwise the server
     /// catches up first.
     pub cached: bool,
 }
@@ -38,7 +38,7 @@ impl Api {
     /// Returns a page of selected objects.
     pub async fn list_page(&self, selection: &Selection, page: &PageQuery) -> Result<Page, ApiError> {
         fields::check(selection)?;
-        let everything = selection.labels.is_empty() && selection.fields.0.is_empty();
+        let unfiltered = selection.labels.is_empty() && selection.fields.0.is_empty();
         let query = |after: Option<Key>, at| ListQuery { scope: selection.scope.clone(), after, limit: page.limit, at };
         match page.at {
             Some(at) => drop(self.newest(at).await?),
@@ -50,7 +50,7 @@ impl Api {
             Err(error) => return Err(self.expired_error(error).await),
         };
         let revision = found.revision;
-        if everything {
+        if unfiltered {
             let next = (found.remaining > 0).then(|| found.items.last().map(|s| s.key.clone())).flatten();
             return Ok(Page { items: found.items, revision, next, remaining: Some(found.remaining) });
         }
@@ -61,7 +61,7 @@ impl Api {
                 if select::matches(selection, &stored) {
                     items.push(stored);
                     if page.limit > 0 && items.len() == page.limit {
-                        return Ok(self.cut(items, revision, found.remaining, last));
+                        return Ok(self.full_page(items, revision, found.remaining, last));
                     }
                 }
             }
@@ -73,7 +73,7 @@ impl Api {
     }
 
     /// Returns a full page. More objects may follow, matching or not.
-    fn cut(&self, items: Vec<Arc<Stored>>, revision: Revision, remaining: usize, last: Option<Key>) -> Page {
+    fn full_page(&self, items: Vec<Arc<Stored>>, revision: Revision, remaining: usize, last: Option<Key>) -> Page {
         let end = items.last().map(|s| s.key.clone());
         let more = remaining > 0 || end != last;
         Page { next: if more { end } else { None }, items, revision, remaining: None }

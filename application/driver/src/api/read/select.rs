@@ -14,55 +14,55 @@ pub(crate) fn matches(selection: &Selection, stored: &Stored) -> bool {
 
 /// Returns the scope to watch. Watches of one node's pods get a scope of their own, because every
 /// node has one.
-pub(crate) fn watched(selection: &Selection) -> Scope {
+pub(crate) fn watch_scope(selection: &Selection) -> Scope {
     let of_node = |field: &&FieldRequirement| field.equal && field.path == "spec.nodeName" && !field.value.is_empty();
     let node = selection.fields.0.iter().find(of_node).filter(|_| selection.scope.kind == Some(Kind::Pod));
     Scope { node: node.map(|field| field.value.clone()), ..selection.scope.clone() }
 }
 
 /// Filters a watch by a selection.
-pub(crate) fn selected(inner: Box<dyn WatchStream>, selection: &Selection) -> Box<dyn WatchStream> {
+pub(crate) fn filter_watch(inner: Box<dyn WatchStream>, selection: &Selection) -> Box<dyn WatchStream> {
     if selection.labels.is_empty() && selection.fields.0.is_empty() {
         return inner;
     }
-    Box::new(Selected { inner, selection: selection.clone() })
+    Box::new(FilteredWatch { inner, selection: selection.clone() })
 }
 
-struct Selected {
+struct FilteredWatch {
     inner: Box<dyn WatchStream>,
     selection: Selection,
 }
 
-impl Selected {
-    fn pass(&self, change: Change) -> Option<Change> {
-        let holds = |s: &Stored| matches(&self.selection, s);
+impl FilteredWatch {
+    fn filter(&self, change: Change) -> Option<Change> {
+        let is_match = |s: &Stored| matches(&self.selection, s);
         match change {
-            Change::Put { before, after } => match (before.as_deref().is_some_and(holds), holds(&after)) {
+            Change::Put { before, after } => match (before.as_deref().is_some_and(is_match), is_match(&after)) {
                 (true, true) => Some(Change::Put { before, after }),
                 (false, true) => Some(Change::Put { before: None, after }),
-                (true, false) => before.map(|before| leaving(before, after.revision)),
+                (true, false) => before.map(|before| synthetic_delete(before, after.revision)),
                 (false, false) => None,
             },
-            Change::Delete { before, last } => holds(&before).then_some(Change::Delete { before, last }),
+            Change::Delete { before, last } => is_match(&before).then_some(Change::Delete { before, last }),
         }
     }
 }
 
 /// Returns the delete event for an object that no longer matches: its previous state at the
 /// revision of the change.
-fn leaving(before: Arc<Stored>, revision: Revision) -> Change {
+fn synthetic_delete(before: Arc<Stored>, revision: Revision) -> Change {
     let last = Arc::new(Stored::new(before.key.clone(), revision, before.object.clone()));
     Change::Delete { before, last }
 }
 
 #[async_trait::async_trait]
-impl WatchStream for Selected {
+impl WatchStream for FilteredWatch {
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
         loop {
             let changes = self.inner.next().await?;
-            let passed: Vec<Change> = changes.into_iter().filter_map(|c| self.pass(c)).collect();
-            if !passed.is_empty() {
-                return Ok(passed);
+            let filtered: Vec<Change> = changes.into_iter().filter_map(|c| self.filter(c)).collect();
+            if !filtered.is_empty() {
+                return Ok(filtered);
             }
         }
     }

@@ -51,13 +51,13 @@ impl ServiceCidr {
     }
 
     /// Returns the customary cluster IP of the DNS service: the tenth address.
-    pub(crate) fn of_dns(self) -> Ipv4Addr {
+    pub(crate) fn dns_address(self) -> Ipv4Addr {
         Ipv4Addr::from(self.base + 10)
     }
 
     /// Returns a free address. The search starts at random, so that a released address is not
     /// reused at once. `None`: the range is full.
-    pub(crate) fn free(self, ledger: &AddressLedger, random: u64) -> Option<Ipv4Addr> {
+    pub(crate) fn find_free(self, ledger: &AddressLedger, random: u64) -> Option<Ipv4Addr> {
         let usable = self.size() - 2;
         let start = u32::try_from(random % u64::from(usable)).unwrap_or(0);
         (0..usable)
@@ -74,12 +74,12 @@ impl fmt::Display for ServiceCidr {
 }
 
 /// Returns whether the address is allocated.
-pub(crate) fn is_taken(ledger: &AddressLedger, address: Ipv4Addr) -> bool {
+pub(crate) fn is_allocated(ledger: &AddressLedger, address: Ipv4Addr) -> bool {
     ledger.taken.binary_search(&u32::from(address)).is_ok()
 }
 
 /// Allocates an address. Returns `false` if it was allocated before.
-pub(crate) fn take(ledger: &mut AddressLedger, address: Ipv4Addr) -> bool {
+pub(crate) fn allocate(ledger: &mut AddressLedger, address: Ipv4Addr) -> bool {
     match ledger.taken.binary_search(&u32::from(address)) {
         Ok(_) => false,
         Err(at) => {
@@ -113,20 +113,20 @@ mod tests {
     }
 
     #[test]
-    fn hands_out_every_address_once() {
+    fn allocates_every_address_once() {
         let cidr = ServiceCidr::parse("127.64.0.0/28").expect("a range");
         let mut ledger = AddressLedger::default();
         for random in 0..14 {
-            let address = cidr.free(&ledger, random * 7).expect("one is free");
-            assert!(cidr.usable(address) && take(&mut ledger, address), "{address}");
+            let address = cidr.find_free(&ledger, random * 7).expect("one is free");
+            assert!(cidr.usable(address) && allocate(&mut ledger, address), "{address}");
         }
-        assert_eq!(cidr.free(&ledger, 3), None);
+        assert_eq!(cidr.find_free(&ledger, 3), None);
         release(&mut ledger, Ipv4Addr::new(127, 64, 0, 5));
-        assert_eq!(cidr.free(&ledger, 3), Some(Ipv4Addr::new(127, 64, 0, 5)));
+        assert_eq!(cidr.find_free(&ledger, 3), Some(Ipv4Addr::new(127, 64, 0, 5)));
     }
 
     #[test]
-    fn refuses_what_is_no_range() {
+    fn rejects_invalid_cidrs() {
         for text in ["127.64.0.0", "127.64.0.0/33", "127.64.0.0/4", "x/20", "127.64.0.0/"] {
             assert!(ServiceCidr::parse(text).is_err(), "{text}");
         }

@@ -3,7 +3,7 @@
 
 use crate::api::Api;
 use crate::api::read::freshness::Freshness;
-use crate::api::write::batch::{Answer, MAX_ATTEMPTS, MODIFIED, Plan, WriteBatch, stale_leader_error};
+use crate::api::write::batch::{MAX_ATTEMPTS, MODIFIED, Plan, WriteBatch, WriteResult, stale_leader_error};
 use crate::api::write::keys::{key_of_write, unchanged};
 use crate::api::write::perform::plan;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,25 +14,25 @@ use steersman_domain::{Key, Stored};
 
 /// Performs independent writes, some of which need a transaction across several ledgers. Those run
 /// one by one, the others in groups between them.
-pub(crate) async fn perform_independent(api: &Api, writes: Vec<Write>, options: &WriteOptions) -> Vec<Answer> {
-    let mut answers = Vec::with_capacity(writes.len());
+pub(crate) async fn perform_independent(api: &Api, writes: Vec<Write>, options: &WriteOptions) -> Vec<WriteResult> {
+    let mut results = Vec::with_capacity(writes.len());
     let mut group = Vec::new();
     for write in writes {
         if !needs_own_transaction(&write) {
             group.push(write);
             continue;
         }
-        answers.extend(super::perform::perform(api, std::mem::take(&mut group), options).await);
-        answers.extend(match write {
-            Write::Evict(key, mut how) => {
-                how.dry_run |= options.dry_run;
-                vec![api.evict_as(&key, &how, options).await]
+        results.extend(super::perform::perform(api, std::mem::take(&mut group), options).await);
+        results.extend(match write {
+            Write::Evict(key, mut delete_options) => {
+                delete_options.dry_run |= options.dry_run;
+                vec![api.evict_as(&key, &delete_options, options).await]
             }
             write => perform(api, vec![write], options).await,
         });
     }
-    answers.extend(super::perform::perform(api, group, options).await);
-    answers
+    results.extend(super::perform::perform(api, group, options).await);
+    results
 }
 
 /// Returns whether a write needs its own transaction.
@@ -45,83 +45,86 @@ pub(crate) fn needs_own_transaction(write: &Write) -> bool {
 
 /// Performs writes atomically. Returns one result for each, in order. If one is rejected, the
 /// others return a conflict that refers to it.
-pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOptions) -> Vec<Answer> {
+pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOptions) -> Vec<WriteResult> {
     let keys: Vec<Key> = writes.iter().map(key_of_write).collect();
     let distinct = keys.iter().filter(|key| !key.name.is_empty()).collect::<BTreeSet<_>>();
     if distinct.len() < keys.iter().filter(|key| !key.name.is_empty()).count() {
-        let twice = "atomic writes must be about different objects";
-        return keys.iter().map(|_| Err(ApiError::BadRequest(twice.into()))).collect();
+        let message = "atomic writes must be about different objects";
+        return keys.iter().map(|_| Err(ApiError::BadRequest(message.into()))).collect();
     }
-    let (mut gate, mut freshness) = (None, Freshness::default());
+    let (mut retry_guard, mut freshness) = (None, Freshness::default());
     for attempt in 0..MAX_ATTEMPTS {
         if attempt == 1 {
-            gate = Some(api.gate.lock().await);
+            retry_guard = Some(api.retry_lock.lock().await);
         }
         match try_once(api, &writes, options, attempt > 0).await {
-            Attempt::Done(answers) => return answers,
-            Attempt::Refused(at, error) => {
+            Attempt::Done(results) => return results,
+            Attempt::Rejected(at, error) => {
                 let error = match api.confirm_fresh(&mut freshness).await {
                     Ok(true) => error,
                     Ok(false) => continue,
-                    Err(away) => away,
+                    Err(unavailable) => unavailable,
                 };
-                return refused(&keys, at, error);
+                return rejection_results(&keys, at, error);
             }
-            Attempt::Found(answers) => match api.confirm_fresh(&mut freshness).await {
-                Ok(true) => return answers,
+            Attempt::ReadOnly(results) => match api.confirm_fresh(&mut freshness).await {
+                Ok(true) => return results,
                 Ok(false) => {}
-                Err(away) => return keys.iter().map(|_| Err(away.clone())).collect(),
+                Err(unavailable) => return keys.iter().map(|_| Err(unavailable.clone())).collect(),
             },
-            Attempt::Moved => {}
+            Attempt::Conflict => {}
         }
     }
-    drop(gate);
+    drop(retry_guard);
     keys.into_iter().map(|key| Err(ApiError::Conflict { key, message: MODIFIED.into() })).collect()
 }
 
 enum Attempt {
-    Done(Vec<Answer>),
+    Done(Vec<WriteResult>),
     /// No change is needed, according to the local state.
-    Found(Vec<Answer>),
+    ReadOnly(Vec<WriteResult>),
     /// This write is rejected.
-    Refused(usize, ApiError),
+    Rejected(usize, ApiError),
     /// A concurrent change requires another attempt.
-    Moved,
+    Conflict,
 }
 
-async fn try_once(api: &Api, writes: &[Write], options: &WriteOptions, cautious: bool) -> Attempt {
-    let mut round =
-        if options.dry_run { WriteBatch::for_dry_run(api) } else { WriteBatch::new(api, cautious).of(options) };
+async fn try_once(api: &Api, writes: &[Write], options: &WriteOptions, check_exists: bool) -> Attempt {
+    let mut batch = if options.dry_run {
+        WriteBatch::for_dry_run(api)
+    } else {
+        WriteBatch::new(api, check_exists).with_options(options)
+    };
     // The result of each write: the unchanged object, or the key of the changed one.
     let mut outcomes: Vec<Result<Arc<Stored>, Key>> = Vec::with_capacity(writes.len());
-    let mut imagined = BTreeMap::new();
+    let mut dry_run_objects = BTreeMap::new();
     for (at, write) in writes.iter().enumerate() {
-        let plan = match Box::pin(plan(&mut round, write.clone())).await {
+        let plan = match Box::pin(plan(&mut batch, write.clone())).await {
             Ok(plan) => plan,
-            Err(error) => return Attempt::Refused(at, error),
+            Err(error) => return Attempt::Rejected(at, error),
         };
         outcomes.push(match &plan {
-            Plan::Nothing(stored) => Ok(stored.clone()),
+            Plan::Unchanged(stored) => Ok(stored.clone()),
             Plan::Change { op, .. } => {
                 if let (true, Op::Put(key, object)) = (options.dry_run, op) {
                     let stored = Stored::new(key.clone(), object.meta().resource_version, object.clone());
-                    imagined.insert(key.clone(), Arc::new(stored));
+                    dry_run_objects.insert(key.clone(), Arc::new(stored));
                 }
                 Err(op.key().clone())
             }
         });
-        round.enter(plan);
+        batch.add_plan(plan);
     }
     if options.dry_run {
-        return Attempt::Found(dry_run(api, outcomes, &imagined).await);
+        return Attempt::ReadOnly(dry_run(api, outcomes, &dry_run_objects).await);
     }
-    let mut txn = round.into_transaction();
+    let mut txn = batch.into_transaction();
     txn.preconditions.extend(options.preconditions());
     // Objects that need no change must be unchanged at commit.
-    txn.preconditions.extend(outcomes.iter().flatten().map(|there| unchanged(there)));
+    txn.preconditions.extend(outcomes.iter().flatten().map(|existing| unchanged(existing)));
     let changed: Vec<Key> = txn.ops.iter().map(|op| op.key().clone()).collect();
     if changed.is_empty() {
-        return Attempt::Found(outcomes.into_iter().map(|o| o.map_err(ApiError::NotFound)).collect());
+        return Attempt::ReadOnly(outcomes.into_iter().map(|o| o.map_err(ApiError::NotFound)).collect());
     }
     let result = match api.store.commit(vec![txn]).await {
         Ok(results) => results.into_iter().next(),
@@ -133,31 +136,31 @@ async fn try_once(api: &Api, writes: &[Write], options: &WriteOptions, cautious:
     match result {
         Some(Ok(committed)) => {
             let stored: BTreeMap<Key, Arc<Stored>> = changed.into_iter().zip(committed.results).collect();
-            let lost = || ApiError::Unavailable("no response from the store".into());
-            let answer = |outcome: Result<Arc<Stored>, Key>| match outcome {
-                Ok(there) => Ok(there),
-                Err(key) => stored.get(&key).cloned().ok_or_else(lost),
+            let no_response = || ApiError::Unavailable("no response from the store".into());
+            let resolve = |outcome: Result<Arc<Stored>, Key>| match outcome {
+                Ok(existing) => Ok(existing),
+                Err(key) => stored.get(&key).cloned().ok_or_else(no_response),
             };
-            Attempt::Done(outcomes.into_iter().map(answer).collect())
+            Attempt::Done(outcomes.into_iter().map(resolve).collect())
         }
         Some(Err(Rejected::Exists(taken))) => {
             let named = |write: &Write| matches!(write, Write::Create(object) if !object.meta().name.is_empty());
             match writes.iter().position(|write| named(write) && key_of_write(write) == taken) {
-                Some(at) => Attempt::Refused(at, ApiError::AlreadyExists(taken)),
-                None => Attempt::Moved,
+                Some(at) => Attempt::Rejected(at, ApiError::AlreadyExists(taken)),
+                None => Attempt::Conflict,
             }
         }
         Some(Err(Rejected::Done { revision, .. })) => {
-            let mut answers = Vec::with_capacity(writes.len());
+            let mut results = Vec::with_capacity(writes.len());
             for write in writes {
-                answers.push(api.outcome(&key_of_write(write), revision).await);
+                results.push(api.object_after(&key_of_write(write), revision).await);
             }
-            Attempt::Done(answers)
+            Attempt::Done(results)
         }
         Some(Err(rejected @ Rejected::Term { .. })) => {
-            Attempt::Refused(0, stale_leader_error(key_of_write(&writes[0]), &rejected))
+            Attempt::Rejected(0, stale_leader_error(key_of_write(&writes[0]), &rejected))
         }
-        Some(Err(_)) | None => Attempt::Moved,
+        Some(Err(_)) | None => Attempt::Conflict,
     }
 }
 
@@ -165,29 +168,29 @@ async fn try_once(api: &Api, writes: &[Write], options: &WriteOptions, cautious:
 async fn dry_run(
     api: &Api,
     outcomes: Vec<Result<Arc<Stored>, Key>>,
-    imagined: &BTreeMap<Key, Arc<Stored>>,
-) -> Vec<Answer> {
-    let mut answers = Vec::with_capacity(outcomes.len());
+    dry_run_objects: &BTreeMap<Key, Arc<Stored>>,
+) -> Vec<WriteResult> {
+    let mut results = Vec::with_capacity(outcomes.len());
     for outcome in outcomes {
-        answers.push(match outcome {
-            Ok(there) => Ok(there),
-            Err(key) => match imagined.get(&key) {
+        results.push(match outcome {
+            Ok(existing) => Ok(existing),
+            Err(key) => match dry_run_objects.get(&key) {
                 Some(stored) => Ok(stored.clone()),
                 None => match api.store.get(&key, None).await {
-                    Ok(there) => there.ok_or(ApiError::NotFound(key)),
+                    Ok(existing) => existing.ok_or(ApiError::NotFound(key)),
                     Err(error) => Err(error.into()),
                 },
             },
         });
     }
-    answers
+    results
 }
 
 /// Returns the results if one write is rejected.
-fn refused(keys: &[Key], at: usize, error: ApiError) -> Vec<Answer> {
-    let because = format!("not written, because {} in the same transaction was rejected: {error}", keys[at]);
-    let others = |key: &Key| Err(ApiError::Conflict { key: key.clone(), message: because.clone() });
-    let mut answers: Vec<Answer> = keys.iter().map(others).collect();
-    answers[at] = Err(error);
-    answers
+fn rejection_results(keys: &[Key], at: usize, error: ApiError) -> Vec<WriteResult> {
+    let message = format!("not written, because {} in the same transaction was rejected: {error}", keys[at]);
+    let others = |key: &Key| Err(ApiError::Conflict { key: key.clone(), message: message.clone() });
+    let mut results: Vec<WriteResult> = keys.iter().map(others).collect();
+    results[at] = Err(error);
+    results
 }

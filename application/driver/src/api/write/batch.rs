@@ -24,32 +24,37 @@ pub(crate) fn stale_leader_error(key: Key, rejected: &Rejected) -> ApiError {
 pub(crate) const MODIFIED: &str =
     "the object has been modified; please apply your changes to the latest version and try again";
 
-pub(crate) type Answer = Result<Arc<Stored>, ApiError>;
+pub(crate) type WriteResult = Result<Arc<Stored>, ApiError>;
 
 /// The planned effect of a write.
 pub(crate) enum Plan {
     /// No change.
-    Nothing(Arc<Stored>),
+    Unchanged(Arc<Stored>),
     /// One change, in the transaction of its ledgers (by index) or in its own.
-    Change { op: Op, preconditions: Vec<Precondition>, books: Books },
+    Change { op: Op, preconditions: Vec<Precondition>, ledgers: LedgerIndexes },
 }
 
 /// Ledgers of a change: that of a node or of cluster IPs, that of quotas, and that of the replaced
 /// pod's node.
-pub(crate) type Books = [Option<usize>; 3];
+pub(crate) type LedgerIndexes = [Option<usize>; 3];
 
 impl Plan {
     /// Replaces an object that must be unchanged since it was read.
-    pub(crate) fn replace(old: &Stored, object: Object, books: Books, mut preconditions: Vec<Precondition>) -> Self {
+    pub(crate) fn replace(
+        old: &Stored,
+        object: Object,
+        ledgers: LedgerIndexes,
+        mut preconditions: Vec<Precondition>,
+    ) -> Self {
         preconditions.push(unchanged(old));
-        Plan::Change { op: Op::Put(old.key.clone(), object), preconditions, books }
+        Plan::Change { op: Op::Put(old.key.clone(), object), preconditions, ledgers }
     }
 }
 
 /// A write of a batch without a result yet.
-pub(super) struct Item {
+pub(super) struct PendingWrite {
     /// Position in the batch.
-    pub(super) at: usize,
+    pub(super) index: usize,
     pub(super) write: Write,
     pub(super) attempts: u32,
 }
@@ -59,7 +64,7 @@ pub(super) struct Item {
 struct Draft {
     preconditions: Vec<Precondition>,
     ops: Vec<Op>,
-    members: Vec<Item>,
+    writes: Vec<PendingWrite>,
 }
 
 /// One round over the open writes of a batch.
@@ -67,65 +72,65 @@ pub(crate) struct WriteBatch<'a> {
     pub(crate) api: &'a Api,
     pub(crate) now: Time,
     /// Author of the writes.
-    by: Str,
-    /// Whether create operations first check if the name exists. Set only after the store reported
+    author: Str,
+    /// True if create operations first check if the name exists. Set only after the store reported
     /// a conflict.
-    pub(crate) cautious: bool,
-    seen: BTreeMap<Key, Option<Arc<Stored>>>,
+    pub(crate) check_exists: bool,
+    read_cache: BTreeMap<Key, Option<Arc<Stored>>>,
     /// Cached default PriorityClass.
     pub(crate) default_priority: Option<Option<Arc<PriorityClass>>>,
     /// Cached name of the default StorageClass.
     pub(crate) default_storage_class: Option<Option<Str>>,
-    /// Whether this is a dry run.
-    pub(crate) rehearsal: bool,
+    /// True for a dry run.
+    pub(crate) dry_run: bool,
     /// Cached limit ranges by namespace.
     pub(crate) limit_ranges: BTreeMap<Str, Vec<Arc<LimitRange>>>,
     touched: BTreeSet<Key>,
     drafts: Vec<Draft>,
     /// Open ledgers, each with the draft that writes it, once it has a change.
-    books: Vec<(OpenLedger, Option<usize>)>,
-    pub(crate) opened: BTreeMap<Key, usize>,
+    ledgers: Vec<(OpenLedger, Option<usize>)>,
+    pub(crate) ledger_indexes: BTreeMap<Key, usize>,
 }
 
 impl<'a> WriteBatch<'a> {
-    pub(crate) fn new(api: &'a Api, cautious: bool) -> Self {
+    pub(crate) fn new(api: &'a Api, check_exists: bool) -> Self {
         WriteBatch {
             api,
             now: api.now(),
-            by: Str::default(),
-            cautious,
-            seen: BTreeMap::new(),
+            author: Str::default(),
+            check_exists,
+            read_cache: BTreeMap::new(),
             default_priority: None,
             default_storage_class: None,
-            rehearsal: false,
+            dry_run: false,
             limit_ranges: BTreeMap::new(),
             touched: BTreeSet::new(),
             drafts: Vec::new(),
-            books: Vec::new(),
-            opened: BTreeMap::new(),
+            ledgers: Vec::new(),
+            ledger_indexes: BTreeMap::new(),
         }
     }
 
-    /// Applies the author and preconditions of the write options.
-    pub(crate) fn of(self, options: &WriteOptions) -> Self {
-        WriteBatch { by: options.who(), ..self }
+    /// Sets the author from the write options.
+    pub(crate) fn with_options(self, options: &WriteOptions) -> Self {
+        WriteBatch { author: options.who(), ..self }
     }
 
     /// Creates a dry-run round.
     pub(crate) fn for_dry_run(api: &'a Api) -> Self {
-        WriteBatch { rehearsal: true, ..WriteBatch::new(api, true) }
+        WriteBatch { dry_run: true, ..WriteBatch::new(api, true) }
     }
 
     /// Adds a ledger to the round. Returns its index.
-    pub(crate) fn open(&mut self, key: Key, book: OpenLedger) -> usize {
-        self.opened.insert(key, self.books.len());
-        self.books.push((book, None));
-        self.books.len() - 1
+    pub(crate) fn add_ledger(&mut self, key: Key, ledger: OpenLedger) -> usize {
+        self.ledger_indexes.insert(key, self.ledgers.len());
+        self.ledgers.push((ledger, None));
+        self.ledgers.len() - 1
     }
 
     /// Returns an open ledger by index.
-    pub(crate) fn book(&mut self, index: usize) -> Option<&mut OpenLedger> {
-        self.books.get_mut(index).map(|(book, _)| book)
+    pub(crate) fn ledger_mut(&mut self, index: usize) -> Option<&mut OpenLedger> {
+        self.ledgers.get_mut(index).map(|(ledger, _)| ledger)
     }
 
     /// Returns whether this round already changes the key of a write, or its namespace.
@@ -148,17 +153,17 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Adds a planned write.
-    pub(super) fn add(&mut self, item: Item, plan: Plan) {
-        if let Some(index) = self.enter(plan) {
-            self.drafts[index].members.push(item);
+    pub(super) fn add(&mut self, item: PendingWrite, plan: Plan) {
+        if let Some(index) = self.add_plan(plan) {
+            self.drafts[index].writes.push(item);
         }
     }
 
     /// Adds a plan to its draft. Returns the draft; `None`: no change.
-    pub(crate) fn enter(&mut self, plan: Plan) -> Option<usize> {
-        let Plan::Change { op, preconditions, books } = plan else { return None };
+    pub(crate) fn add_plan(&mut self, plan: Plan) -> Option<usize> {
+        let Plan::Change { op, preconditions, ledgers } = plan else { return None };
         self.touched.insert(op.key().clone());
-        let index = self.draft_for(books);
+        let index = self.draft_for(ledgers);
         let draft = &mut self.drafts[index];
         draft.preconditions.extend(preconditions);
         draft.ops.push(op);
@@ -167,29 +172,29 @@ impl<'a> WriteBatch<'a> {
 
     /// Returns the one draft for changes of these ledgers. Merges the drafts to which they
     /// belonged.
-    fn draft_for(&mut self, books: Books) -> usize {
-        let books = || books.into_iter().flatten();
-        let home = books().find_map(|book| self.books[book].1).unwrap_or_else(|| {
+    fn draft_for(&mut self, ledgers: LedgerIndexes) -> usize {
+        let ledgers = || ledgers.into_iter().flatten();
+        let target = ledgers().find_map(|ledger| self.ledgers[ledger].1).unwrap_or_else(|| {
             self.drafts.push(Draft::default());
             self.drafts.len() - 1
         });
-        for book in books() {
-            match self.books[book].1.replace(home) {
-                Some(other) if other != home => self.unite(home, other),
+        for ledger in ledgers() {
+            match self.ledgers[ledger].1.replace(target) {
+                Some(other) if other != target => self.merge_drafts(target, other),
                 Some(_) | None => {}
             }
         }
-        home
+        target
     }
 
-    fn unite(&mut self, home: usize, other: usize) {
-        let Draft { preconditions, ops, members } = std::mem::take(&mut self.drafts[other]);
-        let draft = &mut self.drafts[home];
+    fn merge_drafts(&mut self, target: usize, other: usize) {
+        let Draft { preconditions, ops, writes } = std::mem::take(&mut self.drafts[other]);
+        let draft = &mut self.drafts[target];
         draft.preconditions.extend(preconditions);
         draft.ops.extend(ops);
-        draft.members.extend(members);
-        let moved = self.books.iter_mut().filter(|(_, draft)| *draft == Some(other));
-        moved.for_each(|(_, draft)| *draft = Some(home));
+        draft.writes.extend(writes);
+        let moved = self.ledgers.iter_mut().filter(|(_, draft)| *draft == Some(other));
+        moved.for_each(|(_, draft)| *draft = Some(target));
     }
 
     /// Returns all changes as one transaction, ledgers last.
@@ -199,26 +204,30 @@ impl<'a> WriteBatch<'a> {
             preconditions.extend(draft.preconditions);
             ops.extend(draft.ops);
         }
-        for (book, _) in self.books.into_iter().filter(|(_, draft)| draft.is_some()) {
-            book.close(&mut preconditions, &mut ops);
+        for (ledger, _) in self.ledgers.into_iter().filter(|(_, draft)| draft.is_some()) {
+            ledger.close(&mut preconditions, &mut ops);
         }
-        Txn { preconditions, ops, at: self.now, by: self.by }
+        Txn { preconditions, ops, at: self.now, by: self.author }
     }
 
     /// Sends the round to the store. Returns the writes to retry.
-    pub(super) async fn commit(mut self, answers: &mut [Option<Answer>], options: &WriteOptions) -> Vec<Item> {
+    pub(super) async fn commit(
+        mut self,
+        outcomes: &mut [Option<WriteResult>],
+        options: &WriteOptions,
+    ) -> Vec<PendingWrite> {
         let (mut txns, mut groups) = (Vec::new(), Vec::new());
-        for (book, home) in self.books {
-            if let Some(draft) = home.and_then(|home| self.drafts.get_mut(home)) {
-                book.close(&mut draft.preconditions, &mut draft.ops);
+        for (ledger, target) in self.ledgers {
+            if let Some(draft) = target.and_then(|target| self.drafts.get_mut(target)) {
+                ledger.close(&mut draft.preconditions, &mut draft.ops);
             }
         }
-        for mut draft in self.drafts.into_iter().filter(|d| !d.members.is_empty()) {
+        for mut draft in self.drafts.into_iter().filter(|d| !d.writes.is_empty()) {
             draft.preconditions.extend(options.preconditions());
             let keys: Vec<Key> = draft.ops.iter().map(|op| op.key().clone()).collect();
-            let Draft { preconditions, ops, members } = draft;
-            txns.push(Txn { preconditions, ops, at: self.now, by: self.by.clone() });
-            groups.push((members, keys));
+            let Draft { preconditions, ops, writes } = draft;
+            txns.push(Txn { preconditions, ops, at: self.now, by: self.author.clone() });
+            groups.push((writes, keys));
         }
         if txns.is_empty() {
             return Vec::new();
@@ -226,68 +235,68 @@ impl<'a> WriteBatch<'a> {
         let results = match self.api.store.commit(txns).await {
             Ok(results) => results,
             Err(error) => {
-                for item in groups.into_iter().flat_map(|(members, _)| members) {
-                    answers[item.at] = Some(Err(error.clone().into()));
+                for item in groups.into_iter().flat_map(|(writes, _)| writes) {
+                    outcomes[item.index] = Some(Err(error.clone().into()));
                 }
                 return Vec::new();
             }
         };
-        let mut again = Vec::new();
-        for ((members, keys), result) in groups.into_iter().zip(results) {
+        let mut retries = Vec::new();
+        for ((writes, keys), result) in groups.into_iter().zip(results) {
             match result {
                 Ok(committed) => {
-                    for (item, stored) in members.into_iter().zip(committed.results) {
-                        answers[item.at] = Some(Ok(stored));
+                    for (item, stored) in writes.into_iter().zip(committed.results) {
+                        outcomes[item.index] = Some(Ok(stored));
                     }
                 }
                 Err(Rejected::Done { revision, .. }) => {
-                    for (item, key) in members.into_iter().zip(keys) {
-                        answers[item.at] = Some(self.api.outcome(&key, revision).await);
+                    for (item, key) in writes.into_iter().zip(keys) {
+                        outcomes[item.index] = Some(self.api.object_after(&key, revision).await);
                     }
                 }
                 Err(rejected) => {
-                    for (item, key) in members.into_iter().zip(keys) {
-                        match refused(item, key, &rejected) {
-                            Ok(item) => again.push(item),
-                            Err((at, error)) => answers[at] = Some(Err(error)),
+                    for (item, key) in writes.into_iter().zip(keys) {
+                        match retry_or_fail(item, key, &rejected) {
+                            Ok(item) => retries.push(item),
+                            Err((at, error)) => outcomes[at] = Some(Err(error)),
                         }
                     }
                 }
             }
         }
-        again
+        retries
     }
 
     /// Returns an existing object for the only write that uses it.
-    pub(crate) async fn stored(&self, key: &Key) -> Answer {
+    pub(crate) async fn get_existing(&self, key: &Key) -> WriteResult {
         self.api.store.get(key, None).await?.ok_or_else(|| ApiError::NotFound(key.clone()))
     }
 
     /// Returns an object that many writes of the round use, such as a namespace or a node. Reads it
     /// once.
-    pub(crate) async fn shared(&mut self, key: &Key) -> Result<Option<Arc<Stored>>, ApiError> {
-        if let Some(known) = self.seen.get(key) {
-            return Ok(known.clone());
+    pub(crate) async fn get_cached(&mut self, key: &Key) -> Result<Option<Arc<Stored>>, ApiError> {
+        if let Some(cached) = self.read_cache.get(key) {
+            return Ok(cached.clone());
         }
         let found = self.api.store.get(key, None).await?;
-        self.seen.insert(key.clone(), found.clone());
+        self.read_cache.insert(key.clone(), found.clone());
         Ok(found)
     }
 }
 
 /// Handles a write whose transaction was rejected: returns it for a retry, or the error.
-fn refused(mut item: Item, key: Key, rejected: &Rejected) -> Result<Item, (usize, ApiError)> {
-    let fresh_name = match &item.write {
+fn retry_or_fail(mut item: PendingWrite, key: Key, rejected: &Rejected) -> Result<PendingWrite, (usize, ApiError)> {
+    let generated_name = match &item.write {
         Write::Create(object) => object.meta().name.is_empty(),
         _ => true,
     };
     match rejected {
-        Rejected::Exists(taken) if *taken == key && !fresh_name => Err((item.at, ApiError::AlreadyExists(key))),
-        Rejected::Term { .. } | Rejected::Done { .. } => Err((item.at, stale_leader_error(key, rejected))),
+        Rejected::Exists(taken) if *taken == key && !generated_name => Err((item.index, ApiError::AlreadyExists(key))),
+        Rejected::Term { .. } | Rejected::Done { .. } => Err((item.index, stale_leader_error(key, rejected))),
         Rejected::Exists(_) | Rejected::Conflict { .. } | Rejected::NotFound(_) => {
             item.attempts += 1;
             if item.attempts >= MAX_ATTEMPTS {
-                return Err((item.at, ApiError::Conflict { key, message: MODIFIED.into() }));
+                return Err((item.index, ApiError::Conflict { key, message: MODIFIED.into() }));
             }
             Ok(item)
         }

@@ -11,22 +11,22 @@ use steersman_domain::{Condition, Key, Kind, PersistentVolumeClaim, Pod, Resourc
 impl WriteBatch<'_> {
     /// Binds a pod to a node if it is still unbound, has this uid and fits into the node's ledger.
     pub(crate) async fn plan_bind(&mut self, key: &Key, uid: &Uid, node: &Str) -> Result<Plan, ApiError> {
-        let old = self.stored(key).await?;
+        let old = self.get_existing(key).await?;
         let conflict = |message: String| ApiError::Conflict { key: key.clone(), message };
         let Some(pod) = old.typed::<Pod>() else {
             return Err(ApiError::BadRequest(format!("{key} is not a pod: only pods can be bound")));
         };
         if !uid.0.is_empty() && *uid != pod.metadata.uid {
-            return Err(conflict(precondition_uid(uid, &pod.metadata.uid)));
+            return Err(conflict(uid_mismatch_message(uid, &pod.metadata.uid)));
         }
         if pod.metadata.is_deleting() {
             return Err(conflict(format!("pod {} is being deleted, cannot be assigned to a host", key.name)));
         }
         if !pod.spec.node_name.is_empty() {
-            let taken = &pod.spec.node_name;
-            return Err(conflict(format!("pod {} is already assigned to node \"{taken}\"", key.name)));
+            let assigned = &pod.spec.node_name;
+            return Err(conflict(format!("pod {} is already assigned to node \"{assigned}\"", key.name)));
         }
-        let Some(index) = self.node_book(node).await? else {
+        let Some(index) = self.node_ledger_for_bind(node).await? else {
             return Err(conflict(format!("node \"{node}\" does not exist")));
         };
         let mut bound = (**pod).clone();
@@ -35,7 +35,7 @@ impl WriteBatch<'_> {
         // The pod no longer needs its nominated node.
         bound.status.nominated_node_name = Str::default();
         let (now, generation) = (self.now.truncated(), bound.metadata.generation);
-        let Some((ledger, allocatable)) = self.book(index).and_then(OpenLedger::node) else {
+        let Some((ledger, allocatable)) = self.ledger_mut(index).and_then(OpenLedger::node) else {
             return Err(conflict(format!("node \"{node}\" has no resource ledger")));
         };
         let obstacles = ledger.obstacles(allocatable, &bound);
@@ -43,7 +43,7 @@ impl WriteBatch<'_> {
             return Err(conflict(format!("pod does not fit on node \"{node}\": {}", obstacles.join(", "))));
         }
         ledger.enter(&bound);
-        set_condition(&mut bound.status.conditions, scheduled(now));
+        set_condition(&mut bound.status.conditions, scheduled_condition(now));
         bound.metadata.generation = generation + 1;
         Ok(Plan::replace(&old, Pod::into_object(Arc::new(bound)), [Some(index), None, None], Vec::new()))
     }
@@ -59,7 +59,7 @@ impl WriteBatch<'_> {
         let claims: Vec<Str> = pod.claims().map(|(_, claim)| claim).collect();
         for claim in claims {
             let key = Key::new(Kind::PersistentVolumeClaim, &pod.metadata.namespace, &claim);
-            let stored = self.shared(&key).await?;
+            let stored = self.get_cached(&key).await?;
             let claim = stored.as_ref().and_then(|stored| stored.typed::<PersistentVolumeClaim>());
             if claim.is_some_and(|claim| claim.spec.access_modes.iter().any(|mode| mode == "ReadWriteOncePod")) {
                 pod.metadata.annotations.insert(UNIQUE, "true".into());
@@ -71,10 +71,10 @@ impl WriteBatch<'_> {
 }
 
 /// Returns the `PodScheduled` condition of a bound pod.
-pub(crate) fn scheduled(now: steersman_domain::Time) -> Condition {
+pub(crate) fn scheduled_condition(now: steersman_domain::Time) -> Condition {
     Condition::new("PodScheduled", true, "", "", now)
 }
 
-pub(crate) fn precondition_uid(wanted: &Uid, found: &Uid) -> String {
-    format!("Precondition failed: UID in precondition: {wanted}, UID in object meta: {found}")
+pub(crate) fn uid_mismatch_message(expected: &Uid, found: &Uid) -> String {
+    format!("Precondition failed: UID in precondition: {expected}, UID in object meta: {found}")
 }

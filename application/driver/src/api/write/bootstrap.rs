@@ -34,35 +34,35 @@ impl Api {
     /// Creates the system namespaces, runtime classes and system priority classes. Leaves existing
     /// objects unchanged, so every start can call it.
     pub async fn bootstrap(&self) -> Result<(), ApiError> {
-        let mut wanted = Vec::new();
+        let mut required = Vec::new();
         for name in SYSTEM_NAMESPACES {
             let mut namespace = Namespace::default();
             namespace.metadata.name = (*name).into();
-            wanted.push((Key::cluster(Kind::Namespace, name), Namespace::into_object(Arc::new(namespace))));
+            required.push((Key::cluster(Kind::Namespace, name), Namespace::into_object(Arc::new(namespace))));
         }
         for name in RUNTIMES {
             let mut class = RuntimeClass::default();
             class.metadata.name = (*name).into();
             class.handler = (*name).into();
-            wanted.push((Key::cluster(Kind::RuntimeClass, name), RuntimeClass::into_object(Arc::new(class))));
+            required.push((Key::cluster(Kind::RuntimeClass, name), RuntimeClass::into_object(Arc::new(class))));
         }
         for (name, value) in SYSTEM_PRIORITY_CLASSES {
             let mut class = PriorityClass { value: *value, ..PriorityClass::default() };
             class.metadata.name = (*name).into();
             class.description = "Used for pods that are critical to the cluster.".into();
             let key = Key::cluster(Kind::PriorityClass, name);
-            wanted.push((key, PriorityClass::into_object(Arc::new(class))));
+            required.push((key, PriorityClass::into_object(Arc::new(class))));
         }
         let mut missing = Vec::new();
-        for (key, object) in wanted {
+        for (key, object) in required {
             match self.get(&key).await {
                 Ok(_) => {}
                 Err(ApiError::NotFound(_)) => missing.push(Write::Create(object)),
                 Err(error) => return Err(error),
             }
         }
-        for answer in self.write(missing, &WriteOptions::default()).await {
-            match answer {
+        for result in self.write(missing, &WriteOptions::default()).await {
+            match result {
                 Ok(_) | Err(ApiError::AlreadyExists(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -98,8 +98,8 @@ impl Api {
             .map(|(name, protocol)| ServicePort { name: name.into(), protocol, port: 53, ..ServicePort::default() })
             .into();
         // If another service uses the customary address, any free one is used.
-        let custom = self.config.service_cidr.of_dns().to_string();
-        for address in [custom.as_str(), ""] {
+        let preferred = self.config.service_cidr.dns_address().to_string();
+        for address in [preferred.as_str(), ""] {
             service.spec.cluster_ip = address.into();
             let write = Write::Create(Service::into_object(Arc::new(service.clone())));
             match self.write(vec![write], &WriteOptions::default()).await.pop() {

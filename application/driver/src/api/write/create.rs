@@ -1,6 +1,6 @@
 //! Creating objects.
 
-use super::bind::{precondition_uid, scheduled};
+use super::bind::{scheduled_condition, uid_mismatch_message};
 use super::open_ledger::OpenLedger;
 use super::parts;
 use crate::api::Api;
@@ -32,20 +32,20 @@ impl WriteBatch<'_> {
     /// the old one.
     pub(crate) async fn plan_replace(&mut self, object: Object, uid: &Uid) -> Result<Plan, ApiError> {
         let key = key_of(&object);
-        let old = self.stored(&key).await?;
+        let old = self.get_existing(&key).await?;
         let Some(pod) = old.typed::<Pod>() else {
             return Err(ApiError::BadRequest(format!("{key} is not a pod: only pods can be replaced")));
         };
         if *uid != pod.metadata.uid {
-            return Err(ApiError::Conflict { key, message: precondition_uid(uid, &pod.metadata.uid) });
+            return Err(ApiError::Conflict { key, message: uid_mismatch_message(uid, &pod.metadata.uid) });
         }
-        let held = self.release_pod(pod).await?;
+        let old_ledger = self.release_pod(pod).await?;
         let plan = self.plan_new(object, Some(&old)).await?;
         Ok(match plan {
-            Plan::Change { op, preconditions, books: [book, quota, _] } => {
-                Plan::Change { op, preconditions, books: [book, quota, held] }
+            Plan::Change { op, preconditions, ledgers: [ledger, quota, _] } => {
+                Plan::Change { op, preconditions, ledgers: [ledger, quota, old_ledger] }
             }
-            Plan::Nothing(stored) => Plan::Nothing(stored),
+            Plan::Unchanged(stored) => Plan::Unchanged(stored),
         })
     }
 
@@ -55,12 +55,12 @@ impl WriteBatch<'_> {
         if !kind.info().served {
             return Err(ApiError::BadRequest(format!("{kind} objects are managed by the server")));
         }
-        self.stamp(&mut object)?;
+        self.init_metadata(&mut object)?;
         let mut preconditions = vec![old.map_or_else(|| Precondition::Absent(key_of(&object)), unchanged)];
         if kind.info().namespaced {
             preconditions.push(self.namespace_guard(&object).await?);
         }
-        if self.cautious && old.is_none() && self.stored(&key_of(&object)).await.is_ok() {
+        if self.check_exists && old.is_none() && self.get_existing(&key_of(&object)).await.is_ok() {
             return Err(ApiError::AlreadyExists(key_of(&object)));
         }
         if let Object::Pod(pod) = &mut object {
@@ -68,7 +68,7 @@ impl WriteBatch<'_> {
             if old.is_none() && pod.metadata.controller().is_none() {
                 self.check_references(pod).await?;
             }
-            self.complete_limits(pod).await?;
+            self.apply_default_limits(pod).await?;
         }
         admit(self.api, &mut object)?;
         self.admit_storage(&mut object).await?;
@@ -81,11 +81,11 @@ impl WriteBatch<'_> {
         }
         self.check_limits(None, &object).await?;
         let before = old.map(|old| &old.object);
-        let quota = self.quota_book(before, Some(&object), &mut preconditions).await?;
+        let quota = self.open_quota_ledger(before, Some(&object), &mut preconditions).await?;
         self.admit_to_quotas(quota, before, &object)?;
-        let book = match &mut object {
-            Object::Node(node) => Some(self.open_node_book(&node.metadata.name).await?),
-            Object::Service(service) => self.allocate(Arc::make_mut(service)).await?,
+        let ledger = match &mut object {
+            Object::Node(node) => Some(self.open_node_ledger(&node.metadata.name).await?),
+            Object::Service(service) => self.allocate_cluster_ip(Arc::make_mut(service)).await?,
             Object::Pod(pod) if !pod.spec.node_name.is_empty() => self.admit_to_node(Arc::make_mut(pod)).await?,
             _ => None,
         };
@@ -94,13 +94,13 @@ impl WriteBatch<'_> {
         {
             return Err(ApiError::Conflict { key: key_of(&object), message: pod.status.message.to_string() });
         }
-        self.enter_quota(quota, before, Some(&object));
-        self.set_used(quota, &mut object);
-        Ok(Plan::Change { op: Op::Put(key_of(&object), object), preconditions, books: [book, quota, None] })
+        self.record_quota_usage(quota, before, Some(&object));
+        self.set_quota_status(quota, &mut object);
+        Ok(Plan::Change { op: Op::Put(key_of(&object), object), preconditions, ledgers: [ledger, quota, None] })
     }
 
     /// Sets name, uid and timestamps.
-    fn stamp(&self, object: &mut Object) -> Result<(), ApiError> {
+    fn init_metadata(&self, object: &mut Object) -> Result<(), ApiError> {
         let kind = object.kind();
         let (api, now) = (self.api, self.now);
         let meta = object.meta_mut();
@@ -130,7 +130,7 @@ impl WriteBatch<'_> {
     /// Returns a precondition that the namespace exists and is not terminating.
     async fn namespace_guard(&mut self, object: &Object) -> Result<Precondition, ApiError> {
         let key = key_of(object);
-        let Some(stored) = self.shared(&namespace_key(&key)).await? else {
+        let Some(stored) = self.get_cached(&namespace_key(&key)).await? else {
             return Err(ApiError::NotFound(namespace_key(&key)));
         };
         if stored.typed::<Namespace>().is_some_and(|n| n.is_terminating()) {
@@ -146,12 +146,12 @@ impl WriteBatch<'_> {
     /// failed as a kubelet would.
     async fn admit_to_node(&mut self, pod: &mut Pod) -> Result<Option<usize>, ApiError> {
         let node = pod.spec.node_name.clone();
-        let Some(index) = self.node_book(&node).await? else {
+        let Some(index) = self.node_ledger_for_bind(&node).await? else {
             reject(pod, "NodeNotFound", format!("Pod was rejected: node \"{node}\" does not exist"));
             return Ok(None);
         };
         let now = self.now.truncated();
-        let Some((ledger, allocatable)) = self.book(index).and_then(OpenLedger::node) else { return Ok(None) };
+        let Some((ledger, allocatable)) = self.ledger_mut(index).and_then(OpenLedger::node) else { return Ok(None) };
         if let Some(s) = ledger.allocated.shortages(allocatable, &pod.requests()).first() {
             let message = format!(
                 "Pod was rejected: Node didn't have enough resource: {}, requested: {}, free: {}",
@@ -166,7 +166,7 @@ impl WriteBatch<'_> {
             return Ok(None);
         }
         ledger.enter(pod);
-        set_condition(&mut pod.status.conditions, scheduled(now));
+        set_condition(&mut pod.status.conditions, scheduled_condition(now));
         self.mark_unique(pod).await?;
         Ok(Some(index))
     }
@@ -194,7 +194,7 @@ fn admit(api: &Api, object: &mut Object) -> Result<(), ApiError> {
         Object::Job(job) => {
             let job = Arc::make_mut(job);
             if job.spec.manual_selector != Some(true) {
-                select_own_pods(job)?;
+                generate_job_selector(job)?;
             }
             job.set_defaults();
         }
@@ -203,7 +203,7 @@ fn admit(api: &Api, object: &mut Object) -> Result<(), ApiError> {
             if secret.kind.is_empty() {
                 secret.kind = "Opaque".into();
             }
-            absorb_string_data(secret);
+            merge_string_data(secret);
         }
         _ => {}
     }
@@ -218,7 +218,7 @@ pub(crate) fn set_lease_duration(api: &Api, lease: &mut Lease) {
 }
 
 /// Generates the selector of a Job from its uid, unless `manualSelector` is set.
-fn select_own_pods(job: &mut Job) -> Result<(), ApiError> {
+fn generate_job_selector(job: &mut Job) -> Result<(), ApiError> {
     let (uid, name) = (Str::from(job.metadata.uid.as_str()), job.metadata.name.clone());
     if job.spec.selector.is_some() {
         let detail = "`selector` not auto-generated: omit it, or set manualSelector: true and label the template";
@@ -235,7 +235,7 @@ fn select_own_pods(job: &mut Job) -> Result<(), ApiError> {
 }
 
 /// Merges `stringData` into `data`; `stringData` takes precedence.
-pub(crate) fn absorb_string_data(secret: &mut Secret) {
+pub(crate) fn merge_string_data(secret: &mut Secret) {
     for (key, text) in std::mem::take(&mut secret.string_data) {
         secret.data.insert(key, Str::from(STANDARD.encode(text.as_bytes())));
     }
@@ -244,8 +244,8 @@ pub(crate) fn absorb_string_data(secret: &mut Secret) {
 fn admit_pod(api: &Api, pod: &mut Pod) {
     pod.status = PodStatus { phase: PodPhase::Pending, qos_class: pod.qos_class().into(), ..PodStatus::default() };
     if !pod.spec.scheduling_gates.is_empty() {
-        let why = "Scheduling is blocked due to non-empty scheduling gates";
-        let gated = Condition::new("PodScheduled", false, "SchedulingGated", why, api.now().truncated());
+        let message = "Scheduling is blocked due to non-empty scheduling gates";
+        let gated = Condition::new("PodScheduled", false, "SchedulingGated", message, api.now().truncated());
         set_condition(&mut pod.status.conditions, gated);
     }
     if pod.spec.runtime_class_name.is_empty() {
@@ -254,31 +254,30 @@ fn admit_pod(api: &Api, pod: &mut Pod) {
     if pod.spec.service_account_name.is_empty() {
         pod.spec.service_account_name = "default".into();
     }
-    let [others, founding] = &api.tolerations;
+    let [standard, compat] = &api.tolerations;
     let tolerations = match pod.healing_rule() {
-        HealingRule::Kubernetes => [api.not_ready.get().unwrap_or(&others[0]), &others[1]],
-        HealingRule::Founding => founding.each_ref(),
+        HealingRule::Kubernetes => [api.not_ready_toleration.get().unwrap_or(&standard[0]), &standard[1]],
+        HealingRule::Founding => compat.each_ref(),
     };
-    for wanted in tolerations {
-        let covered =
-            pod.spec.tolerations.iter().any(|t| {
-                (t.key == wanted.key || t.key.is_empty()) && (t.effect == wanted.effect || t.effect.is_empty())
-            });
+    for toleration in tolerations {
+        let covered = pod.spec.tolerations.iter().any(|t| {
+            (t.key == toleration.key || t.key.is_empty()) && (t.effect == toleration.effect || t.effect.is_empty())
+        });
         if !covered {
-            pod.spec.tolerations.push(Shared::clone(wanted));
+            pod.spec.tolerations.push(Shared::clone(toleration));
         }
     }
     pod.set_defaults();
 }
 
 /// Returns the default tolerations, which keep pods on an unreachable node for a while.
-pub(crate) fn default_tolerations(patience: Duration) -> [Shared<Toleration>; 2] {
+pub(crate) fn default_tolerations(timeout: Duration) -> [Shared<Toleration>; 2] {
     ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"].map(|key| {
         Shared::new(Toleration {
             key: key.into(),
             operator: "Exists".into(),
             effect: "NoExecute".into(),
-            toleration_seconds: i64::try_from(patience.as_secs()).ok(),
+            toleration_seconds: i64::try_from(timeout.as_secs()).ok(),
             ..Toleration::default()
         })
     })
@@ -304,7 +303,7 @@ mod tests {
         let mut secret = Secret::default();
         secret.data.insert("a", "b2xk".into());
         secret.string_data.insert("a", "new".into());
-        absorb_string_data(&mut secret);
+        merge_string_data(&mut secret);
         assert_eq!(secret.data.get("a").map(Str::as_str), Some("bmV3"));
         assert!(secret.string_data.is_empty());
     }

@@ -3,7 +3,7 @@
 //! stops processes. Source of the rules: `k8s.io/apiserver/pkg/registry/rest/delete.go` and
 //! `registry/generic/registry/store.go`.
 
-use super::bind::precondition_uid;
+use super::bind::uid_mismatch_message;
 use super::bootstrap::SYSTEM_NAMESPACES;
 use super::update::is_removable;
 use crate::api::write::batch::{Plan, WriteBatch};
@@ -25,7 +25,7 @@ impl WriteBatch<'_> {
         if !key.kind.info().served {
             return Err(ApiError::BadRequest(format!("{} objects are managed by the server", key.kind)));
         }
-        let old = self.stored(key).await?;
+        let old = self.get_existing(key).await?;
         check_preconditions(&old, options)?;
         if key.kind == Kind::Namespace && SYSTEM_NAMESPACES.contains(&key.name.as_str()) {
             let message = "this namespace may not be deleted".into();
@@ -37,49 +37,49 @@ impl WriteBatch<'_> {
             return self.plan_removal(old).await;
         }
         if new == old.object {
-            return Ok(Plan::Nothing(old));
+            return Ok(Plan::Unchanged(old));
         }
         let mut preconditions = Vec::new();
-        let quota = self.quota_book(Some(&old.object), Some(&new), &mut preconditions).await?;
-        self.enter_quota(quota, Some(&old.object), Some(&new));
+        let quota = self.open_quota_ledger(Some(&old.object), Some(&new), &mut preconditions).await?;
+        self.record_quota_usage(quota, Some(&old.object), Some(&new));
         Ok(Plan::replace(&old, new, [None, quota, None], preconditions))
     }
 
     /// Removes an object and releases its resources in the same transaction.
     pub(crate) async fn plan_removal(&mut self, old: Arc<Stored>) -> Result<Plan, ApiError> {
-        let book = match &old.object {
+        let ledger = match &old.object {
             Object::Pod(pod) => self.release_pod(pod).await?,
-            Object::Service(service) => self.release_address(service).await?,
+            Object::Service(service) => self.release_cluster_ip(service).await?,
             Object::Node(node) => {
-                let index = self.open_node_book(&node.metadata.name).await?;
-                if let Some(book) = self.book(index) {
+                let index = self.open_node_ledger(&node.metadata.name).await?;
+                if let Some(ledger) = self.ledger_mut(index) {
                     // The ledger of a node with pods outlives it, so that the node can return under
                     // its name.
-                    if book.node().is_some_and(|(ledger, _)| ledger.allocated.pods == 0) {
-                        book.discard(true);
+                    if ledger.node().is_some_and(|(ledger, _)| ledger.allocated.pods == 0) {
+                        ledger.discard(true);
                     }
                 }
                 Some(index)
             }
-            Object::Namespace(namespace) => self.forget_quotas(&namespace.metadata.name).await?,
+            Object::Namespace(namespace) => self.delete_quota_ledger(&namespace.metadata.name).await?,
             _ => None,
         };
         let mut preconditions = vec![unchanged(&old)];
-        let quota = self.quota_book(Some(&old.object), None, &mut preconditions).await?;
-        self.enter_quota(quota, Some(&old.object), None);
-        Ok(Plan::Change { op: Op::Delete(old.key.clone()), preconditions, books: [book, quota, None] })
+        let quota = self.open_quota_ledger(Some(&old.object), None, &mut preconditions).await?;
+        self.record_quota_usage(quota, Some(&old.object), None);
+        Ok(Plan::Change { op: Op::Delete(old.key.clone()), preconditions, ledgers: [ledger, quota, None] })
     }
 }
 
 fn check_preconditions(old: &Stored, options: &DeleteOptions) -> Result<(), ApiError> {
     let conflict = |message: String| Err(ApiError::Conflict { key: old.key.clone(), message });
     let found = &old.object.meta().uid;
-    if let Some(wanted) = options.uid.as_ref().filter(|w| *w != found) {
-        return conflict(precondition_uid(wanted, found));
+    if let Some(expected) = options.uid.as_ref().filter(|w| *w != found) {
+        return conflict(uid_mismatch_message(expected, found));
     }
-    if let Some(wanted) = options.resource_version.filter(|w| *w != old.revision) {
+    if let Some(expected) = options.resource_version.filter(|w| *w != old.revision) {
         return conflict(format!(
-            "Precondition failed: ResourceVersion in precondition: {wanted}, ResourceVersion in object meta: {}",
+            "Precondition failed: ResourceVersion in precondition: {expected}, ResourceVersion in object meta: {}",
             old.revision
         ));
     }
@@ -99,7 +99,7 @@ fn mark_deleted(object: &mut Object, options: &DeleteOptions, now: Time) {
     match (object.meta().deletion_timestamp, object.meta().deletion_grace_period_seconds.unwrap_or(0)) {
         (None, _) => {
             let meta = object.meta_mut();
-            meta.deletion_timestamp = Some(later(now, grace).truncated());
+            meta.deletion_timestamp = Some(add_secs(now, grace).truncated());
             meta.deletion_grace_period_seconds = Some(grace);
             if meta.generation > 0 {
                 meta.generation += 1;
@@ -107,9 +107,9 @@ fn mark_deleted(object: &mut Object, options: &DeleteOptions, now: Time) {
         }
         // A second request can only shorten the grace period.
         (Some(at), before) if grace < before => {
-            let asked = at.micros() - (before - grace) * 1_000_000;
+            let deadline = at.micros() - (before - grace) * 1_000_000;
             let meta = object.meta_mut();
-            meta.deletion_timestamp = Some(Time::from_micros(asked.max(now.truncated().micros())));
+            meta.deletion_timestamp = Some(Time::from_micros(deadline.max(now.truncated().micros())));
             meta.deletion_grace_period_seconds = Some(grace);
         }
         (Some(_), _) => {}
@@ -121,16 +121,16 @@ fn mark_deleted(object: &mut Object, options: &DeleteOptions, now: Time) {
     }
 }
 
-fn later(now: Time, secs: i64) -> Time {
+fn add_secs(now: Time, secs: i64) -> Time {
     now.after(Duration::from_secs(u64::try_from(secs).unwrap_or(0)))
 }
 
 /// Returns the grace period of a pod in seconds: 0 if it has no node or has terminated.
-fn pod_grace(pod: &Pod, asked: Option<i64>) -> i64 {
+fn pod_grace(pod: &Pod, requested: Option<i64>) -> i64 {
     if pod.spec.node_name.is_empty() || pod.is_terminal() {
         return 0;
     }
-    match asked {
+    match requested {
         None => pod.metadata.deletion_grace_period_seconds.unwrap_or_else(|| pod.grace_seconds()),
         // As in Kubernetes, a negative grace period means 1 second.
         Some(secs) if secs < 0 => 1,
@@ -163,33 +163,33 @@ mod tests {
         Object::Pod(Arc::new(pod))
     }
 
-    fn ask(object: &mut Object, grace: Option<i64>, now: Time) -> (i64, Option<i64>) {
+    fn request_deletion(object: &mut Object, grace: Option<i64>, now: Time) -> (i64, Option<i64>) {
         mark_deleted(object, &DeleteOptions { grace_period_seconds: grace, ..DeleteOptions::default() }, now);
         let meta = object.meta();
         (meta.deletion_timestamp.map_or(0, Time::secs), meta.deletion_grace_period_seconds)
     }
 
     #[test]
-    fn a_second_request_only_shortens() {
+    fn second_request_only_shortens_the_grace_period() {
         let mut pod = bound_pod();
-        assert_eq!(ask(&mut pod, None, NOW), (1030, Some(30)));
-        assert_eq!(ask(&mut pod, Some(60), NOW), (1030, Some(30)));
-        assert_eq!(ask(&mut pod, None, NOW), (1030, Some(30)));
-        assert_eq!(ask(&mut pod, Some(10), NOW), (1010, Some(10)));
+        assert_eq!(request_deletion(&mut pod, None, NOW), (1030, Some(30)));
+        assert_eq!(request_deletion(&mut pod, Some(60), NOW), (1030, Some(30)));
+        assert_eq!(request_deletion(&mut pod, None, NOW), (1030, Some(30)));
+        assert_eq!(request_deletion(&mut pod, Some(10), NOW), (1010, Some(10)));
         assert!(!is_removable(&pod));
-        ask(&mut pod, Some(0), NOW);
+        request_deletion(&mut pod, Some(0), NOW);
         assert!(is_removable(&pod));
     }
 
     #[test]
     fn an_unbound_or_ended_pod_needs_no_grace() {
         let mut unbound = Object::Pod(Arc::new(Pod::default()));
-        ask(&mut unbound, None, NOW);
+        request_deletion(&mut unbound, None, NOW);
         assert!(is_removable(&unbound));
     }
 
     #[test]
-    fn propagation_is_kept_by_finalizers() {
+    fn propagation_policy_is_stored_as_a_finalizer() {
         let mut object = Object::decode(Kind::Deployment, br#"{"metadata":{"name":"a","finalizers":["x/y"]}}"#)
             .expect("a deployment");
         let with = |p| DeleteOptions { propagation: Some(p), ..DeleteOptions::default() };

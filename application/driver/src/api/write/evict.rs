@@ -33,7 +33,7 @@ impl Api {
         &self,
         key: &Key,
         options: &DeleteOptions,
-        how: &WriteOptions,
+        write_options: &WriteOptions,
     ) -> Result<Arc<Stored>, ApiError> {
         for _ in 0..MAX_ATTEMPTS {
             let stored = self.get(key).await?;
@@ -41,11 +41,11 @@ impl Api {
                 return Err(ApiError::BadRequest(format!("{key} is not a pod: only pods can be evicted")));
             };
             let charged = match self.budget_of(pod).await? {
-                BudgetCoverage::Never => {
-                    return only(self.write(vec![Write::Delete(key.clone(), options.clone())], how).await);
+                BudgetCoverage::Uncovered => {
+                    return only(self.write(vec![Write::Delete(key.clone(), options.clone())], write_options).await);
                 }
-                BudgetCoverage::NotYet => None,
-                BudgetCoverage::By(budget) => {
+                BudgetCoverage::PodPending => None,
+                BudgetCoverage::Covered(budget) => {
                     charge(&budget, pod, self.now().truncated())?.map(|charged| (budget, charged))
                 }
             };
@@ -54,10 +54,10 @@ impl Api {
                 // becomes ready meanwhile.
                 let at = options.resource_version.or(Some(stored.revision));
                 let delete = DeleteOptions { resource_version: at, ..options.clone() };
-                let is_meant = options.uid.as_ref().is_none_or(|uid| *uid == pod.metadata.uid);
-                match only(self.write(vec![Write::Delete(key.clone(), delete)], how).await) {
-                    Err(ApiError::Conflict { .. }) if is_meant && options.resource_version.is_none() => continue,
-                    answer => return answer,
+                let uid_matches = options.uid.as_ref().is_none_or(|uid| *uid == pod.metadata.uid);
+                match only(self.write(vec![Write::Delete(key.clone(), delete)], write_options).await) {
+                    Err(ApiError::Conflict { .. }) if uid_matches && options.resource_version.is_none() => continue,
+                    result => return result,
                 }
             };
             let mut delete = options.clone();
@@ -66,32 +66,32 @@ impl Api {
                 Write::Update(Object::PodDisruptionBudget(Arc::new(charged)), Part::Status),
                 Write::Delete(key.clone(), delete),
             ];
-            let together = WriteOptions { atomic: true, dry_run: options.dry_run, ..how.clone() };
-            let mut answers = self.write(writes, &together).await.into_iter();
-            match (answers.next(), answers.next()) {
+            let atomic = WriteOptions { atomic: true, dry_run: options.dry_run, ..write_options.clone() };
+            let mut results = self.write(writes, &atomic).await.into_iter();
+            match (results.next(), results.next()) {
                 (Some(Ok(_)), Some(deleted)) => return deleted,
                 // If the budget changed, retry with the new one. Otherwise the pod caused the
                 // conflict.
-                (Some(Err(ApiError::Conflict { .. })), Some(refused)) => {
-                    let now = self.get(&budget.key()).await;
-                    if now.is_ok_and(|now| now.revision == budget.metadata.resource_version) {
-                        return refused;
+                (Some(Err(ApiError::Conflict { .. })), Some(rejected)) => {
+                    let current = self.get(&budget.key()).await;
+                    if current.is_ok_and(|current| current.revision == budget.metadata.resource_version) {
+                        return rejected;
                     }
                 }
                 (Some(Err(error)), _) => return Err(error),
                 _ => return Err(ApiError::Unavailable("no response from the store".into())),
             }
         }
-        Err(refused("The disruption budget keeps changing: retry later.", BUDGET_RETRY_AFTER_SECS))
+        Err(eviction_refused("The disruption budget keeps changing: retry later.", BUDGET_RETRY_AFTER_SECS))
     }
 
     /// Returns the budget that applies to a pod.
     async fn budget_of(&self, pod: &Pod) -> Result<BudgetCoverage, ApiError> {
         if pod.metadata.is_deleting() || pod.is_terminal() {
-            return Ok(BudgetCoverage::Never);
+            return Ok(BudgetCoverage::Uncovered);
         }
         if pod.status.phase == PodPhase::Pending {
-            return Ok(BudgetCoverage::NotYet);
+            return Ok(BudgetCoverage::PodPending);
         }
         let namespace = Some(pod.metadata.namespace.clone());
         let scope = Scope { kind: Some(Kind::PodDisruptionBudget), namespace, node: None };
@@ -100,25 +100,25 @@ impl Api {
         let mut covering = budgets.filter(|budget| budget.covers(pod)).cloned();
         let first = covering.next();
         if covering.next().is_some() {
-            let why =
+            let message =
                 "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
-            return Err(ApiError::NotSupported(why.into()));
+            return Err(ApiError::NotSupported(message.into()));
         }
-        Ok(first.map_or(BudgetCoverage::Never, BudgetCoverage::By))
+        Ok(first.map_or(BudgetCoverage::Uncovered, BudgetCoverage::Covered))
     }
 }
 
-/// How a disruption budget applies to a pod.
+/// Coverage of a pod by a disruption budget.
 enum BudgetCoverage {
     /// No budget applies.
-    Never,
+    Uncovered,
     /// A budget applies once the pod has started.
-    NotYet,
+    PodPending,
     /// This budget applies.
-    By(Arc<PodDisruptionBudget>),
+    Covered(Arc<PodDisruptionBudget>),
 }
 
-fn refused(cause: &str, retry_after_secs: u32) -> ApiError {
+fn eviction_refused(cause: &str, retry_after_secs: u32) -> ApiError {
     ApiError::TooManyRequests { message: format!("{EVICTION_REFUSED} {cause}"), retry_after_secs }
 }
 
@@ -137,10 +137,10 @@ fn charge(
         return Err(ApiError::Forbidden { key: pod.key(), message });
     }
     if let Some(cause) = budget.refusal() {
-        let is_counted = budget.status.observed_generation >= budget.metadata.generation;
+        let is_observed = budget.status.observed_generation >= budget.metadata.generation;
         // It is unknown when pods become healthy. A `Retry-After` would make clients retry
         // automatically.
-        return Err(refused(&cause, if is_counted { 0 } else { BUDGET_RETRY_AFTER_SECS }));
+        return Err(eviction_refused(&cause, if is_observed { 0 } else { BUDGET_RETRY_AFTER_SECS }));
     }
     let mut charged = budget.clone();
     charged.status.disruptions_allowed.0 -= 1;

@@ -2,7 +2,7 @@
 //! first attempt instead of writing twice.
 
 use crate::api::Api;
-use crate::api::write::batch::Answer;
+use crate::api::write::batch::WriteResult;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, IdempotencyKey};
@@ -27,10 +27,10 @@ impl Api {
         // This transaction writes nothing. The store rejects it if the request was committed
         // before.
         let preconditions = vec![Precondition::Once(request.id)];
-        let look = Txn { preconditions, ops: Vec::new(), at: self.now(), by: Str::default() };
-        match self.store.commit(vec![look]).await?.pop() {
-            Some(Err(Rejected::Done { revision, .. })) => self.outcome(key, revision).await.map(Some),
-            _ if self.is_forgotten(request).await? => Err(ApiError::Late(format!(
+        let probe = Txn { preconditions, ops: Vec::new(), at: self.now(), by: Str::default() };
+        match self.store.commit(vec![probe]).await?.pop() {
+            Some(Err(Rejected::Done { revision, .. })) => self.object_after(key, revision).await.map(Some),
+            _ if self.may_be_compacted(request).await? => Err(ApiError::Late(format!(
                 "the outcome of request {} is unknown: too many changes followed its first attempt",
                 request.id
             ))),
@@ -39,7 +39,7 @@ impl Api {
     }
 
     /// Returns whether an earlier attempt may have been committed but is no longer remembered.
-    async fn is_forgotten(&self, request: IdempotencyKey) -> Result<bool, ApiError> {
+    async fn may_be_compacted(&self, request: IdempotencyKey) -> Result<bool, ApiError> {
         let oldest = self.store.head().await?.oldest;
         let Some(ago) = request.told.filter(|_| oldest != Revision::default()) else { return Ok(false) };
         let ago = i64::try_from((ago + MAX_CLOCK_SKEW).as_micros()).unwrap_or(i64::MAX);
@@ -53,7 +53,7 @@ impl Api {
     }
 
     /// Returns the state of an object after a transaction: as stored, or as removed.
-    pub(crate) async fn outcome(&self, key: &Key, revision: Revision) -> Answer {
+    pub(crate) async fn object_after(&self, key: &Key, revision: Revision) -> WriteResult {
         if key.name.is_empty() {
             let namespace = Some(key.namespace.clone()).filter(|namespace| !namespace.is_empty());
             let scope = Scope { kind: Some(key.kind), namespace, node: None };
@@ -64,7 +64,7 @@ impl Api {
         let oldest = self.store.head().await?.oldest.0.max(revision.0.saturating_sub(MAX_CHANGES));
         for at in (oldest..=revision.0).rev().map(Revision) {
             match self.store.get(key, Some(at)).await? {
-                Some(there) if at == revision => return Ok(there),
+                Some(stored) if at == revision => return Ok(stored),
                 Some(last) => {
                     let object: Object = last.object.clone();
                     return Ok(Arc::new(Stored::new(key.clone(), revision, object).written_by(&last.by)));

@@ -29,7 +29,7 @@ pub(crate) fn unchanged(stored: &Stored) -> Precondition {
 }
 
 /// Sets the revision at which the replaced object was read, so that equal objects compare equal.
-pub(crate) fn at_revision(object: &mut Object, revision: Revision) {
+pub(crate) fn set_revision(object: &mut Object, revision: Revision) {
     if object.meta().resource_version != revision {
         object.meta_mut().resource_version = revision;
     }

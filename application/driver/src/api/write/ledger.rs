@@ -14,37 +14,37 @@ fn address_key() -> Key {
 impl WriteBatch<'_> {
     /// Opens the ledger of a node for a new pod. A precondition on the node object prevents that it
     /// is deleted or shrinks meanwhile. `None`: the node does not exist.
-    pub(crate) async fn node_book(&mut self, node: &str) -> Result<Option<usize>, ApiError> {
-        let Some(stored) = self.shared(&Key::cluster(Kind::Node, node)).await? else { return Ok(None) };
+    pub(crate) async fn node_ledger_for_bind(&mut self, node: &str) -> Result<Option<usize>, ApiError> {
+        let Some(stored) = self.get_cached(&Key::cluster(Kind::Node, node)).await? else { return Ok(None) };
         let Some(typed) = stored.typed::<Node>() else { return Ok(None) };
         let status = &typed.status;
-        let room =
+        let allocatable =
             Resources::of_list(if status.allocatable.is_empty() { &status.capacity } else { &status.allocatable });
-        let index = self.open_node_book(node).await?;
-        if let Some(book) = self.book(index) {
-            book.rely_on_node(&stored, room);
+        let index = self.open_node_ledger(node).await?;
+        if let Some(ledger) = self.ledger_mut(index) {
+            ledger.guard_node(&stored, allocatable);
         }
         Ok(Some(index))
     }
 
     /// Opens the ledger of a node, even if the node does not exist. A missing ledger is empty.
-    pub(crate) async fn open_node_book(&mut self, node: &str) -> Result<usize, ApiError> {
+    pub(crate) async fn open_node_ledger(&mut self, node: &str) -> Result<usize, ApiError> {
         let key = Key::cluster(Kind::NodeLedger, node);
-        if let Some(index) = self.opened.get(&key) {
+        if let Some(index) = self.ledger_indexes.get(&key) {
             return Ok(*index);
         }
-        let existed = self.api.store.get(&key, None).await?;
-        Ok(self.open(key.clone(), OpenLedger::of_node(key, existed)))
+        let existing = self.api.store.get(&key, None).await?;
+        Ok(self.add_ledger(key.clone(), OpenLedger::of_node(key, existing)))
     }
 
     /// Opens the ledger of cluster IPs.
-    pub(crate) async fn address_book(&mut self) -> Result<usize, ApiError> {
+    pub(crate) async fn open_address_ledger(&mut self) -> Result<usize, ApiError> {
         let key = address_key();
-        if let Some(index) = self.opened.get(&key) {
+        if let Some(index) = self.ledger_indexes.get(&key) {
             return Ok(*index);
         }
-        let existed = self.api.store.get(&key, None).await?;
-        Ok(self.open(key.clone(), OpenLedger::of_addresses(key, existed)))
+        let existing = self.api.store.get(&key, None).await?;
+        Ok(self.add_ledger(key.clone(), OpenLedger::of_addresses(key, existing)))
     }
 
     /// Removes a pod from its node's ledger. Returns the index of the ledger if the pod was
@@ -54,8 +54,8 @@ impl WriteBatch<'_> {
             return Ok(None);
         }
         let node = &pod.spec.node_name;
-        let index = self.open_node_book(node).await?;
-        let empty = match self.book(index).and_then(OpenLedger::node) {
+        let index = self.open_node_ledger(node).await?;
+        let empty = match self.ledger_mut(index).and_then(OpenLedger::node) {
             Some((ledger, _)) => {
                 ledger.leave(pod);
                 ledger.allocated.pods == 0
@@ -64,10 +64,10 @@ impl WriteBatch<'_> {
         };
         // The ledger of a deleted node stays until its last pod is removed.
         if empty
-            && self.shared(&Key::cluster(Kind::Node, node)).await?.is_none()
-            && let Some(book) = self.book(index)
+            && self.get_cached(&Key::cluster(Kind::Node, node)).await?.is_none()
+            && let Some(ledger) = self.ledger_mut(index)
         {
-            book.discard(true);
+            ledger.discard(true);
         }
         Ok(Some(index))
     }

@@ -10,8 +10,8 @@ use steersman_domain::{Kind, LimitRange, Object, PersistentVolumeClaim, Pod, Res
 impl WriteBatch<'_> {
     /// Returns the limit ranges of a namespace.
     async fn limit_ranges(&mut self, namespace: &Str) -> Result<Vec<Arc<LimitRange>>, ApiError> {
-        if let Some(known) = self.limit_ranges.get(namespace) {
-            return Ok(known.clone());
+        if let Some(cached) = self.limit_ranges.get(namespace) {
+            return Ok(cached.clone());
         }
         let query = ListQuery { scope: Scope::namespaced(Kind::LimitRange, namespace), ..ListQuery::default() };
         let page = self.api.store.list(query).await?;
@@ -21,7 +21,7 @@ impl WriteBatch<'_> {
     }
 
     /// Sets requests and limits that a pod omits, from the limit ranges of its namespace.
-    pub(crate) async fn complete_limits(&mut self, pod: &mut Arc<Pod>) -> Result<(), ApiError> {
+    pub(crate) async fn apply_default_limits(&mut self, pod: &mut Arc<Pod>) -> Result<(), ApiError> {
         for range in self.limit_ranges(&pod.metadata.namespace.clone()).await? {
             range.complete(Arc::make_mut(pod));
         }
@@ -35,14 +35,14 @@ impl WriteBatch<'_> {
             return Ok(());
         }
         for range in self.limit_ranges(&new.meta().namespace).await? {
-            let breaches = match (new, old) {
+            let violations = match (new, old) {
                 (Object::Pod(pod), _) => range.breaches(pod),
                 (Object::PersistentVolumeClaim(new), old) => {
                     range.claim_breaches(new, old.and_then(PersistentVolumeClaim::from_object).map(|old| &**old))
                 }
                 _ => continue,
             };
-            let message = match breaches.as_slice() {
+            let message = match violations.as_slice() {
                 [] => continue,
                 [one] => one.clone(),
                 several => format!("[{}]", several.join(", ")),

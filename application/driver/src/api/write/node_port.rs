@@ -14,7 +14,7 @@ fn entry(protocol: Protocol, port: i32) -> Str {
     format!("{protocol}/{port}").into()
 }
 
-fn held(service: &Service) -> impl Iterator<Item = Str> {
+fn allocated_ports(service: &Service) -> impl Iterator<Item = Str> {
     service.spec.ports.iter().filter(|p| p.node_port > 0).map(|p| entry(p.protocol, p.node_port))
 }
 
@@ -30,8 +30,8 @@ impl WriteBatch<'_> {
             return Ok(Ok(None));
         }
         let random = self.api.entropy.random();
-        let index = self.address_book().await?;
-        let Some(ledger) = self.book(index).and_then(OpenLedger::addresses) else { return Ok(Ok(None)) };
+        let index = self.open_address_ledger().await?;
+        let Some(ledger) = self.ledger_mut(index).and_then(OpenLedger::addresses) else { return Ok(Ok(None)) };
         Ok(allocate_ports(ledger, new, old, random).map(|()| Some(index)))
     }
 }
@@ -44,13 +44,13 @@ fn previous_port(old: Option<&Service>, protocol: Protocol, port: i32) -> i32 {
 
 /// Keeps the node ports of a service if an update omits them. They are released when the type
 /// changes, unless the client sets them: then validation rejects the update.
-pub(crate) fn keep(new: &mut Service, old: &Service) {
-    let wants = new.is_node_port();
+pub(crate) fn preserve(new: &mut Service, old: &Service) {
+    let is_node_port = new.is_node_port();
     for port in &mut new.spec.ports {
-        let was = previous_port(Some(old), port.protocol, port.port);
-        match (wants, port.node_port) {
-            (true, 0) => port.node_port = was,
-            (false, named) if named == was => port.node_port = 0,
+        let previous = previous_port(Some(old), port.protocol, port.port);
+        match (is_node_port, port.node_port) {
+            (true, 0) => port.node_port = previous,
+            (false, requested) if requested == previous => port.node_port = 0,
             _ => {}
         }
     }
@@ -58,8 +58,8 @@ pub(crate) fn keep(new: &mut Service, old: &Service) {
 
 /// Releases the node ports of a deleted service.
 pub(crate) fn release(ledger: &mut AddressLedger, service: &Service) {
-    let gone: BTreeSet<Str> = held(service).collect();
-    ledger.node_ports.retain(|port| !gone.contains(port));
+    let released: BTreeSet<Str> = allocated_ports(service).collect();
+    ledger.node_ports.retain(|port| !released.contains(port));
 }
 
 /// Allocates all ports or none.
@@ -69,7 +69,7 @@ fn allocate_ports(
     old: Option<&Service>,
     random: u64,
 ) -> Result<(), FieldError> {
-    let before: BTreeSet<Str> = old.into_iter().flat_map(held).collect();
+    let before: BTreeSet<Str> = old.into_iter().flat_map(allocated_ports).collect();
     let mut taken: BTreeSet<Str> = ledger.node_ports.iter().filter(|p| !before.contains(*p)).cloned().collect();
     if !new.is_node_port() {
         ledger.node_ports = taken.into_iter().collect();
@@ -90,7 +90,7 @@ fn allocate_ports(
         }
     }
     for (at, port) in new.spec.ports.iter_mut().enumerate().filter(|(_, p)| p.node_port == 0) {
-        let Some(free) = free(&taken, port.protocol, random) else {
+        let Some(free) = find_free(&taken, port.protocol, random) else {
             let detail = "all node ports are allocated: delete a service of type NodePort";
             return Err(FieldError::new(FieldErrorKind::Invalid, format!("spec.ports[{at}].nodePort"), detail));
         };
@@ -103,7 +103,7 @@ fn allocate_ports(
 
 /// Returns a free node port. The search starts at random, so that a released port is not reused at
 /// once.
-fn free(taken: &BTreeSet<Str>, protocol: Protocol, random: u64) -> Option<i32> {
+fn find_free(taken: &BTreeSet<Str>, protocol: Protocol, random: u64) -> Option<i32> {
     let range: RangeInclusive<i32> = NODE_PORTS;
     let count = range.end() - range.start() + 1;
     let start = i32::try_from(random % u64::from(count.unsigned_abs())).unwrap_or(0);
@@ -126,12 +126,12 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_given_kept_and_given_back() {
+    fn ports_are_allocated_preserved_and_released() {
         let mut ledger = AddressLedger::default();
         let mut web =
             service("NodePort", json!([{"name": "a", "port": 80}, {"name": "b", "port": 81, "nodePort": 30005}]));
         allocate_ports(&mut ledger, &mut web, None, 5).expect("free");
-        assert_eq!(ports(&web), [30006, 30005], "what was asked for is not given away");
+        assert_eq!(ports(&web), [30006, 30005], "a requested port is not allocated to another");
         let mut other = service("NodePort", json!([{"port": 80, "nodePort": 30006}]));
         let error = allocate_ports(&mut ledger, &mut other, None, 0).expect_err("taken");
         assert_eq!(
@@ -143,11 +143,11 @@ mod tests {
         assert_eq!(ledger.node_ports.len(), 2, "a refusal takes nothing");
 
         let mut less = service("NodePort", json!([{"name": "a", "port": 80}]));
-        keep(&mut less, &web);
+        preserve(&mut less, &web);
         allocate_ports(&mut ledger, &mut less, Some(&web), 99).expect("its own");
         assert_eq!((ports(&less), ledger.node_ports.len()), (vec![30006], 1));
         let mut plain = service("ClusterIP", json!([{"name": "a", "port": 80, "nodePort": 30006}]));
-        keep(&mut plain, &less);
+        preserve(&mut plain, &less);
         allocate_ports(&mut ledger, &mut plain, Some(&less), 0).expect("given back");
         assert_eq!((ports(&plain), ledger.node_ports.len()), (vec![0], 0));
     }

@@ -2,7 +2,7 @@
 //! last operation of its transaction.
 
 use super::keys::unchanged;
-use super::quota_book::QuotaBook;
+use super::namespace_quotas::NamespaceQuotas;
 use std::sync::Arc;
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{Op, Precondition};
@@ -11,52 +11,52 @@ use steersman_domain::{AddressLedger, Key, NodeLedger, QuotaLedger, Resource, St
 /// An open ledger.
 pub(crate) struct OpenLedger {
     key: Key,
-    existed: Option<Arc<Stored>>,
+    existing: Option<Arc<Stored>>,
     ledger: Ledger,
     /// Preconditions for objects on which the entries rely.
     guards: Vec<Precondition>,
-    /// Whether to delete the ledger.
-    drop: bool,
+    /// True to delete the ledger.
+    delete: bool,
 }
 
 enum Ledger {
     Node { ledger: NodeLedger, allocatable: Resources },
     Addresses(AddressLedger),
-    Quotas(QuotaBook),
+    Quotas(NamespaceQuotas),
 }
 
 impl OpenLedger {
-    fn open(key: Key, existed: Option<Arc<Stored>>, ledger: Ledger) -> Self {
-        OpenLedger { key, existed, ledger, guards: Vec::new(), drop: false }
+    fn open(key: Key, existing: Option<Arc<Stored>>, ledger: Ledger) -> Self {
+        OpenLedger { key, existing, ledger, guards: Vec::new(), delete: false }
     }
 
     /// Opens the ledger of a node.
-    pub(super) fn of_node(key: Key, existed: Option<Arc<Stored>>) -> Self {
-        let ledger = existed.as_ref().and_then(|s| s.typed::<NodeLedger>()).map(|l| (**l).clone()).unwrap_or_default();
-        OpenLedger::open(key, existed, Ledger::Node { ledger, allocatable: Resources::default() })
+    pub(super) fn of_node(key: Key, existing: Option<Arc<Stored>>) -> Self {
+        let ledger = existing.as_ref().and_then(|s| s.typed::<NodeLedger>()).map(|l| (**l).clone()).unwrap_or_default();
+        OpenLedger::open(key, existing, Ledger::Node { ledger, allocatable: Resources::default() })
     }
 
     /// Opens the ledger of cluster IPs.
-    pub(super) fn of_addresses(key: Key, existed: Option<Arc<Stored>>) -> Self {
+    pub(super) fn of_addresses(key: Key, existing: Option<Arc<Stored>>) -> Self {
         let ledger =
-            existed.as_ref().and_then(|s| s.typed::<AddressLedger>()).map(|l| (**l).clone()).unwrap_or_default();
-        OpenLedger::open(key, existed, Ledger::Addresses(ledger))
+            existing.as_ref().and_then(|s| s.typed::<AddressLedger>()).map(|l| (**l).clone()).unwrap_or_default();
+        OpenLedger::open(key, existing, Ledger::Addresses(ledger))
     }
 
     /// Opens the quota ledger of a namespace.
-    pub(crate) fn of_quotas(key: Key, existed: Option<Arc<Stored>>, quotas: QuotaBook) -> Self {
-        OpenLedger::open(key, existed, Ledger::Quotas(quotas))
+    pub(crate) fn of_quotas(key: Key, existing: Option<Arc<Stored>>, quotas: NamespaceQuotas) -> Self {
+        OpenLedger::open(key, existing, Ledger::Quotas(quotas))
     }
 
     /// Appends the operations and preconditions of the ledger to its transaction.
     pub(crate) fn close(self, preconditions: &mut Vec<Precondition>, ops: &mut Vec<Op>) {
         preconditions.extend(self.guards);
-        match &self.existed {
+        match &self.existing {
             Some(stored) => preconditions.push(unchanged(stored)),
-            None if self.drop => return,
+            None if self.delete => return,
             None => preconditions.push(Precondition::Absent(self.key.clone())),
         }
-        if self.drop {
+        if self.delete {
             ops.push(Op::Delete(self.key));
             return;
         }
@@ -66,7 +66,7 @@ impl OpenLedger {
             Ledger::Quotas(quotas) => QuotaLedger::into_object(Arc::new(quotas.close(preconditions, ops))),
         };
         object.meta_mut().name = self.key.name.clone();
-        if self.existed.as_ref().is_none_or(|stored| stored.object != object) {
+        if self.existing.as_ref().is_none_or(|stored| stored.object != object) {
             ops.push(Op::Put(self.key, object));
         }
     }
@@ -80,7 +80,7 @@ impl OpenLedger {
     }
 
     /// Sets what a node offers, and requires that it is still the same when the ledger is written.
-    pub(super) fn rely_on_node(&mut self, node: &Stored, offered: Resources) {
+    pub(super) fn guard_node(&mut self, node: &Stored, offered: Resources) {
         if let Ledger::Node { allocatable, .. } = &mut self.ledger {
             *allocatable = offered;
         }
@@ -99,7 +99,7 @@ impl OpenLedger {
     }
 
     /// Returns the quota ledger of a namespace.
-    pub(crate) fn quotas(&mut self) -> Option<&mut QuotaBook> {
+    pub(crate) fn quotas(&mut self) -> Option<&mut NamespaceQuotas> {
         match &mut self.ledger {
             Ledger::Quotas(quotas) => Some(quotas),
             Ledger::Node { .. } | Ledger::Addresses(_) => None,
@@ -108,6 +108,6 @@ impl OpenLedger {
 
     /// Sets whether the transaction deletes the ledger.
     pub(crate) fn discard(&mut self, discard: bool) {
-        self.drop = discard;
+        self.delete = discard;
     }
 }

@@ -72,7 +72,7 @@ with_status!(
 );
 
 /// Copies the other parts of the stored object into an update of one part.
-pub(crate) fn complete(new: &mut Object, old: &Object, part: Part) -> Result<(), ApiError> {
+pub(crate) fn merge_other_parts(new: &mut Object, old: &Object, part: Part) -> Result<(), ApiError> {
     match part {
         Part::Main => {
             copy_status(new, old);
@@ -84,23 +84,23 @@ pub(crate) fn complete(new: &mut Object, old: &Object, part: Part) -> Result<(),
             Ok(())
         }
         Part::Status if has_status(old.kind()) => {
-            let mut whole = old.clone();
-            copy_status(&mut whole, new);
+            let mut merged = old.clone();
+            copy_status(&mut merged, new);
             let (labels, annotations) = (&new.meta().labels, &new.meta().annotations);
             if *labels != old.meta().labels || *annotations != old.meta().annotations {
-                let meta = whole.meta_mut();
+                let meta = merged.meta_mut();
                 meta.labels = labels.clone();
                 meta.annotations = annotations.clone();
             }
-            *new = whole;
+            *new = merged;
             Ok(())
         }
         Part::Finalize if old.kind() == Kind::Namespace => {
-            let mut whole = old.clone();
-            if let (Object::Namespace(whole), Object::Namespace(new)) = (&mut whole, &*new) {
-                Arc::make_mut(whole).spec.finalizers = new.spec.finalizers.clone();
+            let mut merged = old.clone();
+            if let (Object::Namespace(merged), Object::Namespace(new)) = (&mut merged, &*new) {
+                Arc::make_mut(merged).spec.finalizers = new.spec.finalizers.clone();
             }
-            *new = whole;
+            *new = merged;
             Ok(())
         }
         Part::Status => Err(ApiError::BadRequest(format!("{} has no status subresource", old.kind()))),

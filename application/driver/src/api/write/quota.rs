@@ -3,8 +3,8 @@
 //! and two writes never use the same capacity. Namespaces without a quota have no ledger: writes
 //! only add a precondition that this is still so.
 
+use super::namespace_quotas::{NamespaceQuotas, QuotaEntry};
 use super::open_ledger::OpenLedger;
-use super::quota_book::{Entry, QuotaBook};
 use crate::api::Api;
 use crate::api::write::batch::{MAX_ATTEMPTS, MODIFIED, WriteBatch};
 use crate::api::write::keys::{key_of, unchanged};
@@ -22,7 +22,7 @@ fn ledger_key(namespace: &str) -> Key {
 impl WriteBatch<'_> {
     /// Opens the ledger for a usage change in a namespace. `None`: the change does not count, or
     /// the namespace has no quota, which the plan then requires as a precondition.
-    pub(crate) async fn quota_book(
+    pub(crate) async fn open_quota_ledger(
         &mut self,
         old: Option<&Object>,
         new: Option<&Object>,
@@ -37,21 +37,21 @@ impl WriteBatch<'_> {
             return Ok(None);
         }
         let key = ledger_key(&namespace);
-        if let Some(index) = self.opened.get(&key) {
+        if let Some(index) = self.ledger_indexes.get(&key) {
             return Ok(Some(*index));
         }
-        let existed = if quota && !self.rehearsal {
+        let existing = if quota && !self.dry_run {
             // Read at the revision of the ledger: since then, it may have been deleted with the
             // last quota and replaced by one that is not counted yet.
             Some(self.api.ensure_ledger(&namespace).await?)
         } else {
-            self.shared(&key).await?
+            self.get_cached(&key).await?
         };
-        if existed.is_none() && !quota {
+        if existing.is_none() && !quota {
             preconditions.push(Precondition::Absent(key));
             return Ok(None);
         }
-        let ledger = match existed.as_ref().and_then(|stored| stored.typed::<QuotaLedger>()) {
+        let ledger = match existing.as_ref().and_then(|stored| stored.typed::<QuotaLedger>()) {
             Some(ledger) => QuotaLedger::clone(ledger),
             // Only a dry run has no ledger: compute the usage.
             None => QuotaLedger { counted: true, ..self.api.compute_usage(&namespace).await?.0 },
@@ -62,40 +62,40 @@ impl WriteBatch<'_> {
             // A quota deleted since the ledger was read has changed the ledger, so the transaction
             // will fail.
             if let Some(quota) = stored.as_ref().and_then(|stored| stored.typed::<ResourceQuota>()) {
-                quotas.insert(name.clone(), Entry { quota: quota.clone(), written: false });
+                quotas.insert(name.clone(), QuotaEntry { quota: quota.clone(), written: false });
             }
         }
-        let book = OpenLedger::of_quotas(key.clone(), existed, QuotaBook { ledger, quotas });
-        Ok(Some(self.open(key, book)))
+        let opened = OpenLedger::of_quotas(key.clone(), existing, NamespaceQuotas { ledger, quotas });
+        Ok(Some(self.add_ledger(key, opened)))
     }
 
     /// Records a change in an open quota ledger. Deletes the ledger with its last quota.
-    pub(crate) fn enter_quota(&mut self, book: Option<usize>, old: Option<&Object>, new: Option<&Object>) {
-        let Some(book) = book.and_then(|index| self.book(index)) else { return };
-        let Some(quotas) = book.quotas() else { return };
-        quotas.enter(old, new);
+    pub(crate) fn record_quota_usage(&mut self, ledger: Option<usize>, old: Option<&Object>, new: Option<&Object>) {
+        let Some(ledger) = ledger.and_then(|index| self.ledger_mut(index)) else { return };
+        let Some(quotas) = ledger.quotas() else { return };
+        quotas.record(old, new);
         if let Some(Object::ResourceQuota(_)) = new.or(old) {
             let last = quotas.quotas.is_empty();
-            book.discard(last);
+            ledger.discard(last);
         }
     }
 
     /// Sets the status of a quota from the usage recorded so far.
-    pub(crate) fn set_used(&mut self, book: Option<usize>, object: &mut Object) {
-        let quotas = book.and_then(|index| self.book(index)).and_then(OpenLedger::quotas);
+    pub(crate) fn set_quota_status(&mut self, ledger: Option<usize>, object: &mut Object) {
+        let quotas = ledger.and_then(|index| self.ledger_mut(index)).and_then(OpenLedger::quotas);
         if let (Some(quotas), Object::ResourceQuota(quota)) = (quotas, object) {
             Arc::make_mut(quota).status = quotas.ledger.status(quota);
         }
     }
 
     /// Deletes the remaining ledger of a deleted namespace, left by a quota whose creation failed.
-    pub(crate) async fn forget_quotas(&mut self, namespace: &str) -> Result<Option<usize>, ApiError> {
+    pub(crate) async fn delete_quota_ledger(&mut self, namespace: &str) -> Result<Option<usize>, ApiError> {
         let key = ledger_key(namespace);
-        let Some(existed) = self.shared(&key).await? else { return Ok(None) };
-        let quotas = QuotaBook { ledger: QuotaLedger::default(), quotas: BTreeMap::new() };
-        let index = self.open(key.clone(), OpenLedger::of_quotas(key, Some(existed), quotas));
-        if let Some(book) = self.book(index) {
-            book.discard(true);
+        let Some(existing) = self.get_cached(&key).await? else { return Ok(None) };
+        let quotas = NamespaceQuotas { ledger: QuotaLedger::default(), quotas: BTreeMap::new() };
+        let index = self.add_ledger(key.clone(), OpenLedger::of_quotas(key, Some(existing), quotas));
+        if let Some(ledger) = self.ledger_mut(index) {
+            ledger.discard(true);
         }
         Ok(Some(index))
     }
@@ -103,11 +103,11 @@ impl WriteBatch<'_> {
     /// Rejects a change that exceeds a quota of the namespace.
     pub(crate) fn admit_to_quotas(
         &mut self,
-        book: Option<usize>,
+        ledger: Option<usize>,
         old: Option<&Object>,
         new: &Object,
     ) -> Result<(), ApiError> {
-        let quotas = book.and_then(|index| self.book(index)).and_then(OpenLedger::quotas);
+        let quotas = ledger.and_then(|index| self.ledger_mut(index)).and_then(OpenLedger::quotas);
         quotas.map_or(Ok(()), |quotas| quotas.admit(&key_of(new), old, new))
     }
 }

@@ -16,7 +16,7 @@ const PATH: &str = "spec.clusterIPs[0]";
 
 impl WriteBatch<'_> {
     /// Allocates the cluster IP of a new service: the requested one, none, or a free one.
-    pub(crate) async fn allocate(&mut self, service: &mut Service) -> Result<Option<usize>, ApiError> {
+    pub(crate) async fn allocate_cluster_ip(&mut self, service: &mut Service) -> Result<Option<usize>, ApiError> {
         if service.spec.kind.is_empty() {
             service.spec.kind = "ClusterIP".into();
         }
@@ -34,41 +34,41 @@ impl WriteBatch<'_> {
             service.spec.cluster_ips = vec!["None".into()];
             return Ok(None);
         }
-        let index = self.address_book().await?;
+        let index = self.open_address_ledger().await?;
         let (cidr, random) = (self.api.config.service_cidr, self.api.entropy.random());
-        let Some(ledger) = self.book(index).and_then(OpenLedger::addresses) else { return Ok(None) };
-        let wanted = service.spec.cluster_ip.clone();
+        let Some(ledger) = self.ledger_mut(index).and_then(OpenLedger::addresses) else { return Ok(None) };
+        let requested = service.spec.cluster_ip.clone();
         let refuse = |service: &Service, detail: String| {
-            let error = FieldError::new(FieldErrorKind::Invalid, PATH, detail).value(wanted.as_str());
+            let error = FieldError::new(FieldErrorKind::Invalid, PATH, detail).value(requested.as_str());
             Err(invalid(&Object::Service(Arc::new(service.clone())), error))
         };
-        let address = if wanted.is_empty() {
-            match cidr.free(ledger, random) {
+        let address = if requested.is_empty() {
+            match cidr.find_free(ledger, random) {
                 Some(address) => address,
                 None => return refuse(service, format!("failed to allocate an address: the range {cidr} is full")),
             }
         } else {
-            match wanted.parse::<Ipv4Addr>() {
+            match requested.parse::<Ipv4Addr>() {
                 Ok(address) if cidr.usable(address) => address,
                 _ => {
                     return refuse(
                         service,
                         format!(
-                            "failed to allocate IP {wanted}: the provided IP is not in the valid range. \
+                            "failed to allocate IP {requested}: the provided IP is not in the valid range. \
                              The range of valid IPs is {cidr}"
                         ),
                     );
                 }
             }
         };
-        if address::is_taken(ledger, address) {
+        if address::is_allocated(ledger, address) {
             return refuse(service, format!("failed to allocate IP {address}: provided IP is already allocated"));
         }
         if let Err(error) = self.allocate_node_ports(service, None).await? {
             return Err(invalid(&Object::Service(Arc::new(service.clone())), error));
         }
-        if let Some(ledger) = self.book(index).and_then(OpenLedger::addresses) {
-            address::take(ledger, address);
+        if let Some(ledger) = self.ledger_mut(index).and_then(OpenLedger::addresses) {
+            address::allocate(ledger, address);
         }
         service.spec.cluster_ip = address.to_string().into();
         service.spec.cluster_ips = vec![service.spec.cluster_ip.clone()];
@@ -76,10 +76,10 @@ impl WriteBatch<'_> {
     }
 
     /// Releases the cluster IP of a deleted service.
-    pub(crate) async fn release_address(&mut self, service: &Service) -> Result<Option<usize>, ApiError> {
+    pub(crate) async fn release_cluster_ip(&mut self, service: &Service) -> Result<Option<usize>, ApiError> {
         let Ok(address) = service.spec.cluster_ip.parse::<Ipv4Addr>() else { return Ok(None) };
-        let index = self.address_book().await?;
-        if let Some(ledger) = self.book(index).and_then(OpenLedger::addresses) {
+        let index = self.open_address_ledger().await?;
+        if let Some(ledger) = self.ledger_mut(index).and_then(OpenLedger::addresses) {
             address::release(ledger, address);
             node_port::release(ledger, service);
         }
@@ -88,7 +88,7 @@ impl WriteBatch<'_> {
 }
 
 /// Keeps the cluster IP if an update omits it, and rejects a change.
-pub(crate) fn keep_address(new: &mut Service, old: &Service) -> Option<FieldError> {
+pub(crate) fn preserve_cluster_ip(new: &mut Service, old: &Service) -> Option<FieldError> {
     let spec = &mut new.spec;
     if spec.kind.is_empty() {
         spec.kind = old.spec.kind.clone();

@@ -1,12 +1,12 @@
 //! Updates of objects and their subresources.
 
-use super::bind::precondition_uid;
-use super::create::{absorb_string_data, immutable, set_lease_duration};
+use super::bind::uid_mismatch_message;
+use super::create::{immutable, merge_string_data, set_lease_duration};
 use super::node_port;
 use super::parts;
-use super::service::keep_address;
+use super::service::preserve_cluster_ip;
 use crate::api::write::batch::{MODIFIED, Plan, WriteBatch};
-use crate::api::write::keys::{at_revision, key_of};
+use crate::api::write::keys::{key_of, set_revision};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part};
 use steersman_domain::validate::{FieldError, FieldErrorKind, validate_update};
@@ -20,19 +20,19 @@ impl WriteBatch<'_> {
         if !key.kind.info().served {
             return Err(ApiError::BadRequest(format!("{} objects are managed by the server", key.kind)));
         }
-        let old = self.stored(&key).await?;
+        let old = self.get_existing(&key).await?;
         check_preconditions(&old, new.meta())?;
-        parts::complete(&mut new, &old.object, part)?;
+        parts::merge_other_parts(&mut new, &old.object, part)?;
         if part == Part::Main {
             restore_defaults(&mut new, &old.object);
         }
-        at_revision(&mut new, old.revision);
+        set_revision(&mut new, old.revision);
         let mut errors = merge_meta(new.meta_mut(), old.object.meta());
         match (&mut new, &old.object) {
             (Object::Service(new), Object::Service(old)) if part == Part::Main => {
                 let new = Arc::make_mut(new);
-                errors.extend(keep_address(new, old));
-                node_port::keep(new, old);
+                errors.extend(preserve_cluster_ip(new, old));
+                node_port::preserve(new, old);
             }
             // The server computes the status and overwrites changes by clients.
             (Object::ResourceQuota(new), Object::ResourceQuota(old)) if new.status != old.status => {
@@ -40,19 +40,19 @@ impl WriteBatch<'_> {
             }
             (Object::Lease(new), Object::Lease(_)) => set_lease_duration(self.api, Arc::make_mut(new)),
             (Object::Secret(new), Object::Secret(_)) if !new.string_data.is_empty() => {
-                absorb_string_data(Arc::make_mut(new));
+                merge_string_data(Arc::make_mut(new));
             }
             _ => {}
         }
         if new == old.object {
-            return Ok(Plan::Nothing(old));
+            return Ok(Plan::Unchanged(old));
         }
         errors.extend(validate_update(&new, &old.object));
         if !errors.is_empty() {
             return Err(ApiError::Invalid { key, errors });
         }
         if let (Object::PersistentVolumeClaim(new), Object::PersistentVolumeClaim(old)) = (&new, &old.object) {
-            self.admit_growth(new, old).await?;
+            self.admit_expansion(new, old).await?;
         }
         if is_removable(&new) {
             return self.plan_removal(old).await;
@@ -63,24 +63,24 @@ impl WriteBatch<'_> {
             new.meta_mut().generation = old.object.meta().generation + 1;
         }
         let mut preconditions = Vec::new();
-        let quota = self.quota_book(Some(&old.object), Some(&new), &mut preconditions).await?;
+        let quota = self.open_quota_ledger(Some(&old.object), Some(&new), &mut preconditions).await?;
         if part == Part::Main {
             self.check_limits(Some(&old.object), &new).await?;
             self.admit_to_quotas(quota, Some(&old.object), &new)?;
         }
-        let book = match (&mut new, &old.object) {
+        let ledger = match (&mut new, &old.object) {
             (Object::Pod(new), Object::Pod(old)) if new.is_terminal() => self.release_pod(old).await?,
             (Object::Service(new), Object::Service(old)) if part == Part::Main => {
                 match self.allocate_node_ports(Arc::make_mut(new), Some(old)).await? {
-                    Ok(book) => book,
+                    Ok(ledger) => ledger,
                     Err(error) => return Err(ApiError::Invalid { key, errors: vec![error] }),
                 }
             }
             _ => None,
         };
-        self.enter_quota(quota, Some(&old.object), Some(&new));
-        self.set_used(quota, &mut new);
-        Ok(Plan::replace(&old, new, [book, quota, None], preconditions))
+        self.record_quota_usage(quota, Some(&old.object), Some(&new));
+        self.set_quota_status(quota, &mut new);
+        Ok(Plan::replace(&old, new, [ledger, quota, None], preconditions))
     }
 }
 
@@ -90,9 +90,9 @@ impl WriteBatch<'_> {
 fn restore_defaults(new: &mut Object, old: &Object) {
     match (new, old) {
         (Object::Pod(new), Object::Pod(old)) if new.spec != old.spec => {
-            let mut whole = Pod::clone(old);
-            whole.set_defaults();
-            if whole.spec == old.spec {
+            let mut defaulted = Pod::clone(old);
+            defaulted.set_defaults();
+            if defaulted.spec == old.spec {
                 let new = Arc::make_mut(new);
                 new.set_defaults();
                 new.spec.priority = new.spec.priority.or(old.spec.priority);
@@ -102,9 +102,9 @@ fn restore_defaults(new: &mut Object, old: &Object) {
             }
         }
         (Object::Job(new), Object::Job(old)) if new.spec != old.spec || new.metadata.labels.is_empty() => {
-            let mut whole = Job::clone(old);
-            whole.set_defaults();
-            if whole.spec == old.spec {
+            let mut defaulted = Job::clone(old);
+            defaulted.set_defaults();
+            if defaulted.spec == old.spec {
                 Arc::make_mut(new).set_defaults();
             }
         }
@@ -116,7 +116,7 @@ fn check_preconditions(old: &Stored, new: &ObjectMeta) -> Result<(), ApiError> {
     let conflict = |message: String| Err(ApiError::Conflict { key: old.key.clone(), message });
     let found = &old.object.meta().uid;
     if !new.uid.0.is_empty() && new.uid != *found {
-        return conflict(precondition_uid(&new.uid, found));
+        return conflict(uid_mismatch_message(&new.uid, found));
     }
     if new.resource_version.0 != 0 && new.resource_version != old.revision {
         return conflict(MODIFIED.into());
@@ -127,13 +127,13 @@ fn check_preconditions(old: &Stored, new: &ObjectMeta) -> Result<(), ApiError> {
 /// Preserves metadata that only the server writes, and rejects attempts to change it.
 fn merge_meta(new: &mut ObjectMeta, old: &ObjectMeta) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    let mut fixed = |path: &str, new: Option<Time>, old: Option<Time>| {
+    let mut check_immutable = |path: &str, new: Option<Time>, old: Option<Time>| {
         if new.is_some() && new.map(Time::truncated) != old.map(Time::truncated) {
             errors.push(immutable(path));
         }
     };
-    fixed("metadata.creationTimestamp", new.creation_timestamp, old.creation_timestamp);
-    fixed("metadata.deletionTimestamp", new.deletion_timestamp, old.deletion_timestamp);
+    check_immutable("metadata.creationTimestamp", new.creation_timestamp, old.creation_timestamp);
+    check_immutable("metadata.deletionTimestamp", new.deletion_timestamp, old.deletion_timestamp);
     if new.deletion_grace_period_seconds.is_some()
         && new.deletion_grace_period_seconds != old.deletion_grace_period_seconds
     {
@@ -160,9 +160,9 @@ fn merge_meta(new: &mut ObjectMeta, old: &ObjectMeta) -> Vec<FieldError> {
 /// Returns whether a terminating object can be removed.
 pub(crate) fn is_removable(object: &Object) -> bool {
     let meta = object.meta();
-    let held = match object {
+    let blocked = match object {
         Object::Namespace(namespace) => !namespace.spec.finalizers.is_empty(),
         _ => false,
     };
-    meta.is_deleting() && meta.finalizers.is_empty() && meta.deletion_grace_period_seconds.unwrap_or(0) == 0 && !held
+    meta.is_deleting() && meta.finalizers.is_empty() && meta.deletion_grace_period_seconds.unwrap_or(0) == 0 && !blocked
 }

@@ -17,7 +17,7 @@ use steersman_domain::ports::Runtime;
 use steersman_domain::{Container, Shared as Sub};
 
 /// Parameters for starting or stopping a container.
-pub(super) struct Start {
+pub(super) struct ContainerTarget {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) ip: Ipv4Addr,
     pub(super) container: Sub<Container>,

@@ -17,7 +17,7 @@ pub(in crate::node_agent) async fn run_sandbox(context: Context) {
     if let Err(block) = &outcome {
         context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", block.message.to_string()));
     }
-    context.inbox.observed(Observation::Sandbox(outcome));
+    context.inbox.push(Observation::Sandbox(outcome));
 }
 
 async fn try_sandbox(context: &Context) -> Result<(&'static str, Ipv4Addr), Block> {
@@ -53,7 +53,7 @@ async fn try_sandbox(context: &Context) -> Result<(&'static str, Ipv4Addr), Bloc
         fs_group: pod.spec.security_context.as_ref().and_then(|c| c.fs_group).and_then(|id| u32::try_from(id).ok()),
         service_account: pod.spec.service_account_name.clone(),
         labels: pod.metadata.labels.clone(),
-        annotations: own_annotations(pod),
+        annotations: steersman_annotations(pod),
         main_container: main_container(pod),
         lookup: dns_settings(pod, dns.as_deref()),
     };
@@ -81,9 +81,9 @@ async fn cluster_dns(context: &Context) -> Result<Option<Str>, Block> {
     }
 }
 
-fn own_annotations(pod: &Pod) -> Map<Str> {
-    let own = pod.metadata.annotations.iter().filter(|(key, _)| key.starts_with(OWN_PREFIX));
-    own.map(|(key, value)| (key.clone(), value.clone())).collect()
+fn steersman_annotations(pod: &Pod) -> Map<Str> {
+    let matching = pod.metadata.annotations.iter().filter(|(key, _)| key.starts_with(OWN_PREFIX));
+    matching.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 fn main_container(pod: &Pod) -> Str {
@@ -93,15 +93,15 @@ fn main_container(pod: &Pod) -> Str {
 }
 
 /// Removes the pod from all proxies and waits for its connections to close.
-pub(in crate::node_agent) async fn drain(context: Context, within: Duration) {
+pub(in crate::node_agent) async fn drain(context: Context, timeout: Duration) {
     let clock = &context.shared.clock;
     tokio::select! {
         biased;
-        () = context.shared.traffic.drain(&context.pod.metadata.uid, within) => {}
+        () = context.shared.traffic.drain(&context.pod.metadata.uid, timeout) => {}
         // The port must return by then. The timeout guards against an implementation that hangs.
-        () = clock.sleep(within.saturating_add(Duration::from_secs(1))) => {}
+        () = clock.sleep(timeout.saturating_add(Duration::from_secs(1))) => {}
     }
-    context.inbox.observed(Observation::Drained);
+    context.inbox.push(Observation::Drained);
 }
 
 /// Removes the sandbox with all its containers.
@@ -110,7 +110,7 @@ pub(in crate::node_agent) async fn remove_sandbox(context: Context, runtime: Arc
     if let Err(error) = &outcome {
         context.record_event(EventRecord::warning("FailedKillPod", "", format!("error killing pod: {error}")));
     }
-    context.inbox.observed(Observation::Removed(outcome.map_err(|e| e.to_string())));
+    context.inbox.push(Observation::Removed(outcome.map_err(|e| e.to_string())));
 }
 
 /// Releases the address and volumes of a terminated pod, after all proxies have removed it.
@@ -118,5 +118,5 @@ pub(in crate::node_agent) async fn release_sandbox(context: Context, runtime: Ar
     let uid = &context.pod.metadata.uid;
     context.shared.traffic.drain(uid, Duration::ZERO).await;
     let outcome = runtime.release_sandbox(uid).await.map_err(|e| e.to_string());
-    context.inbox.observed(Observation::Released(outcome));
+    context.inbox.push(Observation::Released(outcome));
 }

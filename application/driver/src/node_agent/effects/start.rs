@@ -1,6 +1,6 @@
 //! Starts containers.
 
-use super::Start;
+use super::ContainerTarget;
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::hooks::{HookTarget, run_hook};
@@ -16,37 +16,37 @@ use steersman_domain::ports::{ContainerSpec, RuntimeError};
 const POST_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Starts a container and runs its postStart hook.
-pub(in crate::node_agent) async fn start(context: Context, start: Start) {
-    let Start { runtime, container, attempt, .. } = &start;
-    context.shared.contact.wait_until_admitted(&context.pod, &*context.shared.client, &**runtime).await;
+pub(in crate::node_agent) async fn start(context: Context, start: ContainerTarget) {
+    let ContainerTarget { runtime, container, attempt, .. } = &start;
+    context.shared.fence.wait_until_admitted(&context.pod, &*context.shared.client, &**runtime).await;
     let failed = |failure| Observation::StartFailed { container: container.name.clone(), attempt: *attempt, failure };
     let spec = match prepare(&context, &start).await {
         Ok(spec) => spec,
         Err(block) => {
             context.record_event(EventRecord::warning("Failed", &container.name, format!("Error: {}", block.message)));
-            return context.inbox.observed(failed(StartFailure::Blocked(block)));
+            return context.inbox.push(failed(StartFailure::Blocked(block)));
         }
     };
     let record = match runtime.start_container_with(&spec, &start_options(container)).await {
         Ok(record) => record,
         Err(RuntimeError::NotFound(message)) => {
-            return context.inbox.observed(Observation::SandboxLost { message });
+            return context.inbox.push(Observation::SandboxLost { message });
         }
         Err(error) => {
             context.record_event(EventRecord::warning("Failed", &container.name, format!("Error: {error}")));
-            return context.inbox.observed(failed(start_failure(&context, error)));
+            return context.inbox.push(failed(start_failure(&context, error)));
         }
     };
     let name = &container.name;
     context.record_event(EventRecord::normal("Created", name, format!("Created container: {name}")));
     context.record_event(EventRecord::normal("Started", name, format!("Started container {name}")));
     let hook = container.lifecycle.as_ref().and_then(|l| l.post_start.as_ref());
-    context.inbox.observed(Observation::Started { record, image: container.image.clone(), hook: hook.is_some() });
+    context.inbox.push(Observation::Started { record, image: container.image.clone(), hook: hook.is_some() });
     let Some(hook) = hook else { return };
     let uid = &context.pod.metadata.uid;
     let target = HookTarget { pod: uid, ip: start.ip, container };
     match run_hook(hook, &target, &**runtime, &*context.shared.clock, POST_START_TIMEOUT).await {
-        Ok(()) => context.inbox.observed(Observation::HookDone { container: name.clone(), attempt: *attempt }),
+        Ok(()) => context.inbox.push(Observation::HookDone { container: name.clone(), attempt: *attempt }),
         Err(error) => {
             context.record_event(EventRecord::warning(
                 "FailedPostStartHook",
@@ -77,14 +77,14 @@ fn start_failure(context: &Context, error: RuntimeError) -> StartFailure {
 }
 
 /// Builds the container specification with all references resolved.
-async fn prepare(context: &Context, start: &Start) -> Result<ContainerSpec, Block> {
+async fn prepare(context: &Context, start: &ContainerTarget) -> Result<ContainerSpec, Block> {
     const REASON: &str = "CreateContainerConfigError";
     let (shared, pod, container) = (&context.shared, &context.pod, &*start.container);
     let keys = container.env_references(&pod.metadata.namespace);
-    let found = match source_watches::of_container(&*shared.client, pod, keys.clone()).await {
-        Ok(found) => {
-            context.inbox.store_sources(&container.name, &found);
-            found
+    let sources = match source_watches::fetch_for_container(&*shared.client, pod, keys.clone()).await {
+        Ok(sources) => {
+            context.inbox.store_sources(&container.name, &sources);
+            sources
         }
         // A container that ran before may restart with its last configuration: a partitioned node
         // keeps its pods running.
@@ -101,18 +101,18 @@ async fn prepare(context: &Context, start: &Start) -> Result<ContainerSpec, Bloc
         host_ips: &shared.config.host_ips,
         api_server: shared.config.api_server.as_ref().map(|(host, port)| (host.as_str(), *port)),
         allocatable: &allocatable,
-        sources: &found,
+        sources: &sources,
     };
-    let wanting = |error: ConfigError| {
+    let wait_for_sources = |error: ConfigError| {
         // Missing objects may be created at any time.
         for key in &keys {
             shared.sources.subscribe(key.clone(), &context.inbox);
         }
         context.block(REASON, error.0, DEPENDENCY_RETRY_INTERVAL)
     };
-    let environment = environment(input).map_err(wanting)?;
+    let environment = environment(input).map_err(wait_for_sources)?;
     for skipped in &environment.skipped {
         context.record_event(EventRecord::warning("InvalidEnvironmentVariableNames", &container.name, skipped.clone()));
     }
-    container_spec(pod, container, start.attempt, environment, shared.config.pids_limit).map_err(wanting)
+    container_spec(pod, container, start.attempt, environment, shared.config.pids_limit).map_err(wait_for_sources)
 }

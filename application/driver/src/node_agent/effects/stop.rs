@@ -1,6 +1,6 @@
 //! Stops containers.
 
-use super::Start;
+use super::ContainerTarget;
 use crate::node_agent::context::Context;
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::hooks::{HookTarget, run_hook};
@@ -17,22 +17,22 @@ const MIN_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// meanwhile.
 pub(in crate::node_agent) async fn stop(
     context: Context,
-    Start { runtime, ip, container, attempt }: Start,
-    why: String,
+    ContainerTarget { runtime, ip, container, attempt }: ContainerTarget,
+    reason: String,
     mut deadline: watch::Receiver<Time>,
 ) {
     let (uid, name) = (&context.pod.metadata.uid, &container.name);
-    context.record_event(EventRecord::normal("Killing", name, why));
+    context.record_event(EventRecord::normal("Killing", name, reason));
     let hook = container.lifecycle.as_ref().and_then(|l| l.pre_stop.as_ref());
-    let mut least = Duration::ZERO;
-    let left = deadline.borrow().since(context.now());
-    if let Some(hook) = hook.filter(|_| left > Duration::ZERO) {
-        least = MIN_GRACE_PERIOD;
+    let mut min_grace = Duration::ZERO;
+    let remaining = deadline.borrow().since(context.now());
+    if let Some(hook) = hook.filter(|_| remaining > Duration::ZERO) {
+        min_grace = MIN_GRACE_PERIOD;
         let target = HookTarget { pod: uid, ip, container: &container };
         let outcome = tokio::select! {
             biased;
-            outcome = run_hook(hook, &target, &*runtime, &*context.shared.clock, left) => outcome,
-            () = passed(&context, deadline.clone()) => Err("it did not exit within the grace period".to_owned()),
+            outcome = run_hook(hook, &target, &*runtime, &*context.shared.clock, remaining) => outcome,
+            () = wait_for_deadline(&context, deadline.clone()) => Err("it did not exit within the grace period".to_owned()),
         };
         if let Err(error) = outcome {
             context.record_event(EventRecord::warning(
@@ -42,17 +42,17 @@ pub(in crate::node_agent) async fn stop(
             ));
         }
     }
-    let answer = loop {
-        let grace = deadline.borrow_and_update().since(context.now()).max(least);
+    let result = loop {
+        let grace = deadline.borrow_and_update().since(context.now()).max(min_grace);
         tokio::select! {
             biased;
-            answer = runtime.stop_container(uid, name, grace) => break answer,
+            result = runtime.stop_container(uid, name, grace) => break result,
             // A shorter grace period: the next stop request moves the runtime's deadline forward.
-            Ok(()) = deadline.changed() => least = Duration::ZERO,
+            Ok(()) = deadline.changed() => min_grace = Duration::ZERO,
         }
     };
     let container = name.clone();
-    context.inbox.observed(match answer {
+    context.inbox.push(match result {
         Ok(exit) => Observation::Exited {
             record: ContainerRecord {
                 name: container,
@@ -72,15 +72,15 @@ pub(in crate::node_agent) async fn stop(
 }
 
 /// Waits until the deadline has passed, even if it is moved.
-async fn passed(context: &Context, mut deadline: watch::Receiver<Time>) {
+async fn wait_for_deadline(context: &Context, mut deadline: watch::Receiver<Time>) {
     loop {
-        let left = deadline.borrow_and_update().since(context.now());
-        if left == Duration::ZERO {
+        let remaining = deadline.borrow_and_update().since(context.now());
+        if remaining == Duration::ZERO {
             return;
         }
         tokio::select! {
             biased;
-            () = context.shared.clock.sleep(left) => return,
+            () = context.shared.clock.sleep(remaining) => return,
             Ok(()) = deadline.changed() => {}
         }
     }

@@ -4,7 +4,7 @@ use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RE
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::source_watches;
 use std::sync::Arc;
-use steersman_application::pod::config::{NodeContext, own_directory, volume_content};
+use steersman_application::pod::config::{NodeContext, local_volume, volume_content};
 use steersman_application::pod::{Block, Observation};
 use steersman_domain::Key;
 use steersman_domain::ports::{Runtime, RuntimeError};
@@ -19,30 +19,30 @@ pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Ar
     if let Err(block) = &outcome {
         context.record_event(EventRecord::warning("FailedMount", "", block.message.to_string()));
     }
-    context.inbox.observed(Observation::Volumes(outcome));
+    context.inbox.push(Observation::Volumes(outcome));
 }
 
 async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Key>) -> Result<(), Block> {
     const REASON: &str = "ContainerCreating";
     let (shared, pod) = (&context.shared, &context.pod);
-    let found = source_watches::fetch(&*shared.client, keys).await;
-    let mut found = found.map_err(|error| context.unreachable(REASON, &error))?;
+    let sources = source_watches::fetch(&*shared.client, keys).await;
+    let mut sources = sources.map_err(|error| context.unreachable(REASON, &error))?;
     if pod.claims().next().is_some() {
         let node = &shared.config.node_name;
-        let volumes = source_watches::fetch_volumes(&*shared.client, node, &mut found).await;
+        let volumes = source_watches::fetch_volumes(&*shared.client, node, &mut sources).await;
         for key in volumes.map_err(|error| context.unreachable(REASON, &error))? {
             shared.sources.subscribe(key, &context.inbox);
         }
     }
     let root = shared.directories.as_ref().map(|directories| directories.root());
-    let place = NodeContext { node: &shared.config.node_name, root, allocatable: &shared.config.allocatable() };
+    let node_context = NodeContext { node: &shared.config.node_name, root, allocatable: &shared.config.allocatable() };
     for volume in &context.pod.spec.volumes {
         let failed = |message: String, wait| {
             context.block(REASON, format!("MountVolume.SetUp failed for volume \"{}\" : {message}", volume.name), wait)
         };
         let content =
-            volume_content(pod, volume, &found, &place).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?;
-        let made = match (own_directory(pod, volume, &found, &place), &shared.directories) {
+            volume_content(pod, volume, &sources, &node_context).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?;
+        let ensured = match (local_volume(pod, volume, &sources, &node_context), &shared.directories) {
             (Some(volume), Some(directories)) => directories.ensure(volume).await,
             (Some(_), None) => Err(RuntimeError::Refused(format!(
                 "node {} does not provide directories for claims",
@@ -50,7 +50,7 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
             ))),
             (None, _) => Ok(()),
         };
-        let prepared = match made {
+        let prepared = match ensured {
             Ok(()) => runtime.prepare_volume(&pod.metadata.uid, &volume.name, &content).await,
             Err(error) => Err(error),
         };

@@ -10,21 +10,21 @@ use steersman_domain::ports::{RuntimeError, VolumeDirectories, is_directory_name
 pub struct SimulatedDirectories {
     root: PathBuf,
     names: Mutex<BTreeSet<String>>,
-    /// Whether unknown directories count as existing.
-    is_later: bool,
+    /// True if unknown directories count as existing.
+    assume_exists: bool,
 }
 
 impl SimulatedDirectories {
     /// Creates an empty set. The root need not exist.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        SimulatedDirectories { root: root.into(), names: Mutex::default(), is_later: false }
+        SimulatedDirectories { root: root.into(), names: Mutex::default(), assume_exists: false }
     }
 
     /// Treats every directory as existing. Those of an earlier process are unknown, and since they
     /// had no content, no data is lost.
     #[must_use]
     pub fn after_another_life(self) -> Self {
-        SimulatedDirectories { is_later: true, ..self }
+        SimulatedDirectories { assume_exists: true, ..self }
     }
 
     /// Returns the existing names; an error if `name` is invalid.
@@ -43,7 +43,7 @@ impl VolumeDirectories for SimulatedDirectories {
     }
 
     async fn exists(&self, name: &str) -> Result<bool, RuntimeError> {
-        Ok(self.names(name)?.contains(name) || self.is_later)
+        Ok(self.names(name)?.contains(name) || self.assume_exists)
     }
 
     async fn make(&self, name: &str) -> Result<(), RuntimeError> {
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn keeps_the_contract() {
+    async fn passes_the_conformance_suite() {
         steersman_domain::testing::directories::conformance(&SimulatedDirectories::new("/simulated")).await;
     }
 }

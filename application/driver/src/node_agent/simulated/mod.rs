@@ -1,5 +1,5 @@
 //! A runtime that pretends to run pods, for simulated nodes and tests.
 
+pub(crate) mod behavior;
 pub(crate) mod directories;
-pub(crate) mod life;
 pub(crate) mod runtime;

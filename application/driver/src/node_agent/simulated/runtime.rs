@@ -2,7 +2,7 @@
 //! script. For scale tests with many nodes, for the simulator and for what-if analysis. It fulfils
 //! the runtime port's contract, except that it does not survive its process.
 
-use super::life::{AnnotatedBehavior, SimulatedLife};
+use super::behavior::{AnnotatedBehavior, SimulatedLife};
 use crate::spawner::{SpawnHandle, Spawner};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -51,9 +51,9 @@ impl std::fmt::Debug for SimulatedConfig {
 
 struct Container {
     record: ContainerRecord,
-    life: SimulatedLife,
+    behavior: SimulatedLife,
     /// Set when the container exits.
-    ended: watch::Sender<bool>,
+    exited: watch::Sender<bool>,
     /// Timer for a container that exits by itself.
     _timer: Option<SpawnHandle>,
 }
@@ -74,7 +74,7 @@ struct Sandbox {
 impl State {
     /// Sends an event to the subscribers of a handler.
     fn notify_subscribers(&mut self, handler: &str, event: &RuntimeEvent) {
-        self.subscribers.retain(|(of, sender)| *of != handler || sender.send(event.clone()).is_ok());
+        self.subscribers.retain(|(subscribed, sender)| *subscribed != handler || sender.send(event.clone()).is_ok());
     }
 }
 
@@ -113,8 +113,8 @@ impl std::fmt::Debug for SimulatedRuntime {
     }
 }
 
-fn unknown(what: &Uid) -> RuntimeError {
-    RuntimeError::NotFound(format!("pod {what}"))
+fn unknown_pod(pod: &Uid) -> RuntimeError {
+    RuntimeError::NotFound(format!("pod {pod}"))
 }
 
 fn unknown_container(pod: &Uid, name: &str) -> RuntimeError {
@@ -141,7 +141,7 @@ impl SimulatedRuntime {
 
     /// Terminates a running container, like a fault. Returns whether it was running.
     pub fn exit(&self, pod: &Uid, name: &str, exit_code: i32) -> bool {
-        self.end(pod, name, None, exit_code).is_some()
+        self.mark_exited(pod, name, None, exit_code).is_some()
     }
 
     /// Removes a sandbox with all its containers, like the death of a shim. Returns whether it
@@ -164,7 +164,7 @@ impl SimulatedRuntime {
     }
 
     /// Marks a running attempt as exited (`None`: the current one) and notifies the subscribers.
-    fn end(&self, pod: &Uid, name: &str, attempt: Option<u32>, exit_code: i32) -> Option<ExitRecord> {
+    fn mark_exited(&self, pod: &Uid, name: &str, attempt: Option<u32>, exit_code: i32) -> Option<ExitRecord> {
         let now = self.0.clock.now();
         let mut state = self.lock();
         let sandbox = state.sandboxes.get_mut(pod)?;
@@ -182,18 +182,18 @@ impl SimulatedRuntime {
             message: Str::default(),
         };
         container.record.exit = Some(exit.clone());
-        container.ended.send_replace(true);
+        container.exited.send_replace(true);
         let event = RuntimeEvent::Exited { pod: pod.clone(), container: container.record.clone() };
         state.notify_subscribers(handler, &event);
         Some(exit)
     }
 
-    fn timer(&self, spec: &ContainerSpec, life: SimulatedLife) -> Option<SpawnHandle> {
-        let (after, code) = life.exit?;
+    fn timer(&self, spec: &ContainerSpec, behavior: SimulatedLife) -> Option<SpawnHandle> {
+        let (after, code) = behavior.exit?;
         let (this, pod, name, attempt) = (self.clone(), spec.pod.clone(), spec.name.clone(), spec.attempt);
         let task = async move {
             this.0.clock.sleep(after).await;
-            this.end(&pod, &name, Some(attempt), code);
+            this.mark_exited(&pod, &name, Some(attempt), code);
         };
         Some(self.0.spawner.spawn("simulated-exit", Box::pin(task)))
     }
@@ -208,10 +208,10 @@ impl SimulatedRuntime {
     /// Returns the running attempt of a container, with a receiver that signals its exit.
     fn running(&self, pod: &Uid, name: &str) -> Result<(u32, SimulatedLife, watch::Receiver<bool>), RuntimeError> {
         let mut state = self.lock();
-        let sandbox = state.sandboxes.get_mut(pod).ok_or_else(|| unknown(pod))?;
+        let sandbox = state.sandboxes.get_mut(pod).ok_or_else(|| unknown_pod(pod))?;
         let container = sandbox.find(name).filter(|c| c.record.exit.is_none());
         let container = container.ok_or_else(|| unknown_container(pod, name))?;
-        Ok((container.record.attempt, container.life, container.ended.subscribe()))
+        Ok((container.record.attempt, container.behavior, container.exited.subscribe()))
     }
 }
 
@@ -223,8 +223,8 @@ impl MetricsSource for SimulatedRuntime {
         let reading = |c: &Container| ContainerReading {
             name: c.record.name.clone(),
             attempt: c.record.attempt,
-            cpu_nanos: c.life.cpu_milli.saturating_mul(micros(now.since(c.record.started_at))),
-            memory_bytes: Some(c.life.memory_bytes),
+            cpu_nanos: c.behavior.cpu_milli.saturating_mul(micros(now.since(c.record.started_at))),
+            memory_bytes: Some(c.behavior.memory_bytes),
         };
         let state = self.lock();
         let pods = state.sandboxes.iter().map(|(uid, sandbox)| {
@@ -250,11 +250,11 @@ impl HealthMonitor for SimulatedRuntime {
             return Err(Unhealthy("not running".to_owned()));
         };
         let age = self.0.clock.now().since(container.record.started_at);
-        let life = &container.life;
-        if age < life.ports_open_after {
+        let behavior = &container.behavior;
+        if age < behavior.ports_open_after {
             return Err(Unhealthy("ports are not open yet".to_owned()));
         }
-        match life.unwell_after.filter(|after| age >= *after) {
+        match behavior.unwell_after.filter(|after| age >= *after) {
             Some(after) => Err(Unhealthy(format!("unhealthy since {} s after its start", after.as_secs()))),
             None => Ok(()),
         }
@@ -300,7 +300,7 @@ impl Runtime for SimulatedRuntime {
 
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError> {
         let mut state = self.lock();
-        let sandbox = state.sandboxes.get_mut(pod).ok_or_else(|| unknown(pod))?;
+        let sandbox = state.sandboxes.get_mut(pod).ok_or_else(|| unknown_pod(pod))?;
         sandbox.volumes.insert(name.to_owned(), content.clone());
         Ok(())
     }
@@ -309,17 +309,17 @@ impl Runtime for SimulatedRuntime {
         if !self.0.config.start_delay.is_zero() {
             self.0.clock.sleep(self.0.config.start_delay).await;
         }
-        let life = (self.0.config.script)(spec);
+        let behavior = (self.0.config.script)(spec);
         let now = self.0.clock.now();
         let mut state = self.lock();
-        let sandbox = state.sandboxes.get_mut(&spec.pod).ok_or_else(|| unknown(&spec.pod))?;
+        let sandbox = state.sandboxes.get_mut(&spec.pod).ok_or_else(|| unknown_pod(&spec.pod))?;
         if sandbox.released {
             return Err(RuntimeError::Refused("the pod has terminated".to_owned()));
         }
-        if let Some(known) = sandbox.find(&spec.name).filter(|c| c.record.attempt >= spec.attempt) {
-            return Ok(known.record.clone());
+        if let Some(existing) = sandbox.find(&spec.name).filter(|c| c.record.attempt >= spec.attempt) {
+            return Ok(existing.record.clone());
         }
-        let life = sandbox.annotated.override_behavior(life, spec);
+        let behavior = sandbox.annotated.override_behavior(behavior, spec);
         let record = ContainerRecord {
             name: spec.name.clone(),
             attempt: spec.attempt,
@@ -328,34 +328,35 @@ impl Runtime for SimulatedRuntime {
             started_at: now,
             exit: None,
         };
-        let timer = self.timer(spec, life);
-        let container = Container { record: record.clone(), life, ended: watch::Sender::new(false), _timer: timer };
+        let timer = self.timer(spec, behavior);
+        let container =
+            Container { record: record.clone(), behavior, exited: watch::Sender::new(false), _timer: timer };
         match sandbox.find(&spec.name) {
-            Some(place) => *place = container,
+            Some(slot) => *slot = container,
             None => sandbox.containers.push(container),
         }
         Ok(record)
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {
-        let ended = |this: &Self| {
+        let exit_record = |this: &Self| {
             let mut state = this.lock();
             let container = state.sandboxes.get_mut(pod)?.find(name)?;
             container.record.exit.clone()
         };
-        if let Some(exit) = ended(self) {
+        if let Some(exit) = exit_record(self) {
             return Ok(exit);
         }
-        let (attempt, life, mut over) = self.running(pod, name)?;
-        let (wait, code) = if life.ends_in < grace { (life.ends_in, life.term_code) } else { (grace, 137) };
+        let (attempt, behavior, mut exited) = self.running(pod, name)?;
+        let (wait, code) = if behavior.ends_in < grace { (behavior.ends_in, behavior.term_code) } else { (grace, 137) };
         if !wait.is_zero() {
             tokio::select! {
                 biased;
-                _ = over.wait_for(|over| *over) => {}
+                _ = exited.wait_for(|exited| *exited) => {}
                 () = self.0.clock.sleep(wait) => {}
             }
         }
-        let exit = self.end(pod, name, Some(attempt), code).or_else(|| ended(self));
+        let exit = self.mark_exited(pod, name, Some(attempt), code).or_else(|| exit_record(self));
         exit.ok_or_else(|| unknown_container(pod, name))
     }
 
@@ -370,7 +371,7 @@ impl Runtime for SimulatedRuntime {
             }
         };
         let lease = self.0.spawner.spawn("simulated-lease", Box::pin(task));
-        let old = self.lock().sandboxes.get_mut(pod).ok_or_else(|| unknown(pod))?.lease.replace(lease);
+        let old = self.lock().sandboxes.get_mut(pod).ok_or_else(|| unknown_pod(pod))?.lease.replace(lease);
         drop(old);
         Ok(())
     }
@@ -383,9 +384,9 @@ impl Runtime for SimulatedRuntime {
     async fn ports_open(&self, pod: &Uid, _ports: &[u16]) -> Result<(), RuntimeError> {
         let opens = {
             let state = self.lock();
-            let sandbox = state.sandboxes.get(pod).ok_or_else(|| unknown(pod))?;
+            let sandbox = state.sandboxes.get(pod).ok_or_else(|| unknown_pod(pod))?;
             let alive = sandbox.containers.iter().filter(|c| c.record.exit.is_none());
-            alive.map(|c| c.record.started_at.after(c.life.ports_open_after)).max().unwrap_or_default()
+            alive.map(|c| c.record.started_at.after(c.behavior.ports_open_after)).max().unwrap_or_default()
         };
         let wait = opens.since(self.0.clock.now());
         if !wait.is_zero() {
@@ -396,21 +397,21 @@ impl Runtime for SimulatedRuntime {
 
     async fn logs(&self, query: LogQuery) -> Result<Box<dyn LogStream>, RuntimeError> {
         let mut state = self.lock();
-        let sandbox = state.sandboxes.get_mut(&query.pod).ok_or_else(|| unknown(&query.pod))?;
+        let sandbox = state.sandboxes.get_mut(&query.pod).ok_or_else(|| unknown_pod(&query.pod))?;
         let container = sandbox.find(&query.container);
         let container = container.filter(|c| query.attempt.is_none_or(|a| a == c.record.attempt));
         let container = container.ok_or_else(|| unknown_container(&query.pod, &query.container))?;
         let record = &container.record;
         let line = format!("simulated {} attempt {}\n", record.name, record.attempt);
         Ok(Box::new(SimulatedLog {
-            line: logged(&query, record.started_at, line),
-            follow: query.follow.then(|| container.ended.subscribe()),
+            line: log_line(&query, record.started_at, line),
+            follow: query.follow.then(|| container.exited.subscribe()),
         }))
     }
 
     async fn release_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
         for name in self.all_running(pod) {
-            self.end(pod, &name, None, 137);
+            self.mark_exited(pod, &name, None, 137);
         }
         if let Some(sandbox) = self.lock().sandboxes.get_mut(pod) {
             sandbox.released = true;
@@ -434,7 +435,7 @@ impl Runtime for SimulatedRuntime {
 }
 
 /// Returns the only line of a simulated log, if the query includes it.
-fn logged(query: &LogQuery, at: Time, line: String) -> Option<bytes::Bytes> {
+fn log_line(query: &LogQuery, at: Time, line: String) -> Option<bytes::Bytes> {
     if query.tail == Some(0) || query.since.is_some_and(|since| at < since) {
         return None;
     }
@@ -458,9 +459,9 @@ impl LogStream for SimulatedLog {
         if let Some(line) = self.line.take() {
             return Ok(Some(line));
         }
-        if let Some(ended) = &mut self.follow {
+        if let Some(exited) = &mut self.follow {
             // A closed channel means that the sandbox is gone, which also ends the log.
-            let _ = ended.wait_for(|ended| *ended).await;
+            let _ = exited.wait_for(|exited| *exited).await;
         }
         Ok(None)
     }

@@ -1,7 +1,7 @@
 //! The agent with a runtime that fails and returns wrong results.
 
 use super::api::{ApiHandle, MemoryApi};
-use super::fixture::{TokioSpawner, pod, settle};
+use super::fixture::{TokioSpawner, pod, yield_to_tasks};
 use crate::node_agent::{Agent, AgentConfig, AgentPorts, NoTraffic, Stop};
 use crate::spawner::Spawner as _;
 use std::net::Ipv4Addr;
@@ -16,10 +16,10 @@ use steersman_domain::testing::{ManualClock, SeededEntropy};
 use steersman_domain::{Object, Uid};
 use tokio::sync::watch;
 
-struct Silence;
+struct NoEvents;
 
 #[async_trait::async_trait]
-impl RuntimeEvents for Silence {
+impl RuntimeEvents for NoEvents {
     async fn next(&mut self) -> Option<RuntimeEvent> {
         std::future::pending().await
     }
@@ -31,18 +31,18 @@ fn runtime() -> MockRuntime {
     runtime.expect_handler().return_const("process");
     runtime.expect_conditions().returning(Vec::new);
     runtime.expect_usage().returning(Vec::new);
-    runtime.expect_events().returning(|| Box::new(Silence));
+    runtime.expect_events().returning(|| Box::new(NoEvents));
     runtime
 }
 
-struct World {
+struct Fixture {
     api: Arc<MemoryApi>,
     clock: Arc<ManualClock>,
     _stop: watch::Sender<Stop>,
     _agent: crate::spawner::SpawnHandle,
 }
 
-fn start(runtime: MockRuntime) -> World {
+fn start(runtime: MockRuntime) -> Fixture {
     let (api, clock) = (Arc::new(MemoryApi::default()), Arc::new(ManualClock::default()));
     let mut config = AgentConfig::new("n1");
     config.capacity.pods = 5;
@@ -56,45 +56,45 @@ fn start(runtime: MockRuntime) -> World {
         traffic: Arc::new(NoTraffic),
         directories: None,
     };
-    let (stop, asked) = watch::channel(Stop::Run);
+    let (stop, stop_rx) = watch::channel(Stop::Run);
     let agent = Agent::new(config, ports);
     let running = TokioSpawner.spawn(
         "agent",
         Box::pin(async move {
-            agent.run(asked).await;
+            agent.run(stop_rx).await;
         }),
     );
-    World { api, clock, _stop: stop, _agent: running }
+    Fixture { api, clock, _stop: stop, _agent: running }
 }
 
 #[tokio::test]
-async fn a_runtime_that_cannot_now_is_asked_again_and_the_pod_says_why_it_waits() {
-    let asked = Arc::new(AtomicUsize::new(0));
-    let count = asked.clone();
+async fn unavailable_runtime_is_retried_and_the_pod_reports_the_reason() {
+    let calls = Arc::new(AtomicUsize::new(0));
+    let count = calls.clone();
     let mut runtime = runtime();
     runtime.expect_sandboxes().returning(|| Ok(Vec::new()));
     runtime.expect_run_sandbox().returning(move |_| {
         count.fetch_add(1, Ordering::Relaxed);
         Err(RuntimeError::Unavailable("the disk is full".into()))
     });
-    let snapshot = start(runtime);
-    snapshot
+    let fixture = start(runtime);
+    fixture
         .api
-        .act(Write::Create(Object::Pod(Arc::new(pod("a", r#"{"containers":[{"name":"main","command":["a"]}]}"#)))));
+        .apply(Write::Create(Object::Pod(Arc::new(pod("a", r#"{"containers":[{"name":"main","command":["a"]}]}"#)))));
     for _ in 0..10 {
-        settle().await;
-        snapshot.clock.advance(Duration::from_secs(2));
+        yield_to_tasks().await;
+        fixture.clock.advance(Duration::from_secs(2));
     }
-    settle().await;
-    let times = asked.load(Ordering::Relaxed);
-    assert!((3..=11).contains(&times), "asked {times} times within 20 s");
-    let pod = snapshot.api.pod("a").expect("it stays");
+    yield_to_tasks().await;
+    let times = calls.load(Ordering::Relaxed);
+    assert!((3..=11).contains(&times), "called {times} times within 20 s");
+    let pod = fixture.api.pod("a").expect("it stays");
     let waiting = pod.status.container_statuses[0].state.waiting.clone().expect("it waits");
     assert!(waiting.message.contains("the disk is full"), "{waiting:?}");
 }
 
 #[tokio::test]
-async fn a_sandbox_that_nobody_knows_is_removed() {
+async fn orphaned_sandbox_is_removed() {
     let removed = Arc::new(AtomicUsize::new(0));
     let count = removed.clone();
     let mut runtime = runtime();
@@ -111,10 +111,10 @@ async fn a_sandbox_that_nobody_knows_is_removed() {
             _ => Ok(()),
         }
     });
-    let snapshot = start(runtime);
+    let fixture = start(runtime);
     for _ in 0..20 {
-        settle().await;
-        snapshot.clock.advance(Duration::from_secs(3));
+        yield_to_tasks().await;
+        fixture.clock.advance(Duration::from_secs(3));
     }
     assert_eq!(removed.load(Ordering::Relaxed), 2, "until it is gone");
 }

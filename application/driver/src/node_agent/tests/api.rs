@@ -21,7 +21,7 @@ struct Objects {
 #[derive(Default)]
 pub(super) struct MemoryApi {
     objects: Mutex<Objects>,
-    bell: Arc<Notify>,
+    notify: Arc<Notify>,
     /// Number of writes to reject before the next one succeeds.
     pub(super) outages: AtomicU32,
     requests: AtomicU32,
@@ -108,14 +108,14 @@ impl MemoryApi {
     }
 
     /// Performs a write as another client.
-    pub(super) fn act(&self, write: Write) -> Arc<Stored> {
+    pub(super) fn apply(&self, write: Write) -> Arc<Stored> {
         let stored = self.objects.lock().unwrap().perform(write).expect("the test's own write");
-        self.bell.notify_waiters();
+        self.notify.notify_waiters();
         stored
     }
 
     /// Makes the next deletes conflict with a concurrent write.
-    pub(super) fn collide(&self, times: u32) {
+    pub(super) fn inject_conflicts(&self, times: u32) {
         self.objects.lock().unwrap().conflicts = times;
     }
 
@@ -163,8 +163,8 @@ struct MemoryWatch {
 impl WatchStream for MemoryWatch {
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
         loop {
-            let bell = Arc::clone(&self.api.bell);
-            let rung = bell.notified();
+            let notify = Arc::clone(&self.api.notify);
+            let notified = notify.notified();
             let fresh: Vec<Change> = {
                 let objects = self.api.objects.lock().unwrap();
                 let fresh = objects.log[self.at..].to_vec();
@@ -179,7 +179,7 @@ impl WatchStream for MemoryWatch {
             if !fresh.is_empty() {
                 return Ok(fresh);
             }
-            rung.await;
+            notified.await;
         }
     }
 
@@ -215,11 +215,11 @@ impl Client for ApiHandle {
         if down {
             return writes.iter().map(|_| Err(ApiError::Unavailable("an outage".into()))).collect();
         }
-        let answers = {
+        let results = {
             let mut objects = self.0.objects.lock().unwrap();
             writes.into_iter().map(|w| objects.perform(w)).collect()
         };
-        self.0.bell.notify_waiters();
-        answers
+        self.0.notify.notify_waiters();
+        results
     }
 }

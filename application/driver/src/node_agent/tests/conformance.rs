@@ -15,10 +15,10 @@ use steersman_domain::testing::{self, ManualClock, SeededEntropy};
 use steersman_domain::{Condition, Str, Time, Uid};
 
 /// Runs a test in virtual time. Returns its panic message as an error.
-fn verdict<F: Future<Output = ()>>(trial: impl FnOnce(VirtualClock, Arc<dyn Spawner>) -> F) -> Result<(), String> {
+fn run_suite<F: Future<Output = ()>>(suite: impl FnOnce(VirtualClock, Arc<dyn Spawner>) -> F) -> Result<(), String> {
     let mut executor = Executor::new(Order::Arrival);
     let (clock, spawner) = (executor.clock().clone(), Arc::new(executor.spawner()));
-    let run = catch_unwind(AssertUnwindSafe(|| executor.run(trial(clock, spawner)).map_err(|error| error.to_string())));
+    let run = catch_unwind(AssertUnwindSafe(|| executor.run(suite(clock, spawner)).map_err(|error| error.to_string())));
     run.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         Err(text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default())
@@ -26,9 +26,9 @@ fn verdict<F: Future<Output = ()>>(trial: impl FnOnce(VirtualClock, Arc<dyn Spaw
 }
 
 #[track_caller]
-fn fails(found: Result<(), String>, said: &str) {
-    let error = found.expect_err(said);
-    assert!(error.contains(said), "the suite finds something else: {error}");
+fn assert_fails(found: Result<(), String>, expected: &str) {
+    let error = found.expect_err(expected);
+    assert!(error.contains(expected), "unexpected failure of the suite: {error}");
 }
 
 fn programs() -> testing::runtime::Programs {
@@ -177,32 +177,32 @@ impl Runtime for Faulty {
 
 #[test]
 fn the_simulated_runtime_conforms_and_faulty_ones_do_not() {
-    let found = verdict(async |clock, spawner| {
+    let found = run_suite(async |clock, spawner| {
         let open = async || -> Arc<dyn Runtime> { Arc::new(simulated(&clock, &spawner)) as Arc<dyn Runtime> };
         testing::runtime::conformance(open, &clock, &programs()).await;
     });
     assert_eq!(found, Ok(()));
-    for (fault, said) in [
-        (Fault::Address, "asked again, it answers the same"),
-        (Fault::Start, "one start is one start"),
-        (Fault::Silence, "the runtime is there"),
+    for (fault, expected) in [
+        (Fault::Address, "a retry returns the same result"),
+        (Fault::Start, "a retry starts no second container"),
+        (Fault::Silence, "the event stream stays open"),
         (Fault::Forgets, "of a container the latest attempt is listed"),
-        (Fault::Release, "it is known to be over"),
-        (Fault::Lease, "nothing came within 30 s"),
+        (Fault::Release, "the sandbox is listed as released"),
+        (Fault::Lease, "timed out after 30 s"),
         (Fault::Usage, "processor time went back"),
     ] {
-        let found = verdict(async move |clock, spawner| {
+        let found = run_suite(async move |clock, spawner| {
             let open = async || -> Arc<dyn Runtime> {
                 let inner = simulated(&clock, &spawner);
                 Arc::new(Faulty { inner, fault, calls: AtomicU64::new(0) }) as Arc<dyn Runtime>
             };
             testing::runtime::conformance(open, &clock, &programs()).await;
         });
-        fails(found, said);
+        assert_fails(found, expected);
     }
 }
 
-fn look(container: &str) -> HealthCheck {
+fn health_check(container: &str) -> HealthCheck {
     HealthCheck {
         pod: "a".into(),
         container: container.into(),
@@ -213,42 +213,42 @@ fn look(container: &str) -> HealthCheck {
 }
 
 #[test]
-fn monitors_of_health_and_sources_of_metrics_that_lie_are_found_out() {
-    let patients = testing::health::ProbeTargets {
-        well: vec![look("main")],
-        unwell: vec![look("nobody")],
+fn faulty_health_monitors_and_metrics_sources_are_detected() {
+    let targets = testing::health::ProbeTargets {
+        well: vec![health_check("main")],
+        unwell: vec![health_check("nobody")],
         silent: Vec::new(),
         by_network: false,
     };
-    let tried = |monitor: fn(&HealthCheck) -> Result<(), Unhealthy>| {
-        let patients = &patients;
-        verdict(async move |clock, _| {
-            let mut liar = MockHealthMonitor::new();
-            liar.expect_check().returning(monitor);
-            testing::health::conformance(&liar, &clock, patients).await;
+    let check_monitor = |monitor: fn(&HealthCheck) -> Result<(), Unhealthy>| {
+        let targets = &targets;
+        run_suite(async move |clock, _| {
+            let mut faulty = MockHealthMonitor::new();
+            faulty.expect_check().returning(monitor);
+            testing::health::conformance(&faulty, &clock, targets).await;
         })
     };
-    fails(tried(|_| Ok(())), "what is unwell is found well");
-    fails(tried(|_| Err(Unhealthy("no".into()))), "what is well is found unwell");
+    assert_fails(check_monitor(|_| Ok(())), "an unhealthy target passed its check");
+    assert_fails(check_monitor(|_| Err(Unhealthy("no".into()))), "a healthy target failed its check");
     let mute = |check: &HealthCheck| if check.container == "main" { Ok(()) } else { Err(Unhealthy(" ".into())) };
-    fails(tried(mute), "nothing is said of what is wrong");
+    assert_fails(check_monitor(mute), "the error message is empty");
     let honest = |check: &HealthCheck| match (check.pod.as_str(), check.container.as_str()) {
         ("a", "main") => Ok(()),
         _ => Err(Unhealthy("it is not there".into())),
     };
-    assert_eq!(tried(honest), Ok(()));
+    assert_eq!(check_monitor(honest), Ok(()));
 
     let runs: [(Uid, Str); 1] = [("a".into(), "main".into())];
-    let measured = verdict(async |clock, _| testing::metrics::conformance(&Unmeasured, &clock, &runs).await);
-    fails(measured, "nothing is said of container main of pod a");
-    assert_eq!(verdict(async |clock, _| testing::metrics::conformance(&Unmeasured, &clock, &[]).await), Ok(()));
+    let measured = run_suite(async |clock, _| testing::metrics::conformance(&Unmeasured, &clock, &runs).await);
+    assert_fails(measured, "no reading for container main of pod a");
+    assert_eq!(run_suite(async |clock, _| testing::metrics::conformance(&Unmeasured, &clock, &[]).await), Ok(()));
 }
 
 /// A clock that does not sleep.
-struct Sleepless(VirtualClock);
+struct NoSleepClock(VirtualClock);
 
 #[async_trait::async_trait]
-impl Clock for Sleepless {
+impl Clock for NoSleepClock {
     fn now(&self) -> Time {
         self.0.now()
     }
@@ -259,9 +259,9 @@ impl Clock for Sleepless {
 }
 
 /// A spawner whose tasks cannot be aborted.
-struct Careless(Arc<dyn Spawner>);
+struct NoAbortSpawner(Arc<dyn Spawner>);
 
-impl Spawner for Careless {
+impl Spawner for NoAbortSpawner {
     fn spawn(&self, name: &'static str, task: Task) -> SpawnHandle {
         self.0.spawn(name, task).detach();
         SpawnHandle::new(|| {})
@@ -269,55 +269,56 @@ impl Spawner for Careless {
 }
 
 #[test]
-fn time_chance_and_tasks_conform_and_faulty_ones_do_not() {
-    assert_eq!(verdict(async |clock, _| testing::clock::conformance(&clock, |_| {}).await), Ok(()));
+fn clock_entropy_and_spawner_conform_and_faulty_ones_do_not() {
+    assert_eq!(run_suite(async |clock, _| testing::clock::conformance(&clock, |_| {}).await), Ok(()));
     let manual = ManualClock::default();
-    let by_hand = verdict(async |_, _| testing::clock::conformance(&manual, |by| manual.advance(by)).await);
+    let by_hand = run_suite(async |_, _| testing::clock::conformance(&manual, |by| manual.advance(by)).await);
     assert_eq!(by_hand, Ok(()));
-    let sleepless = verdict(async |clock, _| testing::clock::conformance(&Sleepless(clock), |_| {}).await);
-    fails(sleepless, "a sleep was over before any time had passed");
+    let sleepless = run_suite(async |clock, _| testing::clock::conformance(&NoSleepClock(clock), |_| {}).await);
+    assert_fails(sleepless, "a sleep was over before any time had passed");
 
-    let conforms = verdict(async |clock, spawner| testing::spawner::conformance(&*spawner, &clock).await);
+    let conforms = run_suite(async |clock, spawner| testing::spawner::conformance(&*spawner, &clock).await);
     assert_eq!(conforms, Ok(()));
-    let careless = verdict(async |clock, spawner| testing::spawner::conformance(&Careless(spawner), &clock).await);
-    fails(careless, "a task whose handle is dropped must end");
+    let careless =
+        run_suite(async |clock, spawner| testing::spawner::conformance(&NoAbortSpawner(spawner), &clock).await);
+    assert_fails(careless, "a task whose handle is dropped must end");
 
     testing::randomness::conformance(&SeededEntropy::new(7));
     testing::randomness::conformance(&SeededRng::of(7, 0));
     let mut loaded = MockEntropy::new();
     loaded.expect_random().return_const(4_u64);
-    fails(verdict(async move |_, _| testing::randomness::conformance(&loaded)), "a number came twice");
+    assert_fails(run_suite(async move |_, _| testing::randomness::conformance(&loaded)), "a number came twice");
 }
 
 #[test]
-fn a_counter_that_goes_back_is_found_out() {
+fn decreasing_counter_is_detected() {
     testing::meter::conformance(&SchedulerMeter::default());
-    struct Falling(AtomicU64);
-    impl Meter for Falling {
+    struct DecreasingCounter(AtomicU64);
+    impl Meter for DecreasingCounter {
         fn read(&self, page: &mut dyn Page) {
             let left = self.0.fetch_sub(1, Ordering::Relaxed);
             page.family(&Family::counter("asked", "Questions."), &mut |series| series.put(&[], Value::Count(left)));
         }
     }
-    fails(
-        verdict(async |_, _| testing::meter::conformance(&Falling(AtomicU64::new(9)))),
+    assert_fails(
+        run_suite(async |_, _| testing::meter::conformance(&DecreasingCounter(AtomicU64::new(9)))),
         "went back from [9.0] to [8.0]",
     );
 }
 
 #[test]
-fn a_messenger_that_answers_the_wrong_person_is_found_out() {
-    let whom = testing::messenger::TestRecipients {
+fn messenger_that_mixes_up_replies_is_detected() {
+    let recipients = testing::messenger::TestRecipients {
         echo: Recipient::pod("d", "echo"),
         silent: Recipient::pod("d", "silent"),
         nobody: Recipient::pod("d", "nobody"),
     };
     let last = Mutex::new(serde_json::Value::Null);
-    let found = verdict(async move |clock, _| {
+    let found = run_suite(async move |clock, _| {
         let mut late = MockMessenger::new();
         late.expect_ask()
             .returning(move |_, value, _| Ok(std::mem::replace(&mut *last.lock().expect("no holder panics"), value)));
-        testing::messenger::conformance(&late, &clock, &whom).await;
+        testing::messenger::conformance(&late, &clock, &recipients).await;
     });
-    fails(found, "what was asked came back changed");
+    assert_fails(found, "the echo differs from the request");
 }

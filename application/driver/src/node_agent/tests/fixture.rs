@@ -34,7 +34,7 @@ impl Spawner for TokioSpawner {
 pub(super) struct Journal(Arc<Mutex<Vec<String>>>);
 
 impl Journal {
-    pub(super) fn note(&self, line: impl Into<String>) {
+    pub(super) fn record(&self, line: impl Into<String>) {
         self.0.lock().unwrap().push(line.into());
     }
 
@@ -69,7 +69,7 @@ impl MetricsSource for ScriptedRuntime {
 impl HealthMonitor for ScriptedRuntime {
     async fn check(&self, check: &HealthCheck) -> Result<(), Unhealthy> {
         if let HealthAction::Http { port, path, .. } = &check.action {
-            self.journal.note(format!("get {port}{path}"));
+            self.journal.record(format!("get {port}{path}"));
         }
         self.inner.check(check).await
     }
@@ -86,7 +86,7 @@ impl Runtime for ScriptedRuntime {
     }
 
     async fn run_sandbox(&self, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError> {
-        self.journal.note(format!("sandbox {}", spec.name));
+        self.journal.record(format!("sandbox {}", spec.name));
         self.inner.run_sandbox(spec).await
     }
 
@@ -95,12 +95,12 @@ impl Runtime for ScriptedRuntime {
     }
 
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError> {
-        self.journal.note(format!("volume {name}"));
+        self.journal.record(format!("volume {name}"));
         self.inner.prepare_volume(pod, name, content).await
     }
 
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {
-        self.journal.note(format!("start {} {}", spec.name, spec.attempt));
+        self.journal.record(format!("start {} {}", spec.name, spec.attempt));
         let refusal = self.refusals.lock().unwrap().pop();
         if let Some(refusal) = refusal {
             return Err(refusal);
@@ -110,12 +110,12 @@ impl Runtime for ScriptedRuntime {
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {
-        self.journal.note(format!("stop {name} {}s", grace.as_secs()));
+        self.journal.record(format!("stop {name} {}s", grace.as_secs()));
         self.inner.stop_container(pod, name, grace).await
     }
 
     async fn run_on(&self, pod: &Uid, within: Duration, grace: Duration) -> Result<(), RuntimeError> {
-        self.journal.note(format!("run on {pod} {}s", within.as_secs()));
+        self.journal.record(format!("run on {pod} {}s", within.as_secs()));
         self.inner.run_on(pod, within, grace).await
     }
 
@@ -126,7 +126,7 @@ impl Runtime for ScriptedRuntime {
         command: &[String],
         timeout: Duration,
     ) -> Result<ExecOutput, RuntimeError> {
-        self.journal.note(format!("exec {name} {}", command.join(" ")));
+        self.journal.record(format!("exec {name} {}", command.join(" ")));
         self.inner.exec(pod, name, command, timeout).await
     }
 
@@ -139,12 +139,12 @@ impl Runtime for ScriptedRuntime {
     }
 
     async fn release_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
-        self.journal.note(format!("release {pod}"));
+        self.journal.record(format!("release {pod}"));
         self.inner.release_sandbox(pod).await
     }
 
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
-        self.journal.note(format!("remove {pod}"));
+        self.journal.record(format!("remove {pod}"));
         self.inner.remove_sandbox(pod).await
     }
 
@@ -158,15 +158,15 @@ struct JournalTraffic(Journal);
 #[async_trait::async_trait]
 impl TrafficDrain for JournalTraffic {
     async fn endpoint_down(&self, pod: &Uid) {
-        self.0.note(format!("down {pod}"));
+        self.0.record(format!("down {pod}"));
     }
 
     async fn endpoint_up(&self, pod: &Uid) {
-        self.0.note(format!("up {pod}"));
+        self.0.record(format!("up {pod}"));
     }
 
     async fn drain(&self, pod: &Uid, deadline: Duration) {
-        self.0.note(format!("drain {pod} {}s", deadline.as_secs()));
+        self.0.record(format!("drain {pod} {}s", deadline.as_secs()));
     }
 }
 
@@ -185,9 +185,9 @@ pub(super) struct AgentFixture {
 
 impl AgentFixture {
     /// Starts an agent whose containers behave as `life` defines by name.
-    pub(super) fn new(life: impl Fn(&ContainerSpec) -> SimulatedLife + Send + Sync + 'static) -> Self {
+    pub(super) fn new(behavior: impl Fn(&ContainerSpec) -> SimulatedLife + Send + Sync + 'static) -> Self {
         let (clock, journal) = (Arc::new(ManualClock::default()), Journal::default());
-        let config = SimulatedConfig { handler: "process", script: Arc::new(life), ..SimulatedConfig::default() };
+        let config = SimulatedConfig { handler: "process", script: Arc::new(behavior), ..SimulatedConfig::default() };
         let inner = SimulatedRuntime::new(config, Arc::clone(&clock) as Arc<dyn Clock>, Arc::new(TokioSpawner));
         let runtime = Arc::new(ScriptedRuntime {
             inner,
@@ -196,10 +196,10 @@ impl AgentFixture {
             starts: Mutex::default(),
         });
         let api = Arc::new(MemoryApi::default());
-        AgentFixture::over(api, clock, runtime, (journal, Arc::new(SimulatedDirectories::new("/volumes"))))
+        AgentFixture::from_parts(api, clock, runtime, (journal, Arc::new(SimulatedDirectories::new("/volumes"))))
     }
 
-    fn over(
+    fn from_parts(
         api: Arc<MemoryApi>,
         clock: Arc<ManualClock>,
         runtime: Arc<ScriptedRuntime>,
@@ -219,13 +219,13 @@ impl AgentFixture {
             directories: Some(directories.clone()),
         };
         let agent = Arc::new(Agent::new(config, ports));
-        let (stop, asked) = watch::channel(Stop::Run);
+        let (stop, stop_rx) = watch::channel(Stop::Run);
         let (done, finished) = watch::channel(false);
         let runs = Arc::clone(&agent);
         let running = TokioSpawner.spawn(
             "agent",
             Box::pin(async move {
-                runs.run(asked).await;
+                runs.run(stop_rx).await;
                 done.send_replace(true);
             }),
         );
@@ -236,18 +236,18 @@ impl AgentFixture {
     /// state.
     pub(super) async fn restarted(mut self, reboot: bool) -> AgentFixture {
         drop(self.running.take());
-        settle().await;
+        yield_to_tasks().await;
         if reboot {
             for record in self.runtime.inner.sandboxes().await.expect("a list") {
                 self.runtime.inner.remove_sandbox(&record.spec.uid).await.expect("removed");
             }
         }
         let disk = (self.journal.clone(), Arc::clone(&self.directories));
-        AgentFixture::over(Arc::clone(&self.api), Arc::clone(&self.clock), Arc::clone(&self.runtime), disk)
+        AgentFixture::from_parts(Arc::clone(&self.api), Arc::clone(&self.clock), Arc::clone(&self.runtime), disk)
     }
 
     pub(super) fn create(&self, object: Object) {
-        self.api.act(Write::Create(object));
+        self.api.apply(Write::Create(object));
     }
 
     /// Creates a pod bound to the node, from its spec as JSON.
@@ -257,13 +257,13 @@ impl AgentFixture {
 
     pub(super) fn delete_pod(&self, name: &str, grace: Option<i64>) {
         let options = DeleteOptions { grace_period_seconds: grace, ..DeleteOptions::default() };
-        self.api.act(Write::Delete(Key::new(Kind::Pod, "default", name), options));
+        self.api.apply(Write::Delete(Key::new(Kind::Pod, "default", name), options));
     }
 
     /// Waits for a condition; panics with the pod if it is never met.
-    pub(super) async fn until(&self, name: &str, holds: impl Fn(&Pod) -> bool) -> Arc<Pod> {
+    pub(super) async fn until(&self, name: &str, predicate: impl Fn(&Pod) -> bool) -> Arc<Pod> {
         for _ in 0..ROUNDS {
-            if let Some(pod) = self.api.pod(name).filter(|p| holds(p)) {
+            if let Some(pod) = self.api.pod(name).filter(|p| predicate(p)) {
                 return pod;
             }
             tokio::task::yield_now().await;
@@ -303,9 +303,9 @@ impl AgentFixture {
 
     /// Advances the clock after all tasks are idle, and waits until they are idle again.
     pub(super) async fn advance(&self, by: Duration) {
-        settle().await;
+        yield_to_tasks().await;
         self.clock.advance(by);
-        settle().await;
+        yield_to_tasks().await;
     }
 
     pub(super) fn uid(&self, name: &str) -> Uid {
@@ -317,7 +317,7 @@ impl AgentFixture {
 const ROUNDS: usize = 5000;
 
 /// Runs all tasks until they are idle.
-pub(super) async fn settle() {
+pub(super) async fn yield_to_tasks() {
     for _ in 0..200 {
         tokio::task::yield_now().await;
     }

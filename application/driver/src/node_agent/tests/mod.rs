@@ -8,7 +8,7 @@ mod clocks;
 mod conformance;
 mod crash;
 mod fixture;
-mod lives;
+mod lifecycle;
 mod scale;
 mod takeover;
 mod waiting;

@@ -1,7 +1,7 @@
 //! Many nodes in one process, and the number of requests for many pods.
 
 use super::api::{ApiHandle, MemoryApi};
-use super::fixture::{TokioSpawner, pod, settle};
+use super::fixture::{TokioSpawner, pod, yield_to_tasks};
 use crate::node_agent::{Agent, AgentConfig, AgentPorts, NoTraffic, SimulatedConfig, SimulatedRuntime, Stop};
 use crate::spawner::Spawner;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ async fn fifty_nodes_run_a_thousand_pods() {
     let api = Arc::new(MemoryApi::default());
     let clock: Arc<ManualClock> = Arc::default();
     let spawner: Arc<dyn Spawner> = Arc::new(TokioSpawner);
-    let (_stop, asked) = watch::channel(Stop::Run);
+    let (_stop, stop_rx) = watch::channel(Stop::Run);
     let mut running = Vec::new();
     for n in 0..NODES {
         let simulated = SimulatedConfig { start_delay: Duration::from_secs(1), ..SimulatedConfig::default() };
@@ -38,25 +38,25 @@ async fn fifty_nodes_run_a_thousand_pods() {
             traffic: Arc::new(NoTraffic),
             directories: None,
         };
-        let (agent, asked) = (Agent::new(config, ports), asked.clone());
+        let (agent, stop_rx) = (Agent::new(config, ports), stop_rx.clone());
         running.push(spawner.spawn(
             "agent",
             Box::pin(async move {
-                agent.run(asked).await;
+                agent.run(stop_rx).await;
             }),
         ));
     }
-    settle().await;
+    yield_to_tasks().await;
     for n in 0..NODES * PODS {
         let mut pod = pod(&format!("p{n}"), r#"{"containers":[{"name":"a"}]}"#);
         pod.spec.node_name = format!("node-{}", n % NODES).into();
-        api.act(Write::Create(Object::Pod(Arc::new(pod))));
+        api.apply(Write::Create(Object::Pod(Arc::new(pod))));
     }
     let before = api.requests();
-    settle().await;
+    yield_to_tasks().await;
     clock.advance(Duration::from_secs(1));
     for _ in 0..50 {
-        settle().await;
+        yield_to_tasks().await;
     }
     let unready: Vec<String> =
         (0..NODES * PODS).map(|n| format!("p{n}")).filter(|p| !api.pod(p).is_some_and(|p| p.is_ready())).collect();

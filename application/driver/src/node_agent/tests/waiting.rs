@@ -1,6 +1,6 @@
 //! Pods that wait for configuration, volumes or runtimes, and their missing logs.
 
-use super::fixture::{AgentFixture, settle, waiting_reason};
+use super::fixture::{AgentFixture, waiting_reason, yield_to_tasks};
 use crate::api::logs::LogSource;
 use crate::node_agent::SimulatedLife;
 use std::sync::Arc;
@@ -23,81 +23,81 @@ fn message(pod: &steersman_domain::Pod) -> String {
 
 #[tokio::test]
 async fn a_missing_config_map_is_waited_for() {
-    let snapshot = AgentFixture::new(|_| SimulatedLife::default());
-    snapshot.create_pod(
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
+    fixture.create_pod(
         "p",
         r#"{"containers":[{"name":"a","env":[{"name":"X","valueFrom":{"configMapKeyRef":{"name":"conf","key":"x"}}}]}]}"#,
     );
-    let pod = snapshot.until("p", |p| waiting_reason(p, "a") == "CreateContainerConfigError").await;
+    let pod = fixture.until("p", |p| waiting_reason(p, "a") == "CreateContainerConfigError").await;
     assert_eq!(message(&pod), "configmap \"conf\" not found");
-    snapshot.create(config_map(&[("y", "1")]));
-    snapshot.until("p", |p| message(p) == "couldn't find key x in ConfigMap default/conf").await;
-    snapshot.api.act(Write::Update(config_map(&[("x", "1")]), Part::Main));
-    snapshot.until("p", |p| p.is_ready()).await;
-    let starts = snapshot.runtime.starts.lock().unwrap();
+    fixture.create(config_map(&[("y", "1")]));
+    fixture.until("p", |p| message(p) == "couldn't find key x in ConfigMap default/conf").await;
+    fixture.api.apply(Write::Update(config_map(&[("x", "1")]), Part::Main));
+    fixture.until("p", |p| p.is_ready()).await;
+    let starts = fixture.runtime.starts.lock().unwrap();
     assert!(starts[0].env.contains(&("X".into(), "1".into())));
 }
 
 #[tokio::test]
 async fn volumes_wait_for_their_source_and_follow_it() {
-    let snapshot = AgentFixture::new(|_| SimulatedLife::default());
-    snapshot.create_pod(
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
+    fixture.create_pod(
         "p",
         r#"{"volumes":[{"name":"v","configMap":{"name":"conf"}}],"containers":[{"name":"a","volumeMounts":[{"name":"v","mountPath":"/v"}]}]}"#,
     );
     let wanted = "MountVolume.SetUp failed for volume \"v\" : configmap \"conf\" not found";
-    let pod = snapshot.until("p", |p| message(p) == wanted).await;
+    let pod = fixture.until("p", |p| message(p) == wanted).await;
     assert_eq!(waiting_reason(&pod, "a"), "ContainerCreating");
-    snapshot.create(config_map(&[("k", "1")]));
-    snapshot.until("p", |p| p.is_ready()).await;
+    fixture.create(config_map(&[("k", "1")]));
+    fixture.until("p", |p| p.is_ready()).await;
     let held = |text: &str| {
         let files = vec![("k".into(), text.as_bytes().to_vec(), 0o644)];
-        snapshot.runtime.inner.volume(&snapshot.uid("p"), "v") == Some(VolumeContent::Files { files, secret: false })
+        fixture.runtime.inner.volume(&fixture.uid("p"), "v") == Some(VolumeContent::Files { files, secret: false })
     };
     assert!(held("1"));
-    snapshot.api.act(Write::Update(config_map(&[("k", "2")]), Part::Main));
-    settle().await;
+    fixture.api.apply(Write::Update(config_map(&[("k", "2")]), Part::Main));
+    yield_to_tasks().await;
     assert!(held("2"));
 }
 
 #[tokio::test]
 async fn runtimes_are_found_by_class_by_name_and_by_default() {
-    let snapshot = AgentFixture::new(|_| SimulatedLife::default());
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
     let mut class = RuntimeClass::default();
     class.metadata.name = "fast".into();
     class.handler = "process".into();
-    snapshot.create(Object::RuntimeClass(Arc::new(class)));
-    snapshot.create_pod("by-class", r#"{"runtimeClassName":"fast","containers":[{"name":"a"}]}"#);
-    snapshot.create_pod("by-name", r#"{"runtimeClassName":"process","containers":[{"name":"a"}]}"#);
-    snapshot.create_pod("unknown", r#"{"runtimeClassName":"container","containers":[{"name":"a"}]}"#);
-    snapshot.until("by-class", |p| p.is_ready()).await;
-    snapshot.until("by-name", |p| p.is_ready()).await;
+    fixture.create(Object::RuntimeClass(Arc::new(class)));
+    fixture.create_pod("by-class", r#"{"runtimeClassName":"fast","containers":[{"name":"a"}]}"#);
+    fixture.create_pod("by-name", r#"{"runtimeClassName":"process","containers":[{"name":"a"}]}"#);
+    fixture.create_pod("unknown", r#"{"runtimeClassName":"container","containers":[{"name":"a"}]}"#);
+    fixture.until("by-class", |p| p.is_ready()).await;
+    fixture.until("by-name", |p| p.is_ready()).await;
     let expected = "node n1 has no runtime handler \"container\": set spec.runtimeClassName to one of process";
-    snapshot.until("unknown", |p| message(p) == expected).await;
-    assert!(snapshot.api.events().iter().any(|e| e.reason == "FailedCreatePodSandBox"));
+    fixture.until("unknown", |p| message(p) == expected).await;
+    assert!(fixture.api.events().iter().any(|e| e.reason == "FailedCreatePodSandBox"));
 }
 
 #[tokio::test]
 async fn logs_are_read_or_refused_with_the_reason() {
-    let snapshot = AgentFixture::new(|_| SimulatedLife::default());
-    snapshot.create_pod("p", r#"{"containers":[{"name":"a"}]}"#);
-    snapshot.create_pod("w", r#"{"containers":[{"name":"a","envFrom":[{"secretRef":{"name":"none"}}]}]}"#);
-    snapshot.until("p", |p| p.is_ready()).await;
-    snapshot.until("w", |p| waiting_reason(p, "a") == "CreateContainerConfigError").await;
-    let logs = snapshot.agent.logs();
-    let ask = |name: &str, attempt| {
-        let query = LogQuery { pod: snapshot.uid(name), container: "a".into(), attempt, ..LogQuery::default() };
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
+    fixture.create_pod("p", r#"{"containers":[{"name":"a"}]}"#);
+    fixture.create_pod("w", r#"{"containers":[{"name":"a","envFrom":[{"secretRef":{"name":"none"}}]}]}"#);
+    fixture.until("p", |p| p.is_ready()).await;
+    fixture.until("w", |p| waiting_reason(p, "a") == "CreateContainerConfigError").await;
+    let logs = fixture.agent.logs();
+    let read_logs = |name: &str, attempt| {
+        let query = LogQuery { pod: fixture.uid(name), container: "a".into(), attempt, ..LogQuery::default() };
         let (logs, key) = (logs.clone(), Key::new(Kind::Pod, "default", name));
         async move { logs.logs("n1", &key, query).await }
     };
-    let mut stream = ask("p", None).await.expect("a log");
+    let mut stream = read_logs("p", None).await.expect("a log");
     let line = stream.next().await.expect("readable").expect("a line");
     assert_eq!(&line[..], b"simulated a attempt 0\n");
     let refused = |answer: Result<_, ApiError>| answer.err().map(|e| e.to_string()).unwrap_or_default();
     assert_eq!(
-        refused(ask("w", None).await),
+        refused(read_logs("w", None).await),
         "container \"a\" in pod \"w\" is waiting to start: CreateContainerConfigError"
     );
-    assert_eq!(refused(ask("p", Some(9)).await), "previous terminated container \"a\" in pod \"p\" not found");
-    assert_eq!(refused(ask("nobody", None).await), "pods \"nobody\" not found");
+    assert_eq!(refused(read_logs("p", Some(9)).await), "previous terminated container \"a\" in pod \"p\" not found");
+    assert_eq!(refused(read_logs("nobody", None).await), "pods \"nobody\" not found");
 }

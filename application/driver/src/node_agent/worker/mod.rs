@@ -7,17 +7,17 @@ mod steps;
 use super::context::Context;
 use super::events::EventRecord;
 use super::inbox::Inbox;
-use super::registry::View;
+use super::registry::PodView;
 use super::shared::Shared;
-use super::write_queue::Pending;
+use super::write_queue::PendingStatus;
 use crate::spawner::SpawnHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::pod::config::has_downward_files;
 use steersman_application::pod::{
-    EndCause, Observation, PodRuntimeState, Step, back_off_event, contested, deletion_grace, merge, next,
-    renew_transitions, status,
+    Observation, PodRuntimeState, Step, TerminationCause, back_off_event, deletion_grace, merge, next, status,
+    update_transition_times, was_overwritten,
 };
 use steersman_domain::{Pod, PodStatus, ProbeKind, Str, Time, meta};
 use tokio::sync::watch;
@@ -29,7 +29,7 @@ enum Effect {
     Volumes,
     Start(Str),
     Ports(Str),
-    Watch(Str, ProbeKind),
+    Probe(Str, ProbeKind),
     Drain,
     Stop(Str),
 }
@@ -44,12 +44,12 @@ pub(super) struct Worker {
     deadline: watch::Sender<Time>,
     /// The newest status, written or queued.
     status: PodStatus,
-    /// Whether the pod was removed from the proxies because a process died.
-    down: bool,
+    /// True if the pod was removed from the proxies because a process died.
+    endpoint_down: bool,
     /// When to overwrite a condition that another writer has changed.
-    contested: Option<Time>,
+    overwrite_at: Option<Time>,
     /// Time of the last such overwrite.
-    insisted: Option<Time>,
+    last_overwrite: Option<Time>,
     /// Last values of the wall clock and the monotonic clock.
     clocks: (Time, Duration),
 }
@@ -74,9 +74,9 @@ impl Worker {
             effects: BTreeMap::new(),
             deadline,
             status,
-            down: false,
-            contested: None,
-            insisted: None,
+            endpoint_down: false,
+            overwrite_at: None,
+            last_overwrite: None,
             clocks,
         }
     }
@@ -88,7 +88,7 @@ impl Worker {
             match next(&self.pod, &self.state, now) {
                 Step::Wait { until } => {
                     self.publish().await;
-                    let until = until.into_iter().chain(self.contested).min();
+                    let until = until.into_iter().chain(self.overwrite_at).min();
                     self.wait(until).await;
                 }
                 Step::Done => break,
@@ -100,21 +100,21 @@ impl Worker {
         }
         let uid = self.inbox.uid().clone();
         self.shared.sources.unsubscribe(&uid);
-        let gone = self.state.end.as_ref().is_some_and(|end| end.cause == EndCause::Gone);
-        self.shared.registry.ended(&uid, gone);
+        let gone = self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Gone);
+        self.shared.registry.remove(&uid, gone);
     }
 
     /// Returns the wall clock time. Deadlines use the wall clock, like those in objects. If it is
     /// set, they are adjusted.
     fn now(&mut self) -> Time {
-        let (now, steady) = (self.shared.clock.now(), self.shared.clock.monotonic());
+        let (now, monotonic) = (self.shared.clock.now(), self.shared.clock.monotonic());
         let (before, since) = self.clocks;
-        let by = now.micros().saturating_sub(before.after(steady.saturating_sub(since)).micros());
-        if by.saturating_abs() > CLOCK_CHANGE_THRESHOLD_MICROS {
-            self.state.shift(by);
+        let jump = now.micros().saturating_sub(before.after(monotonic.saturating_sub(since)).micros());
+        if jump.saturating_abs() > CLOCK_CHANGE_THRESHOLD_MICROS {
+            self.state.shift(jump);
             self.set_deadline();
         }
-        self.clocks = (now, steady);
+        self.clocks = (now, monotonic);
         now
     }
 
@@ -133,11 +133,11 @@ impl Worker {
         }
         // Adjusts the existing times before an observation is added.
         self.now();
-        let mail = self.inbox.take();
-        if let Some(pod) = mail.pod {
+        let messages = self.inbox.take();
+        if let Some(pod) = messages.pod {
             self.pod_changed(pod);
         }
-        for observation in mail.observations {
+        for observation in messages.observations {
             self.observe(observation).await;
         }
     }
@@ -146,9 +146,9 @@ impl Worker {
         if pod.metadata.resource_version <= self.pod.metadata.resource_version {
             return;
         }
-        if contested(&self.pod.status, &pod.status, &self.status) {
+        if was_overwritten(&self.pod.status, &pod.status, &self.status) {
             let now = self.shared.clock.now();
-            self.contested = Some(self.insisted.map_or(now, |last| now.max(last.after(OVERWRITE_INTERVAL))));
+            self.overwrite_at = Some(self.last_overwrite.map_or(now, |last| now.max(last.after(OVERWRITE_INTERVAL))));
         }
         self.status = merge(&pod.status, &self.status);
         let (old, new) = (&self.pod.metadata, &pod.metadata);
@@ -159,7 +159,7 @@ impl Worker {
         let shorter =
             pod.metadata.is_deleting() && (!self.pod.metadata.is_deleting() || grace < deletion_grace(&self.pod));
         self.pod = pod;
-        if shorter && self.state.end.as_ref().is_some_and(|end| end.cause == EndCause::Deleted) {
+        if shorter && self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Deleted) {
             let now = self.shared.clock.now();
             self.state.shorten(now.after(grace), now);
             self.set_deadline();
@@ -168,8 +168,8 @@ impl Worker {
 
     async fn observe(&mut self, observation: Observation) {
         let now = self.now();
-        if self.state.is_death(&self.pod, &observation) {
-            self.down = true;
+        if self.state.is_endpoint_lost(&self.pod, &observation) {
+            self.endpoint_down = true;
             self.shared.traffic.endpoint_down(self.inbox.uid()).await;
         }
         let subject = observation.ended_container().cloned();
@@ -183,7 +183,7 @@ impl Worker {
         self.state.observe(&self.pod, observation, now);
         self.set_deadline();
         if let Some(name) = &subject {
-            self.end_watches(name, &ProbeKind::ALL);
+            self.stop_probes(name, &ProbeKind::ALL);
             self.effects.remove(&Effect::Ports(name.clone()));
         }
         if let Some(name) = subject
@@ -216,42 +216,47 @@ impl Worker {
 
     /// Queues the status if it changed.
     async fn publish(&mut self) {
-        if self.state.end.as_ref().is_some_and(|end| end.cause == EndCause::Gone) {
+        if self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Gone) {
             return;
         }
         let mut status = self.current_status();
         let now = self.shared.clock.now();
-        let insist = self.contested.is_some_and(|due| due <= now);
-        if insist {
-            renew_transitions(&self.pod.status, &mut status, now);
-            (self.contested, self.insisted) = (None, Some(now));
+        let overwrite = self.overwrite_at.is_some_and(|due| due <= now);
+        if overwrite {
+            update_transition_times(&self.pod.status, &mut status, now);
+            (self.overwrite_at, self.last_overwrite) = (None, Some(now));
         }
-        let changed = insist || status != self.status;
+        let changed = overwrite || status != self.status;
         self.status = status;
-        self.show();
+        self.update_view();
         if changed {
-            self.shared.writes.status(self.pending(None));
+            self.shared.writes.push_status(self.pending(None));
         }
         let ready = meta::condition(&self.status.conditions, "Ready").is_some_and(|c| c.is_true());
-        if self.down && ready && self.state.end.is_none() {
-            self.down = false;
+        if self.endpoint_down && ready && self.state.termination.is_none() {
+            self.endpoint_down = false;
             self.shared.traffic.endpoint_up(self.inbox.uid()).await;
         }
     }
 
-    fn show(&self) {
+    fn update_view(&self) {
         let view =
-            View { pod: Arc::clone(&self.pod), status: self.status.clone(), handler: self.state.sandbox.handler() };
-        self.shared.registry.show(self.inbox.uid(), view);
+            PodView { pod: Arc::clone(&self.pod), status: self.status.clone(), handler: self.state.sandbox.handler() };
+        self.shared.registry.set_view(self.inbox.uid(), view);
     }
 
     fn report(&mut self, delete: bool) {
         self.status = self.current_status();
-        self.show();
-        self.shared.writes.status(self.pending(Some(delete)));
+        self.update_view();
+        self.shared.writes.push_status(self.pending(Some(delete)));
     }
 
-    fn pending(&self, report: Option<bool>) -> Pending {
-        Pending { base: Arc::clone(&self.pod), status: self.status.clone(), inbox: Arc::clone(&self.inbox), report }
+    fn pending(&self, report: Option<bool>) -> PendingStatus {
+        PendingStatus {
+            base: Arc::clone(&self.pod),
+            status: self.status.clone(),
+            inbox: Arc::clone(&self.inbox),
+            report,
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! How the worker of a pod starts each step of the state machine.
+//! Execution of the state machine's steps by the pod worker.
 
 use super::{Effect, Worker};
 use crate::node_agent::effects;
@@ -7,7 +7,7 @@ use crate::node_agent::ports;
 use crate::node_agent::probes::{self, ProbeTask};
 use crate::spawner::Task;
 use std::sync::Arc;
-use steersman_application::pod::{ContainerPhase, EndCause, Observation, Step};
+use steersman_application::pod::{ContainerPhase, Observation, Step, TerminationCause};
 use steersman_domain::ports::Runtime;
 use steersman_domain::{Container, ProbeKind, Shared as Sub, Str};
 
@@ -41,26 +41,26 @@ impl Worker {
                 let task = ports::wait(self.context(), runtime, spec, attempt, started_at);
                 self.spawn(Effect::Ports(container), Box::pin(task));
             }
-            Step::Watch { container, attempt, probe } => self.watch(&container, attempt, probe),
+            Step::Watch { container, attempt, probe } => self.start_probe(&container, attempt, probe),
             Step::Begin { cause, .. } => {
-                if cause == EndCause::DeadlineExceeded && !self.pod.is_terminal() {
-                    let late = "Pod was active on the node longer than the specified deadline";
-                    let told = match &self.state.evicted {
+                if cause == TerminationCause::DeadlineExceeded && !self.pod.is_terminal() {
+                    let exceeded = "Pod was active on the node longer than the specified deadline";
+                    let event = match &self.state.evicted {
                         Some(message) => EventRecord::warning("Evicted", "", message.to_string()),
-                        None => EventRecord::normal("DeadlineExceeded", "", late),
+                        None => EventRecord::normal("DeadlineExceeded", "", exceeded),
                     };
-                    self.shared.record_event(&self.pod, told);
+                    self.shared.record_event(&self.pod, event);
                 }
                 self.set_deadline();
                 self.effects
-                    .retain(|effect, _| !matches!(effect, Effect::Watch(_, kind) if RESTART_PROBES.contains(kind)));
+                    .retain(|effect, _| !matches!(effect, Effect::Probe(_, kind) if RESTART_PROBES.contains(kind)));
                 // Publishes the pod as not ready first, so that endpoints are removed while
                 // connections drain.
                 self.publish().await;
             }
             Step::Drain { until } => {
-                let within = until.since(self.shared.clock.now());
-                self.spawn(Effect::Drain, Box::pin(effects::drain(self.context(), within)));
+                let timeout = until.since(self.shared.clock.now());
+                self.spawn(Effect::Drain, Box::pin(effects::drain(self.context(), timeout)));
             }
             Step::Stop { container, attempt, deadline } => {
                 let (Some(runtime), Some(spec), Some(ip)) =
@@ -72,11 +72,14 @@ impl Worker {
                 self.effects.remove(&Effect::Start(container.clone()));
                 self.effects.remove(&Effect::Ports(container.clone()));
                 // Readiness of a terminating pod is probed until it is gone.
-                self.end_watches(&container, if self.state.end.is_some() { RESTART_PROBES } else { &ProbeKind::ALL });
+                self.stop_probes(
+                    &container,
+                    if self.state.termination.is_some() { RESTART_PROBES } else { &ProbeKind::ALL },
+                );
                 self.deadline.send_replace(deadline);
-                let why = self.why_it_ends(&container);
-                let what = effects::Start { runtime, ip, container: spec, attempt };
-                let task = effects::stop(self.context(), what, why, self.deadline.subscribe());
+                let reason = self.stop_reason(&container);
+                let target = effects::ContainerTarget { runtime, ip, container: spec, attempt };
+                let task = effects::stop(self.context(), target, reason, self.deadline.subscribe());
                 self.spawn(Effect::Stop(container), Box::pin(task));
             }
             Step::RemoveSandbox { handler } => match self.shared.runtimes.get(handler).cloned() {
@@ -85,13 +88,13 @@ impl Worker {
                     self.effects.clear();
                     self.spawn(Effect::Sandbox, Box::pin(effects::remove_sandbox(self.context(), runtime)));
                 }
-                None => self.inbox.observed(Observation::Removed(Ok(()))),
+                None => self.inbox.push(Observation::Removed(Ok(()))),
             },
             Step::Release { handler } => match self.shared.runtimes.get(handler).cloned() {
                 Some(runtime) => {
                     self.spawn(Effect::Sandbox, Box::pin(effects::release_sandbox(self.context(), runtime)));
                 }
-                None => self.inbox.observed(Observation::Released(Ok(()))),
+                None => self.inbox.push(Observation::Released(Ok(()))),
             },
             Step::Report { delete } => self.report(delete),
             Step::Wait { .. } | Step::Done => {}
@@ -104,13 +107,13 @@ impl Worker {
         else {
             return;
         };
-        let start = effects::Start { runtime, ip, container, attempt };
+        let start = effects::ContainerTarget { runtime, ip, container, attempt };
         self.effects.remove(&Effect::Ports(name.clone()));
         self.effects.remove(&Effect::Stop(name.clone()));
         self.spawn(Effect::Start(name.clone()), Box::pin(effects::start(self.context(), start)));
     }
 
-    fn watch(&mut self, name: &Str, attempt: u32, kind: ProbeKind) {
+    fn start_probe(&mut self, name: &Str, attempt: u32, kind: ProbeKind) {
         let (Some(runtime), Some(container), Some(ip)) =
             (self.runtime(), self.container(name), self.state.sandbox.ip())
         else {
@@ -118,25 +121,25 @@ impl Worker {
         };
         let Some(ContainerPhase::Running(running)) = self.state.run(name).map(|run| &run.phase) else { return };
         let (started_at, adopted) = (running.started_at, running.adopted);
-        let well = running.probes.of(kind).well;
-        let watch = ProbeTask { runtime, ip, container, attempt, kind, started_at, adopted, well };
-        self.spawn(Effect::Watch(name.clone(), kind), Box::pin(probes::watch(self.context(), watch)));
+        let healthy = running.probes.of(kind).well;
+        let task = ProbeTask { runtime, ip, container, attempt, kind, started_at, adopted, healthy };
+        self.spawn(Effect::Probe(name.clone(), kind), Box::pin(probes::run(self.context(), task)));
     }
 
     /// Ends the probes of a container that has exited or is about to.
-    pub(super) fn end_watches(&mut self, name: &Str, kinds: &[ProbeKind]) {
+    pub(super) fn stop_probes(&mut self, name: &Str, kinds: &[ProbeKind]) {
         for kind in kinds {
-            self.effects.remove(&Effect::Watch(name.clone(), *kind));
+            self.effects.remove(&Effect::Probe(name.clone(), *kind));
         }
     }
 
     /// Returns why a container is stopped, for the event.
-    fn why_it_ends(&self, name: &str) -> String {
-        let unwell = match self.state.run(name).map(|run| &run.phase) {
-            Some(ContainerPhase::Running(running)) if self.state.end.is_none() => running.unwell(),
+    fn stop_reason(&self, name: &str) -> String {
+        let failed_probe = match self.state.run(name).map(|run| &run.phase) {
+            Some(ContainerPhase::Running(running)) if self.state.termination.is_none() => running.unwell(),
             _ => None,
         };
-        match unwell {
+        match failed_probe {
             Some(kind) => {
                 format!("Container {name} failed {} probe, will be restarted", kind.name().to_ascii_lowercase())
             }

@@ -9,19 +9,19 @@ use steersman_domain::quota::charge;
 use steersman_domain::{Key, Object, QuotaLedger, Resource, ResourceQuota, Str};
 
 /// A quota in its future state.
-pub(super) struct Entry {
+pub(super) struct QuotaEntry {
     pub(super) quota: Arc<ResourceQuota>,
-    /// Whether the round also writes the quota itself, which then includes the status.
+    /// True if the round also writes the quota itself, which then includes the status.
     pub(super) written: bool,
 }
 
 /// The quotas of a namespace with their ledger, during a write round.
-pub(crate) struct QuotaBook {
+pub(crate) struct NamespaceQuotas {
     pub(super) ledger: QuotaLedger,
-    pub(super) quotas: BTreeMap<Str, Entry>,
+    pub(super) quotas: BTreeMap<Str, QuotaEntry>,
 }
 
-impl QuotaBook {
+impl NamespaceQuotas {
     /// Checks that the quotas allow a change. Only client requests are rejected; changes that
     /// report what has happened always count.
     pub(crate) fn admit(&self, key: &Key, old: Option<&Object>, new: &Object) -> Result<(), ApiError> {
@@ -42,7 +42,7 @@ impl QuotaBook {
     }
 
     /// Subtracts the usage of the old object and adds that of the new one.
-    pub(crate) fn enter(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    pub(crate) fn record(&mut self, old: Option<&Object>, new: Option<&Object>) {
         if let Some(old) = old {
             self.ledger.leave(&charge(old));
         }
@@ -51,7 +51,7 @@ impl QuotaBook {
         }
         match (old, new) {
             (_, Some(Object::ResourceQuota(quota))) => {
-                let entry = Entry { quota: quota.clone(), written: true };
+                let entry = QuotaEntry { quota: quota.clone(), written: true };
                 self.quotas.insert(quota.metadata.name.clone(), entry);
             }
             (Some(Object::ResourceQuota(quota)), None) => drop(self.quotas.remove(&quota.metadata.name)),
@@ -62,7 +62,7 @@ impl QuotaBook {
     /// Appends the updated quotas to the transaction. Returns the ledger to store.
     pub(crate) fn close(mut self, preconditions: &mut Vec<Precondition>, ops: &mut Vec<Op>) -> QuotaLedger {
         self.ledger.quotas = self.quotas.keys().cloned().collect();
-        for Entry { quota, written } in self.quotas.into_values() {
+        for QuotaEntry { quota, written } in self.quotas.into_values() {
             let status = self.ledger.status(&quota);
             if written {
                 let key = quota.key();

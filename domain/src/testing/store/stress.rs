@@ -26,28 +26,28 @@ type Task<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 /// Records whether a task was woken since its last poll.
 struct WakeFlag {
-    rung: AtomicBool,
+    woken: AtomicBool,
     /// Waker of the parent task.
-    all: Arc<Mutex<Waker>>,
+    parent: Arc<Mutex<Waker>>,
 }
 
 impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
-        self.rung.store(true, Ordering::Release);
-        self.all.lock().expect("no holder panics").wake_by_ref();
+        self.woken.store(true, Ordering::Release);
+        self.parent.lock().expect("no holder panics").wake_by_ref();
     }
 }
 
 /// Runs all tasks concurrently.
 async fn run_concurrently(tasks: Vec<Task<'_>>) {
-    let all = Arc::new(Mutex::new(Waker::noop().clone()));
-    let bell = || Arc::new(WakeFlag { rung: AtomicBool::new(true), all: all.clone() });
-    let mut tasks: Vec<_> = tasks.into_iter().map(|task| (bell(), task)).collect();
+    let parent = Arc::new(Mutex::new(Waker::noop().clone()));
+    let flag = || Arc::new(WakeFlag { woken: AtomicBool::new(true), parent: parent.clone() });
+    let mut tasks: Vec<_> = tasks.into_iter().map(|task| (flag(), task)).collect();
     poll_fn(|context| {
-        all.lock().expect("no holder panics").clone_from(context.waker());
-        tasks.retain_mut(|(bell, task)| {
-            let waker = Waker::from(bell.clone());
-            !bell.rung.swap(false, Ordering::AcqRel)
+        parent.lock().expect("no holder panics").clone_from(context.waker());
+        tasks.retain_mut(|(flag, task)| {
+            let waker = Waker::from(flag.clone());
+            !flag.woken.swap(false, Ordering::AcqRel)
                 || task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending()
         });
         if tasks.is_empty() { Poll::Ready(()) } else { Poll::Pending }
@@ -56,7 +56,7 @@ async fn run_concurrently(tasks: Vec<Task<'_>>) {
 }
 
 /// Yields to other tasks.
-async fn pause() {
+async fn yield_now() {
     let mut paused = false;
     poll_fn(|context| {
         if std::mem::replace(&mut paused, true) {
@@ -77,9 +77,9 @@ async fn write(store: &dyn Store) {
         let revisions = commit * CHANGES_PER_COMMIT + 1..=(commit + 1) * CHANGES_PER_COMMIT;
         let keys = revisions.map(|revision| Key::new(Kind::ConfigMap, &namespace(revision), "map"));
         let ops = keys.map(|key| put(&key, &commit.to_string())).collect();
-        let answers = store.commit(vec![txn(Vec::new(), ops)]).await.expect("the store answers");
-        assert!(answers.iter().all(Result::is_ok), "nothing is required");
-        pause().await;
+        let results = store.commit(vec![txn(Vec::new(), ops)]).await.expect("the store responds");
+        assert!(results.iter().all(Result::is_ok), "no preconditions");
+        yield_now().await;
     }
 }
 
@@ -88,26 +88,26 @@ async fn drain_watch(number: u64, watch: &mut Box<dyn WatchStream>) {
     let concerns =
         |revision: &u64| number.is_multiple_of(GLOBAL_WATCH_RATIO) || namespace(*revision) == namespace(number);
     let expected: Vec<u64> = (1..=COMMITS * CHANGES_PER_COMMIT).filter(concerns).collect();
-    let mut heard = Vec::new();
-    while heard.len() < expected.len() {
-        heard.extend(watch.next().await.expect("retained").iter().map(|change| change.revision().0));
+    let mut received = Vec::new();
+    while received.len() < expected.len() {
+        received.extend(watch.next().await.expect("retained").iter().map(|change| change.revision().0));
     }
-    assert_eq!(heard, expected, "watch {number} hears each change once, and in order");
-    assert!(poll_next(watch).is_pending(), "watch {number} has heard everything");
+    assert_eq!(received, expected, "watch {number} receives each change once, and in order");
+    assert!(poll_next(watch).is_pending(), "watch {number} has received everything");
 }
 
-pub(super) async fn crowd(store: &dyn Store) {
-    let (mut keen, mut slow) = (Vec::new(), Vec::new());
+pub(super) async fn many_watches(store: &dyn Store) {
+    let (mut fast, mut slow) = (Vec::new(), Vec::new());
     for number in 0..WATCHES {
         let scope = match number.is_multiple_of(GLOBAL_WATCH_RATIO) {
             true => Scope::default(),
             false => Scope::namespaced(Kind::ConfigMap, &namespace(number)),
         };
         let watch = store.watch(scope, Revision(0)).await.expect("retained");
-        if number.is_multiple_of(SLOW_WATCH_RATIO) { &mut slow } else { &mut keen }.push((number, watch));
+        if number.is_multiple_of(SLOW_WATCH_RATIO) { &mut slow } else { &mut fast }.push((number, watch));
     }
     let mut tasks: Vec<Task<'_>> = vec![Box::pin(write(store))];
-    tasks.extend(keen.iter_mut().map(|(number, watch)| Box::pin(drain_watch(*number, watch)) as Task<'_>));
+    tasks.extend(fast.iter_mut().map(|(number, watch)| Box::pin(drain_watch(*number, watch)) as Task<'_>));
     run_concurrently(tasks).await;
     for (number, watch) in &mut slow {
         drain_watch(*number, watch).await;

@@ -10,9 +10,9 @@ const MAX_SEARCHES: usize = 32;
 const MAX_SEARCH_CHARS: usize = 2048;
 const POLICIES: &[&str] = &["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"];
 
-pub(super) fn lookup(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
+pub(super) fn check(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     if !spec.subdomain.is_empty() {
-        errors.named(&path.field("subdomain"), &spec.subdomain, names::label(&spec.subdomain));
+        errors.check_name(&path.field("subdomain"), &spec.subdomain, names::label(&spec.subdomain));
     }
     if !spec.dns_policy.is_empty() {
         errors.one_of(&path.field("dnsPolicy"), &spec.dns_policy, POLICIES);
@@ -22,7 +22,7 @@ pub(super) fn lookup(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
         let path = path.index(at);
         address(&path.field("ip"), &alias.ip, errors);
         for (at, name) in alias.hostnames.iter().enumerate() {
-            errors.named(&path.field("hostnames").index(at), name, names::subdomain(name));
+            errors.check_name(&path.field("hostnames").index(at), name, names::subdomain(name));
         }
     }
     let path = path.field("dnsConfig");
@@ -45,15 +45,15 @@ pub(super) fn lookup(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     let searches = path.field("searches");
     let chars = config.searches.iter().map(|s| s.len() + 1).sum::<usize>().saturating_sub(1);
     if config.searches.len() > MAX_SEARCHES || chars > MAX_SEARCH_CHARS {
-        let most =
+        let max =
             format!("must not have more than {MAX_SEARCHES} search paths of {MAX_SEARCH_CHARS} characters in all");
-        errors.invalid(&searches, &config.searches, most);
+        errors.invalid(&searches, &config.searches, max);
     }
     for (at, search) in config.searches.iter().enumerate() {
         let name = search.strip_suffix('.').unwrap_or(search);
         // A single dot stands for the root domain.
         if search != "." {
-            errors.named(&searches.index(at), search, names::subdomain(name));
+            errors.check_name(&searches.index(at), search, names::subdomain(name));
         }
     }
     for (at, option) in config.options.iter().enumerate() {

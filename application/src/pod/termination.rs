@@ -4,21 +4,21 @@
 use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::Deadline;
 use super::roles::{Role, all_containers};
-use super::state::{End, PodRuntimeState, SandboxState};
-use super::step::{Earliest, EndCause, Progress, Step};
+use super::state::{PodRuntimeState, SandboxState, Termination};
+use super::step::{Earliest, Progress, Step, TerminationCause};
 use steersman_domain::{Pod, Str, Time};
 
 /// Returns the next step of a pod that terminates.
-pub(super) fn next(pod: &Pod, observed: &PodRuntimeState, end: &End, now: Time) -> Step {
+pub(super) fn next(pod: &Pod, observed: &PodRuntimeState, end: &Termination, now: Time) -> Step {
     let mut until = Earliest::default();
     if observed.any_alive() && !observed.deadlines.has_passed(&Deadline::ExitReports, now, &mut until) {
         return stop(pod, observed, end, now, until);
     }
     match end.cause {
-        EndCause::DeadlineExceeded => return release(pod, observed, now, until),
+        TerminationCause::DeadlineExceeded => return release(pod, observed, now, until),
         // The logs of a completed pod stay readable under the next agent.
-        EndCause::AgentStop if pod.is_terminal() => return report(end, false),
-        EndCause::AgentStop | EndCause::Deleted | EndCause::Gone => {}
+        TerminationCause::AgentStop if pod.is_terminal() => return report(end, false),
+        TerminationCause::AgentStop | TerminationCause::Deleted | TerminationCause::Gone => {}
     }
     match &observed.sandbox {
         SandboxState::Creating | SandboxState::Removing { .. } => Step::Wait { until: None },
@@ -29,33 +29,33 @@ pub(super) fn next(pod: &Pod, observed: &PodRuntimeState, end: &End, now: Time) 
             if retry { Step::RemoveSandbox { handler } } else { until.wait() }
         }
         SandboxState::Absent { .. } => match end.cause {
-            EndCause::Gone | EndCause::DeadlineExceeded => Step::Done,
-            EndCause::Deleted => report(end, true),
-            EndCause::AgentStop => report(end, false),
+            TerminationCause::Gone | TerminationCause::DeadlineExceeded => Step::Done,
+            TerminationCause::Deleted => report(end, true),
+            TerminationCause::AgentStop => report(end, false),
         },
     }
 }
 
-fn report(end: &End, delete: bool) -> Step {
+fn report(end: &Termination, delete: bool) -> Step {
     match end.report {
-        Progress::Todo => Step::Report { delete },
-        Progress::Doing => Step::Wait { until: None },
+        Progress::NotStarted => Step::Report { delete },
+        Progress::Running => Step::Wait { until: None },
         Progress::Done => Step::Done,
     }
 }
 
 /// Drains, then stops the containers in parallel, then the sidecars.
-fn stop(pod: &Pod, observed: &PodRuntimeState, end: &End, now: Time, mut until: Earliest) -> Step {
+fn stop(pod: &Pod, observed: &PodRuntimeState, end: &Termination, now: Time, mut until: Earliest) -> Step {
     // Set when the termination began.
     let kill = observed.deadlines.at(&Deadline::Kill).unwrap_or(now);
     match end.drain {
-        Progress::Todo => {
+        Progress::NotStarted => {
             return Step::Drain { until: now.after(kill.since(now) / 2) };
         }
-        Progress::Doing if !observed.deadlines.has_passed(&Deadline::DrainTimeout, now, &mut until) => {
+        Progress::Running if !observed.deadlines.has_passed(&Deadline::DrainTimeout, now, &mut until) => {
             return until.wait();
         }
-        Progress::Doing | Progress::Done => {}
+        Progress::Running | Progress::Done => {}
     }
     let others = all_containers(pod).filter(|(role, _)| *role != Role::Sidecar);
     let mut alive = false;
@@ -103,9 +103,9 @@ pub(super) fn release(pod: &Pod, observed: &PodRuntimeState, now: Time, mut unti
     }
     let Some(handler) = observed.sandbox.handler() else { return until.wait() };
     match observed.release {
-        Progress::Todo if observed.deadlines.has_passed(&Deadline::ReleaseRetry, now, &mut until) => {
+        Progress::NotStarted if observed.deadlines.has_passed(&Deadline::ReleaseRetry, now, &mut until) => {
             Step::Release { handler }
         }
-        Progress::Todo | Progress::Doing | Progress::Done => until.wait(),
+        Progress::NotStarted | Progress::Running | Progress::Done => until.wait(),
     }
 }

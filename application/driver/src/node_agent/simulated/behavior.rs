@@ -48,7 +48,7 @@ pub(crate) struct AnnotatedBehavior {
     exit: Option<(Duration, i32)>,
     ready_after: Option<Duration>,
     stop_after: Option<Duration>,
-    unwell_after: Option<Duration>,
+    unhealthy_after: Option<Duration>,
     cpu_milli: Option<u64>,
     memory_bytes: Option<u64>,
 }
@@ -85,7 +85,7 @@ impl AnnotatedBehavior {
             exit: run_for.map(|after| (after, code.unwrap_or(0))),
             ready_after: value(annotations, READY_AFTER, spans::read)?,
             stop_after: value(annotations, STOP_AFTER, spans::read)?,
-            unwell_after: value(annotations, UNWELL_AFTER, spans::read)?,
+            unhealthy_after: value(annotations, UNWELL_AFTER, spans::read)?,
             cpu_milli: value(annotations, CPU, |text| quantity(text, Quantity::milli))?,
             memory_bytes: value(annotations, MEMORY, |text| quantity(text, Quantity::value))?,
         })
@@ -93,16 +93,16 @@ impl AnnotatedBehavior {
 
     /// Applies the annotations to the behavior from the script. An init container without an end
     /// exits at once.
-    pub(crate) fn override_behavior(&self, life: SimulatedLife, spec: &ContainerSpec) -> SimulatedLife {
-        let exit = if spec.init { life.exit.or(Some((Duration::ZERO, 0))) } else { self.exit.or(life.exit) };
+    pub(crate) fn override_behavior(&self, behavior: SimulatedLife, spec: &ContainerSpec) -> SimulatedLife {
+        let exit = if spec.init { behavior.exit.or(Some((Duration::ZERO, 0))) } else { self.exit.or(behavior.exit) };
         SimulatedLife {
             exit,
-            ports_open_after: self.ready_after.unwrap_or(life.ports_open_after),
-            ends_in: self.stop_after.unwrap_or(life.ends_in),
-            unwell_after: self.unwell_after.or(life.unwell_after),
-            cpu_milli: self.cpu_milli.unwrap_or(life.cpu_milli),
-            memory_bytes: self.memory_bytes.unwrap_or(life.memory_bytes),
-            ..life
+            ports_open_after: self.ready_after.unwrap_or(behavior.ports_open_after),
+            ends_in: self.stop_after.unwrap_or(behavior.ends_in),
+            unwell_after: self.unhealthy_after.or(behavior.unwell_after),
+            cpu_milli: self.cpu_milli.unwrap_or(behavior.cpu_milli),
+            memory_bytes: self.memory_bytes.unwrap_or(behavior.memory_bytes),
+            ..behavior
         }
     }
 }
@@ -133,7 +133,7 @@ mod tests {
             exit: Some((secs(90), 3)),
             ready_after: Some(secs(5)),
             stop_after: Some(secs(2)),
-            unwell_after: Some(secs(7)),
+            unhealthy_after: Some(secs(7)),
             cpu_milli: Some(250),
             memory_bytes: Some(64 << 20),
         };
@@ -142,8 +142,8 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_refused_by_name() {
-        for (annotations, said) in [
+    fn invalid_annotation_is_rejected_by_name() {
+        for (annotations, expected) in [
             (&[(RUN_FOR, "soon")][..], "simulated-run-for: invalid duration \"soon\""),
             (&[(RUN_FOR, "1s"), (EXIT_CODE, "256")], "simulated-exit-code: \"256\" is not an exit code"),
             (&[(EXIT_CODE, "1")], "requires steersman.io/simulated-run-for"),
@@ -152,8 +152,8 @@ mod tests {
             (&[(CPU, "much")], "simulated-cpu: \"much\" is not a quantity"),
             (&[(MEMORY, "-1")], "simulated-memory: \"-1\" is negative"),
         ] {
-            let error = read(annotations).expect_err(said);
-            assert!(error.contains(said), "{error}");
+            let error = read(annotations).expect_err(expected);
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

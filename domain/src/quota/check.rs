@@ -32,16 +32,17 @@ pub struct ExceededResource {
 impl fmt::Display for ExceededQuota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |of: &dyn Fn(&ExceededResource) -> Quantity| {
-            let each: Vec<String> = self.resources.iter().map(|lack| format!("{}={}", lack.name, of(lack))).collect();
-            each.join(",")
+            let parts: Vec<String> =
+                self.resources.iter().map(|resource| format!("{}={}", resource.name, of(resource))).collect();
+            parts.join(",")
         };
         write!(
             f,
             "exceeded quota: {}, requested: {}, used: {}, limited: {}",
             self.quota,
-            list(&|lack| text(&lack.name, lack.requested)),
-            list(&|lack| text(&lack.name, lack.used)),
-            list(&|lack| lack.hard.clone())
+            list(&|resource| text(&resource.name, resource.requested)),
+            list(&|resource| text(&resource.name, resource.used)),
+            list(&|resource| resource.hard.clone())
         )
     }
 }
@@ -51,9 +52,9 @@ impl ExceededQuota {
     pub fn holds(&self, quota: Option<&ResourceQuota>) -> bool {
         let amount = |list: &Map<Quantity>, name: &Str| list.get(name).map(Quantity::amount);
         quota.is_some_and(|quota| {
-            self.resources.iter().any(|lack| {
-                let used = amount(&quota.status.used, &lack.name).unwrap_or_default();
-                amount(&quota.spec.hard, &lack.name).is_some_and(|hard| used + lack.requested > hard)
+            self.resources.iter().any(|resource| {
+                let used = amount(&quota.status.used, &resource.name).unwrap_or_default();
+                amount(&quota.spec.hard, &resource.name).is_some_and(|hard| used + resource.requested > hard)
             })
         })
     }
@@ -92,18 +93,18 @@ impl ResourceQuota {
                 "limits.memory" => (true, "memory"),
                 _ => continue,
             };
-            let said = |c: &Container| -> Amounts { if limits { c.limited() } else { c.requested() } };
+            let specified = |c: &Container| -> Amounts { if limits { c.limited() } else { c.requested() } };
             let containers = pod.spec.containers.iter().chain(&pod.spec.init_containers);
-            let silent = containers.filter(|c| said(c).find(resource).is_none()).map(|c| c.name.as_str());
-            missing.entry(name).or_default().extend(silent);
+            let unspecified = containers.filter(|c| specified(c).find(resource).is_none()).map(|c| c.name.as_str());
+            missing.entry(name).or_default().extend(unspecified);
         }
-        let each =
+        let parts =
             missing.into_iter().filter(|(_, containers)| !containers.is_empty()).map(|(name, mut containers)| {
                 containers.sort_unstable();
                 format!("{name} for: {}", containers.join(","))
             });
-        let each: Vec<String> = each.collect();
+        let parts: Vec<String> = parts.collect();
         let name = &self.metadata.name;
-        (!each.is_empty()).then(|| format!("failed quota: {name}: must specify {}", each.join("; ")))
+        (!parts.is_empty()).then(|| format!("failed quota: {name}: must specify {}", parts.join("; ")))
     }
 }

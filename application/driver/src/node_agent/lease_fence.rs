@@ -19,7 +19,7 @@ const UNLIMITED: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The last successful renewal of the node lease.
-pub(super) struct LeaseContact {
+pub(super) struct LeaseFence {
     clock: Arc<dyn Clock>,
     last: watch::Sender<Option<Renewal>>,
 }
@@ -28,26 +28,26 @@ pub(super) struct LeaseContact {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Renewal {
     /// Send time, by the monotonic clock.
-    pub(super) sent: Duration,
-    /// How long the lease holds from then on.
-    pub(super) holds: Duration,
+    pub(super) sent_at: Duration,
+    /// Validity of the lease, counted from the send time.
+    pub(super) duration: Duration,
 }
 
-impl LeaseContact {
+impl LeaseFence {
     /// Creates the state before the first renewal.
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
-        LeaseContact { clock, last: watch::Sender::new(None) }
+        LeaseFence { clock, last: watch::Sender::new(None) }
     }
 
     /// Returns the remaining time of a unique pod without another renewal.
-    fn left(&self, pod: &Pod) -> Duration {
-        let Some(Renewal { sent, holds }) = *self.last.borrow() else { return Duration::ZERO };
-        let ends = pod.ends_after(holds).unwrap_or(UNLIMITED);
-        (sent + ends).saturating_sub(self.clock.monotonic())
+    fn remaining(&self, pod: &Pod) -> Duration {
+        let Some(Renewal { sent_at, duration }) = *self.last.borrow() else { return Duration::ZERO };
+        let lifetime = pod.ends_after(duration).unwrap_or(UNLIMITED);
+        (sent_at + lifetime).saturating_sub(self.clock.monotonic())
     }
 
     /// Records a renewal, and extends the deadlines of all unique pods.
-    pub(super) async fn renewed(
+    pub(super) async fn record_renewal(
         &self,
         renewal: Renewal,
         registry: &Registry,
@@ -57,7 +57,7 @@ impl LeaseContact {
         for (inbox, pod) in registry.all().into_iter().filter(|(_, pod)| pod.is_unique()) {
             let handler = registry.view(inbox.uid()).and_then(|view| view.handler);
             let Some(runtime) = handler.and_then(|handler| runtimes.get(handler)) else { continue };
-            if let Err(error) = run_on(&**runtime, &pod, self.left(&pod)).await {
+            if let Err(error) = extend_deadline(&**runtime, &pod, self.remaining(&pod)).await {
                 tracing::warn!(pod = %pod.metadata.name, error, "extending the deadline of a unique pod failed");
             }
         }
@@ -68,22 +68,22 @@ impl LeaseContact {
         if !pod.is_unique() {
             return;
         }
-        let mut contact = self.last.subscribe();
+        let mut renewals = self.last.subscribe();
         loop {
             // Marked as seen before the request, so that a renewal in between is not missed.
-            let _seen = contact.borrow_and_update().is_some();
-            let left = self.left(pod);
-            if left.is_zero() {
+            let _seen = renewals.borrow_and_update().is_some();
+            let remaining = self.remaining(pod);
+            if remaining.is_zero() {
                 // The sender lives as long as the agent.
-                let _renewed = contact.changed().await;
+                let _renewed = renewals.changed().await;
                 continue;
             }
             match client.get(&pod.key()).await {
                 Ok(stored) => {
-                    let is_ours = stored
-                        .typed::<Pod>()
-                        .is_some_and(|now| now.metadata.uid == pod.metadata.uid && !now.metadata.is_deleting());
-                    if is_ours && run_on(runtime, pod, left).await.is_ok() {
+                    let is_ours = stored.typed::<Pod>().is_some_and(|current| {
+                        current.metadata.uid == pod.metadata.uid && !current.metadata.is_deleting()
+                    });
+                    if is_ours && extend_deadline(runtime, pod, remaining).await.is_ok() {
                         return;
                     }
                 }
@@ -99,7 +99,7 @@ impl LeaseContact {
 
 /// Extends the deadline of a pod. The runtime starts to stop it in the last quarter of that time,
 /// at most its grace period before the end.
-async fn run_on(runtime: &dyn Runtime, pod: &Pod, left: Duration) -> Result<(), String> {
-    let answer = runtime.run_on(&pod.metadata.uid, left, grace(pod).min(left / 4)).await;
-    answer.map_err(|error| error.to_string())
+async fn extend_deadline(runtime: &dyn Runtime, pod: &Pod, remaining: Duration) -> Result<(), String> {
+    let result = runtime.run_on(&pod.metadata.uid, remaining, grace(pod).min(remaining / 4)).await;
+    result.map_err(|error| error.to_string())
 }

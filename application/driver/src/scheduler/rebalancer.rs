@@ -17,37 +17,37 @@ use steersman_domain::{Key, Kind, Lease, Pod, Resource, Stored, Uid};
 pub(super) struct Rebalancer {
     settings: Rebalancing,
     /// Earliest next run, by the monotonic clock.
-    next: Duration,
+    earliest_run: Duration,
     /// Change counter of the cluster when no improvement was left; `None`: a run is needed.
-    settled: Option<u64>,
+    balanced_at: Option<u64>,
     /// Time of the next run even without changes.
-    again: Option<Duration>,
+    recheck_at: Option<Duration>,
     /// Evicted pods.
     moving: Vec<(Key, Uid)>,
     /// Usage of pods.
-    loads: UsageAverages,
+    averages: UsageAverages,
 }
 
 impl Rebalancer {
     pub(super) fn new(settings: Rebalancing) -> Self {
         Rebalancer {
             settings,
-            next: Duration::ZERO,
-            settled: None,
-            again: None,
+            earliest_run: Duration::ZERO,
+            balanced_at: None,
+            recheck_at: None,
             moving: Vec::new(),
-            loads: UsageAverages::default(),
+            averages: UsageAverages::default(),
         }
     }
 
     /// Requests a run after a change of a disruption budget.
-    pub(super) fn unsettle(&mut self) {
-        self.settled = None;
+    pub(super) fn request_run(&mut self) {
+        self.balanced_at = None;
     }
 
     /// Returns the time of the next run for this change counter; `None`: after the next change.
-    pub(super) fn due(&self, changes: u64) -> Option<Duration> {
-        if self.settled == Some(changes) { self.again } else { Some(self.next) }
+    pub(super) fn next_run(&self, changes: u64) -> Option<Duration> {
+        if self.balanced_at == Some(changes) { self.recheck_at } else { Some(self.earliest_run) }
     }
 }
 
@@ -78,7 +78,7 @@ impl SchedulerCore {
             let pod = nodes.bound(keys.get(uid)?).filter(|pod| pod.metadata.uid == *uid)?;
             pod.metadata.controller().map(|owner| owner.uid.clone())
         };
-        for (uid, used) in rebalancer.loads.take(node, &usage, owner) {
+        for (uid, used) in rebalancer.averages.record(node, &usage, owner) {
             if let Some(key) = keys.get(&uid) {
                 nodes.put_usage(key, &uid, used);
             }
@@ -87,11 +87,11 @@ impl SchedulerCore {
 
     /// Estimates the usage of a new or changed pod from other pods of its owner, until it is
     /// measured.
-    pub(super) fn expect_usage(&mut self, pod: &Pod) {
-        let Some(Rebalancer { loads, .. }) = &self.rebalancer else { return };
-        let known = loads.of(&pod.spec.node_name, &pod.metadata.uid);
-        let of_owner = || loads.of_owner(&pod.metadata.controller()?.uid);
-        if let Some(expected) = known.or_else(of_owner) {
+    pub(super) fn estimate_usage(&mut self, pod: &Pod) {
+        let Some(Rebalancer { averages, .. }) = &self.rebalancer else { return };
+        let measured = averages.of_pod(&pod.spec.node_name, &pod.metadata.uid);
+        let of_owner = || averages.of_owner(&pod.metadata.controller()?.uid);
+        if let Some(expected) = measured.or_else(of_owner) {
             self.nodes.put_usage(&pod.key(), &pod.metadata.uid, expected);
         }
     }
@@ -99,7 +99,7 @@ impl SchedulerCore {
     /// Drops the usage of a removed node.
     pub(super) fn forget_usage(&mut self, node: &str) {
         if let Some(rebalancer) = &mut self.rebalancer {
-            rebalancer.loads.forget(node);
+            rebalancer.averages.remove_node(node);
         }
     }
 
@@ -107,7 +107,7 @@ impl SchedulerCore {
     pub fn moves(&mut self) -> Vec<Move> {
         let (now, changes) = (self.clock.monotonic(), self.nodes.changes());
         let Some(rebalancer) = &mut self.rebalancer else { return Vec::new() };
-        if rebalancer.due(changes).is_none_or(|at| at > now) || !self.queue.is_idle() {
+        if rebalancer.next_run(changes).is_none_or(|at| at > now) || !self.queue.is_idle() {
             return Vec::new();
         }
         let (nodes, time) = (&mut self.nodes, self.clock.now());
@@ -116,12 +116,12 @@ impl SchedulerCore {
             let pod = nodes.bound(key).filter(|pod| pod.metadata.uid == *uid);
             pod.is_some_and(|pod| pod.metadata.deletion_timestamp.is_none_or(|until| until >= time))
         });
-        let room = rebalancer.settings.at_once.saturating_sub(rebalancer.moving.len());
-        let plan = rebalance(nodes, (&self.context, &rebalancer.settings), room, time);
-        rebalancer.next = now + rebalancer.settings.rest;
-        rebalancer.again = plan.look_again.map(|after| (now + after).max(rebalancer.next));
+        let slots = rebalancer.settings.at_once.saturating_sub(rebalancer.moving.len());
+        let plan = rebalance(nodes, (&self.context, &rebalancer.settings), slots, time);
+        rebalancer.earliest_run = now + rebalancer.settings.rest;
+        rebalancer.recheck_at = plan.look_again.map(|after| (now + after).max(rebalancer.earliest_run));
         // The moving pods will change the cluster when they terminate.
-        rebalancer.settled = plan.moves.is_empty().then_some(changes);
+        rebalancer.balanced_at = plan.moves.is_empty().then_some(changes);
         for step in &plan.moves {
             nodes.set_going(&step.pod.key(), true);
             rebalancer.moving.push((step.pod.key(), step.pod.metadata.uid.clone()));
@@ -130,16 +130,16 @@ impl SchedulerCore {
     }
 
     /// Applies the results of the evictions. Returns the events to record.
-    pub fn moved(&mut self, moves: &[Move], answers: &[Result<Arc<Stored>, ApiError>]) -> Vec<Write> {
+    pub fn moved(&mut self, moves: &[Move], results: &[Result<Arc<Stored>, ApiError>]) -> Vec<Write> {
         let (mut events, now) = (Vec::new(), self.clock.now());
-        for (step, answer) in moves.iter().zip(answers) {
+        for (step, result) in moves.iter().zip(results) {
             let (key, node) = (step.pod.key(), Key::cluster(Kind::Node, &step.from));
-            match answer {
+            match result {
                 Ok(stored) => {
                     self.put_deleted(stored);
                     let message = format!("Evicted for rebalancing: {}, where it would be scheduled now", step.why);
-                    self.records.moved(&key, message.clone(), now);
-                    self.records.moved(
+                    self.records.record_move(&key, message.clone(), now);
+                    self.records.record_move(
                         &node,
                         format!(
                             "{key} is evicted for rebalancing: {}, where it would be \
@@ -155,7 +155,7 @@ impl SchedulerCore {
                     if let Some(rebalancer) = &mut self.rebalancer {
                         rebalancer.moving.retain(|(moving, _)| *moving != key);
                     }
-                    self.records.moved(
+                    self.records.record_move(
                         &node,
                         format!(
                             "{key} would be rebalanced, but its eviction was rejected: \
