@@ -1,6 +1,6 @@
 //! `steer agent`: a node that joins a cluster.
 
-use crate::stop::Pods;
+use crate::stop::PodShutdown;
 use crate::up::{MAX_PODS, METRICS_SOURCES, PROGRAM, metrics, seconds};
 use crate::{notify, out, stop};
 use anyhow::Context as _;
@@ -19,7 +19,7 @@ pub(crate) struct Agent {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Server to join, as https://HOST:PORT; separate several servers with commas
-    #[arg(long, value_name = "URL", value_parser = https)]
+    #[arg(long, value_name = "URL", value_parser = parse_server_urls)]
     server: String,
     /// Join token from `steer token create`; needed only the first time
     #[arg(long, value_name = "TOKEN", env = "STEERSMAN_TOKEN", hide_env_values = true)]
@@ -85,10 +85,10 @@ pub(crate) struct AgentOptions {
     pub(crate) metrics_source: String,
     pub(crate) max_pods: u16,
     /// Fate of the pods when the agent stops.
-    pub(crate) pods: Pods,
+    pub(crate) pods: PodShutdown,
 }
 
-fn https(text: &str) -> Result<String, String> {
+fn parse_server_urls(text: &str) -> Result<String, String> {
     let mut servers = Vec::new();
     for server in text.split(',').map(str::trim) {
         let rest = server.strip_prefix("https://").ok_or("write https://HOST:PORT")?;
@@ -100,7 +100,7 @@ fn https(text: &str) -> Result<String, String> {
     Ok(servers.join(","))
 }
 
-fn token(text: &str) -> Result<Token, String> {
+fn parse_token(text: &str) -> Result<Token, String> {
     let parts: Vec<_> = text.split('.').collect();
     if parts.len() == 3 && parts.iter().all(|part| !part.is_empty()) {
         Ok(Token(text.to_owned()))
@@ -121,11 +121,16 @@ impl Agent {
             None => crate::client::default_state_dir()?.join("agent"),
         };
         // Parsed here and not by clap, which would print the rejected token.
-        let token = self.token.as_deref().map(token).transpose().map_err(|why| anyhow::anyhow!("--token: {why}"))?;
+        let token = self
+            .token
+            .as_deref()
+            .map(parse_token)
+            .transpose()
+            .map_err(|reason| anyhow::anyhow!("--token: {reason}"))?;
         let Agent { server, node_ip: address, tunnel_port, node_name: name, .. } = self;
         let Agent { usage_window, metrics_source, machine_parts, max_pods, .. } = self;
         let usage_window = Duration::from_secs(usage_window);
-        let pods = if self.leave_pods { Pods::Stay } else { Pods::End };
+        let pods = if self.leave_pods { PodShutdown::Leave } else { PodShutdown::Terminate };
         Ok(AgentOptions {
             server,
             token,
@@ -171,16 +176,18 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
             () = stop.signalled() => return Ok(()),
             joined = JoinedNode::join_with(node, settings) => joined?,
         };
-        if let Err(error) = out::say(format!("joined as {}", joined.name())) {
-            out::note(format!("cannot write to standard output ({error:#}): the node keeps running"));
+        if let Err(error) = out::println(format!("joined as {}", joined.name())) {
+            out::eprintln(format!("cannot write to standard output ({error:#}): the node keeps running"));
         }
         let watchdog = notify::ready(&format!("joined as {}", joined.name()));
         stop.signalled().await;
         drop(watchdog);
         options.pods.announce();
         match options.pods {
-            Pods::End => stop::stop_with_signals(&mut stop, async |hurry| joined.stop_or_kill(hurry).await).await,
-            Pods::Stay => joined.leave().await,
+            PodShutdown::Terminate => {
+                stop::stop_with_signals(&mut stop, async |force| joined.stop_or_kill(force).await).await
+            }
+            PodShutdown::Leave => joined.leave().await,
         }
         Ok(())
     })
@@ -192,12 +199,12 @@ mod tests {
 
     #[test]
     fn servers_and_tokens_are_checked_and_tokens_not_shown() {
-        assert_eq!(https("https://h:1/"), Ok("https://h:1".to_owned()));
-        assert_eq!(https("https://h:1/, https://i:1"), Ok("https://h:1,https://i:1".to_owned()));
-        assert!(https("https://h:1,").is_err());
-        assert!(https("h:1").is_err() && https("https://").is_err());
-        assert!(token("a.b").is_err() && token("a..c").is_err());
-        let good = token("finger.id.secret").expect("good");
+        assert_eq!(parse_server_urls("https://h:1/"), Ok("https://h:1".to_owned()));
+        assert_eq!(parse_server_urls("https://h:1/, https://i:1"), Ok("https://h:1,https://i:1".to_owned()));
+        assert!(parse_server_urls("https://h:1,").is_err());
+        assert!(parse_server_urls("h:1").is_err() && parse_server_urls("https://").is_err());
+        assert!(parse_token("a.b").is_err() && parse_token("a..c").is_err());
+        let good = parse_token("finger.id.secret").expect("good");
         assert!(!format!("{good:?}").contains("secret"));
     }
 }

@@ -5,7 +5,7 @@ mod placement;
 mod three_way;
 
 use crate::client::{self, Api, ApiRequest, Discovery, MERGE_PATCH, STRATEGIC_PATCH, TargetFlags};
-use crate::up::follow::{Follow, Source, follow};
+use crate::up::follow::{FollowOptions, Source, follow};
 use crate::up::progress::workloads;
 use crate::{files, out};
 use anyhow::{Context as _, bail};
@@ -74,7 +74,7 @@ pub(crate) enum Validate {
 }
 
 impl Validate {
-    fn wire(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Validate::Strict => "Strict",
             Validate::Warn => "Warn",
@@ -90,12 +90,12 @@ impl Validate {
 pub(crate) async fn run(apply: Apply) -> anyhow::Result<()> {
     let documents = files::read(&apply.files.files, apply.files.recursive)?;
     let api = Arc::new(Api::new(&apply.target.client)?);
-    documents_to(&api, &documents, (apply.target.namespace.as_deref(), apply.how)).await?;
+    apply_documents(&api, &documents, (apply.target.namespace.as_deref(), apply.how)).await?;
     if !apply.wait {
         return Ok(());
     }
     let only = Some(workloads(&documents, &apply.target.namespace(&api.namespace)));
-    let ready = follow(Source::There(api), Follow { only, until_ready: true });
+    let ready = follow(Source::Remote(api), FollowOptions { only, until_ready: true });
     match apply.timeout {
         None => ready.await,
         Some(limit) => match tokio::time::timeout(limit, ready).await {
@@ -109,30 +109,30 @@ pub(crate) async fn run(apply: Apply) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// The error itself when there is one, else the number of errors, each already printed.
-pub(crate) async fn documents_to(
+pub(crate) async fn apply_documents(
     api: &Api,
     documents: &[files::Document],
-    (namespace, how): (Option<&str>, ApplyOptions),
+    (namespace, options): (Option<&str>, ApplyOptions),
 ) -> anyhow::Result<()> {
     let discovery = Discovery::load(api).await?;
-    let applier = Applier { api, discovery: &discovery, namespace, how };
-    let (mut failures, mut unread) = (Vec::new(), Ok(()));
+    let applier = Applier { api, discovery: &discovery, namespace, options };
+    let (mut failures, mut printed) = (Vec::new(), Ok(()));
     for document in documents {
-        let said = applier.apply_object(&document.object).await;
-        match said.with_context(|| format!("applying {}", document.from)) {
+        let line = applier.apply_object(&document.object).await;
+        match line.with_context(|| format!("applying {}", document.origin)) {
             // A closed standard output does not stop the remaining documents.
-            Ok(said) => unread = unread.and_then(|()| out::say(said)),
+            Ok(line) => printed = printed.and_then(|()| out::println(line)),
             Err(error) => failures.push(error),
         }
     }
-    crate::combine_errors(failures).and(unread)
+    crate::combine_errors(failures).and(printed)
 }
 
 struct Applier<'a> {
     api: &'a Api,
     discovery: &'a Discovery,
     namespace: Option<&'a str>,
-    how: ApplyOptions,
+    options: ApplyOptions,
 }
 
 impl Applier<'_> {
@@ -156,36 +156,44 @@ impl Applier<'_> {
         };
         let modified = with_last_applied(&object)?;
         let path = resource.path(namespace.as_deref(), Some(&name));
-        let said = |what: &str| {
-            format!("{} {what}{}", resource.named(&name), if self.how.dry_run { " (server dry run)" } else { "" })
+        let result_line = |outcome: &str| {
+            format!(
+                "{} {outcome}{}",
+                resource.object_ref(&name),
+                if self.options.dry_run { " (server dry run)" } else { "" }
+            )
         };
-        for last in (1..=MAX_ATTEMPTS).map(|try_| try_ == MAX_ATTEMPTS) {
+        for last in (1..=MAX_ATTEMPTS).map(|attempt| attempt == MAX_ATTEMPTS) {
             let Some(current) = self.api.find(ApiRequest::get(path.clone())).await? else {
-                let call = self.options(ApiRequest::post(resource.path(namespace.as_deref(), None), &modified));
-                let call = call.query("placement", if self.how.dry_run { "true" } else { "" });
+                let call = self.with_options(ApiRequest::post(resource.path(namespace.as_deref(), None), &modified));
+                let call = call.query("placement", if self.options.dry_run { "true" } else { "" });
                 match self.api.json(call).await {
-                    Ok(created) => return Ok(said("created") + &placement::placement_lines(&created)),
+                    Ok(created) => return Ok(result_line("created") + &placement::placement_lines(&created)),
                     Err(error) if client::has_status(&error, 409) && !last => continue,
                     Err(error) => return Err(error),
                 }
             };
-            let of = schema().of_kind(Gvk::of(&object));
-            let patch = three_way::patch(&last_applied(&current), &modified, &current, of);
+            let type_id = schema().of_kind(Gvk::of(&object));
+            let patch = three_way::patch(&last_applied(&current), &modified, &current, type_id);
             if patch.is_empty() {
-                return Ok(said("unchanged"));
+                return Ok(result_line("unchanged"));
             }
-            let form = if of.is_some() { STRATEGIC_PATCH } else { MERGE_PATCH };
-            match self.api.json(self.options(ApiRequest::patch(path.clone(), form, &Value::Object(patch)))).await {
+            let patch_type = if type_id.is_some() { STRATEGIC_PATCH } else { MERGE_PATCH };
+            match self
+                .api
+                .json(self.with_options(ApiRequest::patch(path.clone(), patch_type, &Value::Object(patch))))
+                .await
+            {
                 Ok(after) => {
                     let revision = |object: &Value| object["metadata"]["resourceVersion"].clone();
-                    let same = !self.how.dry_run && revision(&after) == revision(&current);
-                    return Ok(said(if same { "unchanged" } else { "configured" }));
+                    let same = !self.options.dry_run && revision(&after) == revision(&current);
+                    return Ok(result_line(if same { "unchanged" } else { "configured" }));
                 }
                 Err(error) if (client::has_status(&error, 404) || client::has_status(&error, 409)) && !last => {}
                 Err(error) => return Err(error),
             }
         }
-        bail!("another client changed {} during every attempt to apply it: try again", resource.named(&name))
+        bail!("another client changed {} during every attempt to apply it: try again", resource.object_ref(&name))
     }
 
     /// Applies a document without an `apiVersion`, which the server expands into objects. Returns
@@ -193,31 +201,33 @@ impl Applier<'_> {
     async fn apply_worker(&self, kind: DocumentKind, object: &Value) -> anyhow::Result<String> {
         let mut object = object.clone();
         let namespace = choose_namespace(&mut object, self.namespace, &self.api.namespace)?;
-        let call = self.options(ApiRequest::post("/k4s/apply", &object)).query("namespace", namespace);
-        let answer = self.api.json(call).await?;
-        let applied = &answer["items"][0];
+        let call = self.with_options(ApiRequest::post("/k4s/apply", &object)).query("namespace", namespace);
+        let response = self.api.json(call).await?;
+        let applied = &response["items"][0];
         let text = |field: &str| applied[field].as_str().unwrap_or_default();
-        let dry = if self.how.dry_run { " (server dry run)" } else { "" };
+        let dry = if self.options.dry_run { " (server dry run)" } else { "" };
         Ok(format!("{}/{} {}: {}{dry}", kind.to_string().to_lowercase(), text("name"), text("change"), text("runs")))
     }
 
-    fn options(&self, call: ApiRequest) -> ApiRequest {
+    fn with_options(&self, call: ApiRequest) -> ApiRequest {
         call.idempotent()
-            .query("dryRun", if self.how.dry_run { "All" } else { "" })
+            .query("dryRun", if self.options.dry_run { "All" } else { "" })
             .query("fieldManager", "steer")
-            .query("fieldValidation", self.how.validate.wire())
+            .query("fieldValidation", self.options.validate.as_str())
     }
 }
 
 /// Sets the namespace of the object and returns it.
-fn choose_namespace(object: &mut Value, asked: Option<&str>, default: &str) -> anyhow::Result<String> {
-    let own = object["metadata"]["namespace"].as_str().filter(|own| !own.is_empty());
-    if let (Some(own), Some(asked)) = (own, asked)
-        && own != asked
+fn choose_namespace(object: &mut Value, requested: Option<&str>, default: &str) -> anyhow::Result<String> {
+    let declared = object["metadata"]["namespace"].as_str().filter(|declared| !declared.is_empty());
+    if let (Some(declared), Some(requested)) = (declared, requested)
+        && declared != requested
     {
-        bail!("the object has the namespace {own:?}, not {asked:?}: omit --namespace, or pass --namespace={own}");
+        bail!(
+            "the object has the namespace {declared:?}, not {requested:?}: omit --namespace, or pass --namespace={declared}"
+        );
     }
-    let namespace = own.or(asked).unwrap_or(default).to_owned();
+    let namespace = declared.or(requested).unwrap_or(default).to_owned();
     object["metadata"]["namespace"] = json!(namespace);
     Ok(namespace)
 }
@@ -245,54 +255,54 @@ fn last_applied(current: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::testing::{answer, plain, serve};
+    use crate::client::testing::{plain_client, serve, test_response};
     use std::sync::Mutex;
 
     /// Applies a ConfigMap to a server that holds `current`. Returns the write requests.
-    async fn asked(current: Option<Value>, how: ApplyOptions) -> Vec<String> {
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let log = Arc::clone(&asked);
+    async fn sent_writes(current: Option<Value>, options: ApplyOptions) -> Vec<String> {
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&requests);
         let (address, _) = serve(move |method, uri| {
             match (method, uri) {
-                ("GET", "/api") => return answer(200, r#"{"versions": ["v1"]}"#),
-                ("GET", "/apis") => return answer(200, r#"{"groups": []}"#),
-                ("GET", "/api/v1") => return answer(
+                ("GET", "/api") => return test_response(200, r#"{"versions": ["v1"]}"#),
+                ("GET", "/apis") => return test_response(200, r#"{"groups": []}"#),
+                ("GET", "/api/v1") => return test_response(
                     200,
                     r#"{"resources": [{"name": "configmaps", "kind": "ConfigMap", "namespaced": true, "verbs": ["get"]}]}"#,
                 ),
                 ("GET", _) => return match &current {
-                    Some(current) => answer(200, &current.to_string()),
-                    None => answer(404, "{}"),
+                    Some(current) => test_response(200, &current.to_string()),
+                    None => test_response(404, "{}"),
                 },
                 _ => log.lock().expect("no panic").push(format!("{method} {uri}")),
             }
-            answer(200, r#"{"metadata": {"resourceVersion": "9"}}"#)
+            test_response(200, r#"{"metadata": {"resourceVersion": "9"}}"#)
         })
         .await;
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"x": "1"}});
-        let document = files::Document { from: "a.yaml".to_owned(), object };
-        documents_to(&plain(address), &[document], (Some("n"), how)).await.expect("applied");
-        std::mem::take(&mut *asked.lock().expect("no panic"))
+        let document = files::Document { origin: "a.yaml".to_owned(), object };
+        apply_documents(&plain_client(address), &[document], (Some("n"), options)).await.expect("applied");
+        std::mem::take(&mut *requests.lock().expect("no panic"))
     }
 
     #[tokio::test]
-    async fn what_is_missing_is_created_and_what_differs_is_patched() {
-        let how = ApplyOptions { dry_run: false, validate: Validate::Strict };
+    async fn missing_objects_are_created_and_changed_ones_patched() {
+        let options = ApplyOptions { dry_run: false, validate: Validate::Strict };
         let query = "fieldManager=steer&fieldValidation=Strict";
         let maps = "/api/v1/namespaces/n/configmaps";
-        assert_eq!(asked(None, how).await, [format!("POST {maps}?{query}")]);
+        assert_eq!(sent_writes(None, options).await, [format!("POST {maps}?{query}")]);
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "namespace": "n"}, "data": {"x": "1"}});
         let mut current = with_last_applied(&object).expect("good");
-        assert!(asked(Some(current.clone()), how).await.is_empty(), "unchanged");
+        assert!(sent_writes(Some(current.clone()), options).await.is_empty(), "unchanged");
         current["data"]["x"] = json!("2");
         let dry = ApplyOptions { dry_run: true, validate: Validate::Warn };
         let dry_query = "dryRun=All&fieldManager=steer&fieldValidation=Warn";
-        assert_eq!(asked(Some(current.clone()), how).await, [format!("PATCH {maps}/a?{query}")]);
-        assert_eq!(asked(Some(current), dry).await, [format!("PATCH {maps}/a?{dry_query}")]);
+        assert_eq!(sent_writes(Some(current.clone()), options).await, [format!("PATCH {maps}/a?{query}")]);
+        assert_eq!(sent_writes(Some(current), dry).await, [format!("PATCH {maps}/a?{dry_query}")]);
     }
 
     #[test]
-    fn the_manifest_is_kept_as_kubectl_keeps_it() {
+    fn last_applied_annotation_matches_kubectl() {
         let object = json!({"kind": "A", "apiVersion": "v1", "metadata": {"name": "a"}});
         let kept = with_last_applied(&object).expect("good");
         let text = kept["metadata"]["annotations"][LAST_APPLIED].as_str().expect("an annotation");
@@ -306,9 +316,9 @@ mod tests {
 
     #[test]
     fn the_namespace_is_the_objects_then_the_flags_then_the_default() {
-        let choose = |own: Value, asked: Option<&str>| {
-            let mut object = json!({"metadata": {"namespace": own}});
-            let chosen = choose_namespace(&mut object, asked, "default");
+        let choose = |declared: Value, requested: Option<&str>| {
+            let mut object = json!({"metadata": {"namespace": declared}});
+            let chosen = choose_namespace(&mut object, requested, "default");
             chosen.inspect(|chosen| assert_eq!(object["metadata"]["namespace"], json!(chosen)))
         };
         assert_eq!(choose(json!("a"), None).expect("good"), "a");

@@ -1,7 +1,7 @@
 //! `steer backup`: saves, lists, prunes and restores backups.
 
 use crate::client::ClientFlags;
-use crate::state::{StoreOptions, saved_online};
+use crate::state::{StoreOptions, download_state};
 use crate::{config, local, out};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -16,7 +16,7 @@ pub(crate) enum Backup {
     Save(Save),
     /// List backups, oldest first
     #[command(visible_alias = "ls")]
-    List(Folder),
+    List(BackupDirArgs),
     /// Remove the oldest backups of each series
     Prune(Prune),
     /// Restore a stopped cluster from a backup or a saved state; the old state is kept aside
@@ -25,7 +25,7 @@ pub(crate) enum Backup {
 
 /// Location of backups.
 #[derive(Debug, Args)]
-pub(crate) struct Folder {
+pub(crate) struct BackupDirArgs {
     /// Directory of backups. Default: as in the settings, or `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
@@ -59,7 +59,7 @@ pub(crate) struct Prune {
     #[arg(long, value_name = "NAME", default_value = "")]
     name: String,
     #[command(flatten)]
-    folder: Folder,
+    folder: BackupDirArgs,
 }
 
 /// Arguments of `backup restore`.
@@ -81,57 +81,57 @@ pub(crate) struct Restore {
 /// When a backup or a store cannot be read or written.
 pub(crate) async fn run(backup: Backup) -> anyhow::Result<()> {
     match backup {
-        Backup::Save(save) => write(save).await,
-        Backup::List(folder) => list(&folder.open()?),
+        Backup::Save(save) => save_backup(save).await,
+        Backup::List(dir) => list(&dir.open()?),
         Backup::Prune(prune) => prune_series(&prune),
         Backup::Restore(restore) => restore_cluster(restore).await,
     }
 }
 
 /// Returns a path from a flag or from the settings.
-fn path(named: Option<&PathBuf>, key: &str) -> anyhow::Result<Option<PathBuf>> {
-    let named =
-        named.cloned().map_or_else(|| Ok(config::setting(key)?.map(PathBuf::from)), |path| anyhow::Ok(Some(path)));
-    Ok(named?.map(std::path::absolute).transpose()?)
+fn path_setting(flag: Option<&PathBuf>, key: &str) -> anyhow::Result<Option<PathBuf>> {
+    let flag =
+        flag.cloned().map_or_else(|| Ok(config::setting(key)?.map(PathBuf::from)), |path| anyhow::Ok(Some(path)));
+    Ok(flag?.map(std::path::absolute).transpose()?)
 }
 
-fn folder(backups: Option<&PathBuf>, data: Option<&PathBuf>) -> anyhow::Result<BackupFolder> {
+fn resolve_backup_dir(backups: Option<&PathBuf>, data: Option<&PathBuf>) -> anyhow::Result<BackupFolder> {
     // `backup-dir` in the settings is not for another data directory.
     let path = match (backups, data) {
         (None, Some(data)) => Some(data.join(Backups::FOLDER)),
-        (backups, _) => path(backups, "backup-dir")?,
+        (backups, _) => path_setting(backups, "backup-dir")?,
     };
     let path = path.map_or_else(|| Ok(local::data_dir(data.cloned())?.join(Backups::FOLDER)), anyhow::Ok)?;
     Ok(BackupFolder::new(path))
 }
 
-impl Folder {
+impl BackupDirArgs {
     fn open(&self) -> anyhow::Result<BackupFolder> {
-        folder(self.backup_dir.as_ref(), self.data_dir.as_ref())
+        resolve_backup_dir(self.backup_dir.as_ref(), self.data_dir.as_ref())
     }
 }
 
-async fn write(Save { name, backup_dir, client, place }: Save) -> anyhow::Result<()> {
-    let folder = folder(backup_dir.as_ref(), place.data_dir.as_ref())?;
-    let state: SavedState = match place.is_named() {
-        true => place.old_cluster()?.save_state(SavedSecrets::Encrypted).await?,
+async fn save_backup(Save { name, backup_dir, client, place: store_options }: Save) -> anyhow::Result<()> {
+    let dir = resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?;
+    let state: SavedState = match store_options.is_set() {
+        true => store_options.stopped_cluster()?.save_state(SavedSecrets::Encrypted).await?,
         false => {
-            let text = saved_online(&client, SavedSecrets::Encrypted).await?;
+            let text = download_state(&client, SavedSecrets::Encrypted).await?;
             Box::new(std::iter::once(bytes::Bytes::from(text)))
         }
     };
     let text: Vec<_> = state.collect();
     // Detects an interrupted download.
     let objects = StateFile::read(&String::from_utf8(text.concat())?)?.objects.len();
-    let saved = folder.save(&name, SystemClock::new().now(), Box::new(text.into_iter()));
-    let saved = saved.with_context(|| format!("writing to {}", folder.path().display()))?;
-    out::say(format!("{objects} objects saved to {}", saved.path.display()))
+    let saved = dir.save(&name, SystemClock::new().now(), Box::new(text.into_iter()));
+    let saved = saved.with_context(|| format!("writing to {}", dir.path().display()))?;
+    out::println(format!("{objects} objects saved to {}", saved.path.display()))
 }
 
-fn list(folder: &BackupFolder) -> anyhow::Result<()> {
-    let all = folder.list().with_context(|| folder.path().display().to_string())?;
+fn list(dir: &BackupFolder) -> anyhow::Result<()> {
+    let all = dir.list().with_context(|| dir.path().display().to_string())?;
     if all.is_empty() {
-        return out::say(format!("no backups in {}", folder.path().display()));
+        return out::println(format!("no backups in {}", dir.path().display()));
     }
     let titles = ["NAME", "SIZE", "CREATED", "LOCATION"].map(str::to_owned).to_vec();
     let rows = all.iter().map(|backup| {
@@ -142,54 +142,55 @@ fn list(folder: &BackupFolder) -> anyhow::Result<()> {
             backup.path.display().to_string(),
         ]
     });
-    out::show(&out::columns(&std::iter::once(titles).chain(rows).collect::<Vec<_>>(), false))
+    out::print_escaped(&out::columns(&std::iter::once(titles).chain(rows).collect::<Vec<_>>(), false))
 }
 
 fn prune_series(prune: &Prune) -> anyhow::Result<()> {
-    let folder = prune.folder.open()?;
-    let said = || anyhow::Ok(config::setting("backup-retention")?.map(|text| text.parse::<usize>()).transpose()?);
-    let retention = prune.backup_retention.map_or_else(said, |named| Ok(Some(named.into())))?;
-    let at = || folder.path().display().to_string();
-    let names = folder.list().with_context(at)?.into_iter().map(|backup| backup.series);
+    let dir = prune.folder.open()?;
+    let from_settings =
+        || anyhow::Ok(config::setting("backup-retention")?.map(|text| text.parse::<usize>()).transpose()?);
+    let retention = prune.backup_retention.map_or_else(from_settings, |flag| Ok(Some(flag.into())))?;
+    let context = || dir.path().display().to_string();
+    let names = dir.list().with_context(context)?.into_iter().map(|backup| backup.series);
     let series: std::collections::BTreeSet<_> = names.filter(|series| series.starts_with(&prune.name)).collect();
     let mut count = 0;
     for series in series {
-        for gone in folder.prune(&series, retention.unwrap_or(Backups::RETENTION)).with_context(at)? {
-            out::say(format!("{} removed", gone.name()))?;
+        for removed in dir.prune(&series, retention.unwrap_or(Backups::RETENTION)).with_context(context)? {
+            out::println(format!("{} removed", removed.name()))?;
             count += 1;
         }
     }
-    if count == 0 { out::say("nothing to remove") } else { Ok(()) }
+    if count == 0 { out::println("nothing to remove") } else { Ok(()) }
 }
 
 /// Returns the cluster that `up` and `server` would start with these flags and settings.
-fn cluster(place: &StoreOptions) -> anyhow::Result<ClusterBuilder> {
-    let said = || anyhow::Ok(config::setting("store")?.map(|text| text.parse::<Storage>()).transpose()?);
-    let storage = place.store.clone().map_or_else(said, |store| Ok(Some(store)))?;
-    let builder = Cluster::builder().data_dir(local::data_dir(place.data_dir.clone())?);
+fn cluster_builder(store_options: &StoreOptions) -> anyhow::Result<ClusterBuilder> {
+    let from_settings = || anyhow::Ok(config::setting("store")?.map(|text| text.parse::<Storage>()).transpose()?);
+    let storage = store_options.store.clone().map_or_else(from_settings, |store| Ok(Some(store)))?;
+    let builder = Cluster::builder().data_dir(local::data_dir(store_options.data_dir.clone())?);
     let builder = builder.storage(storage.unwrap_or(Storage::Raft));
-    let keys = path(place.encryption_keys.as_ref(), "encryption-keys")?;
+    let keys = path_setting(store_options.encryption_keys.as_ref(), "encryption-keys")?;
     Ok(keys.into_iter().fold(builder, ClusterBuilder::encryption_keys))
 }
 
 /// Resolves a name or path to the file of a backup.
-fn file(backup: &Path, folder: &BackupFolder) -> PathBuf {
+fn resolve_file(backup: &Path, dir: &BackupFolder) -> PathBuf {
     let is_name = backup.components().count() == 1 && !backup.exists();
-    if is_name { folder.path().join(backup) } else { backup.to_owned() }
+    if is_name { dir.path().join(backup) } else { backup.to_owned() }
 }
 
-async fn restore_cluster(Restore { backup, backup_dir, place }: Restore) -> anyhow::Result<()> {
-    let file = file(&backup, &folder(backup_dir.as_ref(), place.data_dir.as_ref())?);
-    let at = || file.display().to_string();
-    let state = StateFile::read(&BackupFolder::read(&file).with_context(at)?).with_context(at)?;
-    let restored = cluster(&place)?.restore_state(&state, SystemClock::new().now()).await?;
+async fn restore_cluster(Restore { backup, backup_dir, place: store_options }: Restore) -> anyhow::Result<()> {
+    let file = resolve_file(&backup, &resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?);
+    let context = || file.display().to_string();
+    let state = StateFile::read(&BackupFolder::read(&file).with_context(context)?).with_context(context)?;
+    let restored = cluster_builder(&store_options)?.restore_state(&state, SystemClock::new().now()).await?;
     let (objects, time) = (state.objects.len(), state.time);
-    out::say(format!("restored {objects} objects as of {time}; start the server again"))?;
+    out::println(format!("restored {objects} objects as of {time}; start the server again"))?;
     if let Some(former) = restored.former {
-        out::say(format!("the old state is kept in {former}"))?;
+        out::println(format!("the old state is kept in {former}"))?;
     }
     if !restored.others.is_empty() {
-        out::say(format!(
+        out::println(format!(
             "the other servers ({}) have the old state: do not start them; give each a new data directory and let it join \
                 again with `steer cluster add`",
             restored.others.join(", ")
@@ -203,12 +204,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backup_is_meant_by_its_name_or_its_path() {
+    fn a_backup_is_selected_by_name_or_path() {
         let home = tempfile::tempdir().expect("a folder");
-        let folder = BackupFolder::new("/backups");
-        assert_eq!(file(Path::new("a.state.gz"), &folder), Path::new("/backups/a.state.gz"));
-        assert_eq!(file(Path::new("./a.state.gz"), &folder), Path::new("./a.state.gz"));
+        let dir = BackupFolder::new("/backups");
+        assert_eq!(resolve_file(Path::new("a.state.gz"), &dir), Path::new("/backups/a.state.gz"));
+        assert_eq!(resolve_file(Path::new("./a.state.gz"), &dir), Path::new("./a.state.gz"));
         let there = home.path().join("a");
-        assert_eq!(file(&there, &folder), there);
+        assert_eq!(resolve_file(&there, &dir), there);
     }
 }

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn usual_lines_are_understood() {
+    fn common_command_lines_parse() {
         for line in [
             "up -f a.yaml --nodes 2",
             "up --leave-pods --strict",
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_lines_are_refused_with_code_2() {
+    fn invalid_command_lines_exit_with_code_2() {
         for line in [
             "",
             "get",
@@ -261,13 +261,13 @@ mod tests {
 
     #[test]
     fn the_examples_name_known_fields_and_run_known_workloads() {
-        let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples");
-        let documents = crate::files::read(&[folder], false).expect("the examples can be read");
+        let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples");
+        let documents = crate::files::read(&[dir], false).expect("the examples can be read");
         let mut workloads = 0;
         for document in &documents {
             let gvk = steersman_kubernetes::Gvk::of(&document.object);
             let problems = steersman_kubernetes::check_fields(gvk, &document.object);
-            assert!(problems.is_empty(), "{}: {problems:?}", document.from);
+            assert!(problems.is_empty(), "{}: {problems:?}", document.origin);
             let mut found = Vec::new();
             containers(&document.object, &mut found);
             for container in found {
@@ -280,7 +280,7 @@ mod tests {
                 if line[0] == "steer" {
                     workloads += 1;
                     let read = Cli::try_parse_from(&line);
-                    assert!(read.is_ok(), "{}: {line:?}: {}", document.from, read.expect_err("refused"));
+                    assert!(read.is_ok(), "{}: {line:?}: {}", document.origin, read.expect_err("refused"));
                 }
             }
         }

@@ -13,7 +13,7 @@ pub(crate) use discovery::{Discovery, Resource};
 pub(crate) use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
 pub(crate) use kubeconfig::default_state_dir;
 pub(crate) use objects::items;
-pub(crate) use target::{Target, one, resolve};
+pub(crate) use target::{Target, resolve, resolve_one};
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -74,7 +74,7 @@ impl std::error::Error for StatusError {}
 
 impl StatusError {
     /// Parses an error response. A body that is not a `Status` becomes the message.
-    fn read(code: StatusCode, body: &[u8]) -> Self {
+    fn parse(code: StatusCode, body: &[u8]) -> Self {
         let status: Value = serde_json::from_slice(body).unwrap_or_default();
         let text = |field: &str| status[field].as_str().unwrap_or_default().to_owned();
         let mut message = text("message");
@@ -90,18 +90,18 @@ impl StatusError {
     pub(crate) fn from_status(status: &Value) -> Self {
         let code = status["code"].as_u64().and_then(|code| u16::try_from(code).ok());
         let code = code.and_then(|code| StatusCode::from_u16(code).ok()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        Self::read(code, status.to_string().as_bytes())
+        Self::parse(code, status.to_string().as_bytes())
     }
 }
 
 /// Returns whether the error is a server response with this HTTP status.
 pub(crate) fn has_status(error: &anyhow::Error, code: u16) -> bool {
-    error.downcast_ref::<StatusError>().is_some_and(|refused| refused.code == code)
+    error.downcast_ref::<StatusError>().is_some_and(|status| status.code == code)
 }
 
 /// The query parameter for a resource version.
 const RESOURCE_VERSION: &str = "resourceVersion";
-const MATCH: &str = "resourceVersionMatch";
+const RESOURCE_VERSION_MATCH: &str = "resourceVersionMatch";
 
 /// An API request.
 #[derive(Debug, Clone)]
@@ -113,12 +113,19 @@ pub(crate) struct ApiRequest {
     body: Option<(&'static str, Bytes)>,
     /// True if the request carries an idempotency key, so that servers apply it once however often
     /// it is sent.
-    once: bool,
+    is_idempotent: bool,
 }
 
 impl ApiRequest {
     fn new(method: Method, path: impl Into<String>) -> Self {
-        Self { method, path: path.into(), query: Vec::new(), accept: "application/json", body: None, once: false }
+        Self {
+            method,
+            path: path.into(),
+            query: Vec::new(),
+            accept: "application/json",
+            body: None,
+            is_idempotent: false,
+        }
     }
 
     /// Creates a request that reads a path.
@@ -128,7 +135,7 @@ impl ApiRequest {
 
     /// Makes the write idempotent: the client retries it when the response is lost.
     pub(crate) fn idempotent(self) -> Self {
-        Self { once: true, ..self }
+        Self { is_idempotent: true, ..self }
     }
 
     /// Creates a request that creates an object below a path.
@@ -136,9 +143,9 @@ impl ApiRequest {
         Self::new(Method::POST, path).body("application/json", body)
     }
 
-    /// Creates a request that patches a path; `form` is the media type of the patch.
-    pub(crate) fn patch(path: impl Into<String>, form: &'static str, body: &Value) -> Self {
-        Self::new(Method::PATCH, path).body(form, body)
+    /// Creates a request that patches a path; `content_type` selects the patch type.
+    pub(crate) fn patch(path: impl Into<String>, content_type: &'static str, body: &Value) -> Self {
+        Self::new(Method::PATCH, path).body(content_type, body)
     }
 
     /// Creates a request that deletes a path, with `DeleteOptions`.
@@ -146,8 +153,8 @@ impl ApiRequest {
         Self::new(Method::DELETE, path).body("application/json", options)
     }
 
-    fn body(mut self, form: &'static str, body: &Value) -> Self {
-        self.body = Some((form, Bytes::from(body.to_string())));
+    fn body(mut self, content_type: &'static str, body: &Value) -> Self {
+        self.body = Some((content_type, Bytes::from(body.to_string())));
         self
     }
 
@@ -162,13 +169,17 @@ impl ApiRequest {
 
     /// Reads the state at a revision; an empty one means now.
     pub(crate) fn at(self, revision: &str) -> Self {
-        if revision.is_empty() { self } else { self.query(RESOURCE_VERSION, revision).query(MATCH, "Exact") }
+        if revision.is_empty() {
+            self
+        } else {
+            self.query(RESOURCE_VERSION, revision).query(RESOURCE_VERSION_MATCH, "Exact")
+        }
     }
 
     /// Requests the next chunk of a list. The continue token includes the revision.
     fn continue_from(mut self, next: &str) -> Self {
         if !next.is_empty() {
-            self.query.retain(|(name, _)| ![RESOURCE_VERSION, MATCH].contains(name));
+            self.query.retain(|(name, _)| ![RESOURCE_VERSION, RESOURCE_VERSION_MATCH].contains(name));
         }
         self.query("continue", next)
     }
@@ -223,10 +234,10 @@ impl Api {
     pub(crate) fn new(flags: &ClientFlags) -> anyhow::Result<Self> {
         let access = kubeconfig::load(flags)?;
         let namespace = access.namespace.clone();
-        Ok(Self::of(Connector::all(&access)?, namespace))
+        Ok(Self::with_connectors(Connector::all(&access)?, namespace))
     }
 
-    fn of(connectors: Vec<Connector>, namespace: String) -> Self {
+    fn with_connectors(connectors: Vec<Connector>, namespace: String) -> Self {
         Self {
             connectors,
             current_server: AtomicUsize::new(0),
@@ -263,28 +274,32 @@ impl Api {
     async fn attempt(
         &self,
         call: &ApiRequest,
-        name: Option<IdempotencyKey>,
+        key: Option<IdempotencyKey>,
     ) -> Result<Response<Incoming>, AttemptError> {
         let mut sender = self.sender().await.map_err(AttemptError::NotSent)?;
-        let request = self.request(call, name).map_err(AttemptError::NotSent)?;
-        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, sender.send_request(request)).await;
-        let late = |_| anyhow::anyhow!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
-        let answer = answer.map_err(late).and_then(|answer| Ok(answer?));
-        let reach = || format!("cannot reach the server at {}", self.server());
-        let answer = answer.with_context(reach).map_err(AttemptError::ResponseLost)?;
+        let request = self.build_request(call, key).map_err(AttemptError::NotSent)?;
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, sender.send_request(request)).await;
+        let timed_out = |_| anyhow::anyhow!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
+        let response = response.map_err(timed_out).and_then(|response| Ok(response?));
+        let unreachable = || format!("cannot reach the server at {}", self.server());
+        let response = response.with_context(unreachable).map_err(AttemptError::ResponseLost)?;
         *self.idle.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
-        self.warn(&answer);
-        let code = answer.status();
+        self.print_warnings(&response);
+        let code = response.status();
         if code.is_client_error() || code.is_server_error() {
-            return Err(AttemptError::Refused(StatusError::read(
+            return Err(AttemptError::Status(StatusError::parse(
                 code,
-                &read_body(answer).await.map_err(AttemptError::ResponseLost)?,
+                &read_body(response).await.map_err(AttemptError::ResponseLost)?,
             )));
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    fn request(&self, call: &ApiRequest, name: Option<IdempotencyKey>) -> anyhow::Result<hyper::Request<Full<Bytes>>> {
+    fn build_request(
+        &self,
+        call: &ApiRequest,
+        key: Option<IdempotencyKey>,
+    ) -> anyhow::Result<hyper::Request<Full<Bytes>>> {
         let connector = self.connector();
         let mut request = hyper::Request::builder()
             .method(call.method.clone())
@@ -295,11 +310,11 @@ impl Api {
         if let Some(token) = &connector.token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
-        if let Some((form, _)) = &call.body {
-            request = request.header(CONTENT_TYPE, *form);
+        if let Some((content_type, _)) = &call.body {
+            request = request.header(CONTENT_TYPE, *content_type);
         }
-        if let Some(name) = name {
-            request = request.header(steersman_http::REQUEST, name.to_string());
+        if let Some(key) = key {
+            request = request.header(steersman_http::REQUEST, key.to_string());
         }
         Ok(request.body(Full::new(call.body.as_ref().map(|(_, body)| body.clone()).unwrap_or_default()))?)
     }
@@ -316,31 +331,31 @@ impl Api {
     }
 
     async fn connect(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
-        let mut failed = Vec::new();
+        let mut errors = Vec::new();
         for _ in &self.connectors {
             match self.connector().connect().await {
                 Ok(sender) => return Ok(sender),
-                Err(error) => failed.push(error.context(format!("cannot reach the server at {}", self.server()))),
+                Err(error) => errors.push(error.context(format!("cannot reach the server at {}", self.server()))),
             }
             self.current_server.fetch_add(1, Ordering::Relaxed);
         }
-        let first = failed.swap_remove(0);
-        match failed.as_slice() {
+        let first = errors.swap_remove(0);
+        match errors.as_slice() {
             [] => Err(first),
             others => Err(first.context(format!("none of the {} servers is reachable", others.len() + 1))),
         }
     }
 
     /// Prints the warnings of a response, each distinct text once.
-    fn warn(&self, answer: &Response<Incoming>) {
+    fn print_warnings(&self, response: &Response<Incoming>) {
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        for value in answer.headers().get_all("warning") {
+        for value in response.headers().get_all("warning") {
             let value = value.to_str().unwrap_or_default();
             // `299 - "text"`, where the text escapes quotes and backslashes.
             let text = value.split_once('"').map_or(value, |(_, text)| text.trim_end().trim_end_matches('"'));
             let text = text.replace("\\\"", "\"").replace("\\\\", "\\");
             if warned.insert(text.clone()) {
-                crate::out::note(format!("Warning: {text}"));
+                crate::out::eprintln(format!("Warning: {text}"));
             }
         }
     }
@@ -350,15 +365,15 @@ impl Api {
     /// # Errors
     /// As [`Api::send`], and for a response that is not JSON.
     pub(crate) async fn json(&self, call: ApiRequest) -> anyhow::Result<Value> {
-        let mut tries = Retries::new(self, &call);
+        let mut retries = Retries::new(self, &call);
         let body = loop {
-            match read_body(tries.response().await?).await {
+            match read_body(retries.response().await?).await {
                 Ok(body) => break body,
-                Err(error) => tries.prepare_retry(AttemptError::ResponseLost(error)).await?,
+                Err(error) => retries.prepare_retry(AttemptError::ResponseLost(error)).await?,
             }
         };
-        let wrong = || format!("the response of {} to {} is not JSON", self.server(), call.path);
-        serde_json::from_slice(&body).with_context(wrong)
+        let not_json = || format!("the response of {} to {} is not JSON", self.server(), call.path);
+        serde_json::from_slice(&body).with_context(not_json)
     }
 
     /// Like [`Api::json`], but returns `None` when the path does not exist.
@@ -383,8 +398,8 @@ impl Api {
 }
 
 /// Reads a complete response body.
-async fn read_body(answer: Response<Incoming>) -> anyhow::Result<Bytes> {
-    let body = http_body_util::Limited::new(answer.into_body(), MAX_RESPONSE_BYTES).collect().await;
+async fn read_body(response: Response<Incoming>) -> anyhow::Result<Bytes> {
+    let body = http_body_util::Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
     Ok(body.map_err(|error| anyhow::anyhow!("the connection closed during the response: {error}"))?.to_bytes())
 }
 

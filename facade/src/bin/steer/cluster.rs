@@ -63,39 +63,39 @@ const SERVERS: &str = "/apis/steersman.io/v1/servers";
 ///
 /// # Errors
 /// When the server rejects the request.
-pub(crate) async fn run(what: Cluster) -> anyhow::Result<()> {
-    match what {
+pub(crate) async fn run(command: Cluster) -> anyhow::Result<()> {
+    match command {
         Cluster::Members(client) => {
             let group = Api::new(&client)?.json(ApiRequest::get(SERVERS)).await?;
-            out::show(&table(&group))
+            out::print_escaped(&table(&group))
         }
         Cluster::Status(client) => {
             let group = Api::new(&client)?.json(ApiRequest::get(SERVERS)).await?;
-            out::show(&summary(&group))
+            out::print_escaped(&summary(&group))
         }
-        Cluster::Add(add) => invite(add).await,
+        Cluster::Add(add) => add_server(add).await,
         Cluster::Remove(Remove { server: ServerArg { name, client }, force }) => {
             let path = format!("{SERVERS}/{name}?force={force}");
             Api::new(&client)?.json(ApiRequest::delete(path, &json!({}))).await?;
-            out::say(format!("server {name} was removed from the cluster"))
+            out::println(format!("server {name} was removed from the cluster"))
         }
         Cluster::Promote(ServerArg { name, client }) => {
             Api::new(&client)?.json(ApiRequest::post(format!("{SERVERS}/{name}/promote"), &json!({}))).await?;
-            out::say(format!("server {name} is a voter"))
+            out::println(format!("server {name} is a voter"))
         }
         Cluster::TransferLeader(ServerArg { name, client }) => {
             Api::new(&client)?.json(ApiRequest::post(format!("{SERVERS}/{name}/lead"), &json!({}))).await?;
-            out::say(format!("server {name} leads"))
+            out::println(format!("server {name} leads"))
         }
     }
 }
 
-async fn invite(add: Add) -> anyhow::Result<()> {
+async fn add_server(add: Add) -> anyhow::Result<()> {
     let api = Api::new(&add.client)?;
     let group = api.json(ApiRequest::get(SERVERS)).await?;
     let addresses: Vec<&str> = servers(&group).filter_map(|server| server["address"].as_str()).collect();
-    let outward = addresses.iter().find(|address| !is_loopback(address));
-    let address = *outward.or(addresses.first()).unwrap_or(&"https://HOST:PORT");
+    let external = addresses.iter().find(|address| !is_loopback(address));
+    let address = *external.or(addresses.first()).unwrap_or(&"https://HOST:PORT");
     // Tools that request only the token know the server's address, which may be this host.
     if !add.token_only && is_loopback(address) {
         anyhow::bail!(
@@ -103,13 +103,14 @@ async fn invite(add: Add) -> anyhow::Result<()> {
                 then create the token; for another server on this host, use --token-only"
         );
     }
-    let wish = json!({"lifetimeSeconds": add.ttl.as_secs().max(1), "joins": "server"});
-    let answer = api.json(ApiRequest::post("/apis/steersman.io/v1/jointokens", &wish)).await?;
-    let token = answer["token"].as_str().context("the response has no token: does the server run another version?")?;
+    let body = json!({"lifetimeSeconds": add.ttl.as_secs().max(1), "joins": "server"});
+    let response = api.json(ApiRequest::post("/apis/steersman.io/v1/jointokens", &body)).await?;
+    let token =
+        response["token"].as_str().context("the response has no token: does the server run another version?")?;
     if add.token_only {
-        return out::say(token);
+        return out::println(token);
     }
-    out::say(format!(
+    out::println(format!(
         "Run this on the new host, with a new data directory:\n\n  steer server --listen 0.0.0.0:6443 --join \
             {address} --token {token}\n\n(or `steer up` instead of `steer server`, to run a node there too)"
     ))
@@ -150,7 +151,7 @@ fn table(group: &Value) -> String {
             text(&server["address"]).to_owned(),
         ]
     };
-    let titles = ["NAME", "ROLE", "BEHIND", "HEARD", "ADDRESS"].map(str::to_owned).to_vec();
+    let titles = ["NAME", "ROLE", "BEHIND", "LAST SEEN", "ADDRESS"].map(str::to_owned).to_vec();
     let lines: Vec<_> = std::iter::once(titles).chain(servers(group).map(row)).collect();
     out::columns(&lines, false)
 }
@@ -167,7 +168,7 @@ fn health_problem(server: &Value) -> Option<String> {
     if server["role"] == "leader" {
         return None;
     }
-    if server["heardSeconds"].as_f64().is_none_or(|heard| heard > 3.0) {
+    if server["heardSeconds"].as_f64().is_none_or(|heartbeat_age| heartbeat_age > 3.0) {
         return Some(format!("{name}: unreachable"));
     }
     match server["behind"].as_u64() {
@@ -179,18 +180,18 @@ fn health_problem(server: &Value) -> Option<String> {
 
 /// Summarizes the health of the cluster in a few sentences.
 fn summary(group: &Value) -> String {
-    let votes: Vec<&Value> = servers(group).filter(|server| server["role"] != "learner").collect();
-    let leader = votes.iter().find(|server| server["role"] == "leader");
-    let missing = votes.iter().filter(|server| health_problem(server).is_some()).count();
+    let voters: Vec<&Value> = servers(group).filter(|server| server["role"] != "learner").collect();
+    let leader = voters.iter().find(|server| server["role"] == "leader");
+    let unhealthy = voters.iter().filter(|server| health_problem(server).is_some()).count();
     let mut lines = vec![match leader {
         Some(leader) => format!("leader {}, term {}", text(&leader["name"]), group["term"]),
         None => "no leader elected: writes and consistent reads wait for a quorum".to_owned(),
     }];
-    let (all, voting) = (servers(group).count(), votes.len());
-    let borne = (voting.max(1) - 1) / 2;
+    let (all, voting) = (servers(group).count(), voters.len());
+    let tolerated = (voting.max(1) - 1) / 2;
     lines.push(format!(
         "servers: {all}, voters: {voting}, further failures tolerated: {}",
-        if leader.is_some() { borne.saturating_sub(missing) } else { 0 }
+        if leader.is_some() { tolerated.saturating_sub(unhealthy) } else { 0 }
     ));
     if voting > 0 && voting % 2 == 0 {
         lines.push(format!(
@@ -209,21 +210,21 @@ fn summary(group: &Value) -> String {
 mod tests {
     use super::*;
 
-    fn server(name: &str, role: &str, heard: f64) -> Value {
-        json!({"id": 1, "name": name, "role": role, "behind": 0, "heardSeconds": heard, "address": format!("https://{name}:6443")})
+    fn server(name: &str, role: &str, heartbeat_age: f64) -> Value {
+        json!({"id": 1, "name": name, "role": role, "behind": 0, "heardSeconds": heartbeat_age, "address": format!("https://{name}:6443")})
     }
 
     #[test]
-    fn loopback_is_known_by_its_address() {
+    fn loopback_addresses_are_detected() {
         assert!(is_loopback("https://127.0.0.1:6443") && is_loopback("https://[::1]:6443"));
         assert!(!is_loopback("https://10.0.0.7:6443") && !is_loopback("https://HOST:PORT"));
     }
 
     #[test]
-    fn a_group_is_told_for_people() {
+    fn summary_reports_fault_tolerance_and_unhealthy_servers() {
         let group = json!({"term": 4, "servers": [server("a", "leader", 0.0), server("b", "voter", 0.1), server("c", "voter", 90.0)]});
-        let told = summary(&group);
-        assert_eq!(told, "leader a, term 4\nservers: 3, voters: 3, further failures tolerated: 0\nc: unreachable\n");
+        let output = summary(&group);
+        assert_eq!(output, "leader a, term 4\nservers: 3, voters: 3, further failures tolerated: 0\nc: unreachable\n");
         let mut full = server("b", "voter", 0.1);
         full["message"] = "its disk has no space left".into();
         let full =
@@ -232,7 +233,7 @@ mod tests {
         let mut far = server("b", "voter", 0.1);
         far["behind"] = Value::Null;
         let far = summary(&json!({"term": 4, "servers": [server("a", "leader", 0.0), far, server("c", "voter", 0.1)]}));
-        assert!(far.contains("further failures tolerated: 0"), "it answers, and does not follow: {far}");
+        assert!(far.contains("further failures tolerated: 0"), "reachable but lagging: {far}");
         let table = table(&group);
         assert!(table.lines().nth(3).is_some_and(|line| line.starts_with("c ") && line.contains("90s ago")), "{table}");
         let even = json!({"term": 4, "servers": [server("a", "leader", 0.0), server("b", "voter", 0.1)]});

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 6480);
 /// Directory to read the pages from, for dashboard development. Not a setting, since users do not
 /// need it.
-const FILES: &str = "STEER_DASHBOARD_FILES";
+const FILES_ENV: &str = "STEER_DASHBOARD_FILES";
 
 /// The arguments of `dashboard`.
 #[derive(Debug, Args)]
@@ -36,9 +36,9 @@ pub(crate) struct Dashboard {
 /// # Errors
 /// When the server rejects the request, or has no dashboard.
 pub(crate) async fn run(dashboard: Dashboard) -> anyhow::Result<()> {
-    let ask = ApiRequest::post("/apis/steersman.io/v1/dashboardlinks", &json!({"view": dashboard.view}));
-    let answer = Api::new(&dashboard.client)?.json(ask).await?;
-    out::say(answer["url"].as_str().context("the response has no link: does the server run another version?")?)
+    let request = ApiRequest::post("/apis/steersman.io/v1/dashboardlinks", &json!({"view": dashboard.view}));
+    let response = Api::new(&dashboard.client)?.json(request).await?;
+    out::println(response["url"].as_str().context("the response has no link: does the server run another version?")?)
 }
 
 /// Binds the port of the dashboard before anything else starts. If the default port is in use, a
@@ -62,7 +62,7 @@ pub(crate) async fn bind(options: &ServeOptions) -> anyhow::Result<Option<TcpLis
             Ok(listener) => Ok(Some(listener)),
             Err(_) => {
                 let listener = bind(free).await?;
-                out::note(format!(
+                out::eprintln(format!(
                     "note: {DEFAULT_ADDRESS} is in use: the dashboard listens on {}",
                     listener.local_addr()?
                 ));
@@ -117,11 +117,11 @@ pub(crate) fn open(
     let scheme = if is_plain { "http" } else { "https" };
     let origin = format!("{scheme}://{}", SocketAddr::new(host, address.port()));
     let sessions = match cluster.data_dir() {
-        Some(folder) => Sessions::with_file(folder.join("dashboard-sessions.json")),
+        Some(dir) => Sessions::with_file(dir.join("dashboard-sessions.json")),
         None => Sessions::default(),
     };
     let sessions = Arc::new(sessions);
-    let files = std::env::var_os(FILES).map_or(Files::Embedded, |folder| Files::Dir(folder.into()));
+    let files = std::env::var_os(FILES_ENV).map_or(Files::Embedded, |dir| Files::Dir(dir.into()));
     let site = Site::new(cluster.http(), sessions.clone(), files, (address.port(), !is_plain));
     let tls = match is_plain {
         true => None,
@@ -132,12 +132,12 @@ pub(crate) fn open(
     };
     let links = Links { origin, sessions };
     let url = if link {
-        links.issue(&User::master("steersman-admin")).map_err(|why| anyhow!(why))?
+        links.issue(&User::master("steersman-admin")).map_err(|reason| anyhow!(reason))?
     } else {
         links.origin.clone()
     };
     cluster.http().link_to(Arc::new(links));
     // The cluster keeps running when standard output is closed.
-    let _read = out::say(format!("dashboard: {url}"));
+    let _printed = out::println(format!("dashboard: {url}"));
     Ok(Some(RunningDashboard(tokio::spawn(steersman_dashboard::serve(listener, site, tls)))))
 }

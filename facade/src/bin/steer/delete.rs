@@ -30,7 +30,7 @@ pub(crate) struct Delete {
     #[arg(long)]
     all: bool,
     #[command(flatten)]
-    how: How,
+    how: DeleteFlags,
 }
 
 impl Delete {
@@ -42,7 +42,7 @@ impl Delete {
 
 /// Options that control the deletion.
 #[derive(Debug, Args)]
-struct How {
+struct DeleteFlags {
     /// Wait until the objects are gone
     #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
     wait: bool,
@@ -77,7 +77,7 @@ enum Cascade {
     Orphan,
 }
 
-impl How {
+impl DeleteFlags {
     fn options(&self) -> Value {
         let propagation = match self.cascade {
             Cascade::Background => "Background",
@@ -115,21 +115,21 @@ impl ToDelete {
 pub(crate) async fn run(delete: Delete) -> anyhow::Result<()> {
     let api = Api::new(&delete.scope.target.client)?;
     let discovery = Discovery::load(&api).await?;
-    let doomed = if delete.files.is_empty() {
-        by_words(&delete, &api, &discovery).await?
+    let to_delete = if delete.files.is_empty() {
+        select_by_args(&delete, &api, &discovery).await?
     } else {
-        by_files(&delete, &api, &discovery)?
+        select_by_files(&delete, &api, &discovery)?
     };
-    if doomed.is_empty() {
-        out::note("No resources found");
+    if to_delete.is_empty() {
+        out::eprintln("No resources found");
     }
-    let (mut failures, mut going) = (Vec::new(), Vec::new());
-    for doomed in doomed {
-        match api.json(ApiRequest::delete(doomed.path(), &delete.how.options()).idempotent()).await {
-            Ok(answer) => {
+    let (mut failures, mut deleting) = (Vec::new(), Vec::new());
+    for to_delete in to_delete {
+        match api.json(ApiRequest::delete(to_delete.path(), &delete.how.options()).idempotent()).await {
+            Ok(response) => {
                 let suffix = if delete.how.dry_run { " (server dry run)" } else { "" };
-                out::say(format!("{} \"{}\" deleted{suffix}", kind(&doomed.resource), doomed.name))?;
-                going.push((doomed, uid(&answer)));
+                out::println(format!("{} \"{}\" deleted{suffix}", kind(&to_delete.resource), to_delete.name))?;
+                deleting.push((to_delete, uid(&response)));
             }
             // Selected objects may disappear before their turn, which is the requested result.
             Err(error) if (delete.how.ignore_not_found || delete.selects()) && has_status(&error, 404) => {}
@@ -138,8 +138,8 @@ pub(crate) async fn run(delete: Delete) -> anyhow::Result<()> {
     }
     if delete.how.wait && !delete.how.dry_run {
         let gone = async {
-            for (doomed, uid) in &going {
-                wait_gone(&api, doomed, uid.as_deref()).await?;
+            for (to_delete, uid) in &deleting {
+                wait_gone(&api, to_delete, uid.as_deref()).await?;
             }
             anyhow::Ok(())
         };
@@ -155,20 +155,22 @@ pub(crate) async fn run(delete: Delete) -> anyhow::Result<()> {
 }
 
 fn kind(resource: &Resource) -> String {
-    resource.named("").trim_end_matches('/').to_owned()
+    resource.object_ref("").trim_end_matches('/').to_owned()
 }
 
 /// Returns the UID from the response to a deletion: that of the terminating object, or that in the
 /// details of a `Status`.
-fn uid(answer: &Value) -> Option<String> {
-    [&answer["metadata"]["uid"], &answer["details"]["uid"]].into_iter().find_map(|uid| uid.as_str().map(str::to_owned))
+fn uid(response: &Value) -> Option<String> {
+    [&response["metadata"]["uid"], &response["details"]["uid"]]
+        .into_iter()
+        .find_map(|uid| uid.as_str().map(str::to_owned))
 }
 
-async fn by_words(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
+async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
     let targets = client::resolve(&delete.what, discovery)?;
     let scope = delete.scope.scope(&api.namespace);
     let selects = delete.selects();
-    let mut doomed = Vec::new();
+    let mut to_delete = Vec::new();
     for target in targets {
         let resource = target.resource;
         match (target.names.is_empty(), selects) {
@@ -182,23 +184,23 @@ async fn by_words(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::
                 }
                 let namespace = scope.namespace().filter(|_| resource.namespaced).map(str::to_owned);
                 let of = |name| ToDelete { resource: resource.clone(), namespace: namespace.clone(), name };
-                doomed.extend(target.names.into_iter().map(of));
+                to_delete.extend(target.names.into_iter().map(of));
             }
             (true, true) => {
                 let list = ApiRequest::get(resource.path(scope.namespace(), None));
                 for object in api.list(&delete.select.apply(list)).await? {
                     let text = |field: &str| object["metadata"][field].as_str().map(str::to_owned);
                     let Some(name) = text("name") else { continue };
-                    doomed.push(ToDelete { resource: resource.clone(), namespace: text("namespace"), name });
+                    to_delete.push(ToDelete { resource: resource.clone(), namespace: text("namespace"), name });
                 }
             }
         }
     }
-    Ok(doomed)
+    Ok(to_delete)
 }
 
-fn by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
-    let mut doomed = Vec::new();
+fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
+    let mut to_delete = Vec::new();
     for document in files::read(&delete.files, delete.recursive)? {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let object = &document.object;
@@ -206,26 +208,26 @@ fn by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result
         let resource = discovery.of_kind(api_version, kind)?.clone();
         let name = text(&object["metadata"]["name"]);
         if name.is_empty() {
-            bail!("{} has no metadata.name", document.from);
+            bail!("{} has no metadata.name", document.origin);
         }
-        let own = Some(text(&object["metadata"]["namespace"])).filter(|own| !own.is_empty());
-        let namespace = own.unwrap_or_else(|| delete.scope.target.namespace(&api.namespace));
+        let declared = Some(text(&object["metadata"]["namespace"])).filter(|declared| !declared.is_empty());
+        let namespace = declared.unwrap_or_else(|| delete.scope.target.namespace(&api.namespace));
         let namespace = resource.namespaced.then_some(namespace);
-        doomed.push(ToDelete { resource, namespace, name });
+        to_delete.push(ToDelete { resource, namespace, name });
     }
-    Ok(doomed)
+    Ok(to_delete)
 }
 
 /// Waits until the object is gone, or another object has its name.
-async fn wait_gone(api: &Api, doomed: &ToDelete, uid: Option<&str>) -> anyhow::Result<()> {
+async fn wait_gone(api: &Api, to_delete: &ToDelete, uid: Option<&str>) -> anyhow::Result<()> {
     loop {
-        let Some(object) = api.find(ApiRequest::get(doomed.path())).await? else { return Ok(()) };
+        let Some(object) = api.find(ApiRequest::get(to_delete.path())).await? else { return Ok(()) };
         if uid.is_some_and(|uid| object["metadata"]["uid"] != uid) {
             return Ok(());
         }
         let revision = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
-        let list = ApiRequest::get(doomed.resource.path(doomed.namespace.as_deref(), None));
-        let mut watch = api.watch(list.query("fieldSelector", format!("metadata.name={}", doomed.name)), revision);
+        let list = ApiRequest::get(to_delete.resource.path(to_delete.namespace.as_deref(), None));
+        let mut watch = api.watch(list.query("fieldSelector", format!("metadata.name={}", to_delete.name)), revision);
         loop {
             match watch.next().await {
                 Ok((event, _)) if event == "DELETED" => return Ok(()),
@@ -244,7 +246,7 @@ mod tests {
 
     #[test]
     fn options_are_kubernetes() {
-        let how = |grace_period, now, cascade| How {
+        let how = |grace_period, now, cascade| DeleteFlags {
             wait: true,
             timeout: None,
             grace_period,
@@ -260,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn the_uid_is_found_in_both_answers() {
+    fn uid_is_read_from_objects_and_statuses() {
         assert_eq!(uid(&json!({"metadata": {"uid": "a"}})).as_deref(), Some("a"));
         assert_eq!(uid(&json!({"kind": "Status", "metadata": {}, "details": {"uid": "b"}})).as_deref(), Some("b"));
         assert_eq!(uid(&json!({})), None);

@@ -54,44 +54,45 @@ pub(crate) async fn run(describe: Describe) -> anyhow::Result<()> {
             objects.push(api.json(ApiRequest::get(path(Some(name)))).await?);
         }
         for object in objects {
-            let around = load_related(&api, &target.resource, &object).await?;
+            let related = load_related(&api, &target.resource, &object).await?;
             let separator = if printed > 0 { "\n\n" } else { "" };
-            out::show(&format!("{separator}{}", render(&target.resource, &object, &around, out::now())))?;
+            out::print_escaped(&format!("{separator}{}", render(&target.resource, &object, &related, out::now())))?;
             printed += 1;
         }
     }
     if printed == 0 {
-        out::note("No resources found");
+        out::eprintln("No resources found");
     }
     Ok(())
 }
 
 async fn load_related(api: &Api, resource: &Resource, object: &Value) -> anyhow::Result<RelatedObjects> {
-    let mut around = RelatedObjects { events: events::of(api, object, "").await?, ..RelatedObjects::default() };
+    let mut related =
+        RelatedObjects { events: events::for_object(api, object, "").await?, ..RelatedObjects::default() };
     let metadata = &object["metadata"];
     let name = metadata["name"].as_str().unwrap_or_default();
     if resource.is("", "Node") {
         let pods = ApiRequest::get("/api/v1/pods").query("fieldSelector", format!("spec.nodeName={name}"));
-        around.pods = api.list(&pods).await?;
+        related.pods = api.list(&pods).await?;
     } else if resource.is("", "Service") {
         let namespace = metadata["namespace"].as_str().unwrap_or_default();
         let path = format!("/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices");
         let slices = ApiRequest::get(path).query("labelSelector", format!("kubernetes.io/service-name={name}"));
-        around.slices = api.list(&slices).await?;
+        related.slices = api.list(&slices).await?;
     } else if resource.is("", "PersistentVolumeClaim") {
         let namespace = metadata["namespace"].as_str().unwrap_or_default();
-        around.pods = api.list(&ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods"))).await?;
+        related.pods = api.list(&ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods"))).await?;
         if let Some(volume) = object["spec"]["volumeName"].as_str() {
             // If the volume is gone or the user may not read it, the rest is still shown.
-            around.volumes.extend(api.json(ApiRequest::get(format!("/api/v1/persistentvolumes/{volume}"))).await);
+            related.volumes.extend(api.json(ApiRequest::get(format!("/api/v1/persistentvolumes/{volume}"))).await);
         }
     } else if resource.is("storage.k8s.io", "StorageClass") {
-        around.volumes = api.list(&ApiRequest::get("/api/v1/persistentvolumes")).await?;
+        related.volumes = api.list(&ApiRequest::get("/api/v1/persistentvolumes")).await?;
     }
-    Ok(around)
+    Ok(related)
 }
 
-fn render(resource: &Resource, object: &Value, around: &RelatedObjects, now: i64) -> String {
+fn render(resource: &Resource, object: &Value, related: &RelatedObjects, now: i64) -> String {
     let mut page = Page::default();
     identity(&mut page, object, now);
     if resource.is("", "Pod") {
@@ -99,25 +100,25 @@ fn render(resource: &Resource, object: &Value, around: &RelatedObjects, now: i64
     } else if resource.is("apps", "Deployment") {
         kinds::deployment(&mut page, object);
     } else if resource.is("", "Node") {
-        kinds::node(&mut page, object, &around.pods);
+        kinds::node(&mut page, object, &related.pods);
     } else if resource.is("", "Service") {
-        kinds::service(&mut page, object, &around.slices);
+        kinds::service(&mut page, object, &related.slices);
     } else if resource.is("", "ResourceQuota") {
         kinds::quota(&mut page, object);
     } else if resource.is("", "PersistentVolume") {
         storage::volume(&mut page, object);
     } else if resource.is("", "PersistentVolumeClaim") {
-        storage::claim(&mut page, object, &around.pods, around.volumes.first());
+        storage::claim(&mut page, object, &related.pods, related.volumes.first());
     } else if resource.is("storage.k8s.io", "StorageClass") {
-        storage::class(&mut page, object, &around.volumes);
+        storage::class(&mut page, object, &related.volumes);
     } else {
         kinds::describe_generic(&mut page, resource, object);
     }
     conditions(&mut page, object, now);
-    if around.events.is_empty() {
+    if related.events.is_empty() {
         page.field("Events", "<none>");
     } else {
-        page.table("Events", &events::short_table(&around.events, now));
+        page.table("Events", &events::short_table(&related.events, now));
     }
     page.text
 }
@@ -139,7 +140,7 @@ fn identity(page: &mut Page, object: &Value, now: i64) {
     page.field("Created", format!("{} ({} ago)", plain(created), out::age(created, now)));
     if metadata["deletionTimestamp"].is_string() {
         page.field("Deleting", format!("gone by {}", plain(&metadata["deletionTimestamp"])));
-        page.field("Held By", joined(&metadata["finalizers"]));
+        page.field("Finalizers", joined(&metadata["finalizers"]));
     }
     for owner in metadata["ownerReferences"].as_array().into_iter().flatten() {
         if owner["controller"] == true {
@@ -295,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn trees_leave_out_what_is_empty() {
+    fn trees_omit_empty_values() {
         let value = json!({"a": {"b": [{"c": 1, "d": "x\ny"}, {"c": 2}], "e": {}, "f": null}, "g": ["p", "q"]});
         let want =
             "  a:\n    b:\n      - c: 1\n        d:\n          x\n          y\n      - c: 2\n  g: [\"p\",\"q\"]\n";
@@ -310,11 +311,11 @@ mod tests {
             "spec": {"size": 3},
             "status": {"conditions": [{"type": "Ready", "status": "False", "reason": "Why", "message": "m"}]}
         });
-        let around = RelatedObjects {
+        let related = RelatedObjects {
             events: vec![json!({"reason": "Made", "message": "it was made"})],
             ..RelatedObjects::default()
         };
-        let text = render(&resource("x", "Thing"), &object, &around, 90);
+        let text = render(&resource("x", "Thing"), &object, &related, 90);
         for part in [
             "Name:             a\nNamespace:        n\nLabels:           x=1\n                  y=2\nAnnotations:      <none>\n",
             "Created:          1970-01-01T00:00:00Z (90s ago)\n",
@@ -327,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn quotas_tell_what_is_used() {
+    fn quotas_show_usage() {
         let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "3"}, "scopes": ["Terminating"]},
             "status": {"hard": {"cpu": "1", "pods": "3"}, "used": {"cpu": "0", "pods": "2"}}});
         let text = render(&resource("", "ResourceQuota"), &quota, &RelatedObjects::default(), 0);
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_tell_of_their_containers() {
+    fn pods_show_their_containers() {
         let pod = json!({
             "metadata": {"name": "p"},
             "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i", "command": ["run", "x"], "resources": {"limits": {"cpu": "1"}}}]},
@@ -367,11 +368,11 @@ mod tests {
         let deployment = json!({"metadata": {"name": "d"}, "spec": {"replicas": 3, "selector": {"matchLabels": {"a": "b"}}, "template": {}},
             "status": {"replicas": 3, "updatedReplicas": 2, "availableReplicas": 1}});
         let text = render(&resource("apps", "Deployment"), &deployment, &RelatedObjects::default(), 0);
-        assert!(text.contains("3 desired, 2 updated, 3 in all, 1 available, 2 unavailable"), "{text}");
+        assert!(text.contains("3 desired, 2 updated, 3 total, 1 available, 2 unavailable"), "{text}");
         let pod = json!({"metadata": {"namespace": "x", "name": "p"}, "spec": {"containers": [{"resources": {"requests": {"cpu": "50m"}}}]}});
         let node = json!({"metadata": {"name": "n"}, "spec": {"unschedulable": true}, "status": {"capacity": {"cpu": "2"}, "allocatable": {"cpu": "1"}}});
-        let around = RelatedObjects { pods: vec![pod], ..RelatedObjects::default() };
-        let text = render(&resource("", "Node"), &node, &around, 0);
+        let related = RelatedObjects { pods: vec![pod], ..RelatedObjects::default() };
+        let text = render(&resource("", "Node"), &node, &related, 0);
         assert!(
             text.contains("Unschedulable:    true") && text.contains("cpu        2          1") && text.contains("50m"),
             "{text}"
@@ -379,8 +380,8 @@ mod tests {
         let service = json!({"metadata": {"name": "s"}, "spec": {"clusterIP": "127.64.0.1", "ports": [{"name": "h", "port": 80, "targetPort": "http"}]}});
         let slice = json!({"ports": [{"name": "h", "port": 8080}], "endpoints": [
             {"addresses": ["127.72.0.2"], "conditions": {"ready": true}}, {"addresses": ["127.72.0.3"], "conditions": {"ready": false}}]});
-        let around = RelatedObjects { slices: vec![slice], ..RelatedObjects::default() };
-        let text = render(&resource("", "Service"), &service, &around, 0);
+        let related = RelatedObjects { slices: vec![slice], ..RelatedObjects::default() };
+        let text = render(&resource("", "Service"), &service, &related, 0);
         assert!(
             text.contains("h 80/TCP -> http") && text.contains("127.72.0.2:8080\n") && !text.contains("127.72.0.3"),
             "{text}"

@@ -29,14 +29,17 @@ pub(crate) async fn run(down: Down) -> anyhow::Result<()> {
     let data_dir = local::data_dir(down.data_dir)?;
     let was_running = background::stop(&data_dir, down.grace).await?;
     if was_running {
-        out::say(format!("the cluster in {} has stopped; the next `steer up` has its objects", data_dir.display()))?;
+        out::println(format!(
+            "the cluster in {} has stopped; the next `steer up` has its objects",
+            data_dir.display()
+        ))?;
     }
-    let left = Leftovers::find(&data_dir, None).await?;
-    let pods = left.pods().map(|pod| format!("pod {pod}"));
-    let all: Vec<String> = pods.chain(left.nodes().map(|node| format!("node {node} with its pods"))).collect();
+    let leftovers = Leftovers::find(&data_dir, None).await?;
+    let pods = leftovers.pods().map(|pod| format!("pod {pod}"));
+    let all: Vec<String> = pods.chain(leftovers.nodes().map(|node| format!("node {node} with its pods"))).collect();
     if all.is_empty() && !was_running {
-        return out::say(format!("nothing is running in {}", data_dir.display()));
+        return out::println(format!("nothing is running in {}", data_dir.display()));
     }
-    left.end(down.grace).await?;
-    all.iter().try_for_each(|what| out::say(format!("{what} ended")))
+    leftovers.end(down.grace).await?;
+    all.iter().try_for_each(|item| out::println(format!("{item} ended")))
 }

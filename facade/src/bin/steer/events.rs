@@ -34,7 +34,7 @@ pub(crate) async fn run(events: Events) -> anyhow::Result<()> {
     let scope = events.scope.scope(&api.namespace);
     let mut fields = String::new();
     if let Some(object) = &events.object {
-        let (resource, name) = client::one(std::slice::from_ref(object), &Discovery::load(&api).await?)?;
+        let (resource, name) = client::resolve_one(std::slice::from_ref(object), &Discovery::load(&api).await?)?;
         fields = format!("involvedObject.kind={},involvedObject.name={name}", resource.kind);
     }
     let path = match scope.namespace() {
@@ -55,7 +55,7 @@ pub(crate) async fn run(events: Events) -> anyhow::Result<()> {
     list.retain(wanted);
     let all = scope == Scope::All;
     if list.is_empty() && !events.watch {
-        crate::out::note(format!(
+        crate::out::eprintln(format!(
             "No events found{}.",
             scope.namespace().map(|name| format!(" in {name} namespace")).unwrap_or_default()
         ));
@@ -63,7 +63,7 @@ pub(crate) async fn run(events: Events) -> anyhow::Result<()> {
     }
     let lines = table(&mut list, out::now(), all);
     let text = out::columns(&lines, out::coloured());
-    text.lines().skip(usize::from(events.no_headers)).try_for_each(out::say)?;
+    text.lines().skip(usize::from(events.no_headers)).try_for_each(out::println)?;
     if !events.watch {
         return Ok(());
     }
@@ -74,7 +74,7 @@ pub(crate) async fn run(events: Events) -> anyhow::Result<()> {
         if kind != "DELETED" && wanted(&event) {
             let lines = table(&mut [event], out::now(), all);
             let text = out::columns_at_least(&lines, &widths, out::coloured());
-            text.lines().skip(1).try_for_each(out::say)?;
+            text.lines().skip(1).try_for_each(out::println)?;
         }
     }
 }
@@ -83,7 +83,7 @@ pub(crate) async fn run(events: Events) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// When the server rejects the request.
-pub(crate) async fn of(api: &Api, object: &Value, revision: &str) -> anyhow::Result<Vec<Value>> {
+pub(crate) async fn for_object(api: &Api, object: &Value, revision: &str) -> anyhow::Result<Vec<Value>> {
     let metadata = &object["metadata"];
     let text = |field: &str| metadata[field].as_str().unwrap_or_default();
     // Events of cluster-scoped objects are stored in the default namespace.
@@ -107,7 +107,7 @@ fn last_seen(event: &Value) -> Option<jiff::Timestamp> {
 }
 
 /// Formats the age of an event: `3s`, or `3s (x4 over 2m)`.
-fn when(event: &Value, now: i64) -> String {
+fn format_age(event: &Value, now: i64) -> String {
     let Some(last) = last_seen(event) else { return "<unknown>".to_owned() };
     let age = out::duration(now - last.as_second());
     let count = event["series"]["count"].as_i64().or(event["count"].as_i64()).unwrap_or(1);
@@ -123,7 +123,7 @@ fn table(events: &mut [Value], now: i64, namespaces: bool) -> Vec<Vec<String>> {
         let object = &event["involvedObject"];
         let named = format!("{}/{}", text(&object["kind"]).to_lowercase(), text(&object["name"]));
         lines.push(vec![
-            when(event, now),
+            format_age(event, now),
             text(&event["type"]),
             text(&event["reason"]),
             named,

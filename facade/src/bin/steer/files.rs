@@ -13,7 +13,7 @@ const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Document {
     /// Source, such as `shop.yaml, document 2`.
-    pub(crate) from: String,
+    pub(crate) origin: String,
     pub(crate) object: Value,
 }
 
@@ -33,14 +33,14 @@ pub(crate) fn read(sources: &[PathBuf], recursive: bool) -> anyhow::Result<Vec<D
     let mut documents = Vec::new();
     for source in sources {
         if source == Path::new("-") {
-            let text = limited(std::io::stdin().lock()).context("cannot read standard input")?;
+            let text = read_limited(std::io::stdin().lock()).context("cannot read standard input")?;
             documents.extend(parse("standard input", &text)?);
             continue;
         }
         for path in expand(source, recursive)? {
-            let cannot = || format!("cannot read {}", path.display());
-            let file = std::fs::File::open(&path).with_context(cannot)?;
-            documents.extend(parse(&path.display().to_string(), &limited(file).with_context(cannot)?)?);
+            let context = || format!("cannot read {}", path.display());
+            let file = std::fs::File::open(&path).with_context(context)?;
+            documents.extend(parse(&path.display().to_string(), &read_limited(file).with_context(context)?)?);
         }
     }
     if documents.is_empty() {
@@ -49,28 +49,28 @@ pub(crate) fn read(sources: &[PathBuf], recursive: bool) -> anyhow::Result<Vec<D
     Ok(documents)
 }
 
-fn limited(reader: impl std::io::Read) -> anyhow::Result<String> {
+fn read_limited(reader: impl std::io::Read) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     reader.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
     anyhow::ensure!(bytes.len() as u64 <= MAX_FILE_BYTES, "larger than {MAX_FILE_BYTES} bytes");
-    decoded(bytes)
+    decode_text(bytes)
 }
 
 /// Decodes a file in UTF-8, or in UTF-16 as PowerShell's `>` writes it.
 ///
 /// # Errors
 /// For any other encoding, with the line.
-pub(crate) fn decoded(bytes: Vec<u8>) -> anyhow::Result<String> {
-    let wide = |pairs: &[u8], unit: fn([u8; 2]) -> u16| {
+pub(crate) fn decode_text(bytes: Vec<u8>) -> anyhow::Result<String> {
+    let from_utf16 = |pairs: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = pairs.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
         String::from_utf16(&units).context("the file starts as UTF-16 but has invalid characters: save it as UTF-8")
     };
     match bytes.as_slice() {
-        [0xff, 0xfe, rest @ ..] => return wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => return wide(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => return from_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => return from_utf16(rest, u16::from_be_bytes),
         // UTF-16 without a byte order mark: every manifest starts with an ASCII character.
-        [1..=255, 0, ..] => return wide(&bytes, u16::from_le_bytes),
-        [0, 1..=255, ..] => return wide(&bytes, u16::from_be_bytes),
+        [1..=255, 0, ..] => return from_utf16(&bytes, u16::from_le_bytes),
+        [0, 1..=255, ..] => return from_utf16(&bytes, u16::from_be_bytes),
         _ => {}
     }
     String::from_utf8(bytes).map_err(|error| {
@@ -103,16 +103,16 @@ fn expand(source: &Path, recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn parse(from: &str, text: &str) -> anyhow::Result<Vec<Document>> {
-    let (values, doubled) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).map_err(|error| {
+fn parse(origin: &str, text: &str) -> anyhow::Result<Vec<Document>> {
+    let (values, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).map_err(|error| {
         let hint = detect_pasted_characters(text, error.line).map(|hint| format!(" ({hint})")).unwrap_or_default();
-        anyhow::Error::new(error).context(format!("{from} is malformed{hint}"))
+        anyhow::Error::new(error).context(format!("{origin} is malformed{hint}"))
     })?;
-    doubled.iter().for_each(|key| crate::out::note(format!("Warning: {from}: {key}")));
+    duplicates.iter().for_each(|key| crate::out::eprintln(format!("Warning: {origin}: {key}")));
     let mut documents = Vec::new();
     for (number, value) in values.into_iter().enumerate() {
-        let from = if number == 0 { from.to_owned() } else { format!("{from}, document {}", number + 1) };
-        flatten(from, value, &mut documents)?;
+        let origin = if number == 0 { origin.to_owned() } else { format!("{origin}, document {}", number + 1) };
+        flatten(origin, value, &mut documents)?;
     }
     Ok(documents)
 }
@@ -131,30 +131,30 @@ fn detect_pasted_characters(text: &str, line: u64) -> Option<&'static str> {
 }
 
 /// Adds an object, or each object of a list; skips empty documents.
-fn flatten(from: String, value: Value, into: &mut Vec<Document>) -> anyhow::Result<()> {
+fn flatten(origin: String, value: Value, into: &mut Vec<Document>) -> anyhow::Result<()> {
     match &value {
         Value::Null => return Ok(()),
         Value::Object(fields) if fields.is_empty() => return Ok(()),
         Value::Object(_) => {}
-        _ => bail!("{from} is not an object: it needs apiVersion, kind and metadata"),
+        _ => bail!("{origin} is not an object: it needs apiVersion, kind and metadata"),
     }
     let text = |field: &str| value[field].as_str().filter(|text| !text.is_empty());
-    let Some(kind) = text("kind") else { bail!("{from} has no kind") };
+    let Some(kind) = text("kind") else { bail!("{origin} has no kind") };
     if text("apiVersion").is_none() && kind_of(&value).is_none() {
-        bail!("{from} ({kind}) has no apiVersion");
+        bail!("{origin} ({kind}) has no apiVersion");
     }
     if kind.ends_with("List") && value["items"].is_array() {
         for (at, item) in crate::client::items(&value).into_iter().enumerate() {
-            flatten(format!("{from}, item {}", at + 1), item, into)?;
+            flatten(format!("{origin}, item {}", at + 1), item, into)?;
         }
         return Ok(());
     }
     let name = &value["metadata"]["name"];
     if !name.is_null() && !name.is_string() {
         let found = if name.is_number() { format!("the number {name}") } else { name.to_string() };
-        bail!("{from} ({kind}): metadata.name: expected a string, found {found}: put it in quotes");
+        bail!("{origin} ({kind}): metadata.name: expected a string, found {found}: put it in quotes");
     }
-    into.push(Document { from, object: value });
+    into.push(Document { origin, object: value });
     Ok(())
 }
 
@@ -164,7 +164,7 @@ mod tests {
 
     fn kinds(text: &str) -> anyhow::Result<Vec<String>> {
         let kind =
-            |document: &Document| format!("{}: {}", document.from, document.object["kind"].as_str().unwrap_or(""));
+            |document: &Document| format!("{}: {}", document.origin, document.object["kind"].as_str().unwrap_or(""));
         Ok(parse("f", text)?.iter().map(kind).collect())
     }
 
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_documents_are_said_with_their_place() {
+    fn invalid_documents_are_reported_with_their_location() {
         let failed = |text: &str| format!("{:#}", kinds(text).expect_err("bad"));
         assert!(failed("kind: A\nspec: [1").contains("line 2"), "{}", failed("kind: A\nspec: [1"));
         assert!(failed("- 1").contains("f is not an object"));
@@ -199,44 +199,44 @@ mod tests {
         let read = kinds("apiVersion: v1\nkind: A\nkind: B\nmetadata: {name: a, name: b}\n").expect("read");
         assert_eq!(read, ["f: B"]);
         let text = "a: 1\nb:\n  a: 2\n  \"c\": 3\n  \"c\": {a: 4, a: 5}\na: 6\na: 7\n";
-        let (documents, doubled) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).expect("reads");
+        let (documents, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).expect("reads");
         assert_eq!(documents[0]["a"], 7);
-        let told: Vec<String> = doubled.iter().map(ToString::to_string).collect();
-        assert!(told.iter().any(|told| told.contains("in lines 1 and 6")), "{told:?}");
+        let warnings: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
+        assert!(warnings.iter().any(|warnings| warnings.contains("in lines 1 and 6")), "{warnings:?}");
     }
 
     #[test]
     fn the_encodings_of_windows_are_read() {
         let text = "apiVersion: v1\nkind: Ä\n";
-        let wide = |of: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(of).collect::<Vec<u8>>();
+        let from_utf16 = |of: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(of).collect::<Vec<u8>>();
         for bytes in [
-            [vec![0xff, 0xfe], wide(u16::to_le_bytes)].concat(),
-            [vec![0xfe, 0xff], wide(u16::to_be_bytes)].concat(),
-            wide(u16::to_le_bytes),
-            wide(u16::to_be_bytes),
+            [vec![0xff, 0xfe], from_utf16(u16::to_le_bytes)].concat(),
+            [vec![0xfe, 0xff], from_utf16(u16::to_be_bytes)].concat(),
+            from_utf16(u16::to_le_bytes),
+            from_utf16(u16::to_be_bytes),
             text.as_bytes().to_vec(),
         ] {
-            assert_eq!(decoded(bytes).expect("readable"), text);
+            assert_eq!(decode_text(bytes).expect("readable"), text);
         }
         let marked = [&[0xef, 0xbb, 0xbf], text.as_bytes()].concat();
-        assert_eq!(kinds(&decoded(marked).expect("readable")).expect("good"), ["f: Ä"]);
-        let latin = decoded(b"a: 1\nb: caf\xe9\n".to_vec()).expect_err("another encoding");
+        assert_eq!(kinds(&decode_text(marked).expect("readable")).expect("good"), ["f: Ä"]);
+        let latin = decode_text(b"a: 1\nb: caf\xe9\n".to_vec()).expect_err("another encoding");
         assert_eq!(latin.to_string(), "line 2 is not UTF-8: save the file as UTF-8");
     }
 
     #[test]
-    fn folders_are_read_by_name() {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::create_dir(folder.path().join("sub")).expect("made");
+    fn directories_are_read_in_name_order() {
+        let dir = tempfile::tempdir().expect("a folder");
+        std::fs::create_dir(dir.path().join("sub")).expect("made");
         for (name, kind) in [("b.yaml", "B"), ("a.yml", "A"), ("c.txt", "C"), ("sub/d.json", "D")] {
             let text = format!("{{\"apiVersion\": \"v1\", \"kind\": \"{kind}\"}}");
-            std::fs::write(folder.path().join(name), text).expect("written");
+            std::fs::write(dir.path().join(name), text).expect("written");
         }
         let kinds = |recursive: bool| {
-            let documents = read(&[folder.path().to_path_buf()], recursive).expect("readable");
+            let documents = read(&[dir.path().to_path_buf()], recursive).expect("readable");
             documents.iter().map(|d| d.object["kind"].as_str().expect("a kind").to_owned()).collect::<String>()
         };
         assert_eq!((kinds(false).as_str(), kinds(true).as_str()), ("AB", "ABD"));
-        assert!(read(&[folder.path().join("none")], false).is_err());
+        assert!(read(&[dir.path().join("none")], false).is_err());
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::client::{self, ACCEPT_TABLE, Api, ApiRequest, Discovery, Scope, ScopeFlags, Target, has_status};
 use crate::out;
-use crate::past::At;
+use crate::past::PointInTime;
 use crate::table::{Style, Table};
 use anyhow::bail;
 use clap::{Args, ValueEnum};
@@ -26,7 +26,7 @@ pub(crate) struct Get {
     watch: bool,
     /// Show the state at a revision, at a time (2006-01-02T15:04:05Z) or some time ago (10m)
     #[arg(long, value_name = "REVISION|TIME", conflicts_with = "watch")]
-    at: Option<At>,
+    at: Option<PointInTime>,
     /// Omit the header line
     #[arg(long)]
     no_headers: bool,
@@ -75,7 +75,7 @@ pub(crate) enum Output {
     Name,
 }
 
-struct Run<'a> {
+struct Getter<'a> {
     get: &'a Get,
     api: &'a Api,
     scope: Scope,
@@ -97,7 +97,7 @@ pub(crate) async fn run(get: Get) -> anyhow::Result<()> {
         Some(at) => at.revision(&api).await?,
         None => String::new(),
     };
-    let run = Run { get: &get, api: &api, scope: get.scope.scope(&api.namespace), at };
+    let run = Getter { get: &get, api: &api, scope: get.scope.scope(&api.namespace), at };
     match get.output {
         None | Some(Output::Wide) => run.tables(&targets).await,
         Some(Output::Name) => run.names(&targets).await,
@@ -105,7 +105,7 @@ pub(crate) async fn run(get: Get) -> anyhow::Result<()> {
     }
 }
 
-impl Run<'_> {
+impl Getter<'_> {
     fn collection(&self, target: &Target) -> ApiRequest {
         self.get.select.apply(ApiRequest::get(target.resource.path(self.scope.namespace(), None))).at(&self.at)
     }
@@ -119,24 +119,24 @@ impl Run<'_> {
         if target.names.is_empty() {
             return self.api.chunks(&self.collection(target).accept(accept)).await;
         }
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for name in &target.names {
             match self.api.json(self.single(target, name).accept(accept)).await {
-                Ok(answer) => answers.push(answer),
+                Ok(response) => responses.push(response),
                 Err(error) if self.get.ignore_not_found && has_status(&error, 404) => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     async fn tables(&self, targets: &[Target]) -> anyhow::Result<()> {
         let colour = out::coloured();
         let mut printed = 0;
         for target in targets {
-            let answers = self.fetch(target, ACCEPT_TABLE).await?;
+            let responses = self.fetch(target, ACCEPT_TABLE).await?;
             let mut table = Table::default();
-            answers.iter().for_each(|answer| table.add(answer, out::now()));
+            responses.iter().for_each(|response| table.add(response, out::now()));
             if table.is_empty() && !self.get.watch {
                 continue;
             }
@@ -144,17 +144,17 @@ impl Run<'_> {
             let mut lines = if self.get.no_headers { Vec::new() } else { vec![table.head(&style)] };
             lines.extend(table.lines(&style));
             if printed > 0 {
-                out::say("")?;
+                out::println("")?;
             }
             // Without a header line, the first row would be coloured as one.
             let colour = colour && !self.get.no_headers;
             if !table.is_empty() {
-                out::show(&out::columns(&lines, colour))?;
+                out::print_escaped(&out::columns(&lines, colour))?;
             }
             printed += 1;
             if self.get.watch {
                 let widths = out::widths(&lines, &[]);
-                let revision = answers.last().and_then(revision_of).unwrap_or_default();
+                let revision = responses.last().and_then(revision_of).unwrap_or_default();
                 let print = |event: &Value, first: bool| {
                     let mut table = Table::default();
                     table.add(event, out::now());
@@ -162,7 +162,7 @@ impl Run<'_> {
                     lines.extend(table.lines(&style));
                     let text = out::columns_at_least(&lines, &widths, colour);
                     let skip = if first && lines.len() > 1 && !self.get.no_headers { 0 } else { 1 };
-                    text.lines().skip(skip).try_for_each(out::say)
+                    text.lines().skip(skip).try_for_each(out::println)
                 };
                 return self.watch(targets, ACCEPT_TABLE, (&revision, table.is_empty()), print).await;
             }
@@ -177,7 +177,7 @@ impl Run<'_> {
             namespace: self.scope == Scope::All && target.resource.namespaced,
             labels: self.get.show_labels,
             label_columns: self.get.label_columns.clone(),
-            prefix: if several { target.resource.named("") } else { String::new() },
+            prefix: if several { target.resource.object_ref("") } else { String::new() },
         }
     }
 
@@ -187,21 +187,21 @@ impl Run<'_> {
         }
         match self.scope.namespace() {
             Some(namespace) if targets.iter().any(|target| target.resource.namespaced) => {
-                crate::out::note(format!("No resources found in {namespace} namespace."));
+                crate::out::eprintln(format!("No resources found in {namespace} namespace."));
             }
-            _ => crate::out::note("No resources found"),
+            _ => crate::out::eprintln("No resources found"),
         }
     }
 
     async fn names(&self, targets: &[Target]) -> anyhow::Result<()> {
         let named = |target: &Target, object: &Value| {
-            out::say(target.resource.named(object["metadata"]["name"].as_str().unwrap_or_default()))
+            out::println(target.resource.object_ref(object["metadata"]["name"].as_str().unwrap_or_default()))
         };
         let mut revision = String::new();
         for target in targets {
-            for answer in self.fetch(target, "application/json").await? {
-                revision = revision_of(&answer).unwrap_or_default();
-                objects_of(target, &answer).iter().try_for_each(|object| named(target, object))?;
+            for response in self.fetch(target, "application/json").await? {
+                revision = revision_of(&response).unwrap_or_default();
+                objects_of(target, &response).iter().try_for_each(|object| named(target, object))?;
             }
         }
         if !self.get.watch {
@@ -213,14 +213,14 @@ impl Run<'_> {
     /// Prints lists as one, chunk by chunk, since a large list does not fit in memory.
     async fn list(&self, targets: &[Target]) -> anyhow::Result<()> {
         let is_json = self.get.output == Some(Output::Json);
-        let mut written = List { is_json, items: 0 };
+        let mut writer = ListWriter { is_json, items: 0 };
         for target in targets {
             let mut chunks = self.api.in_chunks(self.collection(target).accept("application/json"));
             while let Some(chunk) = chunks.next().await? {
-                out::print(&written.more(client::items(&chunk))?)?;
+                out::print(&writer.append(client::items(&chunk))?)?;
             }
         }
-        out::print(written.end())
+        out::print(writer.end())
     }
 
     async fn objects(&self, targets: &[Target]) -> anyhow::Result<()> {
@@ -230,9 +230,9 @@ impl Run<'_> {
         let mut objects = Vec::new();
         let mut revision = String::new();
         for target in targets {
-            for answer in self.fetch(target, "application/json").await? {
-                revision = revision_of(&answer).unwrap_or_default();
-                objects.extend(objects_of(target, &answer));
+            for response in self.fetch(target, "application/json").await? {
+                revision = revision_of(&response).unwrap_or_default();
+                objects.extend(objects_of(target, &response));
             }
         }
         let single = matches!(targets, [Target { names, .. }] if names.len() == 1);
@@ -251,7 +251,7 @@ impl Run<'_> {
 
     fn print(&self, object: &Value) -> anyhow::Result<()> {
         let mut object = object.clone();
-        strip(&mut object);
+        strip_managed_fields(&mut object);
         if self.get.output == Some(Output::Json) {
             out::print(format!("{object:#}\n"))
         } else if self.get.watch {
@@ -287,18 +287,18 @@ impl Run<'_> {
 }
 
 /// A `List` that is written in pieces.
-struct List {
+struct ListWriter {
     is_json: bool,
     /// Number of items so far.
     items: usize,
 }
 
-impl List {
+impl ListWriter {
     /// Returns the text of the next items.
-    fn more(&mut self, items: Vec<Value>) -> anyhow::Result<String> {
+    fn append(&mut self, items: Vec<Value>) -> anyhow::Result<String> {
         let mut text = String::new();
         for mut item in items {
-            strip(&mut item);
+            strip_managed_fields(&mut item);
             text.push_str(match (self.is_json, self.items) {
                 (true, 0) => "{\n  \"apiVersion\": \"v1\",\n  \"items\": [\n",
                 (false, 0) => "apiVersion: v1\nitems:\n",
@@ -333,21 +333,21 @@ impl List {
     }
 }
 
-fn objects_of(target: &Target, answer: &Value) -> Vec<Value> {
-    if target.names.is_empty() { client::items(answer) } else { vec![answer.clone()] }
+fn objects_of(target: &Target, response: &Value) -> Vec<Value> {
+    if target.names.is_empty() { client::items(response) } else { vec![response.clone()] }
 }
 
 /// Returns the revision to watch from: that of the list or of the single object.
-fn revision_of(answer: &Value) -> Option<String> {
-    let row = &answer["rows"][0]["object"]["metadata"]["resourceVersion"];
-    let whole = &answer["metadata"]["resourceVersion"];
+fn revision_of(response: &Value) -> Option<String> {
+    let row = &response["rows"][0]["object"]["metadata"]["resourceVersion"];
+    let whole = &response["metadata"]["resourceVersion"];
     [whole, row].into_iter().find_map(|value| value.as_str().filter(|text| !text.is_empty())).map(str::to_owned)
 }
 
 /// Removes fields that only machines read.
-fn strip(object: &mut Value) {
+fn strip_managed_fields(object: &mut Value) {
     if let Some(items) = object.get_mut("items").and_then(Value::as_array_mut) {
-        items.iter_mut().for_each(strip);
+        items.iter_mut().for_each(strip_managed_fields);
     }
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("managedFields");
@@ -359,16 +359,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_in_pieces_is_that_in_one() {
+    fn chunked_list_output_equals_unchunked_output() {
         let pod =
             |name: &str| json!({"kind": "Pod", "metadata": {"name": name, "labels": {}}, "spec": {"a": ["x\ny", []]}});
         for items in [vec![], vec![pod("a")], vec![pod("a"), pod("b"), pod("c")]] {
             let whole =
                 json!({"apiVersion": "v1", "kind": "List", "items": items, "metadata": {"resourceVersion": ""}});
             for (is_json, expected) in [(true, format!("{whole:#}\n")), (false, out::yaml(&whole).expect("writable"))] {
-                let mut list = List { is_json, items: 0 };
+                let mut list = ListWriter { is_json, items: 0 };
                 let pieces: Vec<String> =
-                    items.chunks(2).map(|chunk| list.more(chunk.to_vec()).expect("writable")).collect();
+                    items.chunks(2).map(|chunk| list.append(chunk.to_vec()).expect("writable")).collect();
                 assert_eq!(pieces.concat() + &list.end(), expected);
             }
         }
@@ -377,7 +377,7 @@ mod tests {
     #[test]
     fn managed_fields_are_not_shown() {
         let mut list = json!({"items": [{"metadata": {"name": "a", "managedFields": [1]}}]});
-        strip(&mut list);
+        strip_managed_fields(&mut list);
         assert_eq!(list, json!({"items": [{"metadata": {"name": "a"}}]}));
     }
 

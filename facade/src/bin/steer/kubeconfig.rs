@@ -46,10 +46,10 @@ pub(crate) fn run(options: &Kubeconfig) -> anyhow::Result<()> {
         let merged = merge::merge(old, &text, options.name.as_deref());
         merged.with_context(|| format!("cannot merge into {}, which is unchanged", target.display()))
     })?;
-    out::say(format!("merged into {} as context {}", target.display(), merged.context))?;
-    out::say(match merged.is_current {
+    out::println(format!("merged into {} as context {}", target.display(), merged.context))?;
+    out::println(match merged.is_current {
         true => "next: kubectl get pods".to_owned(),
-        false => format!("next: kubectl config use-context {}", local::quoted(&merged.context)),
+        false => format!("next: kubectl config use-context {}", local::shell_quote(&merged.context)),
     })
 }
 
@@ -79,8 +79,8 @@ mod tests {
 
     #[test]
     fn the_target_is_the_file_that_kubectl_would_change() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().expect("a folder");
+        let path = |name: &str| dir.path().join(name);
         std::fs::write(path("source"), "").expect("written");
         std::fs::write(path("second"), "").expect("written");
         let of = |names: &[&str]| {

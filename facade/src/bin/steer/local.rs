@@ -5,30 +5,30 @@ use crate::config;
 use std::path::{Path, PathBuf};
 
 /// Data directory of the service that the packages install.
-const SERVICE: &str = "/var/lib/steersman";
+const SERVICE_DATA_DIR: &str = "/var/lib/steersman";
 
 /// Returns the data directory of the cluster on this machine: the given one, that of the settings,
 /// the user's own, or that of the service.
 ///
 /// # Errors
-/// When the settings file cannot be read, or there is no place to look.
-pub(crate) fn data_dir(named: Option<PathBuf>) -> anyhow::Result<PathBuf> {
+/// When the settings file cannot be read, or there is no default directory.
+pub(crate) fn data_dir(explicit: Option<PathBuf>) -> anyhow::Result<PathBuf> {
     let variable = || std::env::var_os("STEERSMAN_DATA_DIR").filter(|dir| !dir.is_empty()).map(PathBuf::from);
-    let named = match named.or_else(variable) {
+    let explicit = match explicit.or_else(variable) {
         Some(dir) => Some(dir),
         None => config::setting("data-dir")?.map(PathBuf::from),
     };
-    match named {
+    match explicit {
         Some(dir) => Ok(std::path::absolute(dir)?),
-        None => choose(default_state_dir(), Path::new(SERVICE)),
+        None => choose(default_state_dir(), Path::new(SERVICE_DATA_DIR)),
     }
 }
 
-fn choose(own: anyhow::Result<PathBuf>, service: &Path) -> anyhow::Result<PathBuf> {
+fn choose(user_dir: anyhow::Result<PathBuf>, service: &Path) -> anyhow::Result<PathBuf> {
     // Every server writes this file. It cannot be seen in the directory of another user.
     let is_used = |dir: &Path| dir.join("lock").exists();
-    match own {
-        Ok(own) if is_used(&own) || !is_used(service) => Ok(own),
+    match user_dir {
+        Ok(user_dir) if is_used(&user_dir) || !is_used(service) => Ok(user_dir),
         Err(error) if !is_used(service) => Err(error),
         _ => Ok(service.to_owned()),
     }
@@ -44,11 +44,11 @@ pub(crate) fn next_command(kubeconfig: &Path, has_workloads: bool) -> String {
     if is_default {
         return command.to_owned();
     }
-    format!("export KUBECONFIG={}; {command}", quoted(&kubeconfig.display().to_string()))
+    format!("export KUBECONFIG={}; {command}", shell_quote(&kubeconfig.display().to_string()))
 }
 
-/// Returns a word as a shell reads it.
-pub(crate) fn quoted(word: &str) -> String {
+/// Quotes a word for a shell.
+pub(crate) fn shell_quote(word: &str) -> String {
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-+:@%,=".contains(char);
     if !word.is_empty() && word.chars().all(is_plain) {
         return word.to_owned();
@@ -62,10 +62,10 @@ mod tests {
 
     #[test]
     fn the_users_own_cluster_comes_before_that_of_the_service() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (own, service) = (folder.path().join("own"), folder.path().join("service"));
-        let chosen = || choose(Ok(own.clone()), &service).expect("a directory");
-        assert_eq!(chosen(), own, "neither exists");
+        let dir = tempfile::tempdir().expect("a folder");
+        let (user_dir, service) = (dir.path().join("own"), dir.path().join("service"));
+        let chosen = || choose(Ok(user_dir.clone()), &service).expect("a directory");
+        assert_eq!(chosen(), user_dir, "neither exists");
         assert!(choose(Err(anyhow::anyhow!("no HOME")), &service).is_err());
         let start = |dir: &Path| {
             std::fs::create_dir(dir).expect("made");
@@ -74,13 +74,13 @@ mod tests {
         start(&service);
         assert_eq!(chosen(), service);
         assert_eq!(choose(Err(anyhow::anyhow!("no HOME")), &service).expect("a directory"), service);
-        start(&own);
-        assert_eq!(chosen(), own);
+        start(&user_dir);
+        assert_eq!(chosen(), user_dir);
     }
 
     #[test]
     fn words_are_quoted_where_a_shell_would_split_them() {
-        assert_eq!(quoted("/a/b-1.2"), "/a/b-1.2");
-        assert_eq!(quoted("/a b/it's"), r"'/a b/it'\''s'");
+        assert_eq!(shell_quote("/a/b-1.2"), "/a/b-1.2");
+        assert_eq!(shell_quote("/a b/it's"), r"'/a b/it'\''s'");
     }
 }

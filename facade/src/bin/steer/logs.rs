@@ -78,17 +78,17 @@ pub(crate) async fn run(logs: Logs) -> anyhow::Result<()> {
         }
     }
     if sources.is_empty() {
-        crate::out::note(format!("No resources found in {namespace} namespace."));
+        crate::out::eprintln(format!("No resources found in {namespace} namespace."));
         return Ok(());
     }
     if logs.follow && sources.len() > MAX_STREAMS {
         bail!("cannot follow {} containers, at most {MAX_STREAMS}: select fewer with -l or -c", sources.len());
     }
-    let several = logs.prefix || (logs.selector.is_some() && sources.len() > 1);
+    let with_prefix = logs.prefix || (logs.selector.is_some() && sources.len() > 1);
     let mut streams = JoinSet::new();
     for source in sources {
-        let call = call(&logs, &format!("{pods_path}/{}/log", source.pod), &source.container);
-        let prefix = if several { format!("[pod/{}/{}] ", source.pod, source.container) } else { String::new() };
+        let call = log_request(&logs, &format!("{pods_path}/{}/log", source.pod), &source.container);
+        let prefix = if with_prefix { format!("[pod/{}/{}] ", source.pod, source.container) } else { String::new() };
         let copying = copy(Arc::clone(&api), call, prefix);
         if logs.follow {
             streams.spawn(copying);
@@ -111,10 +111,10 @@ async fn copy(api: Arc<Api>, call: ApiRequest, prefix: String) -> anyhow::Result
     Ok(())
 }
 
-fn call(logs: &Logs, path: &str, container: &str) -> ApiRequest {
+fn log_request(logs: &Logs, path: &str, container: &str) -> ApiRequest {
     let flag = |name: bool| if name { "true" } else { "" };
-    let many = logs.selector.is_some().then_some(DEFAULT_SELECTOR_TAIL);
-    let tail = logs.tail.or(many).filter(|tail| *tail >= 0);
+    let default_tail = logs.selector.is_some().then_some(DEFAULT_SELECTOR_TAIL);
+    let tail = logs.tail.or(default_tail).filter(|tail| *tail >= 0);
     // Spans below a second become one second, since zero would mean no limit.
     let since = logs.since.map(|since| since.as_secs().max(1).to_string());
     ApiRequest::get(path)
@@ -133,11 +133,11 @@ async fn pods(logs: &Logs, api: &Api, namespace: &str, pods_path: &str) -> anyho
     if let Some(selector) = &logs.selector {
         return api.list(&ApiRequest::get(pods_path).query("labelSelector", selector.as_str())).await;
     }
-    let what = logs.what.first().context("name a pod")?;
-    if !what.contains('/') {
-        return Ok(vec![api.json(ApiRequest::get(format!("{pods_path}/{what}"))).await?]);
+    let target = logs.what.first().context("name a pod")?;
+    if !target.contains('/') {
+        return Ok(vec![api.json(ApiRequest::get(format!("{pods_path}/{target}"))).await?]);
     }
-    let (resource, name) = client::one(std::slice::from_ref(what), &Discovery::load(api).await?)?;
+    let (resource, name) = client::resolve_one(std::slice::from_ref(target), &Discovery::load(api).await?)?;
     let object = api.json(ApiRequest::get(resource.path(Some(namespace), Some(&name)))).await?;
     if resource.is("", "Pod") {
         return Ok(vec![object]);
@@ -148,7 +148,7 @@ async fn pods(logs: &Logs, api: &Api, namespace: &str, pods_path: &str) -> anyho
     found.sort_by_key(|pod| pod["status"]["phase"] != "Running");
     if found.len() > 1 {
         let first = found[0]["metadata"]["name"].as_str().unwrap_or_default();
-        crate::out::note(format!("Found {} pods, using pod/{first}; for all of them use -l SELECTOR", found.len()));
+        crate::out::eprintln(format!("Found {} pods, using pod/{first}; for all of them use -l SELECTOR", found.len()));
         found.truncate(1);
     }
     Ok(found)
@@ -188,24 +188,24 @@ fn containers(logs: &Logs, pod: &Value) -> anyhow::Result<Vec<String>> {
         let list = pod["spec"][field].as_array().into_iter().flatten();
         list.filter_map(|container| container["name"].as_str().map(str::to_owned)).collect()
     };
-    let (first, usual) = (names("initContainers"), names("containers"));
-    let asked = logs.container.as_ref().or(logs.what.get(1));
-    if let Some(asked) = asked {
-        if !first.contains(asked) && !usual.contains(asked) {
+    let (init, regular) = (names("initContainers"), names("containers"));
+    let requested = logs.container.as_ref().or(logs.what.get(1));
+    if let Some(requested) = requested {
+        if !init.contains(requested) && !regular.contains(requested) {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-            let all = [first, usual].concat().join(", ");
-            bail!("container {asked} is not valid for pod {name}: it has {all}");
+            let all = [init, regular].concat().join(", ");
+            bail!("container {requested} is not valid for pod {name}: it has {all}");
         }
-        return Ok(vec![asked.clone()]);
+        return Ok(vec![requested.clone()]);
     }
     if logs.all_containers {
-        return Ok([first, usual].concat());
+        return Ok([init, regular].concat());
     }
     let annotated = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
-    let default = annotated.filter(|name| usual.iter().any(|have| have == name)).map(str::to_owned);
-    let chosen = default.or_else(|| usual.first().cloned()).context("the pod has no containers")?;
-    if usual.len() > 1 && annotated.is_none() {
-        crate::out::note(format!("Defaulted container {chosen:?} out of: {}", usual.join(", ")));
+    let default = annotated.filter(|name| regular.iter().any(|have| have == name)).map(str::to_owned);
+    let chosen = default.or_else(|| regular.first().cloned()).context("the pod has no containers")?;
+    if regular.len() > 1 && annotated.is_none() {
+        crate::out::eprintln(format!("Defaulted container {chosen:?} out of: {}", regular.join(", ")));
     }
     Ok(vec![chosen])
 }
@@ -251,7 +251,7 @@ mod tests {
 
     #[test]
     fn flags_become_parameters() {
-        let text = format!("{:?}", call(&logs("p -f -p --since 90s --tail 5 --timestamps"), "/log", "c"));
+        let text = format!("{:?}", log_request(&logs("p -f -p --since 90s --tail 5 --timestamps"), "/log", "c"));
         for part in [
             "(\"follow\", \"true\")",
             "(\"previous\", \"true\")",
@@ -260,8 +260,8 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} in {text}");
         }
-        let all = format!("{:?}", call(&logs("-l a=b --tail -1"), "/log", "c"));
+        let all = format!("{:?}", log_request(&logs("-l a=b --tail -1"), "/log", "c"));
         assert!(!all.contains("tailLines"), "{all}");
-        assert!(format!("{:?}", call(&logs("-l a=b"), "/log", "c")).contains("(\"tailLines\", \"10\")"));
+        assert!(format!("{:?}", log_request(&logs("-l a=b"), "/log", "c")).contains("(\"tailLines\", \"10\")"));
     }
 }

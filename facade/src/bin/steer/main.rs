@@ -1,6 +1,6 @@
 //! The `steer` binary: the cluster and its command-line client.
 
-// A closed standard error must not end the process: see `out::note`.
+// A closed standard error must not end the process: see `out::eprintln`.
 #![warn(clippy::print_stderr)]
 
 mod agent;
@@ -74,7 +74,7 @@ impl std::error::Error for AlreadyPrinted {}
 /// When there is any failure.
 fn combine_errors(mut failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
     if failures.len() > 1 {
-        failures.iter().for_each(|failure| out::note(format_error(failure)));
+        failures.iter().for_each(|failure| out::eprintln(format_error(failure)));
         return Err(AlreadyPrinted(failures.len()).into());
     }
     failures.pop().map_or(Ok(()), Err)
@@ -83,10 +83,10 @@ fn combine_errors(mut failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
 /// Formats an error on one line. Server errors use kubectl's wording.
 fn format_error(error: &anyhow::Error) -> String {
     match error.downcast_ref::<client::StatusError>() {
-        Some(refused) => {
-            let refused = refused.to_string();
-            let around: Vec<_> = error.chain().map(ToString::to_string).filter(|text| *text != refused).collect();
-            if around.is_empty() { refused } else { format!("{refused} ({})", around.join(": ")) }
+        Some(status) => {
+            let status = status.to_string();
+            let context: Vec<_> = error.chain().map(ToString::to_string).filter(|text| *text != status).collect();
+            if context.is_empty() { status } else { format!("{status} ({})", context.join(": ")) }
         }
         None => format!("error: {}", format_causes(error)),
     }
@@ -119,15 +119,15 @@ fn main() -> ExitCode {
     // pods.
     steersman::init();
     if let Err(error) = steersman::serve_as_first_process() {
-        out::note(format!("cannot reap zombie processes as process 1: {error}"));
+        out::eprintln(format!("cannot reap zombie processes as process 1: {error}"));
     }
-    let line: Vec<_> = kclone::words(std::env::args_os().collect());
+    let line: Vec<_> = kclone::expand_alias(std::env::args_os().collect());
     match config::command_line::<Cli>(&line).and_then(|line| run(line.command)) {
         Ok(code) => code,
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             if !error.is::<AlreadyPrinted>() {
-                out::note(format_error(&error));
+                out::eprintln(format_error(&error));
             }
             ExitCode::FAILURE
         }
@@ -142,40 +142,40 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Kube9(kube9) => kube9::run(*kube9),
         Command::Server(server) => server::run_server(&server.options()?),
         Command::Agent(agent) => agent::run_agent(agent.options()?),
-        Command::Down(down) => client(down::run(down)),
-        Command::Token(token::Token::Create(create)) => out::say(token::create_token(&create.options()?)?),
-        Command::Simulate(what) => simulate::run(*what),
-        Command::Config(what) => config::run(what, Cli::command()),
-        Command::Cluster(what) => client(cluster::run(what)),
-        Command::State(what) => return client(state::run(*what)),
-        Command::Backup(what) => client(backup::run(*what)),
-        Command::Secrets(what) => client(secrets::run(what)),
+        Command::Down(down) => run_client(down::run(down)),
+        Command::Token(token::Token::Create(create)) => out::println(token::create_token(&create.options()?)?),
+        Command::Simulate(args) => simulate::run(*args),
+        Command::Config(args) => config::run(args, Cli::command()),
+        Command::Cluster(args) => run_client(cluster::run(args)),
+        Command::State(args) => return run_client(state::run(*args)),
+        Command::Backup(args) => run_client(backup::run(*args)),
+        Command::Secrets(args) => run_client(secrets::run(args)),
         Command::Demo(demo) => demo::run(demo),
         Command::Kubeconfig(options) => kubeconfig::run(&options),
         Command::Man(options) => manual::run(&options, Cli::command()),
         Command::Completion { shell } => out::print(cli::completion(shell)),
-        Command::Apply(apply) => client(apply::run(*apply)),
-        Command::Get(get) => client(get::run(*get)),
-        Command::Describe(describe) => client(describe::run(*describe)),
-        Command::Delete(delete) => client(delete::run(*delete)),
-        Command::Scale(scale) => client(scale::run(*scale)),
-        Command::Rollout(rollout) => client(rollout::run(*rollout)),
-        Command::Ask(message) => client(message::ask(*message)),
-        Command::Send(message) => client(message::send(*message)),
-        Command::Logs(logs) => client(logs::run(*logs)),
-        Command::Dashboard(what) => client(dashboard::run(what)),
-        Command::Events(events) => client(events::run(*events)),
-        Command::History(history) => client(past::history::run(*history)),
-        Command::Diff(diff) => client(past::diff::run(*diff)),
-        Command::Top(top) => client(top::run(*top)),
-        Command::Why(why) => client(why::run(*why)),
-        Command::Version(version) => client(version::run(version)),
+        Command::Apply(apply) => run_client(apply::run(*apply)),
+        Command::Get(get) => run_client(get::run(*get)),
+        Command::Describe(describe) => run_client(describe::run(*describe)),
+        Command::Delete(delete) => run_client(delete::run(*delete)),
+        Command::Scale(scale) => run_client(scale::run(*scale)),
+        Command::Rollout(rollout) => run_client(rollout::run(*rollout)),
+        Command::Ask(message) => run_client(message::ask(*message)),
+        Command::Send(message) => run_client(message::send(*message)),
+        Command::Logs(logs) => run_client(logs::run(*logs)),
+        Command::Dashboard(args) => run_client(dashboard::run(args)),
+        Command::Events(events) => run_client(events::run(*events)),
+        Command::History(history) => run_client(past::history::run(*history)),
+        Command::Diff(diff) => run_client(past::diff::run(*diff)),
+        Command::Top(top) => run_client(top::run(*top)),
+        Command::Why(args) => run_client(why::run(*args)),
+        Command::Version(version) => run_client(version::run(version)),
     }?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Runs a client command on this thread.
-fn client<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+fn run_client<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     // The runtime is compiled again for each type of future that it runs.
     let work: Pin<Box<dyn Future<Output = anyhow::Result<T>> + '_>> = Box::pin(work);
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
@@ -186,30 +186,30 @@ mod tests {
     use super::*;
     use anyhow::Context as _;
 
-    fn refused() -> anyhow::Error {
+    fn status_error() -> anyhow::Error {
         client::StatusError { code: 404, reason: "NotFound".to_owned(), message: "pods \"a\" not found".to_owned() }
             .into()
     }
 
     #[test]
-    fn refusals_come_first_and_errors_whole() {
-        assert_eq!(format_error(&refused()), "Error from server (NotFound): pods \"a\" not found");
-        let within = Err::<(), _>(refused()).context("applying a.yaml").expect_err("refused");
+    fn server_errors_come_first_and_causes_are_included() {
+        assert_eq!(format_error(&status_error()), "Error from server (NotFound): pods \"a\" not found");
+        let within = Err::<(), _>(status_error()).context("applying a.yaml").expect_err("refused");
         assert_eq!(format_error(&within), "Error from server (NotFound): pods \"a\" not found (applying a.yaml)");
         assert_eq!(format_error(&anyhow::anyhow!("cause").context("what")), "error: what: cause");
         assert_eq!(format_error(&anyhow::anyhow!("cause").context("what: cause")), "error: what: cause");
     }
 
     #[test]
-    fn one_failure_is_itself_and_several_are_counted() {
+    fn one_error_is_returned_and_several_are_counted() {
         assert!(combine_errors(Vec::new()).is_ok());
-        assert!(combine_errors(vec![refused()]).expect_err("failed").is::<client::StatusError>());
-        assert!(combine_errors(vec![refused(), refused()]).expect_err("failed").is::<AlreadyPrinted>());
+        assert!(combine_errors(vec![status_error()]).expect_err("failed").is::<client::StatusError>());
+        assert!(combine_errors(vec![status_error(), status_error()]).expect_err("failed").is::<AlreadyPrinted>());
     }
 
     #[test]
-    fn a_reader_that_has_enough_is_no_failure() {
+    fn a_broken_pipe_is_not_a_failure() {
         let broken = anyhow::Error::from(std::io::Error::from(std::io::ErrorKind::BrokenPipe));
-        assert!(is_broken_pipe(&broken.context("printing")) && !is_broken_pipe(&refused()));
+        assert!(is_broken_pipe(&broken.context("printing")) && !is_broken_pipe(&status_error()));
     }
 }

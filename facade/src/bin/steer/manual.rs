@@ -21,8 +21,8 @@ pub(crate) struct Manual {
 /// # Errors
 /// When the directory cannot be written.
 pub(crate) fn run(manual: &Manual, program: Command) -> anyhow::Result<()> {
-    let cannot = || format!("cannot write man pages to {}", manual.folder.display());
-    std::fs::create_dir_all(&manual.folder).with_context(cannot)?;
-    clap_mangen::generate_to(program, &manual.folder).with_context(cannot)?;
-    out::say(format!("man pages written to {}", manual.folder.display()))
+    let context = || format!("cannot write man pages to {}", manual.folder.display());
+    std::fs::create_dir_all(&manual.folder).with_context(context)?;
+    clap_mangen::generate_to(program, &manual.folder).with_context(context)?;
+    out::println(format!("man pages written to {}", manual.folder.display()))
 }

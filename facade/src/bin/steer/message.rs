@@ -14,7 +14,7 @@ use steersman::domain::ports::{Recipient, RecipientKind};
 #[derive(Debug, Args)]
 pub(crate) struct Message {
     /// NAME, pod/NAME or service/NAME
-    #[arg(value_name = "WHOM")]
+    #[arg(value_name = "RECIPIENT")]
     to: String,
     /// JSON value to send. Anything else is sent as a string; `-` reads standard input. Default:
     /// `null`
@@ -32,8 +32,8 @@ pub(crate) struct Message {
 /// # Errors
 /// When the server rejects the request or the response times out.
 pub(crate) async fn ask(message: Message) -> anyhow::Result<()> {
-    let answer = deliver(&message, "ask").await?;
-    out::say(match &answer {
+    let response = post_message(&message, "ask").await?;
+    out::println(match &response {
         Value::String(text) => text.clone(),
         other => serde_json::to_string_pretty(other)?,
     })
@@ -44,22 +44,22 @@ pub(crate) async fn ask(message: Message) -> anyhow::Result<()> {
 /// # Errors
 /// When the server rejects the request, or the mailbox stays full until the timeout.
 pub(crate) async fn send(message: Message) -> anyhow::Result<()> {
-    deliver(&message, "send").await?;
-    out::say(format!("sent to {}", message.to))
+    post_message(&message, "send").await?;
+    out::println(format!("sent to {}", message.to))
 }
 
-async fn deliver(message: &Message, how: &'static str) -> anyhow::Result<Value> {
+async fn post_message(message: &Message, subresource: &'static str) -> anyhow::Result<Value> {
     let api = Api::new(&message.target.client)?;
     let namespace = message.target.namespace(&api.namespace);
     let to = Recipient::parse(&message.to, &namespace).map_err(anyhow::Error::msg)?;
     let plural = if to.kind == RecipientKind::Service { "services" } else { "pods" };
-    let path = format!("/api/v1/namespaces/{namespace}/{plural}/{}/{how}", to.name);
-    let call = ApiRequest::post(path, &value(message.value.as_deref())?);
+    let path = format!("/api/v1/namespaces/{namespace}/{plural}/{}/{subresource}", to.name);
+    let call = ApiRequest::post(path, &parse_value(message.value.as_deref())?);
     api.json(call.query("withinMilliseconds", message.timeout.as_millis().to_string())).await
 }
 
 /// Parses the value argument.
-fn value(text: Option<&str>) -> anyhow::Result<Value> {
+fn parse_value(text: Option<&str>) -> anyhow::Result<Value> {
     let mut read = String::new();
     let text = match text {
         None => return Ok(Value::Null),
@@ -78,7 +78,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn values_are_json_or_else_texts() {
+    fn values_are_json_or_else_strings() {
         for (text, wanted) in [
             ("7", json!(7)),
             ("hello", json!("hello")),
@@ -87,8 +87,8 @@ mod tests {
             ("\"7\"", json!("7")),
             ("-5", json!(-5)),
         ] {
-            assert_eq!(value(Some(text)).expect("a value"), wanted);
+            assert_eq!(parse_value(Some(text)).expect("a value"), wanted);
         }
-        assert_eq!(value(None).expect("a value"), Value::Null);
+        assert_eq!(parse_value(None).expect("a value"), Value::Null);
     }
 }

@@ -1,11 +1,11 @@
 //! Messages to the service manager, by the protocol of systemd (`sd_notify`). Without
 //! `NOTIFY_SOCKET` in the environment, these functions do nothing.
 
-use crate::stop::Pods;
+use crate::stop::PodShutdown;
 use sd_notify::NotifyState;
 use tokio::task::JoinHandle;
 
-/// Tells the service manager that this process is alive, until it is dropped.
+/// Sends keep-alive pings to the service manager until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Watchdog(Option<JoinHandle<()>>);
 
@@ -47,10 +47,10 @@ pub(crate) fn ready(status: &str) -> Watchdog {
 }
 
 /// Reports that the command is stopping.
-pub(crate) fn stopping(pods: Pods) {
+pub(crate) fn stopping(pods: PodShutdown) {
     let status = match pods {
-        Pods::End => "stopping, with all pods",
-        Pods::Stay => "stopping; pods keep running",
+        PodShutdown::Terminate => "stopping, with all pods",
+        PodShutdown::Leave => "stopping; pods keep running",
     };
     send(&[NotifyState::Stopping, NotifyState::Status(status)]);
 }

@@ -44,20 +44,20 @@ pub(crate) fn escaped(text: &str) -> Cow<'_, str> {
 }
 
 /// Like [`escaped`], but keeps the given sequences.
-fn escape<'a>(text: &'a str, own: &[&str]) -> Cow<'a, str> {
-    let steers = |char: char| char.is_control() && !matches!(char, '\n' | '\t');
-    if !text.contains(steers) {
+fn escape<'a>(text: &'a str, allowed: &[&str]) -> Cow<'a, str> {
+    let is_control = |char: char| char.is_control() && !matches!(char, '\n' | '\t');
+    if !text.contains(is_control) {
         return Cow::Borrowed(text);
     }
     let mut safe = String::with_capacity(text.len() + 8);
     let mut rest = text;
     while let Some(char) = rest.chars().next() {
-        let (taken, after) = match own.iter().find(|own| rest.starts_with(**own)) {
-            Some(own) => rest.split_at(own.len()),
+        let (taken, after) = match allowed.iter().find(|allowed| rest.starts_with(**allowed)) {
+            Some(allowed) => rest.split_at(allowed.len()),
             None => rest.split_at(char.len_utf8()),
         };
         match char {
-            _ if !steers(char) || taken.len() > 1 && char == '\x1b' => safe.push_str(taken),
+            _ if !is_control(char) || taken.len() > 1 && char == '\x1b' => safe.push_str(taken),
             '\r' => safe.push_str("\\r"),
             '\0'..' ' => safe.extend(['^', char::from(b'@' + u8::try_from(char).unwrap_or_default())]),
             _ => safe.extend(char.escape_unicode()),
@@ -71,15 +71,15 @@ fn escape<'a>(text: &'a str, own: &[&str]) -> Cow<'a, str> {
 ///
 /// # Errors
 /// When standard output is closed.
-pub(crate) fn say(text: impl AsRef<str>) -> anyhow::Result<()> {
-    show(&format!("{}\n", text.as_ref()))
+pub(crate) fn println(text: impl AsRef<str>) -> anyhow::Result<()> {
+    print_escaped(&format!("{}\n", text.as_ref()))
 }
 
-/// Prints text like [`say`], but without a line feed at the end.
+/// Prints text like [`println()`], but without a line feed at the end.
 ///
 /// # Errors
 /// When standard output is closed.
-pub(crate) fn show(text: &str) -> anyhow::Result<()> {
+pub(crate) fn print_escaped(text: &str) -> anyhow::Result<()> {
     print(&*escape(text, &COLOURS))
 }
 
@@ -94,11 +94,11 @@ pub(crate) fn print(text: impl AsRef<[u8]>) -> anyhow::Result<()> {
 }
 
 /// Prints a line to standard error. Errors are ignored, since the program works without a reader.
-pub(crate) fn note(text: impl AsRef<str>) {
+pub(crate) fn eprintln(text: impl AsRef<str>) {
     let mut line = escaped(text.as_ref()).into_owned();
     line.push('\n');
     // For example, a closed terminal or a pipe without a reader.
-    let _lost = std::io::stderr().write_all(line.as_bytes());
+    let _written = std::io::stderr().write_all(line.as_bytes());
 }
 
 /// Returns the colour of a state in the column with that name.
@@ -131,8 +131,8 @@ pub(crate) fn columns(lines: &[Vec<String>], colour: bool) -> String {
 }
 
 /// Like [`columns`], with minimum widths. The first line is the header, if there is one.
-pub(crate) fn columns_at_least(lines: &[Vec<String>], least: &[usize], colour: bool) -> String {
-    let widths = widths(lines, least);
+pub(crate) fn columns_at_least(lines: &[Vec<String>], min_widths: &[usize], colour: bool) -> String {
+    let widths = widths(lines, min_widths);
     let head = lines.first();
     let mut text = String::new();
     for (number, line) in lines.iter().enumerate() {
@@ -153,8 +153,8 @@ pub(crate) fn columns_at_least(lines: &[Vec<String>], least: &[usize], colour: b
 }
 
 /// Returns the width of each column, including the spaces after it.
-pub(crate) fn widths(lines: &[Vec<String>], least: &[usize]) -> Vec<usize> {
-    let mut widths: Vec<usize> = least.to_vec();
+pub(crate) fn widths(lines: &[Vec<String>], min_widths: &[usize]) -> Vec<usize> {
+    let mut widths: Vec<usize> = min_widths.to_vec();
     for line in lines {
         for (at, cell) in line.iter().enumerate() {
             let width = (escaped(cell).chars().count() + 3).max(6);
@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_shortened_as_kubectl_does() {
+    fn durations_are_formatted_like_kubectl() {
         for (seconds, text) in [
             (0, "0s"),
             (119, "119s"),
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_wrote_steers_no_terminal() {
+    fn control_characters_are_escaped() {
         assert_eq!(escaped("web\t1\n"), "web\t1\n");
         assert_eq!(escaped("a\x1b]0;title\x07b\r\u{7f}\u{9b}2J\0"), "a^[]0;title^Gb\\r\\u{7f}\\u{9b}2J^@");
         let line = |cell: &str| vec!["a".to_owned(), cell.to_owned()];

@@ -11,20 +11,20 @@ use std::str::FromStr;
 
 /// A point in time.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum At {
+pub(crate) enum PointInTime {
     Revision(u64),
     Time(Timestamp),
     Ago(SignedDuration),
 }
 
-impl FromStr for At {
+impl FromStr for PointInTime {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let ago = || SignedDuration::try_from(steersman::domain::spans::read(text).ok()?).ok();
         // A plain number is a revision, although a duration parser would read seconds.
-        let at = text.parse().map(At::Revision).ok();
-        let at = at.or_else(|| text.parse().map(At::Time).ok()).or_else(|| ago().map(At::Ago));
+        let at = text.parse().map(PointInTime::Revision).ok();
+        let at = at.or_else(|| text.parse().map(PointInTime::Time).ok()).or_else(|| ago().map(PointInTime::Ago));
         at.ok_or_else(|| {
             format!(
                 "invalid point in time {text:?}: write a revision, a time such as 2006-01-02T15:04:05Z, or an age \
@@ -34,13 +34,13 @@ impl FromStr for At {
     }
 }
 
-impl At {
+impl PointInTime {
     /// Formats the point in time for the server: a revision or a time.
-    fn written(&self) -> String {
+    fn to_query(&self) -> String {
         match self {
-            At::Revision(revision) => revision.to_string(),
-            At::Time(time) => time.to_string(),
-            At::Ago(ago) => Timestamp::now().saturating_sub(*ago).unwrap_or(Timestamp::MIN).to_string(),
+            PointInTime::Revision(revision) => revision.to_string(),
+            PointInTime::Time(time) => time.to_string(),
+            PointInTime::Ago(ago) => Timestamp::now().saturating_sub(*ago).unwrap_or(Timestamp::MIN).to_string(),
         }
     }
 
@@ -50,11 +50,12 @@ impl At {
     /// When the server rejects the request. If the time is before the retained history, the error
     /// says when that starts.
     pub(crate) async fn revision(&self, api: &Api) -> anyhow::Result<String> {
-        if let At::Revision(revision) = self {
+        if let PointInTime::Revision(revision) = self {
             return Ok(revision.to_string());
         }
-        let answer = api.json(ApiRequest::get("/apis/steersman.io/v1/revisions").query("at", self.written())).await?;
-        let revision = text(&answer["at"]["resourceVersion"]);
+        let response =
+            api.json(ApiRequest::get("/apis/steersman.io/v1/revisions").query("at", self.to_query())).await?;
+        let revision = text(&response["at"]["resourceVersion"]);
         anyhow::ensure!(revision != "0", "the cluster did not exist at that time");
         Ok(revision)
     }
@@ -64,23 +65,23 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// Formats a value on one line, shortened to `most` characters.
-fn truncate(value: &Value, most: usize) -> String {
+/// Formats a value on one line, shortened to `max` characters.
+fn truncate(value: &Value, max: usize) -> String {
     let text = match value {
         Value::Null => "none".to_owned(),
         Value::String(text) if !text.is_empty() && !text.contains('\n') => text.clone(),
         other => other.to_string(),
     };
-    match text.char_indices().nth(most) {
+    match text.char_indices().nth(max) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
     }
 }
 
-/// Formats a changed field on one line, with values shortened to `most` characters.
-fn format_difference(difference: &Value, most: usize) -> String {
+/// Formats a changed field on one line, with values shortened to `max` characters.
+fn format_difference(difference: &Value, max: usize) -> String {
     let (path, from, to) =
-        (text(&difference["path"]), truncate(&difference["from"], most), truncate(&difference["to"], most));
+        (text(&difference["path"]), truncate(&difference["from"], max), truncate(&difference["to"], max));
     format!("{path}: {from} -> {to}")
 }
 
@@ -91,13 +92,13 @@ mod tests {
 
     #[test]
     fn points_in_time_are_revisions_times_and_spans() {
-        assert_eq!("12".parse(), Ok(At::Revision(12)));
-        assert_eq!("1m30s".parse(), Ok(At::Ago(SignedDuration::from_secs(90))));
-        let time: At = "1970-01-01T01:00:05+01:00".parse().expect("a time");
-        assert_eq!(time.written(), "1970-01-01T00:00:05Z");
-        let error = "yesterday".parse::<At>().expect_err("no point");
+        assert_eq!("12".parse(), Ok(PointInTime::Revision(12)));
+        assert_eq!("1m30s".parse(), Ok(PointInTime::Ago(SignedDuration::from_secs(90))));
+        let time: PointInTime = "1970-01-01T01:00:05+01:00".parse().expect("a time");
+        assert_eq!(time.to_query(), "1970-01-01T00:00:05Z");
+        let error = "yesterday".parse::<PointInTime>().expect_err("no point");
         assert!(error.contains("write a revision, a time such as"), "{error}");
-        assert!("".parse::<At>().is_err() && "-1".parse::<At>().is_err());
+        assert!("".parse::<PointInTime>().is_err() && "-1".parse::<PointInTime>().is_err());
     }
 
     #[test]

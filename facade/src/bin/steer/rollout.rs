@@ -56,17 +56,17 @@ pub(crate) async fn run(rollout: Rollout) -> anyhow::Result<()> {
         Rollout::Status(status) => status::run(status).await,
         Rollout::History(history) => history::show(history).await,
         Rollout::Undo(undo) => history::undo(undo).await,
-        Rollout::Pause(which) => change(&which, pause).await,
-        Rollout::Resume(which) => change(&which, resume).await,
-        Rollout::Restart(which) => change(&which, restart).await,
+        Rollout::Pause(args) => change(&args, pause).await,
+        Rollout::Resume(args) => change(&args, resume).await,
+        Rollout::Restart(args) => change(&args, restart).await,
     }
 }
 
 /// Returns the selected deployments.
-async fn deployments(which: &DeploymentArgs, api: &Api) -> anyhow::Result<Vec<Deployment>> {
-    let namespace = which.target.namespace(&api.namespace);
+async fn deployments(args: &DeploymentArgs, api: &Api) -> anyhow::Result<Vec<Deployment>> {
+    let namespace = args.target.namespace(&api.namespace);
     let mut found = Vec::new();
-    for target in client::resolve(&which.what, &Discovery::load(api).await?)? {
+    for target in client::resolve(&args.what, &Discovery::load(api).await?)? {
         if !target.resource.is("apps", "Deployment") {
             bail!("{} do not support rollouts: only deployments.apps do", target.resource.qualified());
         }
@@ -89,14 +89,14 @@ async fn deployments(which: &DeploymentArgs, api: &Api) -> anyhow::Result<Vec<De
 }
 
 async fn change(
-    which: &DeploymentArgs,
-    how: fn(&Deployment) -> anyhow::Result<(Value, &'static str)>,
+    args: &DeploymentArgs,
+    make_patch: fn(&Deployment) -> anyhow::Result<(Value, &'static str)>,
 ) -> anyhow::Result<()> {
-    let api = Api::new(&which.target.client)?;
-    for deployment in deployments(which, &api).await? {
-        let (patch, said) = how(&deployment)?;
+    let api = Api::new(&args.target.client)?;
+    for deployment in deployments(args, &api).await? {
+        let (patch, outcome) = make_patch(&deployment)?;
         api.json(ApiRequest::patch(deployment.path.clone(), STRATEGIC_PATCH, &patch).idempotent()).await?;
-        out::say(format!("{} {said}", deployment.resource.named(&deployment.name)))?;
+        out::println(format!("{} {outcome}", deployment.resource.object_ref(&deployment.name)))?;
     }
     Ok(())
 }
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_already_is_refused() {
+    fn redundant_pause_and_resume_are_rejected() {
         assert!(pause(&deployment(false)).is_ok() && resume(&deployment(true)).is_ok());
         let error = pause(&deployment(true)).expect_err("paused").to_string();
         assert_eq!(error, "deployments.apps \"web\" is already paused");

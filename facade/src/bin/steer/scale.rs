@@ -46,7 +46,7 @@ pub(crate) async fn run(scale: Scale) -> anyhow::Result<()> {
                 patch["metadata"] = json!({"resourceVersion": current["metadata"]["resourceVersion"]});
             }
             api.json(ApiRequest::patch(path, MERGE_PATCH, &patch).idempotent()).await?;
-            out::say(format!("{} scaled", target.resource.named(name)))?;
+            out::println(format!("{} scaled", target.resource.object_ref(name)))?;
         }
     }
     Ok(())

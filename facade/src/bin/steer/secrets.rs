@@ -16,8 +16,8 @@ pub(crate) enum Secrets {
 ///
 /// # Errors
 /// When the server rejects the request.
-pub(crate) async fn run(what: Secrets) -> anyhow::Result<()> {
-    let Secrets::Rotate(client) = what;
+pub(crate) async fn run(command: Secrets) -> anyhow::Result<()> {
+    let Secrets::Rotate(client) = command;
     Api::new(&client)?.json(ApiRequest::post("/apis/steersman.io/v1/encryptionkeys", &json!({}))).await?;
-    out::say("all Secrets are encrypted with a new key, the first in the key file: keep a backup of this file")
+    out::println("all Secrets are encrypted with a new key, the first in the key file: keep a backup of this file")
 }

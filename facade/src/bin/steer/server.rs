@@ -1,6 +1,6 @@
 //! `steer server`: runs the API server and the controllers, without a node.
 
-use crate::stop::{self, Pods};
+use crate::stop::{self, PodShutdown};
 use crate::up::{Serve, ServeOptions};
 use crate::{dashboard, notify};
 use clap::Args;
@@ -34,8 +34,8 @@ pub(crate) fn run_server(options: &ServeOptions) -> anyhow::Result<()> {
         let Some(cluster) = stop::start(builder, &mut stop).await? else { return Ok(()) };
         let _dashboard = dashboard::open(listener, &cluster, false)?;
         let _watchdog = notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
-        let ended = stop::wait_for_stop(&cluster, &mut stop).await;
-        stop::end(cluster, &mut stop, Pods::End).await;
-        ended
+        let result = stop::wait_for_stop(&cluster, &mut stop).await;
+        stop::shut_down(cluster, &mut stop, PodShutdown::Terminate).await;
+        result
     })
 }

@@ -59,7 +59,7 @@ pub(crate) struct Load {
 #[derive(Debug, Args)]
 pub(crate) struct Move {
     /// Target store: `sqlite:PATH` or `postgres://USER:PASSWORD@HOST/DATABASE`
-    #[arg(value_name = "PLACE")]
+    #[arg(value_name = "STORE")]
     to: String,
     #[command(flatten)]
     client: ClientFlags,
@@ -74,7 +74,7 @@ pub(crate) struct StoreOptions {
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Store of the cluster. Default: in the data directory
-    #[arg(long, value_name = "PLACE")]
+    #[arg(long, value_name = "STORE")]
     pub(crate) store: Option<Storage>,
     /// Key file for encrypted Secrets. Default: in the data directory
     #[arg(long, value_name = "FILE")]
@@ -82,7 +82,7 @@ pub(crate) struct StoreOptions {
 }
 
 impl StoreOptions {
-    pub(crate) fn is_named(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.data_dir.is_some() || self.store.is_some()
     }
 
@@ -98,7 +98,7 @@ impl StoreOptions {
 
     /// Returns a builder for the stopped cluster. With an explicit store, the data directory is not
     /// touched, since a server may use it.
-    pub(crate) fn old_cluster(self) -> anyhow::Result<ClusterBuilder> {
+    pub(crate) fn stopped_cluster(self) -> anyhow::Result<ClusterBuilder> {
         let Some(store) = self.store.clone() else { return self.new_cluster() };
         let keys = match &self.encryption_keys {
             Some(keys) => keys.clone(),
@@ -123,10 +123,10 @@ pub(crate) async fn run(state: State) -> anyhow::Result<ExitCode> {
 }
 
 /// Returns the complete state of the running cluster.
-pub(crate) async fn saved_online(client: &ClientFlags, secrets: SavedSecrets) -> anyhow::Result<String> {
+pub(crate) async fn download_state(client: &ClientFlags, secrets: SavedSecrets) -> anyhow::Result<String> {
     let api = Api::new(client)?;
-    let asked = if secrets == SavedSecrets::Plain { "plain" } else { "" };
-    let mut lines = api.lines(ApiRequest::get("/apis/steersman.io/v1/state").query("secrets", asked)).await?;
+    let mode = if secrets == SavedSecrets::Plain { "plain" } else { "" };
+    let mut lines = api.lines(ApiRequest::get("/apis/steersman.io/v1/state").query("secrets", mode)).await?;
     let mut text = Vec::new();
     while let Some(line) = lines.next().await? {
         text.extend_from_slice(&line);
@@ -135,13 +135,13 @@ pub(crate) async fn saved_online(client: &ClientFlags, secrets: SavedSecrets) ->
     Ok(String::from_utf8(text)?)
 }
 
-async fn save(Save { file, plain_secrets, client, place }: Save) -> anyhow::Result<()> {
+async fn save(Save { file, plain_secrets, client, place: store_options }: Save) -> anyhow::Result<()> {
     let secrets = if plain_secrets { SavedSecrets::Plain } else { SavedSecrets::Encrypted };
-    let text = if place.is_named() {
-        let pieces: Vec<_> = place.old_cluster()?.save_state(secrets).await?.collect();
-        String::from_utf8(pieces.concat())?
+    let text = if store_options.is_set() {
+        let chunks: Vec<_> = store_options.stopped_cluster()?.save_state(secrets).await?.collect();
+        String::from_utf8(chunks.concat())?
     } else {
-        saved_online(&client, secrets).await?
+        download_state(&client, secrets).await?
     };
     // Parsing detects an incomplete download.
     let state = StateFile::read(&text)?;
@@ -155,7 +155,7 @@ async fn save(Save { file, plain_secrets, client, place }: Save) -> anyhow::Resu
         (false, true) => "; its Secrets are in plain text: protect the file",
         (false, false) => "",
     };
-    out::say(format!(
+    out::println(format!(
         "{} objects at revision {} saved to {}{hint}",
         state.objects.len(),
         state.revision,
@@ -174,21 +174,21 @@ fn read(path: &Path) -> anyhow::Result<StateFile> {
     StateFile::read(&text).with_context(|| path.display().to_string())
 }
 
-async fn load(Load { file, place }: Load) -> anyhow::Result<()> {
+async fn load(Load { file, place: store_options }: Load) -> anyhow::Result<()> {
     let state = read(&file)?;
-    place.new_cluster()?.load_state(&state).await?;
-    out::say(format!("{} objects loaded, from revision {} of {}", state.objects.len(), state.revision, state.time))
+    store_options.new_cluster()?.load_state(&state).await?;
+    out::println(format!("{} objects loaded, from revision {} of {}", state.objects.len(), state.revision, state.time))
 }
 
-async fn move_to(Move { to, client, place }: Move) -> anyhow::Result<()> {
+async fn move_to(Move { to, client, place: store_options }: Move) -> anyhow::Result<()> {
     let storage: Storage = to.parse()?;
-    if !place.is_named() {
+    if !store_options.is_set() {
         Api::new(&client)?.json(ApiRequest::post("/apis/steersman.io/v1/state", &json!({"to": to}))).await?;
-        return out::say(
+        return out::println(
             "moved without interruption: start with `--store` set to the new store from now on; the old store is \
                 unchanged",
         );
     }
-    place.new_cluster()?.move_state(storage).await?;
-    out::say("moved: start the server with `--store` set to the new store from now on; the old store is unchanged")
+    store_options.new_cluster()?.move_state(storage).await?;
+    out::println("moved: start the server with `--store` set to the new store from now on; the old store is unchanged")
 }

@@ -15,13 +15,13 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// The stop signals: Ctrl-C, SIGTERM, and the end of the terminal.
 #[derive(Debug)]
-pub(crate) struct Stop {
+pub(crate) struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
     hangup: Signal,
 }
 
-impl Stop {
+impl StopSignals {
     fn new() -> std::io::Result<Self> {
         let [interrupt, terminate, hangup] =
             [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
@@ -44,7 +44,7 @@ impl Stop {
 ///
 /// # Errors
 /// When the command fails, or the runtime cannot be created.
-pub(crate) fn block_on<F>(serve: impl FnOnce(Stop) -> F) -> anyhow::Result<()>
+pub(crate) fn block_on<F>(serve: impl FnOnce(StopSignals) -> F) -> anyhow::Result<()>
 where
     F: Future<Output = anyhow::Result<()>>,
 {
@@ -60,10 +60,10 @@ where
         .with(log_filter(std::env::var("RUST_LOG").ok().as_deref()))
         .try_init();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let ended = runtime.block_on(async { Box::pin(serve(Stop::new()?)).await });
+    let result = runtime.block_on(async { Box::pin(serve(StopSignals::new()?)).await });
     // Blocked threads, such as a DNS lookup, must not delay the exit.
     runtime.shutdown_background();
-    ended
+    result
 }
 
 /// Parses the value of `RUST_LOG`: levels, also by target, as in `info,hyper=warn`. A value that is
@@ -82,7 +82,7 @@ fn log_filter(value: Option<&str>) -> Targets {
 ///
 /// # Errors
 /// When the cluster cannot start.
-pub(crate) async fn start(builder: ClusterBuilder, stop: &mut Stop) -> anyhow::Result<Option<Cluster>> {
+pub(crate) async fn start(builder: ClusterBuilder, stop: &mut StopSignals) -> anyhow::Result<Option<Cluster>> {
     let cluster = tokio::select! {
         biased;
         () = stop.signalled() => return Ok(None),
@@ -91,8 +91,8 @@ pub(crate) async fn start(builder: ClusterBuilder, stop: &mut Stop) -> anyhow::R
     let url = cluster.url().context("the cluster has no API listener")?;
     let kubeconfig = cluster.kubeconfig_path().context("no kubeconfig was written")?;
     let ready = format!("ready: {url} kubeconfig: {}", kubeconfig.display());
-    if let Err(error) = out::say(ready) {
-        out::note(format!("cannot write to standard output ({error:#}): the cluster keeps running"));
+    if let Err(error) = out::println(ready) {
+        out::eprintln(format!("cannot write to standard output ({error:#}): the cluster keeps running"));
     }
     Ok(Some(cluster))
 }
@@ -101,7 +101,7 @@ pub(crate) async fn start(builder: ClusterBuilder, stop: &mut Stop) -> anyhow::R
 ///
 /// # Errors
 /// When the server was removed.
-pub(crate) async fn wait_for_stop(cluster: &Cluster, stop: &mut Stop) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_stop(cluster: &Cluster, stop: &mut StopSignals) -> anyhow::Result<()> {
     tokio::select! {
         biased;
         () = stop.signalled() => Ok(()),
@@ -111,31 +111,31 @@ pub(crate) async fn wait_for_stop(cluster: &Cluster, stop: &mut Stop) -> anyhow:
 
 /// Fate of the pods when the command stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pods {
+pub(crate) enum PodShutdown {
     /// They end within their grace period, and the next start runs them again.
-    End,
+    Terminate,
     /// They keep running, and the next start adopts them.
-    Stay,
+    Leave,
 }
 
-impl Pods {
+impl PodShutdown {
     /// Prints what the shutdown does to the pods.
     pub(crate) fn announce(self) {
         notify::stopping(self);
-        out::note(match self {
-            Pods::End => "stopping; a second Ctrl-C or SIGTERM stops immediately",
-            Pods::Stay => "stopping; pods keep running: the next start adopts them, `steer down` ends them",
+        out::eprintln(match self {
+            PodShutdown::Terminate => "stopping; a second Ctrl-C or SIGTERM stops immediately",
+            PodShutdown::Leave => "stopping; pods keep running: the next start adopts them, `steer down` ends them",
         });
     }
 }
 
 /// Stops a cluster gracefully. A second signal skips the grace period, and a third one exits
 /// without waiting.
-pub(crate) async fn end(cluster: Cluster, stop: &mut Stop, pods: Pods) {
+pub(crate) async fn shut_down(cluster: Cluster, stop: &mut StopSignals, pods: PodShutdown) {
     pods.announce();
     match pods {
-        Pods::End => stop_with_signals(stop, async |hurry| cluster.stop_or_kill(hurry).await).await,
-        Pods::Stay => {
+        PodShutdown::Terminate => stop_with_signals(stop, async |force| cluster.stop_or_kill(force).await).await,
+        PodShutdown::Leave => {
             tokio::select! {
                 biased;
                 () = cluster.leave() => {}
@@ -149,21 +149,21 @@ pub(crate) async fn end(cluster: Cluster, stop: &mut Stop, pods: Pods) {
 /// Runs a shutdown that can be accelerated: the next signal resolves its future, and the one after
 /// that abandons it.
 pub(crate) async fn stop_with_signals(
-    stop: &mut Stop,
-    end: impl AsyncFnOnce(Pin<Box<dyn Future<Output = ()> + Send>>),
+    stop: &mut StopSignals,
+    shutdown: impl AsyncFnOnce(Pin<Box<dyn Future<Output = ()> + Send>>),
 ) {
-    let (hurry, hurried) = tokio::sync::oneshot::channel::<()>();
-    let again = async {
+    let (force, forced) = tokio::sync::oneshot::channel::<()>();
+    let more_signals = async {
         stop.signalled().await;
         // The receiver is gone if the cluster has just stopped.
-        let _ended = hurry.send(());
+        let _sent = force.send(());
         stop.signalled().await;
     };
-    let stopped = end(Box::pin(async { drop(hurried.await) }));
+    let stopped = shutdown(Box::pin(async { drop(forced.await) }));
     tokio::select! {
         biased;
         () = stopped => {}
-        () = again => {}
+        () = more_signals => {}
     }
 }
 
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_shows_what_the_variable_names() {
+    fn log_filter_follows_rust_log() {
         let shows = |value, target, level| log_filter(value).would_enable(target, &level);
         assert!(shows(None, "steersman::events", Level::INFO));
         assert!(!shows(None, "steersman", Level::INFO) && !shows(None, "openraft::core", Level::WARN));

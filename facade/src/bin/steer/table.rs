@@ -34,9 +34,9 @@ struct Row {
 
 impl Table {
     /// Adds a response: a table, or an object or list, of which only names and ages are shown.
-    pub(crate) fn add(&mut self, answer: &Value, now: i64) {
-        if answer["kind"] == "Table" {
-            if let Some(columns) = answer["columnDefinitions"].as_array().filter(|columns| !columns.is_empty()) {
+    pub(crate) fn add(&mut self, response: &Value, now: i64) {
+        if response["kind"] == "Table" {
+            if let Some(columns) = response["columnDefinitions"].as_array().filter(|columns| !columns.is_empty()) {
                 let column = |column: &Value| {
                     (
                         column["name"].as_str().unwrap_or_default().to_uppercase(),
@@ -45,15 +45,15 @@ impl Table {
                 };
                 self.columns = columns.iter().map(column).collect();
             }
-            for row in answer["rows"].as_array().into_iter().flatten() {
+            for row in response["rows"].as_array().into_iter().flatten() {
                 let cells = row["cells"].as_array().into_iter().flatten().map(cell).collect();
                 self.rows.push(Row { cells, metadata: row["object"]["metadata"].clone() });
             }
             return;
         }
         self.columns = vec![("NAME".to_owned(), 0), ("AGE".to_owned(), 0)];
-        let list = answer["items"].as_array();
-        for object in list.map_or_else(|| std::slice::from_ref(answer), Vec::as_slice) {
+        let list = response["items"].as_array();
+        for object in list.map_or_else(|| std::slice::from_ref(response), Vec::as_slice) {
             let metadata = object["metadata"].clone();
             let cells = vec![cell(&metadata["name"]), out::age(&metadata["creationTimestamp"], now)];
             self.rows.push(Row { cells, metadata });
@@ -71,7 +71,7 @@ impl Table {
         if style.namespace {
             head.push("NAMESPACE".to_owned());
         }
-        head.extend(self.shown(style).map(|at| self.columns[at].0.clone()));
+        head.extend(self.visible_columns(style).map(|at| self.columns[at].0.clone()));
         let last = |label: &String| label.rsplit('/').next().unwrap_or_default().to_uppercase();
         head.extend(style.label_columns.iter().map(last));
         if style.labels {
@@ -90,7 +90,7 @@ impl Table {
         if style.namespace {
             line.push(row.metadata["namespace"].as_str().unwrap_or_default().to_owned());
         }
-        for at in self.shown(style) {
+        for at in self.visible_columns(style) {
             let text = row.cells.get(at).map_or("", String::as_str);
             let prefix = if self.columns[at].0 == "NAME" { style.prefix.as_str() } else { "" };
             line.push(format!("{prefix}{text}"));
@@ -103,7 +103,7 @@ impl Table {
         line
     }
 
-    fn shown(&self, style: &Style) -> impl Iterator<Item = usize> {
+    fn visible_columns(&self, style: &Style) -> impl Iterator<Item = usize> {
         let wide = style.wide;
         let shown: Vec<_> = (0..self.columns.len()).filter(|at| wide || self.columns[*at].1 == 0).collect();
         shown.into_iter()
@@ -141,10 +141,10 @@ mod tests {
             json!({"cells": [name, "1/1", ip], "object": {"metadata": {
                 "namespace": "shop", "labels": {"app": "web", "x/tier": "api"}}}})
         };
-        let answer = json!({"kind": "Table", "columnDefinitions": [
+        let response = json!({"kind": "Table", "columnDefinitions": [
             {"name": "Name", "priority": 0}, {"name": "Ready"}, {"name": "IP", "priority": 1}],
             "rows": [row("web-1", json!("127.72.0.1")), row("web-2\nevil\u{1b}[2J", Value::Null)]});
-        table.add(&answer, 0);
+        table.add(&response, 0);
         table
     }
 

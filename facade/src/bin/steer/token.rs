@@ -58,11 +58,12 @@ impl Create {
 /// When the server is unreachable or rejects the request.
 pub(crate) fn create_token(options: &TokenOptions) -> anyhow::Result<String> {
     let api = Api::new(&options.client)?;
-    let ask =
+    let request =
         ApiRequest::post("/apis/steersman.io/v1/jointokens", &json!({"lifetimeSeconds": options.ttl.as_secs().max(1)}));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let answer = runtime.block_on(api.json(ask))?;
-    let token = answer["token"].as_str().context("the response has no token: does the server run another version?")?;
+    let response = runtime.block_on(api.json(request))?;
+    let token =
+        response["token"].as_str().context("the response has no token: does the server run another version?")?;
     Ok(token.to_owned())
 }
 
@@ -82,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_is_named_as_for_other_commands_or_by_its_data() {
+    fn cluster_is_selected_by_kubeconfig_or_data_dir() {
         let file = |words: &[&str]| options(words).expect("good").client.kubeconfig;
         assert_eq!(file(&["--kubeconfig", "/k"]), Some("/k".into()));
         assert_eq!(file(&["--data-dir", "/d"]), Some("/d/kubeconfig".into()));

@@ -10,17 +10,17 @@ use steersman::http::{TokenTable, User};
 /// When the file cannot be read, or a line has no token, user or UID. Errors do not contain the
 /// token.
 pub(crate) fn read(path: &Path) -> anyhow::Result<TokenTable> {
-    let cannot = || format!("cannot read the token file {}", path.display());
+    let context = || format!("cannot read the token file {}", path.display());
     let mut lines = csv::ReaderBuilder::new()
         .has_headers(false)
         .flexible(true)
         .trim(csv::Trim::All)
         .comment(Some(b'#'))
         .from_path(path)
-        .with_context(cannot)?;
+        .with_context(context)?;
     let mut tokens = Vec::new();
     for line in lines.records() {
-        let line = line.with_context(cannot)?;
+        let line = line.with_context(context)?;
         let number = line.position().map_or(0, csv::Position::line);
         let part = |at: usize| line.get(at).unwrap_or_default();
         if line.len() < 3 || part(0).is_empty() || part(1).is_empty() {

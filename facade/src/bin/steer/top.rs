@@ -91,7 +91,7 @@ pub(crate) async fn run(top: Top) -> anyhow::Result<()> {
     };
     let call = ApiRequest::get(path).query("labelSelector", top.selector.as_str());
     let measured = api.list(&call.query("samples", if top.last_hour { "true" } else { "" })).await?;
-    let room: BTreeMap<String, Usage> = match top.what {
+    let allocatable: BTreeMap<String, Usage> = match top.what {
         TopTarget::Pods => BTreeMap::new(),
         TopTarget::Nodes => {
             let nodes = api.list(&ApiRequest::get("/api/v1/nodes")).await?;
@@ -103,11 +103,11 @@ pub(crate) async fn run(top: Top) -> anyhow::Result<()> {
         let used = containers.fold(Usage::of(&metrics["usage"]), Usage::plus);
         let namespace = metrics["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
         let hour = if top.last_hour { hour::cells(metrics).to_vec() } else { Vec::new() };
-        (namespace, name(metrics), used, room.get(&name(metrics)).copied(), hour)
+        (namespace, name(metrics), used, allocatable.get(&name(metrics)).copied(), hour)
     };
     let mut lines: Vec<Line> = measured.iter().map(line).collect();
     if lines.is_empty() {
-        out::note("no metrics yet, try again in 10s");
+        out::eprintln("no metrics yet, try again in 10s");
         return Ok(());
     }
     match top.sort_by {
@@ -121,7 +121,7 @@ pub(crate) async fn run(top: Top) -> anyhow::Result<()> {
         table[0].extend(hour::TITLES.map(str::to_owned));
     }
     let text = out::columns(&table, out::coloured());
-    text.lines().skip(usize::from(top.no_headers)).try_for_each(out::say)
+    text.lines().skip(usize::from(top.no_headers)).try_for_each(out::println)
 }
 
 fn name(object: &Value) -> String {
@@ -129,30 +129,30 @@ fn name(object: &Value) -> String {
 }
 
 /// Returns the table, header first.
-fn table(what: TopTarget, namespaces: bool, lines: &[Line]) -> Vec<Vec<String>> {
+fn table(target: TopTarget, namespaces: bool, lines: &[Line]) -> Vec<Vec<String>> {
     let mut head = vec!["NAME", "CPU", "MEMORY"];
-    if what == TopTarget::Nodes {
+    if target == TopTarget::Nodes {
         head = vec!["NAME", "CPU", "CPU%", "MEMORY", "MEMORY%"];
     }
     if namespaces {
         head.insert(0, "NAMESPACE");
     }
     let mut table = vec![head.into_iter().map(str::to_owned).collect()];
-    for (namespace, name, used, room, hour) in lines {
+    for (namespace, name, used, allocatable, hour) in lines {
         let [cpu, memory] = used.cells();
-        let percent = |part: i64, of: fn(&Usage) -> i64| match room.as_ref().map(of) {
+        let percent = |part: i64, of: fn(&Usage) -> i64| match allocatable.as_ref().map(of) {
             Some(whole) if whole > 0 => format!("{}%", part.saturating_mul(100) / whole),
             _ => "<unknown>".to_owned(),
         };
         let mut row = if namespaces { vec![namespace.clone()] } else { Vec::new() };
         row.push(name.clone());
-        match what {
+        match target {
             TopTarget::Pods => row.extend([cpu, memory]),
             TopTarget::Nodes => row.extend([
                 cpu,
-                percent(used.cpu_milli, |room| room.cpu_milli),
+                percent(used.cpu_milli, |allocatable| allocatable.cpu_milli),
                 memory,
-                percent(used.memory_bytes, |room| room.memory_bytes),
+                percent(used.memory_bytes, |allocatable| allocatable.memory_bytes),
             ]),
         }
         row.extend(hour.iter().cloned());
@@ -167,13 +167,13 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn usage_is_read_in_every_unit_and_shown_beside_what_there_is() {
+    fn usage_is_parsed_in_any_unit_and_shown_as_share_of_allocatable() {
         let used = Usage::of(&json!({"cpu": "250000000n", "memory": "2048Ki"}));
         assert_eq!(used, Usage { cpu_milli: 250, memory_bytes: 2 << 20 });
         assert_eq!(Usage::of(&json!({"cpu": "1"})), Usage { cpu_milli: 1000, memory_bytes: 0 });
-        let room = Some(Usage { cpu_milli: 1000, memory_bytes: 8 << 20 });
-        let line = |name: &str, room| ("d".to_owned(), name.to_owned(), used, room, Vec::new());
-        let lines = [line("n", room), line("m", None)];
+        let allocatable = Some(Usage { cpu_milli: 1000, memory_bytes: 8 << 20 });
+        let line = |name: &str, allocatable| ("d".to_owned(), name.to_owned(), used, allocatable, Vec::new());
+        let lines = [line("n", allocatable), line("m", None)];
         let nodes = table(TopTarget::Nodes, false, &lines);
         assert_eq!(nodes[1], ["n", "250m", "25%", "2Mi", "25%"]);
         assert_eq!(nodes[2], ["m", "250m", "<unknown>", "2Mi", "<unknown>"]);

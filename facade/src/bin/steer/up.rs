@@ -8,11 +8,11 @@ mod state;
 
 use crate::client::{Api, ClientFlags};
 use crate::config::{DashboardAddress, REBALANCE_AFTER};
-use crate::stop::Pods;
+use crate::stop::PodShutdown;
 use crate::{apply, dashboard, files, local, notify, out, stop, token_file};
 use anyhow::Context as _;
 use clap::Args;
-use follow::{Follow, Source};
+use follow::{FollowOptions, Source};
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -93,7 +93,7 @@ pub(crate) struct Serve {
     data_dir: Option<PathBuf>,
     /// Store for objects: `raft` (in the data directory, replicated to servers that join),
     /// `sqlite:PATH`, `postgres://USER:PASSWORD@HOST/DATABASE` or `memory`. Default: `raft`
-    #[arg(long, value_name = "PLACE", hide_env_values = true)]
+    #[arg(long, value_name = "STORE", hide_env_values = true)]
     store: Option<Storage>,
     /// Join the cluster of this server, given as https://HOST:PORT, and replicate its store; needs
     /// a new data directory
@@ -219,7 +219,7 @@ pub(crate) struct ServeOptions {
     /// yet.
     pub(crate) join: Option<(String, Option<JoinToken>)>,
     /// Name of this server in the cluster.
-    pub(crate) member: Option<String>,
+    pub(crate) server_name: Option<String>,
     /// Key file for the encryption of Secrets, if it is not in the data directory.
     pub(crate) encryption_keys: Option<PathBuf>,
     pub(crate) listen: SocketAddr,
@@ -274,17 +274,17 @@ impl ServeOptions {
             None => builder.imageless_runtime("process"),
         };
         let builder = self.backups.iter().cloned().fold(builder, ClusterBuilder::backups);
-        let rebalancing = self.rebalance.map(|settled| {
+        let rebalancing = self.rebalance.map(|min_age| {
             let default = Rebalancing::default();
             // A short minimum time also implies a short pause between two moves.
-            Rebalancing { settled, rest: default.rest.min(settled), ..default }
+            Rebalancing { settled: min_age, rest: default.rest.min(min_age), ..default }
         });
         let builder = rebalancing.into_iter().fold(builder, ClusterBuilder::rebalancing);
         let builder = match &self.join {
             Some((server, token)) => builder.join(server, token.clone()),
             None => builder,
         };
-        let builder = self.member.iter().fold(builder, |builder, name| builder.member(name));
+        let builder = self.server_name.iter().fold(builder, |builder, name| builder.member(name));
         let builder = self.encryption_keys.iter().fold(builder, ClusterBuilder::encryption_keys);
         Ok(match self.address {
             Some(address) => builder.address(address),
@@ -317,8 +317,8 @@ pub(crate) struct UpOptions {
     /// True to exit if a manifest is rejected.
     pub(crate) strict: bool,
     /// Fate of the pods when the cluster stops.
-    pub(crate) pods: Pods,
-    /// Whether to run in the background.
+    pub(crate) pods: PodShutdown,
+    /// True to run in the background.
     pub(crate) detach: bool,
 }
 
@@ -328,8 +328,8 @@ impl Serve {
             return Ok(None);
         }
         let backups = Backups::at(&self.backup_schedule_cron)?.retention(self.backup_retention.into());
-        let folder = self.backup_dir.as_ref().map(std::path::absolute).transpose()?;
-        Ok(Some(folder.into_iter().fold(backups, Backups::folder)))
+        let dir = self.backup_dir.as_ref().map(std::path::absolute).transpose()?;
+        Ok(Some(dir.into_iter().fold(backups, Backups::folder)))
     }
 
     /// Applies the defaults.
@@ -346,7 +346,7 @@ impl Serve {
             store,
             join,
             token,
-            server_name: member,
+            server_name: server_name,
             encryption_keys,
             listen,
             dashboard,
@@ -374,7 +374,7 @@ impl Serve {
             data_dir,
             store,
             join,
-            member,
+            server_name,
             encryption_keys,
             listen,
             dashboard,
@@ -413,9 +413,9 @@ impl Up {
         } = self;
         let (tunnel_port, max_pods, serve) = (self.tunnel_port, self.max_pods, self.serve.options()?);
         // Nodes in separate processes only support the `process` runtime.
-        let beside = provisioner == "processes" && runtimes.iter().any(|runtime| runtime == "process");
-        let own = if beside { nodes.min(1) } else { nodes };
-        let nodes = (own, nodes - own);
+        let use_processes = provisioner == "processes" && runtimes.iter().any(|runtime| runtime == "process");
+        let in_process = if use_processes { nodes.min(1) } else { nodes };
+        let nodes = (in_process, nodes - in_process);
         Ok(UpOptions {
             files,
             serve,
@@ -430,7 +430,7 @@ impl Up {
             wait,
             // `--wait` must fail if a workload cannot become ready.
             strict: strict || wait,
-            pods: if leave_pods { Pods::Stay } else { Pods::End },
+            pods: if leave_pods { PodShutdown::Leave } else { PodShutdown::Terminate },
             detach,
         })
     }
@@ -444,7 +444,7 @@ impl Up {
 /// data directory is in use. With `strict`, when the API rejects a manifest; with `wait`, when a
 /// workload cannot become ready. In these cases, pods from an earlier start keep running.
 pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
-    if options.detach && !background::enter() {
+    if options.detach && !background::detach_if_background() {
         return background::start(options);
     }
     let documents = if options.files.is_empty() { Vec::new() } else { files::read(&options.files, false)? };
@@ -459,77 +459,81 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
     let flags = ["--metrics-source", source, "--max-pods", &max_pods].map(OsString::from);
     let agent = [program.into(), "agent".into()].into_iter().chain(flags).collect::<Vec<OsString>>();
     stop::block_on(async move |mut stop| {
-        let (own, beside) = options.nodes;
-        let builder =
-            builder.max_pods(options.max_pods).nodes(own).provisioned_nodes(beside, Provisioner::Processes(agent));
+        let (in_process, provisioned) = options.nodes;
+        let builder = builder
+            .max_pods(options.max_pods)
+            .nodes(in_process)
+            .provisioned_nodes(provisioned, Provisioner::Processes(agent));
         let builder = builder.simulated_nodes(options.simulated_nodes);
         let builder = options.name.iter().fold(builder, |builder, name| builder.node_name(name));
         let runtimes: Vec<&str> = options.runtimes.iter().map(String::as_str).collect();
         let builder =
             builder.tunnel_port(options.tunnel_port).runtimes(&runtimes).metrics(metrics(&options.metrics_source));
-        let outlived = options.strict && has_left_pods(&options.serve.data_dir).await;
+        let has_leftovers = options.strict && has_leftover_pods(&options.serve.data_dir).await;
         let listener = dashboard::bind(&options.serve).await?;
         let Some(cluster) = stop::start(builder, &mut stop).await? else { return Ok(()) };
         let _dashboard = dashboard::open(listener, &cluster, !notify::has_journal())?;
         if let Some(kubeconfig) = cluster.kubeconfig_path() {
             let next = local::next_command(kubeconfig, !documents.is_empty());
-            ignore_closed_output(out::say(format!("next: {next}")))?;
+            ignore_closed_output(out::println(format!("next: {next}")))?;
         }
-        let (ended, pods) = tokio::select! {
+        let (result, pods) = tokio::select! {
             biased;
-            ended = stop::wait_for_stop(&cluster, &mut stop) => (ended, options.pods),
+            result = stop::wait_for_stop(&cluster, &mut stop) => (result, options.pods),
             // Pods that survived a crash must not end because of an error in a manifest.
-            Err(error) = work(&cluster, &documents, &options) => {
-                (Err(error), if outlived { Pods::Stay } else { options.pods })
+            Err(error) = apply_and_follow(&cluster, &documents, &options) => {
+                (Err(error), if has_leftovers { PodShutdown::Leave } else { options.pods })
             }
         };
-        stop::end(cluster, &mut stop, pods).await;
-        ended
+        stop::shut_down(cluster, &mut stop, pods).await;
+        result
     })
 }
 
 /// Returns whether pods from an earlier start are running. If this cannot be determined, the start
 /// itself reports the error.
-async fn has_left_pods(data_dir: &std::path::Path) -> bool {
+async fn has_leftover_pods(data_dir: &std::path::Path) -> bool {
     let left = Leftovers::find(data_dir, None).await;
     left.is_ok_and(|left| left.pods().next().is_some() || left.nodes().next().is_some())
 }
 
 /// Ignores a closed standard output, since the cluster keeps running without it.
-fn ignore_closed_output(said: anyhow::Result<()>) -> anyhow::Result<()> {
-    said.or_else(|error| if crate::is_broken_pipe(&error) { Ok(()) } else { Err(error) })
+fn ignore_closed_output(result: anyhow::Result<()>) -> anyhow::Result<()> {
+    result.or_else(|error| if crate::is_broken_pipe(&error) { Ok(()) } else { Err(error) })
 }
 
 /// Applies the manifests and shows the progress of workloads; returns only on errors.
-async fn work(cluster: &Cluster, documents: &[files::Document], options: &UpOptions) -> anyhow::Result<()> {
+async fn apply_and_follow(cluster: &Cluster, documents: &[files::Document], options: &UpOptions) -> anyhow::Result<()> {
     let flags = ClientFlags { kubeconfig: cluster.kubeconfig_path().map(Into::into), context: None };
     let api = Arc::new(Api::new(&flags)?);
-    let serves = || notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
-    let mut _watchdog = if options.wait { None } else { Some(serves()) };
+    let notify_ready = || notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
+    let mut _watchdog = if options.wait { None } else { Some(notify_ready()) };
     let mut only = None;
     if !documents.is_empty() {
-        let how = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
-        let applied = ignore_closed_output(apply::documents_to(&api, documents, (None, how)).await);
+        let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
+        let applied = ignore_closed_output(apply::apply_documents(&api, documents, (None, apply_options)).await);
         if let Err(error) = applied {
             if options.strict {
                 return Err(error);
             }
             if !error.is::<crate::AlreadyPrinted>() {
-                out::note(crate::format_error(&error));
+                out::eprintln(crate::format_error(&error));
             }
-            out::note("the cluster runs without the rejected objects: correct them, then run `steer apply`");
+            out::eprintln("the cluster runs without the rejected objects: correct them, then run `steer apply`");
         }
         only = Some(progress::workloads(documents, &api.namespace));
     }
-    let here = Source::Here(cluster.handle().client());
+    let source = Source::InProcess(cluster.handle().client());
     if options.wait {
-        ignore_closed_output(follow::follow(here.clone(), Follow { only: only.clone(), until_ready: true }).await)?;
-        ignore_closed_output(out::say("all ready"))?;
-        _watchdog = Some(serves());
+        ignore_closed_output(
+            follow::follow(source.clone(), FollowOptions { only: only.clone(), until_ready: true }).await,
+        )?;
+        ignore_closed_output(out::println("all ready"))?;
+        _watchdog = Some(notify_ready());
     }
     // The cluster keeps running when the display fails.
-    if let Err(error) = follow::follow(here, Follow { only, until_ready: false }).await {
-        out::note(format!("cannot show the progress any longer: {error:#}"));
+    if let Err(error) = follow::follow(source, FollowOptions { only, until_ready: false }).await {
+        out::eprintln(format!("cannot show the progress any longer: {error:#}"));
     }
     std::future::pending().await
 }
@@ -552,9 +556,9 @@ mod tests {
         let options = Line::try_parse_from(line).expect("good").up.options().expect("good");
         assert_eq!(options.files, [PathBuf::from("a"), PathBuf::from("-")]);
         assert_eq!((options.nodes, options.wait, options.serve.listen.port()), ((1, 2), true, 0));
-        assert_eq!((options.strict, options.pods), (true, Pods::End), "who waits hears of what is refused");
+        assert_eq!((options.strict, options.pods), (true, PodShutdown::Terminate), "--wait implies --strict");
         let leaving = Line::try_parse_from(["up", "--data-dir", "/d", "--leave-pods"]).expect("good").up.options();
-        assert_eq!(leaving.map(|options| (options.strict, options.pods)).expect("good"), (false, Pods::Stay));
+        assert_eq!(leaving.map(|options| (options.strict, options.pods)).expect("good"), (false, PodShutdown::Leave));
         assert_eq!((options.serve.data_dir, options.serve.default_runtime), ("/d".into(), None));
     }
 

@@ -19,10 +19,10 @@ pub(crate) struct Version {
 /// # Errors
 /// When the server is unreachable; the version of this program is printed first.
 pub(crate) async fn run(version: Version) -> anyhow::Result<()> {
-    out::say(concat!("Client Version: v", env!("CARGO_PKG_VERSION")))?;
+    out::println(concat!("Client Version: v", env!("CARGO_PKG_VERSION")))?;
     if version.client {
         return Ok(());
     }
     let server = Api::new(&version.flags)?.json(ApiRequest::get("/version")).await?;
-    out::say(format!("Server Version: {}", server["gitVersion"].as_str().unwrap_or("unknown")))
+    out::println(format!("Server Version: {}", server["gitVersion"].as_str().unwrap_or("unknown")))
 }

@@ -2,7 +2,7 @@
 //! other kinds it shows conditions, events and the pods that are not ready.
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
-use crate::past::At;
+use crate::past::PointInTime;
 use crate::{describe, events, logs, out};
 use clap::Args;
 use serde_json::{Map, Value};
@@ -20,19 +20,19 @@ pub(crate) struct Why {
     what: Vec<String>,
     /// Show the state at a revision, at a time (2006-01-02T15:04:05Z) or some time ago (10m)
     #[arg(long, value_name = "WHEN")]
-    at: Option<At>,
+    at: Option<PointInTime>,
     #[command(flatten)]
     target: TargetFlags,
 }
 
 /// A time and its revision; an empty revision means now.
 #[derive(Clone, Copy)]
-struct PointInTime<'a> {
+struct ReadPoint<'a> {
     now: i64,
     revision: &'a str,
 }
 
-impl PointInTime<'_> {
+impl ReadPoint<'_> {
     fn get(self, path: &str) -> ApiRequest {
         ApiRequest::get(path.to_owned()).at(self.revision)
     }
@@ -46,27 +46,27 @@ impl PointInTime<'_> {
 ///
 /// # Errors
 /// When the server rejects the request.
-pub(crate) async fn run(why: Why) -> anyhow::Result<()> {
-    let api = Api::new(&why.target.client)?;
-    let namespace = why.target.namespace(&api.namespace);
-    let (resource, name) = client::one(&why.what, &Discovery::load(&api).await?)?;
+pub(crate) async fn run(args: Why) -> anyhow::Result<()> {
+    let api = Api::new(&args.target.client)?;
+    let namespace = args.target.namespace(&api.namespace);
+    let (resource, name) = client::resolve_one(&args.what, &Discovery::load(&api).await?)?;
     let path = resource.path(Some(&namespace), Some(&name));
-    let revision = match &why.at {
+    let revision = match &args.at {
         Some(at) => at.revision(&api).await?,
         None => String::new(),
     };
-    let now = PointInTime { now: out::now(), revision: &revision };
+    let now = ReadPoint { now: out::now(), revision: &revision };
     if resource.is("", "Pod") {
-        return match pod(&api, &path, &name, now).await {
+        return match explain_pod(&api, &path, &name, now).await {
             Err(error) if has_status(&error, 404) => {
-                out::show(&missing(&api, (&namespace, &name), now).await?.ok_or(error)?)
+                out::print_escaped(&explain_missing_pod(&api, (&namespace, &name), now).await?.ok_or(error)?)
             }
-            told => out::show(&told?),
+            result => out::print_escaped(&result?),
         };
     }
     let object = api.json(now.get(&path)).await?;
     let explained = api.json(now.explain(&path)).await?;
-    out::show(&other(&api, (&resource, &object), &explained, now).await?)?;
+    out::print_escaped(&explain_object(&api, (&resource, &object), &explained, now).await?)?;
     // A service that also selects by names has already reported its number of endpoints.
     if !object["metadata"]["annotations"][steersman_kubernetes::k4s::POD_NAMES].is_null() {
         return Ok(());
@@ -74,32 +74,32 @@ pub(crate) async fn run(why: Why) -> anyhow::Result<()> {
     let Ok(selector) = logs::selector_of(&resource, &object) else { return Ok(()) };
     let pods_path = format!("/api/v1/namespaces/{namespace}/pods");
     let pods = api.list(&now.get(&pods_path).query("labelSelector", selector)).await?;
-    let held: Vec<_> = pods.iter().filter(|pod| !is_ready(pod)).collect();
-    out::say(match (pods.len(), held.len()) {
+    let unready: Vec<_> = pods.iter().filter(|pod| !is_ready(pod)).collect();
+    out::println(match (pods.len(), unready.len()) {
         (0, _) => "It has no pods.".to_owned(),
         (all, 0) => format!("All of its {all} pods are ready."),
-        (all, held) => format!("{held} of its {all} pods are not ready:"),
+        (all, unready) => format!("{unready} of its {all} pods are not ready:"),
     })?;
-    for pod_ in held.iter().take(MAX_PODS) {
-        let name = pod_["metadata"]["name"].as_str().unwrap_or_default();
-        match pod(&api, &format!("{pods_path}/{name}"), name, now).await {
-            Ok(text) => out::show(&format!("\n{text}"))?,
+    for item in unready.iter().take(MAX_PODS) {
+        let name = item["metadata"]["name"].as_str().unwrap_or_default();
+        match explain_pod(&api, &format!("{pods_path}/{name}"), name, now).await {
+            Ok(text) => out::print_escaped(&format!("\n{text}"))?,
             // The pod was deleted meanwhile and no longer matters.
             Err(error) if has_status(&error, 404) => {}
             Err(error) => return Err(error),
         }
     }
-    if held.len() > MAX_PODS {
-        out::say(format!("\n… and {} more", held.len() - MAX_PODS))?;
+    if unready.len() > MAX_PODS {
+        out::println(format!("\n… and {} more", unready.len() - MAX_PODS))?;
     }
     Ok(())
 }
 
-async fn pod(api: &Api, path: &str, name: &str, now: PointInTime<'_>) -> anyhow::Result<String> {
+async fn explain_pod(api: &Api, path: &str, name: &str, now: ReadPoint<'_>) -> anyhow::Result<String> {
     let object = api.json(now.get(path)).await?;
     let explained = api.json(now.explain(path)).await?;
     let mut page = explanation(name, &explained, now.now);
-    let waiting = waiting(&object);
+    let waiting = waiting_containers(&object);
     if !waiting.is_empty() {
         page.push_str("Waiting containers:\n");
         waiting.iter().for_each(|line| page.push_str(&format!("  - {line}\n")));
@@ -110,7 +110,11 @@ async fn pod(api: &Api, path: &str, name: &str, now: PointInTime<'_>) -> anyhow:
 
 /// Explains why a pod of a StatefulSet does not exist, from the specification of the set. Returns
 /// `None` if no set creates pods with this name.
-async fn missing(api: &Api, (namespace, pod): (&str, &str), now: PointInTime<'_>) -> anyhow::Result<Option<String>> {
+async fn explain_missing_pod(
+    api: &Api,
+    (namespace, pod): (&str, &str),
+    now: ReadPoint<'_>,
+) -> anyhow::Result<Option<String>> {
     let named = pod.rsplit_once('-').and_then(|(set, ordinal)| Some((set, ordinal.parse::<i64>().ok()?)));
     let Some((name, ordinal)) = named else { return Ok(None) };
     let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
@@ -119,8 +123,8 @@ async fn missing(api: &Api, (namespace, pod): (&str, &str), now: PointInTime<'_>
         return Ok(Some(format!("pod/{pod}: does not exist\n  statefulset/{name} {others}\n")));
     }
     let explained = api.json(now.explain(&path)).await?;
-    let decided = section("Last decided", &history(&explained, now.now));
-    Ok(Some(format!("pod/{pod}: does not exist yet\n  statefulset/{name} will create it\n{decided}")))
+    let decisions = section("Last decided", &history(&explained, now.now));
+    Ok(Some(format!("pod/{pod}: does not exist yet\n  statefulset/{name} will create it\n{decisions}")))
 }
 
 /// Returns the pods that a StatefulSet creates instead of this ordinal, or `None` if it includes
@@ -136,14 +140,14 @@ fn expected_instead(spec: &Value, ordinal: i64) -> Option<String> {
 }
 
 /// Returns the latest events of an object below a title; empty if there are none.
-async fn recent_events(api: &Api, object: &Value, now: PointInTime<'_>) -> anyhow::Result<String> {
-    let events = events::of(api, object, now.revision).await?;
+async fn recent_events(api: &Api, object: &Value, now: ReadPoint<'_>) -> anyhow::Result<String> {
+    let events = events::for_object(api, object, now.revision).await?;
     let latest = &events[events.len().saturating_sub(MAX_EVENTS)..];
     Ok(if latest.is_empty() { String::new() } else { section("What happened", &events::short_table(latest, now.now)) })
 }
 
 /// Returns the reasons why containers of a pod do not run, from its status.
-fn waiting(pod: &Value) -> Vec<String> {
+fn waiting_containers(pod: &Value) -> Vec<String> {
     let lists = ["initContainerStatuses", "containerStatuses"];
     let statuses = lists.iter().flat_map(|list| pod["status"][list].as_array().into_iter().flatten());
     let line = |status: &Value| {
@@ -155,20 +159,20 @@ fn waiting(pod: &Value) -> Vec<String> {
     statuses.filter_map(line).collect()
 }
 
-async fn other(
+async fn explain_object(
     api: &Api,
     (resource, object): (&Resource, &Value),
     explained: &Value,
-    now: PointInTime<'_>,
+    now: ReadPoint<'_>,
 ) -> anyhow::Result<String> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    let mut text = format!("{}\n", resource.named(name));
+    let mut text = format!("{}\n", resource.object_ref(name));
     if let Some(conditions) = object["status"]["conditions"].as_array().filter(|list| !list.is_empty()) {
         text.push_str(&section("Conditions", &describe::condition_table(conditions, now.now)));
     }
-    let decided = history(explained, now.now);
-    if decided.len() > 1 {
-        text.push_str(&section("Last decided", &decided));
+    let decisions = history(explained, now.now);
+    if decisions.len() > 1 {
+        text.push_str(&section("Last decided", &decisions));
     }
     text.push_str(&recent_events(api, object, now).await?);
     Ok(text)
@@ -190,9 +194,9 @@ fn explanation(name: &str, explained: &Value, now: i64) -> String {
     let list = |field: &str| explained[field].as_array().map_or(&[][..], Vec::as_slice);
     if !list("waitingFor").is_empty() {
         page.push_str("Waits for:\n");
-        for what in list("waitingFor") {
-            let what = what.as_str().map_or_else(|| what.to_string(), str::to_owned);
-            page.push_str(&format!("  - {what}\n"));
+        for item in list("waitingFor") {
+            let item = item.as_str().map_or_else(|| item.to_string(), str::to_owned);
+            page.push_str(&format!("  - {item}\n"));
         }
     }
     if !list("nodes").is_empty() {
@@ -201,9 +205,9 @@ fn explanation(name: &str, explained: &Value, now: i64) -> String {
             page.push_str(&format!("  {score}: {}\n", text(measures)));
         }
     }
-    let decided = history(explained, now);
-    if decided.len() > 1 {
-        page.push_str(&section("History", &decided));
+    let decisions = history(explained, now);
+    if decisions.len() > 1 {
+        page.push_str(&section("History", &decisions));
     }
     page
 }
@@ -281,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_wants_some_pods_and_no_others() {
+    fn a_stateful_set_expects_only_its_ordinals() {
         let spec = json!({"replicas": 2, "ordinals": {"start": 3}});
         assert_eq!((expected_instead(&spec, 3), expected_instead(&spec, 4)), (None, None));
         assert_eq!(expected_instead(&spec, 5).as_deref(), Some("creates those from 3 to 4"));
@@ -289,11 +293,11 @@ mod tests {
     }
 
     #[test]
-    fn waiting_containers_are_told_with_their_reason() {
+    fn waiting_containers_are_shown_with_their_reason() {
         let pod = json!({"status": {"containerStatuses": [
             {"name": "a", "state": {"running": {}}},
             {"name": "b", "state": {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 10s"}}}]}});
-        assert_eq!(waiting(&pod), ["b: CrashLoopBackOff: back-off 10s"]);
+        assert_eq!(waiting_containers(&pod), ["b: CrashLoopBackOff: back-off 10s"]);
     }
 
     #[test]

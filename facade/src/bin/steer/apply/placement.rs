@@ -11,11 +11,11 @@ const PLACEMENT: &str = "steersman.io/placement";
 pub(super) fn placement_lines(object: &Value) -> String {
     let text = object["metadata"]["annotations"][PLACEMENT].as_str().unwrap_or("[]");
     let pods: Vec<Value> = serde_json::from_str(text).unwrap_or_default();
-    let (mut nodes, mut waits) = (BTreeMap::<&str, usize>::new(), BTreeMap::<&str, usize>::new());
+    let (mut nodes, mut pending) = (BTreeMap::<&str, usize>::new(), BTreeMap::<&str, usize>::new());
     for pod in &pods {
         match pod["node"].as_str().filter(|node| !node.is_empty()) {
             Some(node) => *nodes.entry(node).or_default() += 1,
-            None => *waits.entry(pod["why"].as_str().unwrap_or_default()).or_default() += 1,
+            None => *pending.entry(pod["why"].as_str().unwrap_or_default()).or_default() += 1,
         }
     }
     let mut lines = String::new();
@@ -23,8 +23,8 @@ pub(super) fn placement_lines(object: &Value) -> String {
         let each: Vec<_> = nodes.iter().map(|(node, pods)| format!("{node} ({pods})")).collect();
         lines.push_str(&format!("\n  pods would go to {}", each.join(", ")));
     }
-    for (why, pods) in waits {
-        lines.push_str(&format!("\n  {pods} would wait: {why}"));
+    for (reason, pods) in pending {
+        lines.push_str(&format!("\n  {pods} would wait: {reason}"));
     }
     lines
 }
@@ -35,8 +35,8 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn nodes_are_counted_and_who_waits_says_why() {
-        let pod = |node: &str, why: &str| json!({"pod": "p", "node": node, "why": why});
+    fn pods_are_counted_by_node_and_by_pending_reason() {
+        let pod = |node: &str, reason: &str| json!({"pod": "p", "node": node, "why": reason});
         let pods = json!([pod("b", ""), pod("a", ""), pod("b", ""), pod("", "0/2 nodes are available")]).to_string();
         let object = json!({"metadata": {"annotations": {"steersman.io/placement": pods}}});
         assert_eq!(

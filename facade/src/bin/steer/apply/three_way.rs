@@ -8,49 +8,54 @@ use steersman_kubernetes::{pair_elements, strategic_merge_of};
 
 /// Returns a strategic merge patch if the type is known, else a JSON merge patch. Empty if nothing
 /// changes.
-pub(crate) fn patch(original: &Value, modified: &Value, current: &Value, of: Option<TypeId>) -> Map<String, Value> {
+pub(crate) fn patch(
+    original: &Value,
+    modified: &Value,
+    current: &Value,
+    type_id: Option<TypeId>,
+) -> Map<String, Value> {
     let empty = Map::new();
     let map = |value: &'_ Value| value.as_object().cloned().unwrap_or_default();
     let original = original.as_object().unwrap_or(&empty);
-    differences(original, &map(modified), &map(current), of)
+    diff_maps(original, &map(modified), &map(current), type_id)
 }
 
 /// Merge rule of a field.
 #[derive(Debug, Clone, Copy)]
-struct Rule {
-    of: Option<TypeId>,
+struct MergeRule {
+    type_id: Option<TypeId>,
     field: Option<&'static Field>,
     list: ListMerge,
     retain: bool,
 }
 
-fn rule(of: Option<TypeId>, field: &str) -> Rule {
-    let unknown = Rule { of: None, field: None, list: ListMerge::Replace, retain: false };
-    let Some(field) = of.and_then(|of| schema().get(of).field(field)) else { return unknown };
+fn rule(type_id: Option<TypeId>, field: &str) -> MergeRule {
+    let unknown = MergeRule { type_id: None, field: None, list: ListMerge::Replace, retain: false };
+    let Some(field) = type_id.and_then(|type_id| schema().get(type_id).field(field)) else { return unknown };
     let inner = match (field.base, field.shape) {
         (Base::Object(inner), Shape::One | Shape::List(_)) => Some(inner),
         _ => None,
     };
-    Rule { of: inner, field: Some(field), list: field.merge, retain: field.retain_keys }
+    MergeRule { type_id: inner, field: Some(field), list: field.merge, retain: field.retain_keys }
 }
 
-fn differences(
+fn diff_maps(
     original: &Map<String, Value>,
     modified: &Map<String, Value>,
     current: &Map<String, Value>,
-    of: Option<TypeId>,
+    type_id: Option<TypeId>,
 ) -> Map<String, Value> {
     let mut patch = Map::new();
     for (name, wanted) in modified {
-        let rule = rule(of, name);
+        let rule = rule(type_id, name);
         match (current.get(name), wanted) {
             (None | Some(Value::Null), Value::Null) => {}
             (None | Some(Value::Null), wanted) => {
                 patch.insert(name.clone(), wanted.clone());
             }
-            (Some(Value::Object(have)), Value::Object(wanted)) => {
+            (Some(Value::Object(live)), Value::Object(wanted)) => {
                 let before = original.get(name).and_then(Value::as_object).cloned().unwrap_or_default();
-                let mut inner = differences(&before, wanted, have, rule.of);
+                let mut inner = diff_maps(&before, wanted, live, rule.type_id);
                 if !inner.is_empty() {
                     if rule.retain {
                         inner.insert("$retainKeys".to_owned(), wanted.keys().cloned().collect());
@@ -58,12 +63,12 @@ fn differences(
                     patch.insert(name.clone(), Value::Object(inner));
                 }
             }
-            (Some(Value::Array(have)), Value::Array(wanted)) => {
+            (Some(Value::Array(live)), Value::Array(wanted)) => {
                 let before = original.get(name).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-                lists(name, rule, [before, wanted, have], &mut patch);
+                diff_lists(name, rule, [before, wanted, live], &mut patch);
             }
-            (Some(have), wanted) => {
-                if have != wanted {
+            (Some(live), wanted) => {
+                if live != wanted {
                     patch.insert(name.clone(), wanted.clone());
                 }
             }
@@ -77,19 +82,24 @@ fn differences(
     patch
 }
 
-fn lists(name: &str, rule: Rule, [original, modified, current]: [&[Value]; 3], patch: &mut Map<String, Value>) {
+fn diff_lists(
+    name: &str,
+    rule: MergeRule,
+    [original, modified, current]: [&[Value]; 3],
+    patch: &mut Map<String, Value>,
+) {
     match rule.list {
         ListMerge::By(key) if all_have_key(modified, key) && all_have_key(current, key) => {
-            match (rule.of, rule.field) {
-                (Some(of), Some(field))
+            match (rule.type_id, rule.field) {
+                (Some(type_id), Some(field))
                     if [original, modified, current].iter().any(|list| has_duplicate_keys(list, key)) =>
                 {
-                    replace_list(name, (of, field), [original, modified, current], patch);
+                    replace_list(name, (type_id, field), [original, modified, current], patch);
                 }
-                _ => by_key((name, key, rule), [original, modified, current], patch),
+                _ => diff_keyed_list((name, key, rule), [original, modified, current], patch),
             }
         }
-        ListMerge::Union => united(name, [original, modified, current], patch),
+        ListMerge::Union => diff_primitive_list(name, [original, modified, current], patch),
         ListMerge::By(_) | ListMerge::Replace => {
             if modified != current {
                 patch.insert(name.to_owned(), modified.into());
@@ -116,26 +126,26 @@ fn references(list: &[Value]) -> Vec<&Value> {
 /// added by other clients stay.
 fn replace_list(
     name: &str,
-    (of, field): (TypeId, &Field),
+    (type_id, field): (TypeId, &Field),
     [original, modified, current]: [&[Value]; 3],
     patch: &mut Map<String, Value>,
 ) {
     let fields = |value: Option<&Value>| value.and_then(Value::as_object).cloned().unwrap_or_default();
     let before = pair_elements(&references(modified), original, field, None);
-    let have = pair_elements(&references(modified), current, field, None);
+    let live = pair_elements(&references(modified), current, field, None);
     let mut list = Vec::with_capacity(modified.len());
     for (at, wanted) in modified.iter().enumerate() {
-        let Some(have) = have[at].map(|at| &current[at]) else {
+        let Some(live) = live[at].map(|at| &current[at]) else {
             list.push(wanted.clone());
             continue;
         };
         let before = fields(before[at].map(|at| &original[at]));
-        let changes = Value::Object(differences(&before, &fields(Some(wanted)), &fields(Some(have)), Some(of)));
+        let changes = Value::Object(diff_maps(&before, &fields(Some(wanted)), &fields(Some(live)), Some(type_id)));
         // The changes were computed for this element, so they apply.
-        list.push(strategic_merge_of(of, have, &changes).unwrap_or_else(|_| wanted.clone()));
+        list.push(strategic_merge_of(type_id, live, &changes).unwrap_or_else(|_| wanted.clone()));
     }
     let known = pair_elements(&references(current), original, field, None);
-    let theirs = (0..current.len()).filter(|at| known[*at].is_none() && !have.contains(&Some(*at)));
+    let theirs = (0..current.len()).filter(|at| known[*at].is_none() && !live.contains(&Some(*at)));
     list.extend(theirs.map(|at| current[at].clone()));
     if list != current {
         list.push(json!({"$patch": "replace"}));
@@ -143,18 +153,18 @@ fn replace_list(
     }
 }
 
-fn by_key((name, key, rule): (&str, &str, Rule), lists: [&[Value]; 3], patch: &mut Map<String, Value>) {
+fn diff_keyed_list((name, key, rule): (&str, &str, MergeRule), lists: [&[Value]; 3], patch: &mut Map<String, Value>) {
     let [original, modified, current] = lists;
     let find = |list: &'_ [Value], item: &Value| list.iter().find(|other| other[key] == item[key]).cloned();
     let mut changes = Vec::new();
     for wanted in modified {
-        let Some(have) = find(current, wanted) else {
+        let Some(live) = find(current, wanted) else {
             changes.push(wanted.clone());
             continue;
         };
         let fields = |value: Option<Value>| value.and_then(|value| value.as_object().cloned()).unwrap_or_default();
         let wanted_fields = fields(Some(wanted.clone()));
-        let mut inner = differences(&fields(find(original, wanted)), &wanted_fields, &fields(Some(have)), rule.of);
+        let mut inner = diff_maps(&fields(find(original, wanted)), &wanted_fields, &fields(Some(live)), rule.type_id);
         if !inner.is_empty() {
             if rule.retain {
                 inner.insert("$retainKeys".to_owned(), wanted_fields.keys().cloned().collect());
@@ -170,8 +180,8 @@ fn by_key((name, key, rule): (&str, &str, Rule), lists: [&[Value]; 3], patch: &m
     }
     let order = |list: &[Value]| list.iter().map(|item| item[key].clone()).collect::<Vec<_>>();
     let wanted = order(modified);
-    let have: Vec<_> = order(current).into_iter().filter(|key| wanted.contains(key)).collect();
-    if !changes.is_empty() || wanted != have {
+    let live: Vec<_> = order(current).into_iter().filter(|key| wanted.contains(key)).collect();
+    if !changes.is_empty() || wanted != live {
         let order = modified.iter().map(|item| json!({key: item[key]})).collect();
         patch.insert(format!("$setElementOrder/{name}"), order);
     }
@@ -180,19 +190,19 @@ fn by_key((name, key, rule): (&str, &str, Rule), lists: [&[Value]; 3], patch: &m
     }
 }
 
-fn united(name: &str, [original, modified, current]: [&[Value]; 3], patch: &mut Map<String, Value>) {
+fn diff_primitive_list(name: &str, [original, modified, current]: [&[Value]; 3], patch: &mut Map<String, Value>) {
     let added: Vec<_> = modified.iter().filter(|value| !current.contains(value)).cloned().collect();
-    let gone = |value: &&Value| !modified.contains(value) && current.contains(value);
-    let gone: Vec<_> = original.iter().filter(gone).cloned().collect();
-    if added.is_empty() && gone.is_empty() {
+    let removed = |value: &&Value| !modified.contains(value) && current.contains(value);
+    let removed: Vec<_> = original.iter().filter(removed).cloned().collect();
+    if added.is_empty() && removed.is_empty() {
         return;
     }
     patch.insert(format!("$setElementOrder/{name}"), modified.into());
     if !added.is_empty() {
         patch.insert(name.to_owned(), added.into());
     }
-    if !gone.is_empty() {
-        patch.insert(format!("$deleteFromPrimitiveList/{name}"), gone.into());
+    if !removed.is_empty() {
+        patch.insert(format!("$deleteFromPrimitiveList/{name}"), removed.into());
     }
 }
 
@@ -224,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_longer_named_goes_and_what_never_was_stays() {
+    fn removed_fields_are_deleted_and_unmanaged_ones_stay() {
         let before = json!({"metadata": {"labels": {"a": "1", "b": "1"}}, "spec": {"replicas": 3}});
         let after = json!({"metadata": {"labels": {"a": "2"}}, "spec": {}});
         let current = json!({"metadata": {"labels": {"a": "1", "b": "1", "theirs": "1"}}, "spec": {"replicas": 9, "paused": true}});
@@ -254,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn another_strategy_takes_away_the_defaults_of_the_old_one() {
+    fn changing_the_strategy_clears_the_old_defaults() {
         let before = json!({"spec": {}});
         let after = json!({"spec": {"strategy": {"type": "Recreate"}}});
         let current = json!({"spec": {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%"}}}});
@@ -263,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_lists_are_united_or_replaced() {
+    fn primitive_lists_are_merged_or_replaced() {
         let list = |finalizers: Value, args: Value| {
             let mut object = web(json!([{"name": "a", "args": args}]));
             object["metadata"] = json!({"finalizers": finalizers});

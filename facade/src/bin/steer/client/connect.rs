@@ -1,6 +1,6 @@
 //! Connections: TCP, and TLS with the certificates of a kubeconfig.
 
-use super::kubeconfig::Access;
+use super::kubeconfig::ResolvedConfig;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use http_body_util::Full;
@@ -40,13 +40,13 @@ impl fmt::Debug for Connector {
 
 impl Connector {
     /// Prepares a connector for each server; opens no connection.
-    pub(super) fn all(access: &Access) -> anyhow::Result<Vec<Self>> {
-        let servers = [&access.server].into_iter().chain(&access.others);
+    pub(super) fn all(access: &ResolvedConfig) -> anyhow::Result<Vec<Self>> {
+        let servers = [&access.server].into_iter().chain(&access.other_servers);
         let all = servers.map(|server| Self::prepare(access, server)).collect::<anyhow::Result<_>>();
-        all.with_context(|| format!("in the kubeconfig {}", access.from))
+        all.with_context(|| format!("in the kubeconfig {}", access.source))
     }
 
-    fn prepare(access: &Access, server: &str) -> anyhow::Result<Self> {
+    fn prepare(access: &ResolvedConfig, server: &str) -> anyhow::Result<Self> {
         let (secure, rest) = match server.split_once("://") {
             Some(("https", rest)) => (true, rest),
             Some(("http", rest)) => (false, rest),
@@ -60,7 +60,7 @@ impl Connector {
         let tls = if secure {
             let name = access.tls_server_name.clone().unwrap_or_else(|| host.clone());
             let name = ServerName::try_from(name).context("the server name cannot be used in a certificate")?;
-            Some((TlsConnector::from(Arc::new(config(access)?)), name))
+            Some((TlsConnector::from(Arc::new(tls_config(access)?)), name))
         } else {
             None
         };
@@ -74,10 +74,10 @@ impl Connector {
             let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
             stream.set_nodelay(true)?;
             match &self.tls {
-                None => drive(stream).await,
+                None => handshake(stream).await,
                 Some((tls, name)) => {
                     let connected = tls.connect(name.clone(), stream).await;
-                    drive(connected.map_err(|error| explain_tls_error(error, &self.host))?).await
+                    handshake(connected.map_err(|error| explain_tls_error(error, &self.host))?).await
                 }
             }
         };
@@ -92,7 +92,7 @@ impl Connector {
 fn explain_tls_error(error: std::io::Error, host: &str) -> anyhow::Error {
     use rustls::{CertificateError, Error};
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
-    let why: String = match inner {
+    let reason: String = match inner {
         Some(Error::InvalidCertificate(CertificateError::BadSignature | CertificateError::UnknownIssuer)) => {
             "this kubeconfig belongs to another cluster: the server's certificate is not signed by its CA".into()
         }
@@ -106,10 +106,10 @@ fn explain_tls_error(error: std::io::Error, host: &str) -> anyhow::Error {
         }
         _ => return anyhow::Error::from(error).context("TLS"),
     };
-    anyhow::Error::msg(why)
+    anyhow::Error::msg(reason)
 }
 
-async fn drive<S>(stream: S) -> anyhow::Result<SendRequest<Full<Bytes>>>
+async fn handshake<S>(stream: S) -> anyhow::Result<SendRequest<Full<Bytes>>>
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static,
 {
@@ -136,9 +136,9 @@ fn split_port(authority: &str, default: u16) -> anyhow::Result<(String, u16)> {
     Ok((host.to_owned(), port))
 }
 
-fn config(access: &Access) -> anyhow::Result<ClientConfig> {
+fn tls_config(access: &ResolvedConfig) -> anyhow::Result<ClientConfig> {
     let authority = access
-        .authority
+        .ca_certificate
         .as_deref()
         .context("the cluster has no certificate-authority-data, which is needed to verify the server")?;
     let mut roots = RootCertStore::empty();
@@ -182,25 +182,25 @@ mod tests {
     #[test]
     fn a_certificate_that_is_not_trusted_is_explained() {
         use rustls::{CertificateError, Error};
-        let said = |error: CertificateError| {
+        let explain = |error: CertificateError| {
             let error = std::io::Error::new(std::io::ErrorKind::InvalidData, Error::InvalidCertificate(error));
             format!("{:#}", explain_tls_error(error, "10.0.0.7"))
         };
-        assert!(said(CertificateError::BadSignature).starts_with("this kubeconfig belongs to another cluster"));
-        assert!(said(CertificateError::NotValidForName).contains("--advertise-address 10.0.0.7"));
-        assert!(said(CertificateError::Revoked).starts_with("TLS: "));
+        assert!(explain(CertificateError::BadSignature).starts_with("this kubeconfig belongs to another cluster"));
+        assert!(explain(CertificateError::NotValidForName).contains("--advertise-address 10.0.0.7"));
+        assert!(explain(CertificateError::Revoked).starts_with("TLS: "));
     }
 
     #[test]
-    fn what_is_wrong_with_access_is_said() {
-        let failed = |change: fn(&mut Access)| {
-            let mut access = Access { server: "https://127.0.0.1:1".to_owned(), ..Access::default() };
+    fn invalid_connection_settings_are_reported() {
+        let failed = |change: fn(&mut ResolvedConfig)| {
+            let mut access = ResolvedConfig { server: "https://127.0.0.1:1".to_owned(), ..ResolvedConfig::default() };
             change(&mut access);
             format!("{:#}", Connector::all(&access).expect_err("bad"))
         };
         assert!(failed(|_| {}).contains("certificate-authority-data"));
         assert!(failed(|access| access.server = "127.0.0.1:1".to_owned()).contains("https://HOST:PORT"));
         assert!(failed(|access| access.server = "https://h:1/p".to_owned()).contains("has a path"));
-        assert!(failed(|access| access.authority = Some(b"rubbish".to_vec())).contains("has no certificate"));
+        assert!(failed(|access| access.ca_certificate = Some(b"rubbish".to_vec())).contains("has no certificate"));
     }
 }

@@ -14,7 +14,7 @@ pub(crate) struct Resource {
     pub(crate) plural: String,
     pub(crate) singular: String,
     pub(crate) kind: String,
-    pub(crate) short: Vec<String>,
+    pub(crate) short_names: Vec<String>,
     pub(crate) categories: Vec<String>,
     pub(crate) namespaced: bool,
     pub(crate) verbs: Vec<String>,
@@ -49,7 +49,7 @@ impl Resource {
     }
 
     /// `deployment.apps/web`, or `pod/web`.
-    pub(crate) fn named(&self, name: &str) -> String {
+    pub(crate) fn object_ref(&self, name: &str) -> String {
         format!("{}/{name}", join(&self.singular, &self.group))
     }
 
@@ -58,7 +58,7 @@ impl Resource {
         self.group == group && self.kind == kind
     }
 
-    fn can(&self, verb: &str) -> bool {
+    fn supports(&self, verb: &str) -> bool {
         self.verbs.iter().any(|have| have == verb)
     }
 }
@@ -122,7 +122,7 @@ impl Discovery {
                 singular: singular.unwrap_or_else(|| kind.to_lowercase()),
                 plural,
                 kind,
-                short: texts("shortNames"),
+                short_names: texts("shortNames"),
                 categories: texts("categories"),
                 namespaced: entry["namespaced"].as_bool().unwrap_or(false),
                 verbs: texts("verbs"),
@@ -138,25 +138,27 @@ impl Discovery {
     pub(crate) fn find(&self, word: &str) -> anyhow::Result<&Resource> {
         let lower = word.to_lowercase();
         let names = |resource: &Resource, name: &str| {
-            resource.plural == name || resource.singular == name || resource.short.iter().any(|short| short == name)
+            resource.plural == name
+                || resource.singular == name
+                || resource.short_names.iter().any(|short| short == name)
         };
         if let Some(found) = self.resources.iter().find(|resource| names(resource, &lower)) {
             return Ok(found);
         }
         if let Some((name, rest)) = lower.split_once('.') {
-            let of = |resource: &&Resource| {
+            let is_match = |resource: &&Resource| {
                 names(resource, name) && (resource.group == rest || join(&resource.version, &resource.group) == rest)
             };
-            if let Some(found) = self.resources.iter().find(of) {
+            if let Some(found) = self.resources.iter().find(is_match) {
                 return Ok(found);
             }
         }
-        let alike = self.resources.iter().find(|resource| {
+        let similar = self.resources.iter().find(|resource| {
             let (plural, word) = (resource.plural.as_str(), lower.as_str());
             word.len() > 2 && (plural.starts_with(word) || word.starts_with(plural.trim_end_matches('s')))
         });
-        match alike {
-            Some(alike) => bail!("the server doesn't have a resource type {word:?}; it has {}", alike.qualified()),
+        match similar {
+            Some(similar) => bail!("the server doesn't have a resource type {word:?}; it has {}", similar.qualified()),
             None => bail!("the server doesn't have a resource type {word:?}"),
         }
     }
@@ -165,8 +167,8 @@ impl Discovery {
     pub(crate) fn category(&self, category: &str) -> Vec<&Resource> {
         let mut found: Vec<&Resource> = Vec::new();
         for resource in &self.resources {
-            let twin = found.iter().any(|have| have.group == resource.group && have.plural == resource.plural);
-            if !twin && resource.can("list") && resource.categories.iter().any(|have| have == category) {
+            let is_duplicate = found.iter().any(|have| have.group == resource.group && have.plural == resource.plural);
+            if !is_duplicate && resource.supports("list") && resource.categories.iter().any(|have| have == category) {
                 found.push(resource);
             }
         }
@@ -180,19 +182,19 @@ impl Discovery {
     /// it serves.
     pub(crate) fn of_kind(&self, api_version: &str, kind: &str) -> anyhow::Result<&Resource> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-        let exact = |r: &&Resource| r.kind == kind && r.group == group && r.version == version && r.can("get");
+        let exact = |r: &&Resource| r.kind == kind && r.group == group && r.version == version && r.supports("get");
         if let Some(found) = self.resources.iter().find(exact) {
             return Ok(found);
         }
-        let others = self.resources.iter().filter(|r| r.kind == kind && r.can("get"));
+        let others = self.resources.iter().filter(|r| r.kind == kind && r.supports("get"));
         let others: Vec<_> = others
             .map(|r| if r.group.is_empty() { r.version.clone() } else { format!("{}/{}", r.group, r.version) })
             .collect();
-        let alike = |r: &&Resource| r.kind.eq_ignore_ascii_case(kind.trim()) && r.can("get");
+        let similar = |r: &&Resource| r.kind.eq_ignore_ascii_case(kind.trim()) && r.supports("get");
         if others.is_empty()
-            && let Some(meant) = self.resources.iter().find(alike)
+            && let Some(suggestion) = self.resources.iter().find(similar)
         {
-            bail!("no matches for kind {kind:?} in version {api_version:?}: did you mean {}?", meant.kind);
+            bail!("no matches for kind {kind:?} in version {api_version:?}: did you mean {}?", suggestion.kind);
         }
         if others.is_empty() {
             bail!("no matches for kind {kind:?} in version {api_version:?}: the server does not serve it");
@@ -226,7 +228,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn words_name_resources() {
+    fn resources_are_found_by_any_of_their_names() {
         let discovery = sample();
         for word in ["deploy", "deployment", "deployments", "Deployment", "deployments.apps", "deploy.v1.apps"] {
             assert_eq!(discovery.find(word).expect(word).kind, "Deployment");
@@ -258,9 +260,9 @@ pub(super) mod tests {
         let deploy = discovery.find("deploy").expect("known");
         assert_eq!(deploy.path(Some("shop"), Some("web")), "/apis/apps/v1/namespaces/shop/deployments/web");
         assert_eq!(deploy.path(None, None), "/apis/apps/v1/deployments");
-        assert_eq!(deploy.named("web"), "deployment.apps/web");
+        assert_eq!(deploy.object_ref("web"), "deployment.apps/web");
         let node = discovery.find("no").expect("known");
         assert_eq!(node.path(Some("shop"), Some("a/b")), "/api/v1/nodes/a%2Fb");
-        assert_eq!(node.named("n"), "node/n");
+        assert_eq!(node.object_ref("n"), "node/n");
     }
 }

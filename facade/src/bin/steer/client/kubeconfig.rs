@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 
 /// Resolved contents of a kubeconfig: referenced files are read and base64 is decoded.
 #[derive(Default)]
-pub(super) struct Access {
+pub(super) struct ResolvedConfig {
     /// Source of the settings, for messages.
-    pub(super) from: String,
+    pub(super) source: String,
     pub(super) server: String,
     /// Other servers of the same cluster.
-    pub(super) others: Vec<String>,
+    pub(super) other_servers: Vec<String>,
     pub(super) tls_server_name: Option<String>,
     /// PEM.
-    pub(super) authority: Option<Vec<u8>>,
+    pub(super) ca_certificate: Option<Vec<u8>>,
     /// PEM.
     pub(super) certificate: Option<Vec<u8>>,
     /// PEM.
@@ -27,10 +27,10 @@ pub(super) struct Access {
     pub(super) namespace: String,
 }
 
-impl std::fmt::Debug for Access {
+impl std::fmt::Debug for ResolvedConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // The other fields are secrets.
-        f.debug_struct("Access").field("from", &self.from).field("server", &self.server).finish_non_exhaustive()
+        f.debug_struct("Access").field("from", &self.source).field("server", &self.server).finish_non_exhaustive()
     }
 }
 
@@ -49,7 +49,7 @@ struct NamedCluster {
     #[serde(default)]
     cluster: Cluster,
     #[serde(skip)]
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -82,7 +82,7 @@ struct NamedUser {
     #[serde(default)]
     user: User,
     #[serde(skip)]
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl std::fmt::Debug for NamedUser {
@@ -141,7 +141,7 @@ fn state_dir(state: Option<OsString>, home: Option<OsString>) -> anyhow::Result<
 }
 
 /// Reads the kubeconfig that the flags and `KUBECONFIG` select.
-pub(super) fn load(flags: &ClientFlags) -> anyhow::Result<Access> {
+pub(super) fn load(flags: &ClientFlags) -> anyhow::Result<ResolvedConfig> {
     let paths = match &flags.kubeconfig {
         Some(path) => vec![path.clone()],
         None => match std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {
@@ -151,18 +151,18 @@ pub(super) fn load(flags: &ClientFlags) -> anyhow::Result<Access> {
     };
     let mut file = File::default();
     for path in &paths {
-        file.join(read(path)?);
+        file.merge(read(path)?);
     }
-    let from = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
-    if from.is_empty() {
+    let source = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
+    if source.is_empty() {
         let named = std::env::var_os("KUBECONFIG").unwrap_or_default();
         bail!(
             "no file in KUBECONFIG exists ({}): start a cluster with `steer up`, or set --kubeconfig",
             named.display()
         );
     }
-    let mut access = file.access(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {from}"))?;
-    access.from = from;
+    let mut access = file.resolve(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {source}"))?;
+    access.source = source;
     Ok(access)
 }
 
@@ -175,11 +175,11 @@ fn read(path: &Path) -> anyhow::Result<File> {
         Err(error) => return Err(error).with_context(|| format!("cannot read the kubeconfig {}", path.display())),
     };
     let text =
-        crate::files::decoded(bytes).with_context(|| format!("cannot read the kubeconfig {}", path.display()))?;
+        crate::files::decode_text(bytes).with_context(|| format!("cannot read the kubeconfig {}", path.display()))?;
     let mut file = parse(&text).with_context(|| format!("the kubeconfig {} is malformed", path.display()))?;
-    let folder = path.parent().unwrap_or(Path::new(".")).to_path_buf();
-    file.clusters.iter_mut().for_each(|cluster| cluster.folder.clone_from(&folder));
-    file.users.iter_mut().for_each(|user| user.folder.clone_from(&folder));
+    let dir = path.parent().unwrap_or(Path::new(".")).to_path_buf();
+    file.clusters.iter_mut().for_each(|cluster| cluster.dir.clone_from(&dir));
+    file.users.iter_mut().for_each(|user| user.dir.clone_from(&dir));
     Ok(file)
 }
 
@@ -207,7 +207,7 @@ fn remove_nulls(value: &mut serde_json::Value) {
 }
 
 impl File {
-    fn join(&mut self, other: File) {
+    fn merge(&mut self, other: File) {
         if self.current_context.is_empty() {
             self.current_context = other.current_context;
         }
@@ -217,7 +217,7 @@ impl File {
         self.contexts.extend(other.contexts);
     }
 
-    fn access(self, context: Option<&str>) -> anyhow::Result<Access> {
+    fn resolve(self, context: Option<&str>) -> anyhow::Result<ResolvedConfig> {
         let wanted = context.unwrap_or(&self.current_context);
         if wanted.is_empty() {
             bail!("no current-context is set: select one with --context");
@@ -226,10 +226,10 @@ impl File {
         let context = &context.with_context(|| format!("context {wanted:?} not found"))?.context;
         let cluster = self.clusters.iter().find(|cluster| cluster.name == context.cluster);
         let cluster = cluster.with_context(|| format!("cluster {:?} not found", context.cluster))?;
-        let mut access = cluster.cluster.access(&cluster.folder)?;
+        let mut access = cluster.cluster.resolve(&cluster.dir)?;
         let user = self.users.iter().find(|user| user.name == context.user);
         match user {
-            Some(user) => user.user.add_to(&mut access, &user.folder).with_context(|| format!("user {}", user.name))?,
+            Some(user) => user.user.add_to(&mut access, &user.dir).with_context(|| format!("user {}", user.name))?,
             None if context.user.is_empty() => {}
             None => bail!("user {:?} not found", context.user),
         }
@@ -240,7 +240,7 @@ impl File {
 }
 
 impl Cluster {
-    fn access(&self, folder: &Path) -> anyhow::Result<Access> {
+    fn resolve(&self, dir: &Path) -> anyhow::Result<ResolvedConfig> {
         if self.insecure_skip_tls_verify {
             bail!("insecure-skip-tls-verify is not supported: set certificate-authority-data");
         }
@@ -248,37 +248,37 @@ impl Cluster {
             bail!("proxy-url is not supported");
         }
         let data = ("certificate-authority-data", self.certificate_authority_data.as_deref());
-        Ok(Access {
+        Ok(ResolvedConfig {
             server: self.server.clone(),
-            others: self.others(),
+            other_servers: self.other_servers(),
             tls_server_name: self.tls_server_name.clone(),
-            authority: data_or_file(data, self.certificate_authority.as_deref(), folder)?,
-            ..Access::default()
+            ca_certificate: data_or_file(data, self.certificate_authority.as_deref(), dir)?,
+            ..ResolvedConfig::default()
         })
     }
 }
 
 impl Cluster {
-    fn others(&self) -> Vec<String> {
-        let told = self.extensions.iter().filter(|told| told.name == SERVERS);
-        let servers = told.flat_map(|told| told.extension["servers"].as_array()).flatten();
+    fn other_servers(&self) -> Vec<String> {
+        let entry = self.extensions.iter().filter(|entry| entry.name == SERVERS);
+        let servers = entry.flat_map(|entry| entry.extension["servers"].as_array()).flatten();
         servers.filter_map(|server| server.as_str()).map(str::to_owned).collect()
     }
 }
 
 impl User {
-    fn add_to(&self, access: &mut Access, folder: &Path) -> anyhow::Result<()> {
+    fn add_to(&self, access: &mut ResolvedConfig, dir: &Path) -> anyhow::Result<()> {
         if self.exec.is_some() || self.auth_provider.is_some() || self.username.is_some() {
             bail!("only client certificates and tokens are supported, not exec, auth-provider or password");
         }
         let certificate = ("client-certificate-data", self.client_certificate_data.as_deref());
-        access.certificate = data_or_file(certificate, self.client_certificate.as_deref(), folder)?;
+        access.certificate = data_or_file(certificate, self.client_certificate.as_deref(), dir)?;
         let key = ("client-key-data", self.client_key_data.as_deref());
-        access.key = data_or_file(key, self.client_key.as_deref(), folder)?;
+        access.key = data_or_file(key, self.client_key.as_deref(), dir)?;
         access.token = match (&self.token, &self.token_file) {
             (Some(token), _) => Some(token.clone()),
             (None, Some(file)) => {
-                let token = read_file(&folder.join(file))?;
+                let token = read_file(&dir.join(file))?;
                 Some(String::from_utf8(token).context("tokenFile is not text")?.trim().to_owned())
             }
             (None, None) => None,
@@ -290,7 +290,7 @@ impl User {
 fn data_or_file(
     (name, data): (&str, Option<&str>),
     file: Option<&Path>,
-    folder: &Path,
+    dir: &Path,
 ) -> anyhow::Result<Option<Vec<u8>>> {
     match (data.filter(|data| !data.is_empty()), file) {
         (Some(data), _) => {
@@ -299,7 +299,7 @@ fn data_or_file(
             let decoded = base64::engine::general_purpose::STANDARD.decode(data);
             Ok(Some(decoded.with_context(|| format!("{name} is not base64"))?))
         }
-        (None, Some(file)) => read_file(&folder.join(file)).map(Some),
+        (None, Some(file)) => read_file(&dir.join(file)).map(Some),
         (None, None) => Ok(None),
     }
 }
@@ -332,12 +332,12 @@ contexts:
     #[test]
     fn fields_without_a_value_are_empty() {
         let text = GOOD.replace("{client-certificate-data: Y2VydA==, client-key-data: a2V5}", "");
-        let access = parse(&text).and_then(|file| file.access(None)).expect("a user without credentials");
+        let access = parse(&text).and_then(|file| file.resolve(None)).expect("a user without credentials");
         assert!(access.certificate.is_none() && access.token.is_none());
     }
 
     fn failed(text: &str) -> String {
-        match parse(text).and_then(|file| file.access(None)) {
+        match parse(text).and_then(|file| file.resolve(None)) {
             Ok(access) => panic!("{access:?}"),
             Err(error) => format!("{error:#}"),
         }
@@ -345,23 +345,23 @@ contexts:
 
     #[test]
     fn a_context_gives_server_credentials_and_namespace() {
-        let access = parse(GOOD).expect("good").access(None).expect("good");
+        let access = parse(GOOD).expect("good").resolve(None).expect("good");
         assert_eq!((access.server.as_str(), access.namespace.as_str()), ("https://127.0.0.1:6443", "default"));
-        assert_eq!(access.authority.as_deref(), Some(b"hello".as_slice()));
+        assert_eq!(access.ca_certificate.as_deref(), Some(b"hello".as_slice()));
         assert_eq!(access.certificate.as_deref(), Some(b"cert".as_slice()));
         assert_eq!(access.key.as_deref(), Some(b"key".as_slice()));
-        assert_eq!(access.others, Vec::<String>::new());
+        assert_eq!(access.other_servers, Vec::<String>::new());
         let three = "aGVsbG8=, extensions: [{name: minikube, extension: 5}, {name: steersman.io/servers, extension: {servers: ['https://b:1']}}]";
-        let access = parse(&GOOD.replace("aGVsbG8=", three)).expect("good").access(None).expect("good");
-        assert_eq!(access.others, ["https://b:1"]);
+        let access = parse(&GOOD.replace("aGVsbG8=", three)).expect("good").resolve(None).expect("good");
+        assert_eq!(access.other_servers, ["https://b:1"]);
         let wrapped = GOOD.replace("client-key-data: a2V5", "client-key-data: \"a2\\n  V5\\n\"");
-        assert_eq!(parse(&wrapped).expect("good").access(None).expect("good").key.as_deref(), Some(b"key".as_slice()));
-        let there = parse(GOOD).expect("good").access(Some("there")).expect("good");
+        assert_eq!(parse(&wrapped).expect("good").resolve(None).expect("good").key.as_deref(), Some(b"key".as_slice()));
+        let there = parse(GOOD).expect("good").resolve(Some("there")).expect("good");
         assert_eq!(there.namespace, "shop");
     }
 
     #[test]
-    fn bad_input_is_said_and_named() {
+    fn invalid_kubeconfigs_are_reported() {
         assert!(failed("").contains("no current-context"));
         assert!(failed("current-context: [1").contains("line 1"), "{}", failed("current-context: [1"));
         assert!(failed("clusters: 5").contains("line 1"));
@@ -385,21 +385,21 @@ contexts:
 
     #[test]
     fn files_are_joined_and_paths_are_relative_to_them() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).expect("written");
+        let dir = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
         write("ca.pem", "authority");
         write("one", "current-context: x\ncontexts: [{name: x, context: {cluster: c}}]");
         write("two", "current-context: y\nclusters: [{name: c, cluster: {server: s, certificate-authority: ca.pem}}]");
-        let mut file = read(&folder.path().join("one")).expect("good");
-        file.join(read(&folder.path().join("two")).expect("good"));
-        let access = file.access(None).expect("good");
-        assert_eq!(access.authority.as_deref(), Some(b"authority".as_slice()));
-        let missing = read(&folder.path().join("three")).expect_err("missing");
+        let mut file = read(&dir.path().join("one")).expect("good");
+        file.merge(read(&dir.path().join("two")).expect("good"));
+        let access = file.resolve(None).expect("good");
+        assert_eq!(access.ca_certificate.as_deref(), Some(b"authority".as_slice()));
+        let missing = read(&dir.path().join("three")).expect_err("missing");
         assert!(missing.to_string().contains("steer up"), "{missing}");
     }
 
     #[test]
-    fn state_has_a_default_place() {
+    fn state_dir_has_a_default() {
         let dir = |state: &str, home: &str| state_dir(Some(state.into()), Some(home.into())).ok();
         assert_eq!(dir("/s", "/h"), Some("/s/steersman".into()));
         assert_eq!(dir("", "/h"), Some("/h/.local/state/steersman".into()));

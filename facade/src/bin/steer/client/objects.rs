@@ -36,8 +36,8 @@ impl Api {
     /// # Errors
     /// As [`Api::json`].
     pub(crate) async fn chunks(&self, call: &ApiRequest) -> anyhow::Result<Vec<Value>> {
-        let (mut chunks, mut coming) = (Vec::new(), self.in_chunks(call.clone()));
-        while let Some(chunk) = coming.next().await? {
+        let (mut chunks, mut pager) = (Vec::new(), self.in_chunks(call.clone()));
+        while let Some(chunk) = pager.next().await? {
             chunks.push(chunk);
         }
         Ok(chunks)
@@ -58,7 +58,14 @@ impl Api {
 
     /// Watches the objects of a list request from a revision on.
     pub(crate) fn watch(&self, call: ApiRequest, revision: &str) -> ResumingWatch<'_> {
-        ResumingWatch { api: self, call, revision: revision.to_owned(), lines: None, opened: Instant::now(), cuts: 0 }
+        ResumingWatch {
+            api: self,
+            call,
+            revision: revision.to_owned(),
+            lines: None,
+            opened: Instant::now(),
+            early_disconnects: 0,
+        }
     }
 }
 
@@ -79,12 +86,12 @@ impl Chunks<'_> {
     pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Value>> {
         let Some(next) = &self.next else { return Ok(None) };
         let chunk = self.api.json(self.call.clone().query("limit", CHUNK_SIZE).continue_from(next)).await?;
-        let more = chunk["metadata"]["continue"].as_str().filter(|more| !more.is_empty()).map(str::to_owned);
+        let token = chunk["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
         anyhow::ensure!(
-            more.is_none() || more != self.next,
+            token.is_none() || token != self.next,
             "the server returns the same chunk of the list repeatedly"
         );
-        self.next = more;
+        self.next = token;
         Ok(Some(chunk))
     }
 }
@@ -97,7 +104,7 @@ pub(crate) struct ResumingWatch<'a> {
     revision: String,
     lines: Option<super::Lines>,
     opened: Instant,
-    cuts: u32,
+    early_disconnects: u32,
 }
 
 impl ResumingWatch<'_> {
@@ -117,14 +124,15 @@ impl ResumingWatch<'_> {
             };
             let line = match lines.next().await {
                 Ok(Some(line)) => line,
-                cut => {
+                disconnect => {
                     self.lines = None;
-                    self.cuts = if self.opened.elapsed() < MIN_WATCH_DURATION { self.cuts + 1 } else { 0 };
-                    if self.cuts > MAX_EARLY_DISCONNECTS {
-                        cut?;
+                    self.early_disconnects =
+                        if self.opened.elapsed() < MIN_WATCH_DURATION { self.early_disconnects + 1 } else { 0 };
+                    if self.early_disconnects > MAX_EARLY_DISCONNECTS {
+                        disconnect?;
                         bail!("the server closed the watch {MAX_EARLY_DISCONNECTS} times without an event");
                     }
-                    tokio::time::sleep(RECONNECT_DELAY * self.cuts).await;
+                    tokio::time::sleep(RECONNECT_DELAY * self.early_disconnects).await;
                     continue;
                 }
             };
@@ -141,7 +149,7 @@ impl ResumingWatch<'_> {
                 self.revision = revision.to_owned();
             }
             if kind != "BOOKMARK" {
-                self.cuts = 0;
+                self.early_disconnects = 0;
                 return Ok((kind, object));
             }
         }

@@ -22,62 +22,69 @@ pub(super) enum AttemptError {
     /// The request was sent and may have been applied.
     ResponseLost(anyhow::Error),
     /// The server responded with an error.
-    Refused(StatusError),
+    Status(StatusError),
 }
 
 pub(super) struct Retries<'a> {
     api: &'a Api,
     call: &'a ApiRequest,
     /// Idempotency key of a write.
-    name: Option<RequestId>,
+    request_id: Option<RequestId>,
     /// True if an earlier attempt may have been applied.
     may_be_applied: bool,
     /// Number of servers that were not tried yet.
-    others: usize,
-    begun: Instant,
+    untried_servers: usize,
+    started: Instant,
 }
 
 impl<'a> Retries<'a> {
     pub(super) fn new(api: &'a Api, call: &'a ApiRequest) -> Self {
-        let name = call.once.then(|| getrandom::u64().ok().map(RequestId::new)).flatten();
-        Retries { api, call, name, may_be_applied: false, others: api.connectors.len() - 1, begun: Instant::now() }
+        let request_id = call.is_idempotent.then(|| getrandom::u64().ok().map(RequestId::new)).flatten();
+        Retries {
+            api,
+            call,
+            request_id,
+            may_be_applied: false,
+            untried_servers: api.connectors.len() - 1,
+            started: Instant::now(),
+        }
     }
 
     /// Returns the response once its headers have arrived.
     pub(super) async fn response(&mut self) -> anyhow::Result<Response<Incoming>> {
         loop {
-            let told = self.may_be_applied.then(|| self.begun.elapsed());
-            match self.api.attempt(self.call, self.name.map(|id| IdempotencyKey { id, told })).await {
-                Ok(answer) => return Ok(answer),
-                Err(trouble) => self.prepare_retry(trouble).await?,
+            let first_sent = self.may_be_applied.then(|| self.started.elapsed());
+            match self.api.attempt(self.call, self.request_id.map(|id| IdempotencyKey { id, told: first_sent })).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => self.prepare_retry(failure).await?,
             }
         }
     }
 
     /// Returns `Ok` if another attempt makes sense, else the final error.
-    pub(super) async fn prepare_retry(&mut self, trouble: AttemptError) -> anyhow::Result<()> {
-        let may_repeat = self.call.method == Method::GET || self.name.is_some();
-        let (error, is_lost) = match trouble {
+    pub(super) async fn prepare_retry(&mut self, failure: AttemptError) -> anyhow::Result<()> {
+        let may_retry = self.call.method == Method::GET || self.request_id.is_some();
+        let (error, is_lost) = match failure {
             AttemptError::NotSent(error) => (error, self.may_be_applied),
             AttemptError::ResponseLost(error) => (error, true),
-            AttemptError::Refused(refused) => {
-                let is_unwell = matches!(refused.code, 503 | 504);
-                self.may_be_applied |= refused.code == 504;
-                if is_unwell && may_repeat && self.others > 0 {
-                    self.others -= 1;
+            AttemptError::Status(status) => {
+                let is_unavailable = matches!(status.code, 503 | 504);
+                self.may_be_applied |= status.code == 504;
+                if is_unavailable && may_retry && self.untried_servers > 0 {
+                    self.untried_servers -= 1;
                     self.api.switch_server();
                     return Ok(());
                 }
-                return Err(refused.into());
+                return Err(status.into());
             }
         };
-        if !(is_lost && may_repeat) {
+        if !(is_lost && may_retry) {
             return Err(error);
         }
-        match self.name {
-            Some(_) if self.begun.elapsed() < RETRY_TIMEOUT => {}
+        match self.request_id {
+            Some(_) if self.started.elapsed() < RETRY_TIMEOUT => {}
             Some(_) => return Err(error.context("the outcome of this request is unknown")),
-            None if self.others > 0 => self.others -= 1,
+            None if self.untried_servers > 0 => self.untried_servers -= 1,
             None => return Err(error),
         }
         self.may_be_applied = true;

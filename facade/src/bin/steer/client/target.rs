@@ -16,14 +16,14 @@ pub(crate) struct Target {
 ///
 /// # Errors
 /// For an unknown type, and for arguments that mix both notations.
-pub(crate) fn resolve(words: &[String], discovery: &Discovery) -> anyhow::Result<Vec<Target>> {
-    let Some(first) = words.first() else {
+pub(crate) fn resolve(args: &[String], discovery: &Discovery) -> anyhow::Result<Vec<Target>> {
+    let Some(first) = args.first() else {
         bail!("specify a type, such as `pods`, or an object, such as `pod/web`");
     };
-    if words.iter().any(|word| word.contains('/')) {
-        return pairs(words, discovery);
+    if args.iter().any(|word| word.contains('/')) {
+        return resolve_pairs(args, discovery);
     }
-    let names = &words[1..];
+    let names = &args[1..];
     if let Some(empty) = names.iter().find(|name| name.is_empty()) {
         bail!("a name must not be empty: {empty:?}");
     }
@@ -46,9 +46,9 @@ pub(crate) fn resolve(words: &[String], discovery: &Discovery) -> anyhow::Result
     Ok(targets)
 }
 
-fn pairs(words: &[String], discovery: &Discovery) -> anyhow::Result<Vec<Target>> {
+fn resolve_pairs(args: &[String], discovery: &Discovery) -> anyhow::Result<Vec<Target>> {
     let mut targets: Vec<Target> = Vec::new();
-    for word in words {
+    for word in args {
         let Some((kind, name)) = word.split_once('/') else {
             bail!("there is no need to name a type as a separate word when TYPE/NAME is used: see {word:?}");
         };
@@ -68,8 +68,8 @@ fn pairs(words: &[String], discovery: &Discovery) -> anyhow::Result<Vec<Target>>
 ///
 /// # Errors
 /// As [`resolve`], and when they select a type or several objects.
-pub(crate) fn one(words: &[String], discovery: &Discovery) -> anyhow::Result<(Resource, String)> {
-    match resolve(words, discovery)?.as_slice() {
+pub(crate) fn resolve_one(args: &[String], discovery: &Discovery) -> anyhow::Result<(Resource, String)> {
+    match resolve(args, discovery)?.as_slice() {
         [Target { resource, names }] if names.len() == 1 => Ok((resource.clone(), names[0].clone())),
         _ => bail!("specify one object, as TYPE/NAME"),
     }
@@ -80,14 +80,14 @@ mod tests {
     use super::super::discovery::tests::sample;
     use super::*;
 
-    fn read(words: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
-        let words: Vec<_> = words.split_whitespace().map(str::to_owned).collect();
-        let targets = resolve(&words, &sample())?;
+    fn read(args: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
+        let args: Vec<_> = args.split_whitespace().map(str::to_owned).collect();
+        let targets = resolve(&args, &sample())?;
         Ok(targets.into_iter().map(|target| (target.resource.plural, target.names)).collect())
     }
 
     #[test]
-    fn words_are_types_and_names() {
+    fn arguments_select_types_and_names() {
         let target =
             |plural: &str, names: &[&str]| (plural.to_owned(), names.iter().map(|n| (*n).to_owned()).collect());
         assert_eq!(read("po").expect("good"), [target("pods", &[])]);
@@ -99,11 +99,11 @@ mod tests {
     }
 
     #[test]
-    fn what_names_nothing_is_an_error() {
+    fn invalid_targets_are_rejected() {
         for bad in ["", "po deploy/a", "po/", "po/a/b", "all web", "nothing"] {
             assert!(read(bad).is_err(), "{bad:?}");
         }
-        let one_of = |word: &str| one(&[word.to_owned()], &sample());
+        let one_of = |word: &str| resolve_one(&[word.to_owned()], &sample());
         assert_eq!(one_of("deploy/web").expect("one").1, "web");
         assert!(one_of("deploy").is_err());
     }

@@ -12,45 +12,45 @@ pub(crate) type TestResponse = Response<Full<Bytes>>;
 
 /// Serves plain HTTP. Returns the address and a counter of opened connections.
 pub(crate) async fn serve(
-    answer: impl Fn(&str, &str) -> TestResponse + Send + Sync + 'static,
+    handler: impl Fn(&str, &str) -> TestResponse + Send + Sync + 'static,
 ) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let opened = Arc::new(AtomicUsize::new(0));
-    let (answer, count) = (Arc::new(answer), Arc::clone(&opened));
+    let (handler, count) = (Arc::new(handler), Arc::clone(&opened));
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             count.fetch_add(1, Ordering::SeqCst);
-            tokio::spawn(handle(stream, Arc::clone(&answer)));
+            tokio::spawn(handle(stream, Arc::clone(&handler)));
         }
     });
     (address, opened)
 }
 
 /// Serves one connection.
-pub(super) async fn handle<S, F>(stream: S, answer: Arc<F>)
+pub(super) async fn handle<S, F>(stream: S, handler: Arc<F>)
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
     F: Fn(&str, &str) -> TestResponse + Send + Sync + 'static,
 {
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
-        let answered = answer(request.method().as_str(), &request.uri().to_string());
-        async move { Ok::<_, Infallible>(answered) }
+        let response = handler(request.method().as_str(), &request.uri().to_string());
+        async move { Ok::<_, Infallible>(response) }
     });
     let io = hyper_util::rt::TokioIo::new(stream);
     let _ended = hyper::server::conn::http1::Builder::new().serve_connection(io, service).await;
 }
 
 /// Builds a response with a status and a text.
-pub(crate) fn answer(code: u16, body: &str) -> TestResponse {
+pub(crate) fn test_response(code: u16, body: &str) -> TestResponse {
     Response::builder().status(code).body(Full::new(Bytes::from(body.to_owned()))).expect("a response")
 }
 
-pub(super) fn api(access: kubeconfig::Access) -> Api {
-    Api::of(Connector::all(&access).expect("good access"), "default".to_owned())
+pub(super) fn api(access: kubeconfig::ResolvedConfig) -> Api {
+    Api::with_connectors(Connector::all(&access).expect("good access"), "default".to_owned())
 }
 
 /// Returns a client without TLS.
-pub(crate) fn plain(address: SocketAddr) -> Api {
-    api(kubeconfig::Access { server: format!("http://{address}"), ..kubeconfig::Access::default() })
+pub(crate) fn plain_client(address: SocketAddr) -> Api {
+    api(kubeconfig::ResolvedConfig { server: format!("http://{address}"), ..kubeconfig::ResolvedConfig::default() })
 }

@@ -1,6 +1,6 @@
 //! Tests the client against a server on real sockets, with and without TLS.
 
-use super::testing::{answer, api, handle, plain, serve};
+use super::testing::{api, handle, plain_client, serve, test_response};
 use super::*;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,69 +8,70 @@ use std::sync::atomic::Ordering;
 use tokio::net::TcpListener;
 
 #[tokio::test]
-async fn answers_are_read_and_the_connection_is_kept() {
-    let (address, opened) = serve(|method, uri| answer(200, &format!("{{\"at\": \"{method} {uri}\"}}"))).await;
-    let api = plain(address);
+async fn responses_are_read_and_the_connection_is_reused() {
+    let (address, opened) = serve(|method, uri| test_response(200, &format!("{{\"at\": \"{method} {uri}\"}}"))).await;
+    let api = plain_client(address);
     for _ in 0..5 {
         let call = ApiRequest::get("/api/v1/pods").query("labelSelector", "a=b,c in (d)").query("continue", "");
-        let got = api.json(call).await.expect("answered");
+        let got = api.json(call).await.expect("a response");
         assert_eq!(got["at"], "GET /api/v1/pods?labelSelector=a%3Db%2Cc%20in%20%28d%29");
     }
     assert_eq!(opened.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]
-async fn refusals_say_what_the_server_said() {
+async fn status_errors_carry_the_server_message() {
     let (address, _) = serve(|_, uri| match uri {
-        "/missing" => answer(404, r#"{"kind":"Status","reason":"NotFound","message":"pods \"a\" not found"}"#),
-        "/text" => answer(500, "broken\n"),
-        _ => answer(503, ""),
+        "/missing" => test_response(404, r#"{"kind":"Status","reason":"NotFound","message":"pods \"a\" not found"}"#),
+        "/text" => test_response(500, "broken\n"),
+        _ => test_response(503, ""),
     })
     .await;
-    let api = plain(address);
+    let api = plain_client(address);
     let refused = async |path: &str| api.json(ApiRequest::get(path)).await.expect_err("refused");
     let missing = refused("/missing").await;
     assert_eq!(missing.to_string(), "Error from server (NotFound): pods \"a\" not found");
     assert!(has_status(&missing, 404));
     assert_eq!(refused("/text").await.to_string(), "Error from server: broken (status 500)");
     assert!(refused("/empty").await.to_string().contains("503 Service Unavailable"));
-    assert!(api.find(ApiRequest::get("/missing")).await.expect("none is an answer").is_none());
+    assert!(api.find(ApiRequest::get("/missing")).await.expect("404 is no error").is_none());
 }
 
 #[tokio::test]
-async fn nobody_there_is_said_with_the_address() {
-    let api = plain("127.0.0.1:1".parse().expect("an address"));
+async fn connection_errors_name_the_address() {
+    let api = plain_client("127.0.0.1:1".parse().expect("an address"));
     let error = format!("{:#}", api.json(ApiRequest::get("/")).await.expect_err("refused"));
     assert!(error.starts_with("cannot reach the server at http://127.0.0.1:1: "), "{error}");
 }
 
 #[tokio::test]
-async fn another_server_answers_where_one_is_gone_or_cannot_serve() {
-    let (well, _) = serve(|method, _| answer(200, &format!(r#"{{"method":"{method}"}}"#))).await;
-    let (unwell, asked) = serve(|_, _| answer(503, r#"{"message":"no majority of the servers has answered"}"#)).await;
-    let servers = |first: &str, others: &[SocketAddr]| kubeconfig::Access {
+async fn client_fails_over_when_a_server_is_down_or_unavailable() {
+    let (well, _) = serve(|method, _| test_response(200, &format!(r#"{{"method":"{method}"}}"#))).await;
+    let (unavailable, connections) = serve(|_, _| test_response(503, r#"{"message":"no quorum"}"#)).await;
+    let servers = |first: &str, others: &[SocketAddr]| kubeconfig::ResolvedConfig {
         server: first.to_owned(),
-        others: others.iter().map(|other| format!("http://{other}")).collect(),
-        ..kubeconfig::Access::default()
+        other_servers: others.iter().map(|other| format!("http://{other}")).collect(),
+        ..kubeconfig::ResolvedConfig::default()
     };
-    let three = api(servers("http://127.0.0.1:1", &[unwell, well]));
+    let three = api(servers("http://127.0.0.1:1", &[unavailable, well]));
     for call in [ApiRequest::get("/x"), ApiRequest::delete("/x", &Value::Null).idempotent()] {
         assert!(three.json(call).await.is_ok());
     }
-    assert_eq!(asked.load(Ordering::SeqCst), 1, "the one that serves is asked from then on");
-    let message = api(servers(&format!("http://{unwell}"), &[well])).json(ApiRequest::post("/ask", &Value::Null)).await;
-    assert!(has_status(&message.expect_err("it may be heard twice"), 503));
+    assert_eq!(connections.load(Ordering::SeqCst), 1, "the client stays with the healthy server");
+    let message =
+        api(servers(&format!("http://{unavailable}"), &[well])).json(ApiRequest::post("/ask", &Value::Null)).await;
+    assert!(has_status(&message.expect_err("a retry could deliver it twice"), 503));
     let gone = api(servers("http://127.0.0.1:1", &["127.0.0.1:2".parse().expect("an address")]));
-    let error = format!("{:#}", gone.json(ApiRequest::get("/x")).await.expect_err("nobody is there"));
+    let error = format!("{:#}", gone.json(ApiRequest::get("/x")).await.expect_err("no server listens"));
     assert!(error.starts_with("none of the 2 servers is reachable: cannot reach the server at http://127.0.0.1:1: "));
 }
 
 /// Accepts requests one after the other and drops the responses to all but the last. Returns their
 /// idempotency keys.
-async fn lose_answers(listener: TcpListener, lost: usize) -> Vec<String> {
+async fn drop_responses(listener: TcpListener, lost: usize) -> Vec<String> {
     let mut names = Vec::new();
     while names.len() <= lost {
-        let (mut stream, _) = listener.accept().await.expect("somebody comes");
+        let (mut stream, _) = listener.accept().await.expect("a client connects");
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
             head.push(tokio::io::AsyncReadExt::read_u8(&mut stream).await.expect("a whole head"));
@@ -79,21 +80,23 @@ async fn lose_answers(listener: TcpListener, lost: usize) -> Vec<String> {
         let name = head.lines().find_map(|line| line.strip_prefix("steersman-request: "));
         names.push(name.unwrap_or_default().to_owned());
         if names.len() > lost {
-            let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
-            tokio::io::AsyncWriteExt::write_all(&mut stream, answer).await.expect("somebody reads");
+            let response = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
+            tokio::io::AsyncWriteExt::write_all(&mut stream, response).await.expect("the client reads");
         }
     }
     names
 }
 
 #[tokio::test]
-async fn a_write_whose_answer_is_lost_is_told_again_by_its_name_and_a_message_is_not() {
+async fn only_idempotent_writes_are_retried_after_a_lost_response() {
     let serving = async |lost: usize| {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        (plain(listener.local_addr().expect("bound")), tokio::spawn(lose_answers(listener, lost)))
+        (plain_client(listener.local_addr().expect("bound")), tokio::spawn(drop_responses(listener, lost)))
     };
     let (api, names) = serving(2).await;
-    api.json(ApiRequest::patch("/x", MERGE_PATCH, &Value::Null).idempotent()).await.expect("the third answer comes");
+    api.json(ApiRequest::patch("/x", MERGE_PATCH, &Value::Null).idempotent())
+        .await
+        .expect("the third attempt succeeds");
     let names = names.await.expect("no panic");
     let again = format!("{} again ", names[0]);
     assert!(
@@ -102,14 +105,14 @@ async fn a_write_whose_answer_is_lost_is_told_again_by_its_name_and_a_message_is
     );
 
     let (api, names) = serving(1).await;
-    api.json(ApiRequest::post("/ask", &Value::Null)).await.expect_err("it may have been heard");
+    api.json(ApiRequest::post("/ask", &Value::Null)).await.expect_err("it may have been delivered");
     names.abort();
 }
 
 #[tokio::test]
-async fn lines_come_whole_and_the_last_needs_no_end() {
-    let (address, _) = serve(|_, _| answer(200, "one\n\ntwo")).await;
-    let mut lines = plain(address).lines(ApiRequest::get("/log")).await.expect("answered");
+async fn lines_are_complete_and_the_last_needs_no_line_feed() {
+    let (address, _) = serve(|_, _| test_response(200, "one\n\ntwo")).await;
+    let mut lines = plain_client(address).lines(ApiRequest::get("/log")).await.expect("a response");
     let mut got = Vec::new();
     while let Some(line) = lines.next().await.expect("readable") {
         got.push(String::from_utf8(line).expect("text"));
@@ -118,25 +121,27 @@ async fn lines_come_whole_and_the_last_needs_no_end() {
 }
 
 #[tokio::test]
-async fn lists_are_read_in_chunks_and_watches_go_on() {
+async fn lists_are_read_in_chunks_and_watches_resume() {
     let (address, _) = serve(|_, uri| match uri {
         "/x?limit=500" => {
-            answer(200, r#"{"kind":"PodList","apiVersion":"v1","metadata":{"continue":"n"},"items":[{}]}"#)
+            test_response(200, r#"{"kind":"PodList","apiVersion":"v1","metadata":{"continue":"n"},"items":[{}]}"#)
         }
-        "/x?limit=500&continue=n" => answer(200, r#"{"kind":"PodList","apiVersion":"v1","items":[{"kind":"Odd"}]}"#),
-        "/x?watch=true&allowWatchBookmarks=true&resourceVersion=5" => answer(
+        "/x?limit=500&continue=n" => {
+            test_response(200, r#"{"kind":"PodList","apiVersion":"v1","items":[{"kind":"Odd"}]}"#)
+        }
+        "/x?watch=true&allowWatchBookmarks=true&resourceVersion=5" => test_response(
             200,
             "{\"type\":\"ADDED\",\"object\":{\"metadata\":{\"resourceVersion\":\"6\"}}}\n\
              {\"type\":\"BOOKMARK\",\"object\":{\"metadata\":{\"resourceVersion\":\"9\"}}}\n",
         ),
-        "/x?watch=true&allowWatchBookmarks=true&resourceVersion=9" => answer(
+        "/x?watch=true&allowWatchBookmarks=true&resourceVersion=9" => test_response(
             200,
             "{\"type\":\"ERROR\",\"object\":{\"code\":410,\"reason\":\"Expired\",\"message\":\"too old\"}}\n",
         ),
-        _ => answer(400, uri),
+        _ => test_response(400, uri),
     })
     .await;
-    let api = plain(address);
+    let api = plain_client(address);
     let list = api.list(&ApiRequest::get("/x")).await.expect("listed");
     let kinds: Vec<_> = list.iter().map(|item| item["kind"].as_str().expect("a kind")).collect();
     assert_eq!(kinds, ["Pod", "Odd"]);
@@ -147,20 +152,20 @@ async fn lists_are_read_in_chunks_and_watches_go_on() {
 }
 
 #[tokio::test]
-async fn a_client_certificate_is_shown_and_the_server_is_checked() {
+async fn client_certificate_is_presented_and_server_is_verified() {
     let (address, authority) = serve_tls().await;
-    let access = |certified: &rcgen::CertifiedKey<rcgen::KeyPair>| kubeconfig::Access {
+    let access = |certified: &rcgen::CertifiedKey<rcgen::KeyPair>| kubeconfig::ResolvedConfig {
         server: format!("https://{address}"),
-        authority: Some(authority.clone().into_bytes()),
+        ca_certificate: Some(authority.clone().into_bytes()),
         certificate: Some(certified.cert.pem().into_bytes()),
         key: Some(certified.signing_key.serialize_pem().into_bytes()),
-        ..kubeconfig::Access::default()
+        ..kubeconfig::ResolvedConfig::default()
     };
     let client = rcgen::generate_simple_self_signed(vec!["client".to_owned()]).expect("a certificate");
     let good = api(access(&client));
-    assert_eq!(good.json(ApiRequest::get("/")).await.expect("answered")["certificates"], 1);
+    assert_eq!(good.json(ApiRequest::get("/")).await.expect("a response")["certificates"], 1);
     let mut stranger = access(&client);
-    stranger.authority = Some(client.cert.pem().into_bytes());
+    stranger.ca_certificate = Some(client.cert.pem().into_bytes());
     let error = format!("{:#}", api(stranger).json(ApiRequest::get("/")).await.expect_err("not trusted"));
     assert!(error.contains("certificate"), "{error}");
 }
@@ -186,7 +191,7 @@ async fn serve_tls() -> (SocketAddr, String) {
             if let Ok(stream) = acceptor.accept(stream).await {
                 let shown = stream.get_ref().1.peer_certificates().map_or(0, <[_]>::len);
                 let body = format!("{{\"certificates\": {shown}}}");
-                tokio::spawn(handle(stream, Arc::new(move |_: &str, _: &str| answer(200, &body))));
+                tokio::spawn(handle(stream, Arc::new(move |_: &str, _: &str| test_response(200, &body))));
             }
         }
     });

@@ -18,10 +18,10 @@ pub(super) struct Entry {
     /// The key as written in the file, which may be an old name.
     pub(super) written: String,
     /// True if it is in the `[agent]` table.
-    pub(super) of_agent: bool,
+    pub(super) for_agent: bool,
     pub(super) line: usize,
     /// Its values as written on the command line; a list has several.
-    pub(super) texts: Vec<String>,
+    pub(super) values: Vec<String>,
 }
 
 /// A settings file.
@@ -34,7 +34,7 @@ pub(super) struct File {
 fn text(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
-        DeValue::Boolean(truth) => Some(truth.to_string()),
+        DeValue::Boolean(flag) => Some(flag.to_string()),
         DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix()).ok().map(|n| n.to_string()),
         DeValue::Float(number) => Some(number.as_str().to_owned()),
         DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => None,
@@ -57,18 +57,19 @@ impl File {
 
     fn parse(path: &Path, text: &str) -> anyhow::Result<Self> {
         let line = |at: usize| text[..at.min(text.len())].matches('\n').count() + 1;
-        let wrong = |at: usize, what: &str| anyhow!("{}:{}: {what}", path.display(), line(at));
-        let table = DeTable::parse(text)
-            .map_err(|error| wrong(error.span().map_or(0, |span| span.start), &error.message().replace('\n', ", ")))?;
+        let error_at = |at: usize, message: &str| anyhow!("{}:{}: {message}", path.display(), line(at));
+        let table = DeTable::parse(text).map_err(|error| {
+            error_at(error.span().map_or(0, |span| span.start), &error.message().replace('\n', ", "))
+        })?;
         let mut entries = Vec::new();
-        let mut enter = |key: &Spanned<std::borrow::Cow<'_, str>>, value: &DeValue<'_>, of_agent: bool| {
+        let mut add_entry = |key: &Spanned<std::borrow::Cow<'_, str>>, value: &DeValue<'_>, for_agent: bool| {
             let (name, at) = (key.get_ref(), key.span().start);
             let texts =
-                texts(value).ok_or_else(|| wrong(at, &format!("{name} must be a string, a number or a list")))?;
+                texts(value).ok_or_else(|| error_at(at, &format!("{name} must be a string, a number or a list")))?;
             let written = name.to_string();
-            let keys = renamed::names(&written, of_agent).unwrap_or_default().iter().map(|key| (*key).to_owned());
+            let keys = renamed::new_names(&written, for_agent).unwrap_or_default().iter().map(|key| (*key).to_owned());
             let keys: Vec<String> = if keys.len() == 0 { vec![written.clone()] } else { keys.collect() };
-            let entry = |key| Entry { key, written: written.clone(), of_agent, line: line(at), texts: texts.clone() };
+            let entry = |key| Entry { key, written: written.clone(), for_agent, line: line(at), values: texts.clone() };
             entries.extend(keys.into_iter().map(entry));
             Ok::<(), anyhow::Error>(())
         };
@@ -76,15 +77,15 @@ impl File {
             match value.get_ref() {
                 DeValue::Table(inner) if key.get_ref() == AGENT => {
                     for (key, value) in inner.iter() {
-                        enter(key, value.get_ref(), true)?;
+                        add_entry(key, value.get_ref(), true)?;
                     }
                 }
                 DeValue::Table(_) => {
-                    let what =
+                    let message =
                         format!("unknown table [{}]: put settings at the top level or in [{AGENT}]", key.get_ref());
-                    return Err(wrong(key.span().start, &what));
+                    return Err(error_at(key.span().start, &message));
                 }
-                value => enter(key, value, false)?,
+                value => add_entry(key, value, false)?,
             }
         }
         // The parser returns tables sorted by key.
@@ -93,17 +94,18 @@ impl File {
     }
 
     /// Returns the position of an entry.
-    pub(super) fn place(&self, entry: &Entry) -> String {
+    pub(super) fn location(&self, entry: &Entry) -> String {
         format!("{}:{}", self.path.display(), entry.line)
     }
 }
 
 /// Returns the default settings files in order of precedence.
-pub(super) fn places() -> Vec<PathBuf> {
+pub(super) fn default_paths() -> Vec<PathBuf> {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let own = set("XDG_CONFIG_HOME").filter(|dir| dir.is_absolute()).or(set("HOME").map(|home| home.join(".config")));
-    let folders = own.map(|dir| dir.join("steersman")).into_iter().chain([PathBuf::from("/etc/steersman")]);
-    folders.map(|dir| dir.join("steersman.toml")).collect()
+    let user_dir =
+        set("XDG_CONFIG_HOME").filter(|dir| dir.is_absolute()).or(set("HOME").map(|home| home.join(".config")));
+    let dirs = user_dir.map(|dir| dir.join("steersman")).into_iter().chain([PathBuf::from("/etc/steersman")]);
+    dirs.map(|dir| dir.join("steersman.toml")).collect()
 }
 
 /// Returns the named file, else the first default file that exists, else `None`. An empty name
@@ -112,7 +114,7 @@ pub(super) fn find(named: Option<OsString>) -> anyhow::Result<Option<File>> {
     let path = match named {
         Some(name) if name.is_empty() => None,
         Some(name) => Some(PathBuf::from(name)),
-        None => places().into_iter().find(|path| path.exists()),
+        None => default_paths().into_iter().find(|path| path.exists()),
     };
     path.map(|path| File::read(&path)).transpose()
 }
@@ -128,12 +130,12 @@ mod tests {
     #[test]
     fn settings_have_a_line_and_a_text() {
         let text = "# mine\nnodes = 0x10\nfilename = ['a', \"b\"]\n\nwait = true\n[agent]\nserver = 'far'\n";
-        let entry = |key: &str, of_agent, line, texts: &[&str]| Entry {
+        let entry = |key: &str, for_agent, line, texts: &[&str]| Entry {
             key: key.to_owned(),
             written: key.to_owned(),
-            of_agent,
+            for_agent,
             line,
-            texts: texts.iter().map(|text| (*text).to_owned()).collect(),
+            values: texts.iter().map(|text| (*text).to_owned()).collect(),
         };
         let expected = vec![
             entry("nodes", false, 2, &["16"]),
@@ -146,9 +148,9 @@ mod tests {
     }
 
     #[test]
-    fn old_names_are_read_as_those_of_today() {
+    fn old_names_map_to_new_ones() {
         let entries =
-            parse("evacuate-after = 3\nnode-monitor-grace-period = '1m'\n[agent]\naddress = '::1'\n").expect("legible");
+            parse("evacuate-after = 3\nnode-monitor-grace-period = '1m'\n[agent]\naddress = '::1'\n").expect("valid");
         let read: Vec<_> =
             entries.iter().map(|entry| (entry.key.as_str(), entry.written.as_str(), entry.line)).collect();
         let expected = [
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_of_settings_is_refused_with_its_line() {
+    fn malformed_files_are_rejected_with_the_line() {
         for (text, words) in [
             ("a = 1\nb = ", "s.toml:2: "),
             ("a = 1\na = 2", "s.toml:2: duplicate key"),

@@ -21,11 +21,11 @@ use std::net::{IpAddr, SocketAddr};
 /// Commands with settings.
 const COMMANDS: [&str; 3] = ["up", "server", "agent"];
 /// The flag and variable that select the settings file.
-const FILE: &str = "config";
+const CONFIG_FLAG: &str = "config";
 /// Flags that are not settings: each is about one call of the command.
-const OF_ONE_CALL: [&str; 2] = ["help", "detach"];
+const NON_SETTING_FLAGS: [&str; 2] = ["help", "detach"];
 
-const ELSEWHERE: &str = "Every option can also be set by a variable (--data-dir by STEERSMAN_DATA_DIR) or in \
+const AFTER_HELP: &str = "Every option can also be set by a variable (--data-dir by STEERSMAN_DATA_DIR) or in \
     steersman.toml: `steer config show` lists them with their values.";
 
 /// Returns the environment variable of a setting.
@@ -36,7 +36,7 @@ fn variable(key: &str) -> String {
 /// Returns the settings of a command.
 fn settings(command: &Command) -> impl Iterator<Item = (&str, &Arg)> {
     let long = command.get_arguments().filter_map(|arg| Some((arg.get_long()?, arg)));
-    long.filter(|(key, _)| *key != FILE && !OF_ONE_CALL.contains(key))
+    long.filter(|(key, _)| *key != CONFIG_FLAG && !NON_SETTING_FLAGS.contains(key))
 }
 
 /// Returns the variable of a setting: that of the old name if only that is set.
@@ -53,32 +53,33 @@ fn subcommand<'a>(command: &'a Command, name: &str) -> &'a Command {
 /// Lets environment variables set the settings. Empty variables are ignored.
 fn with_variables(command: Command) -> Command {
     let is_empty = |name: &str| std::env::var_os(name).is_some_and(|value| value.is_empty());
-    let named = |of: &str, arg: Arg| {
-        let key = arg.get_long().filter(|key| !OF_ONE_CALL.contains(key));
-        match key.map(|key| variable_in_use(of, key)) {
+    let named = |command_name: &str, arg: Arg| {
+        let key = arg.get_long().filter(|key| !NON_SETTING_FLAGS.contains(key));
+        match key.map(|key| variable_in_use(command_name, key)) {
             Some(name) if !is_empty(&name) => arg.env(name).hide_env(true),
             _ => arg.env(None::<&str>),
         }
     };
-    let all = |of: &str, command: Command| command.mut_args(|arg| named(of, arg)).after_help(ELSEWHERE);
+    let all =
+        |command_name: &str, command: Command| command.mut_args(|arg| named(command_name, arg)).after_help(AFTER_HELP);
     COMMANDS.iter().fold(command, |command, name| command.mut_subcommand(name, |command| all(name, command)))
 }
 
 /// Checks the value of a setting.
 fn validate(arg: &Arg, texts: &[String]) -> Result<(), String> {
     if !arg.get_action().takes_values() {
-        let is_truth = matches!(texts, [one] if one == "true" || one == "false");
-        return if is_truth { Ok(()) } else { Err("must be true or false".to_owned()) };
+        let is_bool = matches!(texts, [one] if one == "true" || one == "false");
+        return if is_bool { Ok(()) } else { Err("must be true or false".to_owned()) };
     }
-    let alone = Command::new("steer").no_binary_name(true).arg(arg.clone().required(false).env(None::<&str>));
+    let parser = Command::new("steer").no_binary_name(true).arg(arg.clone().required(false).env(None::<&str>));
     let key = arg.get_long().unwrap_or_default();
-    match alone.try_get_matches_from(texts.iter().map(|text| format!("--{key}={text}"))) {
+    match parser.try_get_matches_from(texts.iter().map(|text| format!("--{key}={text}"))) {
         Ok(_) => Ok(()),
-        Err(error) => Err(reason(&error)),
+        Err(error) => Err(clap_error_reason(&error)),
     }
 }
 
-fn reason(error: &clap::Error) -> String {
+fn clap_error_reason(error: &clap::Error) -> String {
     match (std::error::Error::source(error), error.get(ContextKind::ValidValue)) {
         (Some(source), _) => source.to_string(),
         (None, Some(ContextValue::Strings(all))) => format!("must be one of {}", all.join(", ")),
@@ -87,15 +88,15 @@ fn reason(error: &clap::Error) -> String {
 }
 
 /// Explains an unknown key: where it belongs, or a similar name.
-fn unknown(command: &Command, entry: &Entry) -> String {
+fn explain_unknown_key(command: &Command, entry: &Entry) -> String {
     let has = |name: &str| settings(subcommand(command, name)).any(|(key, _)| key == entry.key);
-    let (own, other) = if entry.of_agent { ("agent", "up") } else { ("up", "agent") };
+    let (section, other) = if entry.for_agent { ("agent", "up") } else { ("up", "agent") };
     if has(other) {
-        let place = if entry.of_agent { "at the top level, before any table" } else { "in the table [agent]" };
-        return format!("{} belongs {place}", entry.written);
+        let location = if entry.for_agent { "at the top level, before any table" } else { "in the table [agent]" };
+        return format!("{} belongs {location}", entry.written);
     }
-    match closest_setting(subcommand(command, own), &entry.key) {
-        Some(near) => format!("unknown setting {}: did you mean {near}?", entry.key),
+    match closest_setting(subcommand(command, section), &entry.key) {
+        Some(suggestion) => format!("unknown setting {}: did you mean {suggestion}?", entry.key),
         None => format!("unknown setting {}: `steer config show` lists all settings", entry.key),
     }
 }
@@ -106,7 +107,7 @@ fn closest_setting(command: &Command, key: &str) -> Option<String> {
     let all = Command::new("steer").no_binary_name(true).args(args.collect::<Vec<_>>());
     let error = all.try_get_matches_from([format!("--{key}=1")]).err()?;
     match error.get(ContextKind::SuggestedArg) {
-        Some(ContextValue::String(near)) => Some(near.trim_start_matches("--").to_owned()),
+        Some(ContextValue::String(suggestion)) => Some(suggestion.trim_start_matches("--").to_owned()),
         _ => None,
     }
 }
@@ -114,24 +115,26 @@ fn closest_setting(command: &Command, key: &str) -> Option<String> {
 /// Finds variables that look like settings but are not.
 fn unknown_variables(command: &Command) -> Vec<String> {
     let known = |name: &str| {
-        let mut all = COMMANDS.iter().flat_map(|of| settings(subcommand(command, of)));
+        let mut all = COMMANDS.iter().flat_map(|command_name| settings(subcommand(command, command_name)));
         let mut old = renamed::RENAMED.iter().map(|renamed| variable(renamed.old));
-        name == variable(FILE) || all.any(|(key, _)| variable(key) == name) || old.any(|old| old == name)
+        name == variable(CONFIG_FLAG) || all.any(|(key, _)| variable(key) == name) || old.any(|old| old == name)
     };
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let names = names.filter(|name| name.starts_with(&variable("")) && !known(name));
-    let told = names.map(|name| {
+    let warnings = names.map(|name| {
         let key = name[variable("").len()..].to_lowercase().replace('_', "-");
-        let near = COMMANDS.iter().find_map(|of| closest_setting(subcommand(command, of), &key));
-        let near = near.map(|near| format!(": did you mean {}?", variable(&near))).unwrap_or_default();
-        format!("{name} is not a setting{near}")
+        let suggestion =
+            COMMANDS.iter().find_map(|command_name| closest_setting(subcommand(command, command_name), &key));
+        let suggestion =
+            suggestion.map(|suggestion| format!(": did you mean {}?", variable(&suggestion))).unwrap_or_default();
+        format!("{name} is not a setting{suggestion}")
     });
-    told.collect()
+    warnings.collect()
 }
 
 /// Returns the setting that an entry of the file sets.
 fn argument<'a>(command: &'a Command, entry: &Entry) -> Option<&'a Arg> {
-    let commands: &[&str] = if entry.of_agent { &["agent"] } else { &["up", "server"] };
+    let commands: &[&str] = if entry.for_agent { &["agent"] } else { &["up", "server"] };
     commands
         .iter()
         .find_map(|name| settings(subcommand(command, name)).find(|(key, _)| *key == entry.key))
@@ -140,59 +143,59 @@ fn argument<'a>(command: &'a Command, entry: &Entry) -> Option<&'a Arg> {
 
 /// Returns all errors in a settings file.
 fn file_errors(command: &Command, file: &File) -> Vec<anyhow::Error> {
-    let judged = file.entries.iter().map(|entry| match argument(command, entry) {
-        None => Err(unknown(command, entry)),
-        Some(arg) => {
-            validate(arg, &entry.texts).map_err(|why| format!("{} = {}: {why}", entry.written, entry.texts.join(", ")))
-        }
+    let checked = file.entries.iter().map(|entry| match argument(command, entry) {
+        None => Err(explain_unknown_key(command, entry)),
+        Some(arg) => validate(arg, &entry.values)
+            .map_err(|reason| format!("{} = {}: {reason}", entry.written, entry.values.join(", "))),
     });
-    let placed = file.entries.iter().zip(judged);
-    let placed = placed.filter_map(|(entry, judged)| Some(format!("{}: {}", file.place(entry), judged.err()?)));
-    let mut all: Vec<String> = placed.chain(named_twice(file)).collect();
+    let located = file.entries.iter().zip(checked);
+    let located = located.filter_map(|(entry, checked)| Some(format!("{}: {}", file.location(entry), checked.err()?)));
+    let mut all: Vec<String> = located.chain(duplicate_name_errors(file)).collect();
     // Reports an old name with several new ones once.
     all.dedup();
     all.into_iter().map(anyhow::Error::msg).collect()
 }
 
 /// Returns errors for settings that the file has under both names.
-fn named_twice(file: &File) -> impl Iterator<Item = String> {
+fn duplicate_name_errors(file: &File) -> impl Iterator<Item = String> {
     let old = file.entries.iter().filter(|entry| entry.written != entry.key);
     old.filter_map(|old| {
         let is_same =
-            |entry: &&Entry| entry.key == old.key && entry.of_agent == old.of_agent && entry.written == entry.key;
+            |entry: &&Entry| entry.key == old.key && entry.for_agent == old.for_agent && entry.written == entry.key;
         let new = file.entries.iter().find(is_same)?;
-        let both = renamed::both(&old.written, &format!("{} in line {}", new.key, new.line));
-        Some(format!("{}: {both}", file.place(old)))
+        let both = renamed::both_names_error(&old.written, &format!("{} in line {}", new.key, new.line));
+        Some(format!("{}: {both}", file.location(old)))
     })
 }
 
 /// Returns all errors in the variables that apply to a command.
 fn variable_errors(command: &Command) -> Vec<anyhow::Error> {
     let value = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
-    let judged = settings(command).filter_map(|(key, arg)| {
+    let checked = settings(command).filter_map(|(key, arg)| {
         let name = variable_in_use(command.get_name(), key);
         let text = value(&name)?;
         let old = renamed::old_name(key, command.get_name() == file::AGENT).map(variable);
         if let Some(old) = old.filter(|old| *old != name && value(old).is_some()) {
-            return Some(renamed::both(&old, &name));
+            return Some(renamed::both_names_error(&old, &name));
         }
-        let why = validate(arg, std::slice::from_ref(&text)).err()?;
+        let reason = validate(arg, std::slice::from_ref(&text)).err()?;
         let shown = if arg.is_hide_env_values_set() { String::new() } else { format!("={text}") };
-        Some(format!("{name}{shown}: {why}"))
+        Some(format!("{name}{shown}: {reason}"))
     });
-    let mut all: Vec<String> = judged.collect();
+    let mut all: Vec<String> = checked.collect();
     all.dedup();
     all.into_iter().map(anyhow::Error::msg).collect()
 }
 
 /// Makes the values of the settings file the defaults of a command.
 fn with_file(command: Command, name: &str, file: &File) -> Command {
-    let of_agent = name == "agent";
+    let for_agent = name == "agent";
     command.mut_subcommand(name, |command| {
         command.mut_args(|arg| {
-            let entry = file.entries.iter().find(|e| e.of_agent == of_agent && arg.get_long() == Some(e.key.as_str()));
+            let entry =
+                file.entries.iter().find(|e| e.for_agent == for_agent && arg.get_long() == Some(e.key.as_str()));
             match entry {
-                Some(entry) => arg.required(false).default_values(entry.texts.clone()),
+                Some(entry) => arg.required(false).default_values(entry.values.clone()),
                 None => arg,
             }
         })
@@ -201,10 +204,10 @@ fn with_file(command: Command, name: &str, file: &File) -> Command {
 
 /// Returns the source of a setting's value.
 fn origin(command: &str, key: &str, source: Option<ValueSource>, file: Option<&File>) -> String {
-    let of_agent = command == file::AGENT;
+    let for_agent = command == file::AGENT;
     let entry = file.and_then(|file| {
-        let entry = file.entries.iter().find(|entry| entry.of_agent == of_agent && entry.key == key)?;
-        Some(file.place(entry))
+        let entry = file.entries.iter().find(|entry| entry.for_agent == for_agent && entry.key == key)?;
+        Some(file.location(entry))
     });
     match source {
         Some(ValueSource::CommandLine) => format!("--{key}"),
@@ -229,8 +232,8 @@ fn conflicts(name: &str, matches: &ArgMatches, file: Option<&File>) -> Vec<Strin
     }
     // `config show` writes defaults too, and its output can be used as a settings file. A written
     // default is therefore not a choice.
-    let said = name != "agent" && matches.get_one::<u64>("rebalance_after") != Some(&REBALANCE_AFTER);
-    if said && !matches.get_flag("rebalance") {
+    let is_customized = name != "agent" && matches.get_one::<u64>("rebalance_after") != Some(&REBALANCE_AFTER);
+    if is_customized && !matches.get_flag("rebalance") {
         let (after, flag) = (from("rebalance-after"), from("rebalance"));
         found.push(format!("{after} has no effect without {flag}"));
     }
@@ -257,8 +260,11 @@ fn conflicts(name: &str, matches: &ArgMatches, file: Option<&File>) -> Vec<Strin
         found.push(format!("{runtime} needs simulated nodes, but {nodes} disables them"));
     }
     let mut offered = matches.get_many::<String>("runtimes").into_iter().flatten();
-    let could = runtime.is_some_and(|runtime| matches!(runtime, "process" | "task"));
-    if could && matches.get_one::<u16>("nodes") != Some(&0) && !offered.any(|name| Some(name.as_str()) == runtime) {
+    let is_local_runtime = runtime.is_some_and(|runtime| matches!(runtime, "process" | "task"));
+    if is_local_runtime
+        && matches.get_one::<u16>("nodes") != Some(&0)
+        && !offered.any(|name| Some(name.as_str()) == runtime)
+    {
         let (runtime, runtimes) = (from("default-runtime"), from("runtimes"));
         found.push(format!("{runtime} needs nodes with that runtime, but {runtimes} does not include it"));
     }
@@ -269,16 +275,16 @@ fn conflicts(name: &str, matches: &ArgMatches, file: Option<&File>) -> Vec<Strin
 }
 
 /// Returns the settings file that the arguments name.
-fn config_argument(words: &[OsString]) -> Option<OsString> {
-    let mut words = words.iter().take_while(|word| *word != "--");
-    while let Some(word) = words.next() {
+fn config_argument(args: &[OsString]) -> Option<OsString> {
+    let mut args = args.iter().take_while(|word| *word != "--");
+    while let Some(word) = args.next() {
         match word.to_str().and_then(|word| word.strip_prefix("--config")) {
-            Some("") => return words.next().cloned(),
+            Some("") => return args.next().cloned(),
             Some(rest) if rest.starts_with('=') => return Some(rest[1..].into()),
             _ => {}
         }
     }
-    std::env::var_os(variable(FILE))
+    std::env::var_os(variable(CONFIG_FLAG))
 }
 
 /// Returns a setting of servers from the environment or the settings file, for commands without
@@ -290,34 +296,34 @@ pub(crate) fn setting(key: &str) -> anyhow::Result<Option<String>> {
     if let Some(text) = std::env::var(variable(key)).ok().filter(|text| !text.is_empty()) {
         return Ok(Some(text));
     }
-    let entries = file::find(std::env::var_os(variable(FILE)))?.map(|file| file.entries).unwrap_or_default();
-    let named = entries.into_iter().find(|entry| !entry.of_agent && entry.key == key);
-    Ok(named.and_then(|entry| entry.texts.into_iter().next()))
+    let entries = file::find(std::env::var_os(variable(CONFIG_FLAG)))?.map(|file| file.entries).unwrap_or_default();
+    let named = entries.into_iter().find(|entry| !entry.for_agent && entry.key == key);
+    Ok(named.and_then(|entry| entry.values.into_iter().next()))
 }
 
 /// Parses the command line, with settings from the environment and the settings file.
 ///
 /// # Errors
 /// Invalid settings; several are printed first. Invalid arguments and `--help` exit the process.
-pub(crate) fn command_line<Cli: Parser>(words: &[OsString]) -> anyhow::Result<Cli> {
+pub(crate) fn command_line<Cli: Parser>(args: &[OsString]) -> anyhow::Result<Cli> {
     let mut command = with_variables(Cli::command());
     let name =
-        words.get(1).and_then(|word| word.to_str()).and_then(|word| COMMANDS.into_iter().find(|name| *name == word));
+        args.get(1).and_then(|word| word.to_str()).and_then(|word| COMMANDS.into_iter().find(|name| *name == word));
     let mut file = None;
-    let mut words = std::borrow::Cow::Borrowed(words);
+    let mut args = std::borrow::Cow::Borrowed(args);
     if let Some(name) = name {
-        words = renamed::flags(&words, name == file::AGENT).map_err(anyhow::Error::msg)?.into();
-        file = file::find(config_argument(&words))?;
-        let mut wrong = variable_errors(subcommand(&command, name));
-        wrong.extend(file.iter().flat_map(|file| file_errors(&command, file)));
-        crate::combine_errors(wrong)?;
+        args = renamed::rewrite_flags(&args, name == file::AGENT).map_err(anyhow::Error::msg)?.into();
+        file = file::find(config_argument(&args))?;
+        let mut errors = variable_errors(subcommand(&command, name));
+        errors.extend(file.iter().flat_map(|file| file_errors(&command, file)));
+        crate::combine_errors(errors)?;
         // Only a note, since the variables may belong to another program.
-        unknown_variables(&command).iter().for_each(|told| crate::out::note(format!("note: {told}")));
+        unknown_variables(&command).iter().for_each(|warning| crate::out::eprintln(format!("note: {warning}")));
         if let Some(file) = &file {
             command = with_file(command, name, file);
         }
     }
-    let matches = command.clone().try_get_matches_from(words.iter()).unwrap_or_else(|error| error.exit());
+    let matches = command.clone().try_get_matches_from(args.iter()).unwrap_or_else(|error| error.exit());
     if let Some((name, matches)) = matches.subcommand().filter(|(name, _)| COMMANDS.contains(name)) {
         crate::combine_errors(conflicts(name, matches, file.as_ref()).into_iter().map(anyhow::Error::msg).collect())?;
     }

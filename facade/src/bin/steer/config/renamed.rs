@@ -10,46 +10,49 @@ pub(super) struct Renamed {
     /// New names. If there are several, the old name sets all of them.
     pub(super) new: &'static [&'static str],
     /// True for settings of `steer agent`, false for those of `up` and `server`.
-    pub(super) of_agent: bool,
+    pub(super) for_agent: bool,
 }
 
-const fn of_servers(old: &'static str, new: &'static [&'static str]) -> Renamed {
-    Renamed { old, new, of_agent: false }
+const fn server_setting(old: &'static str, new: &'static [&'static str]) -> Renamed {
+    Renamed { old, new, for_agent: false }
 }
 
-const fn of_agents(old: &'static str, new: &'static [&'static str]) -> Renamed {
-    Renamed { old, new, of_agent: true }
+const fn agent_setting(old: &'static str, new: &'static [&'static str]) -> Renamed {
+    Renamed { old, new, for_agent: true }
 }
 
 /// All renamed settings.
 pub(super) const RENAMED: [Renamed; 9] = [
-    of_servers("node-grace", &["node-monitor-grace-period"]),
-    of_servers("evacuate-after", &["default-not-ready-toleration-seconds", "default-unreachable-toleration-seconds"]),
-    of_servers("autoscaler-sync", &["horizontal-pod-autoscaler-sync-period"]),
-    of_servers("history-time", &["history-retention"]),
-    of_servers("member", &["server-name"]),
-    of_servers("name", &["node-name"]),
-    of_servers("address", &["advertise-address"]),
-    of_agents("name", &["node-name"]),
-    of_agents("address", &["node-ip"]),
+    server_setting("node-grace", &["node-monitor-grace-period"]),
+    server_setting(
+        "evacuate-after",
+        &["default-not-ready-toleration-seconds", "default-unreachable-toleration-seconds"],
+    ),
+    server_setting("autoscaler-sync", &["horizontal-pod-autoscaler-sync-period"]),
+    server_setting("history-time", &["history-retention"]),
+    server_setting("member", &["server-name"]),
+    server_setting("name", &["node-name"]),
+    server_setting("address", &["advertise-address"]),
+    agent_setting("name", &["node-name"]),
+    agent_setting("address", &["node-ip"]),
 ];
 
 /// Returns the new names of a setting if `key` is an old one.
-pub(super) fn names(key: &str, of_agent: bool) -> Option<&'static [&'static str]> {
+pub(super) fn new_names(key: &str, for_agent: bool) -> Option<&'static [&'static str]> {
     let mut all = RENAMED.iter().filter(|renamed| renamed.old == key);
-    // Falls back to the other commands, so that the error can tell where the setting belongs.
-    let found = all.clone().find(|renamed| renamed.of_agent == of_agent).or_else(|| all.next());
+    // Falls back to the other commands, so that the error can show where the setting belongs.
+    let found = all.clone().find(|renamed| renamed.for_agent == for_agent).or_else(|| all.next());
     found.map(|renamed| renamed.new)
 }
 
 /// Returns the old name of a setting if it has one.
-pub(super) fn old_name(key: &str, of_agent: bool) -> Option<&'static str> {
-    let mut all = RENAMED.iter().filter(|renamed| renamed.of_agent == of_agent);
+pub(super) fn old_name(key: &str, for_agent: bool) -> Option<&'static str> {
+    let mut all = RENAMED.iter().filter(|renamed| renamed.for_agent == for_agent);
     all.find(|renamed| renamed.new.contains(&key)).map(|renamed| renamed.old)
 }
 
 /// Returns the error for a setting that is given by both names.
-pub(super) fn both(old: &str, new: &str) -> String {
+pub(super) fn both_names_error(old: &str, new: &str) -> String {
     format!("{old} is the old name of {new}: keep one of them")
 }
 
@@ -57,16 +60,16 @@ pub(super) fn both(old: &str, new: &str) -> String {
 ///
 /// # Errors
 /// When a setting is given by both names.
-pub(super) fn flags(words: &[OsString], of_agent: bool) -> Result<Vec<OsString>, String> {
+pub(super) fn rewrite_flags(words: &[OsString], for_agent: bool) -> Result<Vec<OsString>, String> {
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
     let (mut rest, tail) = (words[..end].iter().peekable(), &words[end..]);
     let mut all = Vec::with_capacity(words.len());
     // Maps new names to the names used.
     let mut given: BTreeMap<String, String> = BTreeMap::new();
-    let mut note = |new: &str, used: &str| match given.insert(new.to_owned(), used.to_owned()) {
+    let mut record = |new: &str, used: &str| match given.insert(new.to_owned(), used.to_owned()) {
         Some(before) if before != used => {
             let (old, new) = if used == new { (before.as_str(), used) } else { (used, new) };
-            Err(both(&format!("--{old}"), &format!("--{new}")))
+            Err(both_names_error(&format!("--{old}"), &format!("--{new}")))
         }
         _ => Ok(()),
     };
@@ -77,8 +80,8 @@ pub(super) fn flags(words: &[OsString], of_agent: bool) -> Result<Vec<OsString>,
             continue;
         };
         let (key, value) = flag.split_once('=').map_or((flag, None), |(key, value)| (key, Some(OsString::from(value))));
-        let Some(names) = names(key, of_agent) else {
-            note(key, key)?;
+        let Some(names) = new_names(key, for_agent) else {
+            record(key, key)?;
             all.push(word.clone());
             continue;
         };
@@ -86,7 +89,7 @@ pub(super) fn flags(words: &[OsString], of_agent: bool) -> Result<Vec<OsString>,
         let is_value = |word: &&OsString| !word.to_string_lossy().starts_with("--");
         let value = value.or_else(|| rest.next_if(is_value).cloned());
         for new in names {
-            note(new, key)?;
+            record(new, key)?;
             let mut word = OsString::from(format!("--{new}"));
             if let Some(value) = &value {
                 word.push("=");
@@ -106,8 +109,8 @@ mod tests {
     #[track_caller]
     fn check(line: &str, expected: Result<&str, &str>) {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        let read =
-            flags(&words, false).map(|words| words.join(std::ffi::OsStr::new(" ")).into_string().expect("a text"));
+        let read = rewrite_flags(&words, false)
+            .map(|words| words.join(std::ffi::OsStr::new(" ")).into_string().expect("a text"));
         assert_eq!(read, expected.map(str::to_owned).map_err(str::to_owned), "{line}");
     }
 
@@ -127,18 +130,18 @@ mod tests {
 
     #[test]
     fn both_names_at_once_are_refused() {
-        let said = "--node-grace is the old name of --node-monitor-grace-period: keep one of them";
-        check("up --node-grace 5 --node-monitor-grace-period 5", Err(said));
-        check("up --node-monitor-grace-period=5 --node-grace=5", Err(said));
-        let said = "--evacuate-after is the old name of --default-unreachable-toleration-seconds: keep one of them";
-        check("up --default-unreachable-toleration-seconds 1 --evacuate-after 2", Err(said));
+        let message = "--node-grace is the old name of --node-monitor-grace-period: keep one of them";
+        check("up --node-grace 5 --node-monitor-grace-period 5", Err(message));
+        check("up --node-monitor-grace-period=5 --node-grace=5", Err(message));
+        let message = "--evacuate-after is the old name of --default-unreachable-toleration-seconds: keep one of them";
+        check("up --default-unreachable-toleration-seconds 1 --evacuate-after 2", Err(message));
     }
 
     #[test]
     fn an_old_name_belongs_to_its_command() {
-        assert_eq!(names("address", true), Some(&["node-ip"][..]));
-        assert_eq!(names("address", false), Some(&["advertise-address"][..]));
-        assert_eq!(names("member", true), Some(&["server-name"][..]));
+        assert_eq!(new_names("address", true), Some(&["node-ip"][..]));
+        assert_eq!(new_names("address", false), Some(&["advertise-address"][..]));
+        assert_eq!(new_names("member", true), Some(&["server-name"][..]));
         assert_eq!((old_name("node-ip", true), old_name("node-ip", false)), (Some("address"), None));
     }
 }

@@ -2,8 +2,8 @@
 
 use super::file::{self, File};
 use super::{
-    COMMANDS, FILE, conflicts, file_errors, origin, settings, subcommand, unknown_variables, variable, variable_errors,
-    with_file, with_variables,
+    COMMANDS, CONFIG_FLAG, conflicts, file_errors, origin, settings, subcommand, unknown_variables, variable,
+    variable_errors, with_file, with_variables,
 };
 use crate::out;
 use clap::{Arg, ArgMatches, Command, Subcommand};
@@ -40,40 +40,40 @@ pub(crate) fn run(config: Config, command: Command) -> anyhow::Result<()> {
         Config::Show { config, of } => (config, Some(of)),
     };
     let command = with_variables(command);
-    let named = path.map(PathBuf::into_os_string).or_else(|| std::env::var_os(variable(FILE)));
+    let named = path.map(PathBuf::into_os_string).or_else(|| std::env::var_os(variable(CONFIG_FLAG)));
     let file = file::find(named)?;
-    let mut wrong: Vec<_> = file.iter().flat_map(|file| file_errors(&command, file)).collect();
-    wrong.extend(unknown_variables(&command).into_iter().map(anyhow::Error::msg));
+    let mut errors: Vec<_> = file.iter().flat_map(|file| file_errors(&command, file)).collect();
+    errors.extend(unknown_variables(&command).into_iter().map(anyhow::Error::msg));
     let mut seen = std::collections::BTreeSet::new();
     for name in COMMANDS {
         let more = variable_errors(subcommand(&command, name));
-        wrong.extend(more.into_iter().filter(|error| seen.insert(error.to_string())));
+        errors.extend(more.into_iter().filter(|error| seen.insert(error.to_string())));
     }
-    crate::combine_errors(wrong)?;
+    crate::combine_errors(errors)?;
     if let Some(of) = of {
         return out::print(&render_settings(&command, &of, file.as_ref())?);
     }
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for name in COMMANDS {
-        let (_, matches) = read(&command, name, file.as_ref())?;
-        wrong.extend(conflicts(name, &matches, file.as_ref()).into_iter().filter(|text| seen.insert(text.clone())));
+        let (_, matches) = parse_settings(&command, name, file.as_ref())?;
+        errors.extend(conflicts(name, &matches, file.as_ref()).into_iter().filter(|text| seen.insert(text.clone())));
     }
-    crate::combine_errors(wrong.into_iter().map(anyhow::Error::msg).collect())?;
+    crate::combine_errors(errors.into_iter().map(anyhow::Error::msg).collect())?;
     match &file {
-        Some(file) => out::say(format!("{}: {} settings, all valid", file.path.display(), file.entries.len())),
+        Some(file) => out::println(format!("{}: {} settings, all valid", file.path.display(), file.entries.len())),
         None => {
-            let places: Vec<_> = file::places().iter().map(|path| path.display().to_string()).collect();
-            out::say(format!("no settings file found in {}", places.join(" and ")))
+            let paths: Vec<_> = file::default_paths().iter().map(|path| path.display().to_string()).collect();
+            out::println(format!("no settings file found in {}", paths.join(" and ")))
         }
     }
 }
 
 /// Parses a command without arguments, so that only its settings apply.
-fn read(command: &Command, name: &str, file: Option<&File>) -> anyhow::Result<(Command, ArgMatches)> {
+fn parse_settings(command: &Command, name: &str, file: Option<&File>) -> anyhow::Result<(Command, ArgMatches)> {
     let command = file.map_or_else(|| command.clone(), |file| with_file(command.clone(), name, file));
-    let alone = subcommand(&command, name).clone().mut_args(|arg| arg.required(false));
-    let matches = alone.clone().try_get_matches_from([name])?;
-    Ok((alone, matches))
+    let parser = subcommand(&command, name).clone().mut_args(|arg| arg.required(false));
+    let matches = parser.clone().try_get_matches_from([name])?;
+    Ok((parser, matches))
 }
 
 fn help(arg: &Arg) -> String {
@@ -93,9 +93,9 @@ fn format_toml(arg: &Arg, texts: &[String]) -> String {
 
 /// Formats the settings of a command as an equivalent settings file.
 fn render_settings(command: &Command, name: &str, file: Option<&File>) -> anyhow::Result<String> {
-    let (alone, matches) = read(command, name, file)?;
+    let (parser, matches) = parse_settings(command, name, file)?;
     let mut text = if name == file::AGENT { format!("[{}]\n", file::AGENT) } else { String::new() };
-    for (key, arg) in settings(&alone) {
+    for (key, arg) in settings(&parser) {
         let id = arg.get_id().as_str();
         let origin = origin(name, key, matches.value_source(id), file);
         let values = matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy().into_owned());
@@ -154,7 +154,7 @@ mod tests {
             "\nOld names of settings work as before, as flags, variables and keys:\n\n| Old | Today |\n|---|---|\n",
         );
         text.extend(RENAMED.iter().map(|renamed| {
-            let place = if renamed.of_agent { " (`[agent]`)" } else { "" };
+            let place = if renamed.for_agent { " (`[agent]`)" } else { "" };
             let new: Vec<_> = renamed.new.iter().map(|new| format!("`{new}`")).collect();
             format!("| `{}`{place} | {} |\n", renamed.old, new.join(" and "))
         }));
@@ -170,16 +170,16 @@ mod tests {
             std::fs::write(PAGE, format!("{before}{BEGIN}{}{END}{after}", table())).expect("it can be written");
             return;
         }
-        assert_eq!(now, table(), "write the page anew: REWRITE=1 cargo test -p steersman --bin steer page_of_settings");
+        assert_eq!(now, table(), "update the page: REWRITE=1 cargo test -p steersman --bin steer page_of_settings");
     }
 
     #[test]
-    fn what_is_shown_can_be_read_again() {
+    fn shown_settings_are_a_valid_settings_file() {
         let command = Cli::command();
         for name in COMMANDS {
             let text = render_settings(&command, name, None).expect("shown");
-            let folder = tempfile::tempdir().expect("a folder");
-            let path = folder.path().join("steersman.toml");
+            let dir = tempfile::tempdir().expect("a folder");
+            let path = dir.path().join("steersman.toml");
             std::fs::write(&path, &text).expect("written");
             let file = File::read(&path).expect("it is TOML");
             assert!(file_errors(&command, &file).is_empty(), "{text}");

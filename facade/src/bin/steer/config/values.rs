@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_an_address_or_off() {
+    fn dashboard_option_is_an_address_or_off() {
         assert_eq!(" OFF ".parse(), Ok(DashboardAddress::Off));
         assert_eq!("127.0.0.1:80".parse(), Ok(DashboardAddress::At(([127, 0, 0, 1], 80).into())));
         assert!("6480".parse::<DashboardAddress>().is_err() && "".parse::<DashboardAddress>().is_err());

@@ -1,7 +1,7 @@
 //! `steer demo`: demonstrates features on clusters inside this process.
 
+mod cluster;
 mod k4s;
-mod stage;
 
 use clap::{Args, Subcommand};
 

@@ -151,7 +151,7 @@ pub(super) fn deployment(page: &mut Page, object: &Value) {
     page.field(
         "Replicas",
         format!(
-            "{wanted} desired, {} updated, {} in all, {available} available, {} unavailable",
+            "{wanted} desired, {} updated, {} total, {available} available, {} unavailable",
             count(&status["updatedReplicas"]),
             count(&status["replicas"]),
             status["unavailableReplicas"].as_i64().unwrap_or_else(|| (wanted - available).max(0)),
@@ -182,9 +182,9 @@ pub(super) fn node(page: &mut Page, object: &Value, pods: &[Value]) {
     page.tree("System", &status["nodeInfo"]);
     let mut lines = vec![["NAMESPACE", "NAME", "PHASE", "CPU REQUESTS", "MEMORY REQUESTS"].map(str::to_owned).to_vec()];
     for pod in pods {
-        let requests = |what: &str| {
+        let requests = |resource: &str| {
             let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
-            let each = containers.filter_map(|container| container["resources"]["requests"][what].as_str());
+            let each = containers.filter_map(|container| container["resources"]["requests"][resource].as_str());
             let each: Vec<_> = each.collect();
             if each.is_empty() { "0".to_owned() } else { each.join("+") }
         };

@@ -22,9 +22,9 @@ fn modes(list: &Value) -> String {
 /// Formats a phase with its details.
 fn status(object: &Value) -> String {
     let status = &object["status"];
-    let ending = if object["metadata"]["deletionTimestamp"].is_string() { "Terminating, " } else { "" };
+    let terminating = if object["metadata"]["deletionTimestamp"].is_string() { "Terminating, " } else { "" };
     let detail = status["message"].as_str().filter(|text| !text.is_empty()).map(|text| format!(": {text}"));
-    format!("{ending}{}{}", plain(&status["phase"]), detail.unwrap_or_default())
+    format!("{terminating}{}{}", plain(&status["phase"]), detail.unwrap_or_default())
 }
 
 /// Formats the requirements of a node selector term.
@@ -41,7 +41,7 @@ fn term(term: &Value) -> String {
 
 /// Describes where the data is stored: the type of the source and its main fields.
 fn source(spec: &Value) -> Option<String> {
-    const NO_SOURCES: [&str; 9] = [
+    const NON_SOURCE_FIELDS: [&str; 9] = [
         "accessModes",
         "capacity",
         "claimRef",
@@ -52,7 +52,7 @@ fn source(spec: &Value) -> Option<String> {
         "volumeAttributesClassName",
         "volumeMode",
     ];
-    let (kind, source) = spec.as_object()?.iter().find(|(name, _)| !NO_SOURCES.contains(&name.as_str()))?;
+    let (kind, source) = spec.as_object()?.iter().find(|(name, _)| !NON_SOURCE_FIELDS.contains(&name.as_str()))?;
     Some(match source["path"].as_str() {
         Some(path) => format!("{kind} {path}"),
         None => format!("{kind} {source}"),
@@ -91,18 +91,22 @@ pub(super) fn uses(pod: &Value, claim: &str) -> bool {
 /// Describes a claim. `pods` are those of its namespace; `volume` is the bound one, if it can be
 /// read.
 pub(super) fn claim(page: &mut Page, object: &Value, pods: &[Value], volume: Option<&Value>) {
-    let (spec, has) = (&object["spec"], &object["status"]);
+    let (spec, claim_status) = (&object["spec"], &object["status"]);
     page.field("StorageClass", plain(&spec["storageClassName"]));
     page.field("Status", status(object));
     page.field("Volume", plain(&spec["volumeName"]));
-    let (capacity, asked) = (&has["capacity"]["storage"], &spec["resources"]["requests"]["storage"]);
+    let (capacity, requested) = (&claim_status["capacity"]["storage"], &spec["resources"]["requests"]["storage"]);
     page.field(
         "Capacity",
-        if capacity == asked { plain(capacity) } else { format!("{} ({} asked for)", plain(capacity), plain(asked)) },
+        if capacity == requested {
+            plain(capacity)
+        } else {
+            format!("{} ({} requested)", plain(capacity), plain(requested))
+        },
     );
     page.field(
         "Access Modes",
-        modes(if has["accessModes"].is_array() { &has["accessModes"] } else { &spec["accessModes"] }),
+        modes(if claim_status["accessModes"].is_array() { &claim_status["accessModes"] } else { &spec["accessModes"] }),
     );
     page.field("VolumeMode", plain(&spec["volumeMode"]));
     if let Some(volume) = volume {
@@ -130,8 +134,9 @@ pub(super) fn class(page: &mut Page, object: &Value, volumes: &[Value]) {
         page.field("Mount Options", joined(&object["mountOptions"]));
     }
     page.tree("Allowed Topologies", &object["allowedTopologies"]);
-    let own = volumes.iter().filter(|volume| volume["spec"]["storageClassName"] == object["metadata"]["name"]).count();
-    page.field("Volumes", own.to_string());
+    let count =
+        volumes.iter().filter(|volume| volume["spec"]["storageClassName"] == object["metadata"]["name"]).count();
+    page.field("Volumes", count.to_string());
 }
 
 #[cfg(test)]
@@ -154,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn volumes_tell_where_they_are_and_whose() {
+    fn volumes_show_source_and_claim() {
         let mut page = Page::default();
         volume(&mut page, &a_volume());
         has(
@@ -172,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_tell_who_uses_them() {
+    fn claims_show_their_pods() {
         let object = json!({"metadata": {"name": "p-v"}, "status": {"phase": "Bound", "capacity": {"storage": "1Gi"}},
             "spec": {"volumeName": "pv", "accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "2Gi"}}}});
         let pod = |name: &str, volume: Value| json!({"metadata": {"name": name}, "spec": {"volumes": [volume]}});
@@ -187,7 +192,7 @@ mod tests {
             page,
             &[
                 "Volume:           pv",
-                "Capacity:         1Gi (2Gi asked for)",
+                "Capacity:         1Gi (2Gi requested)",
                 "Access Modes:     RWX",
                 "Data:             local /data/pv, where kubernetes.io/hostname in [n1]",
                 "Used By:          p, q",
@@ -196,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn classes_tell_how_volumes_are_made() {
+    fn classes_show_provisioning_settings() {
         let object = json!({"metadata": {"name": "local", "annotations": {DEFAULT_CLASS: "true"}},
             "provisioner": "steersman.io/local", "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": true});
         let mut page = Page::default();

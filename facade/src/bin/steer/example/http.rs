@@ -79,42 +79,42 @@ pub(super) fn run(serve: Serve) -> anyhow::Result<ExitCode> {
         writeln!(io::stdout(), "{} {} listens on {address}", page.name, page.serve.version)?;
         let (stop, stopped) = watch::channel(false);
         let serving = serve_all(listener, Arc::new(page), stopped);
-        let asked = async move {
+        let signalled = async move {
             tokio::select! {
                 biased;
                 _ = terminate.recv() => {}
                 _ = tokio::signal::ctrl_c() => {}
             }
             // An error means that the server task has already ended.
-            let _told = stop.send(true);
+            let _sent = stop.send(true);
         };
-        let ((), ()) = tokio::join!(serving, asked);
+        let ((), ()) = tokio::join!(serving, signalled);
         Ok(ExitCode::SUCCESS)
     })
 }
 
 /// Accepts and serves connections until `stopped` is set, then shuts down gracefully.
 async fn serve_all(listener: TcpListener, page: Arc<Page>, mut stopped: watch::Receiver<bool>) {
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
-        let ending = *stopped.borrow();
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
+        let draining = *stopped.borrow();
         let accepted = tokio::select! {
             biased;
-            _ = stopped.wait_for(|stop| *stop), if !ending => continue,
+            _ = stopped.wait_for(|stop| *stop), if !draining => continue,
             // During shutdown, accept only connections in the backlog. The reactor needs these
             // milliseconds to report them.
-            accepted = timeout(if ending { Duration::from_millis(20) } else { IDLE_TIMEOUT }, listener.accept()) => accepted,
+            accepted = timeout(if draining { Duration::from_millis(20) } else { IDLE_TIMEOUT }, listener.accept()) => accepted,
         };
         match accepted {
-            Err(_) if ending => break,
+            Err(_) if draining => break,
             Err(_) => {}
             Ok(Ok((stream, _))) => {
                 let (page, stopped) = (Arc::clone(&page), stopped.clone());
                 connections.spawn(async move {
-                    let _place = place;
+                    let _permit = permit;
                     // A client that disconnects is no error.
                     let _ended = Connection { stream, page, stopped, buffer: Vec::new() }.run().await;
                 });
@@ -143,7 +143,7 @@ struct Request {
     /// Length of the body in bytes.
     length: u64,
     /// True if the client wants to reuse the connection.
-    keep: bool,
+    keep_alive: bool,
 }
 
 impl Connection {
@@ -151,21 +151,21 @@ impl Connection {
         self.stream.set_nodelay(true)?;
         let mut stopped = self.stopped.clone();
         loop {
-            let ending = async {
+            let draining = async {
                 // An error means that the server has ended, which has the same effect.
                 drop(stopped.wait_for(|stop| *stop).await);
                 tokio::time::sleep(DRAIN_PERIOD).await;
             };
             let head = tokio::select! {
                 biased;
-                head = timeout(IDLE_TIMEOUT, self.head()) => head,
-                () = ending => break,
+                head = timeout(IDLE_TIMEOUT, self.read_head()) => head,
+                () = draining => break,
             };
             let head = match head {
                 Err(_) | Ok(Ok(None)) => break,
                 Ok(Ok(Some(head))) => head,
                 Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                    self.answer(
+                    self.write_response(
                         "431 Request Header Fields Too Large",
                         "the request headers are too long\n",
                         false,
@@ -176,17 +176,17 @@ impl Connection {
                 }
                 Ok(Err(error)) => return Err(error),
             };
-            let request = match request(&head) {
+            let request = match parse_request(&head) {
                 Ok(request) => request,
                 Err(status) => {
-                    self.answer(status, &format!("{status}\n"), false, true).await?;
+                    self.write_response(status, &format!("{status}\n"), false, true).await?;
                     break;
                 }
             };
-            self.skip(request.length).await?;
+            self.skip_body(request.length).await?;
             let (status, text) = respond(&self.page, &request).await;
-            let close = !request.keep || *self.stopped.borrow();
-            self.answer(status, &text, request.method == "HEAD", close).await?;
+            let close = !request.keep_alive || *self.stopped.borrow();
+            self.write_response(status, &text, request.method == "HEAD", close).await?;
             if close {
                 break;
             }
@@ -196,7 +196,7 @@ impl Connection {
 
     /// Returns the bytes of the next request headers, or `None` if the client has closed the
     /// connection.
-    async fn head(&mut self) -> io::Result<Option<Vec<u8>>> {
+    async fn read_head(&mut self) -> io::Result<Option<Vec<u8>>> {
         loop {
             if let Some(at) = self.buffer.windows(4).position(|four| four == b"\r\n\r\n") {
                 let rest = self.buffer.split_off(at + 4);
@@ -212,7 +212,7 @@ impl Connection {
     }
 
     /// Discards a request body.
-    async fn skip(&mut self, length: u64) -> io::Result<()> {
+    async fn skip_body(&mut self, length: u64) -> io::Result<()> {
         let buffered = usize::try_from(length).unwrap_or(usize::MAX).min(self.buffer.len());
         self.buffer.drain(..buffered);
         let left = length - buffered as u64;
@@ -220,16 +220,16 @@ impl Connection {
         if copied < left { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
 
-    async fn answer(&mut self, status: &str, text: &str, head_only: bool, close: bool) -> io::Result<()> {
+    async fn write_response(&mut self, status: &str, text: &str, head_only: bool, close: bool) -> io::Result<()> {
         let connection = if close { "close" } else { "keep-alive" };
-        let mut answer = format!(
+        let mut response = format!(
             "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {}\r\nConnection: {connection}\r\n\r\n",
             text.len()
         );
         if !head_only {
-            answer.push_str(text);
+            response.push_str(text);
         }
-        self.stream.write_all(answer.as_bytes()).await
+        self.stream.write_all(response.as_bytes()).await
     }
 }
 
@@ -260,7 +260,7 @@ async fn respond(page: &Page, request: &Request) -> (&'static str, String) {
 ///
 /// # Errors
 /// The status of the error response.
-fn request(head: &[u8]) -> Result<Request, &'static str> {
+fn parse_request(head: &[u8]) -> Result<Request, &'static str> {
     const BAD: &str = "400 Bad Request";
     let head = std::str::from_utf8(head).map_err(|_| BAD)?;
     let mut lines = head.trim_end().split("\r\n");
@@ -271,21 +271,21 @@ fn request(head: &[u8]) -> Result<Request, &'static str> {
     };
     let minor = version.strip_prefix("HTTP/1.").ok_or("505 HTTP Version Not Supported")?;
     let path = target.split('?').next().unwrap_or_default();
-    let mut read = Request { method: method.to_owned(), path: path.to_owned(), length: 0, keep: minor != "0" };
+    let mut parsed = Request { method: method.to_owned(), path: path.to_owned(), length: 0, keep_alive: minor != "0" };
     for line in lines {
         let (name, value) = line.split_once(':').ok_or(BAD)?;
         let value = value.trim();
         match name.to_ascii_lowercase().as_str() {
-            "content-length" => read.length = value.parse().map_err(|_| BAD)?,
+            "content-length" => parsed.length = value.parse().map_err(|_| BAD)?,
             "transfer-encoding" => return Err("411 Length Required"),
             "connection" => {
                 let has = |wanted: &str| value.split(',').any(|word| word.trim().eq_ignore_ascii_case(wanted));
-                read.keep = if read.keep { !has("close") } else { has("keep-alive") };
+                parsed.keep_alive = if parsed.keep_alive { !has("close") } else { has("keep-alive") };
             }
             _ => {}
         }
     }
-    Ok(read)
+    Ok(parsed)
 }
 
 #[cfg(test)]

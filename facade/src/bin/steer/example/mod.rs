@@ -3,7 +3,7 @@
 //! not depend on the orchestrator.
 
 mod http;
-mod trouble;
+mod misbehave;
 mod upstream;
 mod write;
 
@@ -19,11 +19,11 @@ pub(crate) enum Example {
     /// Wait, then serve as `http` does
     SlowStart(SlowStart),
     /// Exit with a code after some time
-    Crash(trouble::Crash),
+    Crash(misbehave::Crash),
     /// Allocate memory in steps and write to all of it
-    EatMemory(trouble::EatMemory),
+    EatMemory(misbehave::EatMemory),
     /// Keep CPUs busy
-    BurnCpu(trouble::BurnCpu),
+    BurnCpu(misbehave::BurnCpu),
     /// Report every SIGTERM and keep running
     IgnoreSigterm,
     /// Print numbered lines
@@ -55,10 +55,10 @@ pub(crate) fn run(example: Example) -> anyhow::Result<ExitCode> {
             std::thread::sleep(delay);
             http::run(serve)
         }
-        Example::Crash(crash) => trouble::crash(&crash),
-        Example::EatMemory(eat) => trouble::eat_memory(&eat),
-        Example::BurnCpu(burn) => trouble::burn_cpu(&burn),
-        Example::IgnoreSigterm => trouble::ignore_sigterm(),
+        Example::Crash(crash) => misbehave::crash(&crash),
+        Example::EatMemory(eat) => misbehave::eat_memory(&eat),
+        Example::BurnCpu(burn) => misbehave::burn_cpu(&burn),
+        Example::IgnoreSigterm => misbehave::ignore_sigterm(),
         Example::Print(print) => write::print(&print),
         Example::Echo(echo) => write::echo(&echo),
         Example::Env(env) => write::env(&env),

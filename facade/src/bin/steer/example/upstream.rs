@@ -19,7 +19,7 @@ pub(super) async fn fetch(upstream: &str) -> Result<String, String> {
     match tokio::time::timeout(TIMEOUT, exchange(upstream)).await {
         Err(_) => Err(format!("{upstream} did not respond within {} s", TIMEOUT.as_secs())),
         Ok(Err(error)) => Err(format!("{upstream}: {error}")),
-        Ok(Ok(answer)) => read(&answer).map_err(|error| format!("{upstream}: {error}")),
+        Ok(Ok(response)) => parse_response(&response).map_err(|error| format!("{upstream}: {error}")),
     }
 }
 
@@ -27,15 +27,16 @@ async fn exchange(upstream: &str) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(upstream).await?;
     let request = format!("GET / HTTP/1.1\r\nHost: {upstream}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    (&mut stream).take(MAX_RESPONSE_BYTES as u64).read_to_end(&mut answer).await?;
-    Ok(answer)
+    let mut response = Vec::new();
+    (&mut stream).take(MAX_RESPONSE_BYTES as u64).read_to_end(&mut response).await?;
+    Ok(response)
 }
 
 /// Extracts status and body from a complete response.
-fn read(answer: &[u8]) -> Result<String, String> {
-    let end = answer.windows(4).position(|four| four == b"\r\n\r\n").ok_or("the response ended within its headers")?;
-    let head = String::from_utf8_lossy(&answer[..end]);
+fn parse_response(response: &[u8]) -> Result<String, String> {
+    let end =
+        response.windows(4).position(|four| four == b"\r\n\r\n").ok_or("the response ended within its headers")?;
+    let head = String::from_utf8_lossy(&response[..end]);
     let mut lines = head.split("\r\n");
     let status = lines.next().unwrap_or_default();
     let code =
@@ -46,7 +47,7 @@ fn read(answer: &[u8]) -> Result<String, String> {
             name.trim().eq_ignore_ascii_case(wanted).then(|| value.trim().to_owned())
         })
     };
-    let rest = &answer[end + 4..];
+    let rest = &response[end + 4..];
     let body = if header("transfer-encoding").is_some_and(|value| value.eq_ignore_ascii_case("chunked")) {
         unchunk(rest).ok_or("the response ended within its body")?
     } else if let Some(length) = header("content-length") {
@@ -81,7 +82,7 @@ mod tests {
 
     #[test]
     fn bodies_are_read_by_length_by_chunks_and_to_the_end() {
-        let ok = |text: &str| read(text.as_bytes());
+        let ok = |text: &str| parse_response(text.as_bytes());
         assert_eq!(ok("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nabcd"), Ok("abc".to_owned()));
         assert_eq!(ok("HTTP/1.0 200 OK\r\n\r\nabcd\n"), Ok("abcd".to_owned()));
         let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: Chunked\r\n\r\n2\r\nab\r\n1;x=y\r\nc\r\n0\r\n\r\n";
@@ -89,8 +90,8 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_answer_is_an_error_with_its_reason() {
-        let failed = |text: &str| read(text.as_bytes()).expect_err("bad");
+    fn a_bad_response_is_an_error_with_its_reason() {
+        let failed = |text: &str| parse_response(text.as_bytes()).expect_err("bad");
         assert_eq!(failed("HTTP/1.1 200 OK\r\n"), "the response ended within its headers");
         assert_eq!(failed("SSH-2.0\r\n\r\n"), "the response is not HTTP");
         assert_eq!(failed("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nab"), "the response ended within its body");
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_listening_is_an_error() {
+    async fn a_refused_connection_is_an_error() {
         let error = fetch("127.0.0.1:1").await.expect_err("refused");
         assert!(error.starts_with("127.0.0.1:1: "), "{error}");
     }

@@ -22,10 +22,10 @@ struct UsageError(String);
 pub(super) async fn run(command: Command, db: &Path) -> anyhow::Result<ExitCode> {
     match execute(command, db).await {
         Err(error) if error.is::<UsageError>() => {
-            out::note(format!("error: {error}"));
+            out::eprintln(format!("error: {error}"));
             Ok(ExitCode::from(2))
         }
-        answer => answer.map(|()| ExitCode::SUCCESS),
+        result => result.map(|()| ExitCode::SUCCESS),
     }
 }
 
@@ -33,7 +33,7 @@ pub(super) async fn run(command: Command, db: &Path) -> anyhow::Result<ExitCode>
 async fn change<T>(db: &Path, change: impl FnOnce(&mut State) -> anyhow::Result<T>) -> anyhow::Result<T> {
     let (database, mut state) = Database::open(db).await?;
     match change(&mut state) {
-        Ok(answer) => database.save(&state).await.map(|()| answer),
+        Ok(result) => database.save(&state).await.map(|()| result),
         Err(error) => {
             database.close().await;
             Err(error)
@@ -48,16 +48,16 @@ async fn read(db: &Path) -> anyhow::Result<State> {
 async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
     match command {
         Command::NodeAdd { name, cpu, mem, labels } => {
-            let said = format!("Added node {name}");
+            let message = format!("Added node {name}");
             let add = |state: &mut State| {
-                state.add_node(name, Size { cpu, mem }, labels).and_then(|()| decisions::place(state))
+                state.add_node(name, Size { cpu, mem }, labels).and_then(|()| decisions::schedule(state))
             };
             change(db, add).await?;
-            out::say(said)
+            out::println(message)
         }
         Command::RemoveNode { name } => {
             change(db, |state| state.remove_node(&name)).await?;
-            out::say(format!("Removed node {name}"))
+            out::println(format!("Removed node {name}"))
         }
         Command::PodCreate { name, image, cpu, mem, labels, command } => {
             let template = Template { image, command, labels, request: Size { cpu, mem } };
@@ -65,7 +65,7 @@ async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
         }
         Command::PodDelete { uid } => {
             change(db, |state| state.delete_pod(&uid)).await?;
-            out::say(format!("Deleted pod {uid}"))
+            out::println(format!("Deleted pod {uid}"))
         }
         Command::DeployCreate { name, image, replicas, selector, labels, cpu, mem, command } => {
             let template = Template { image, command, labels: Labels::default(), request: Size { cpu, mem } };
@@ -75,19 +75,19 @@ async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
             let scale = |state: &mut State| {
                 let deployment = state.deployments.iter_mut().find(|deployment| deployment.name == name);
                 deployment.ok_or_else(|| UsageError(format!("deployment {name} not found")))?.replicas = replicas;
-                decisions::reconcile(state).and_then(|()| decisions::place(state))
+                decisions::reconcile(state).and_then(|()| decisions::schedule(state))
             };
             change(db, scale).await?;
-            out::say(format!("Scaled {name} to {replicas} replicas"))
+            out::println(format!("Scaled {name} to {replicas} replicas"))
         }
         Command::ServiceCreate { name, selector, port, target_port } => {
             let selector = selector.unwrap_or_else(|| Labels::app(&name));
             let vip = change(db, |state| state.add_service(name.clone(), selector, (port, target_port))).await?;
-            out::say(format!("Created service {name} with VIP {vip}"))
+            out::println(format!("Created service {name} with VIP {vip}"))
         }
         Command::ServiceRoute { name } => {
             let uid = change(db, |state| route(state, &name)).await?;
-            out::say(format!("Service {name} routed to pod pod-{uid}"))
+            out::println(format!("Service {name} routed to pod pod-{uid}"))
         }
         Command::Nodes => out::print(nodes(&read(db).await?)),
         Command::Pods { wide } => out::print(pods(&read(db).await?, wide)),
@@ -95,7 +95,7 @@ async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
         Command::Status => out::print(status(&read(db).await?)),
         Command::StateSave { path } => {
             files::save(&path, &read(db).await?).await?;
-            out::say(format!("Saved state to {}", path.display()))
+            out::println(format!("Saved state to {}", path.display()))
         }
         Command::StateLoad { path } => {
             let loaded = files::load(&path).await?;
@@ -104,7 +104,7 @@ async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
                 Ok(())
             })
             .await?;
-            out::say(format!("Loaded state from {}", path.display()))
+            out::println(format!("Loaded state from {}", path.display()))
         }
         Command::ControlLoop { .. } | Command::Up => unreachable!("the command does not change the state"),
     }
@@ -113,19 +113,19 @@ async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
 async fn create_pod(db: &Path, name: String, template: Template) -> anyhow::Result<()> {
     let pod = change(db, |state| {
         let uid = state.add_pod(name, template);
-        decisions::place(state)?;
+        decisions::schedule(state)?;
         state.pods.iter().find(|pod| pod.uid == uid).cloned().context("the pod no longer exists")
     });
     let pod = pod.await?;
-    out::say(format!("Created pod {} -> {}", pod.id(), pod.phase))?;
+    out::println(format!("Created pod {} -> {}", pod.id(), pod.phase))?;
     if pod.phase == Phase::Pending {
-        out::note(format!("{} waits: {}", pod.id(), pod.message));
+        out::eprintln(format!("{} waits: {}", pod.id(), pod.message));
     }
-    out::note(format!("{} {}", pod.id(), how_it_runs(&pod.template)));
+    out::eprintln(format!("{} {}", pod.id(), runtime_hint(&pod.template)));
     Ok(())
 }
 
-fn how_it_runs(template: &Template) -> &'static str {
+fn runtime_hint(template: &Template) -> &'static str {
     if template.command.is_empty() {
         "is simulated: add a program after `--` to run one"
     } else {
@@ -145,10 +145,11 @@ fn deployment(
         None => Labels::app(&name),
     });
     let selector = selector.unwrap_or_else(|| Labels::app(labels.get("app").unwrap_or(&name)));
-    let differs = selector.iter().any(|(key, value)| labels.get(key).is_some_and(|own| own != value));
+    let differs = selector.iter().any(|(key, value)| labels.get(key).is_some_and(|actual| actual != value));
     if differs {
-        let why = format!("the selector {selector} does not match the pod labels {labels}: give both the same values");
-        bail!(UsageError(why));
+        let reason =
+            format!("the selector {selector} does not match the pod labels {labels}: give both the same values");
+        bail!(UsageError(reason));
     }
     let template = Template { labels: labels.selected_by(&selector), ..template };
     Ok(Deployment { name, replicas, selector, template })
@@ -156,22 +157,22 @@ fn deployment(
 
 async fn create_deployment(db: &Path, deployment: Deployment) -> anyhow::Result<()> {
     let (name, replicas) = (deployment.name.clone(), deployment.replicas);
-    let runs = how_it_runs(&deployment.template);
+    let runs = runtime_hint(&deployment.template);
     let waiting = change(db, |state| {
         let selector = deployment.selector.clone();
         state.add_deployment(deployment)?;
         decisions::reconcile(state)?;
-        decisions::place(state)?;
-        let own = |pod: &&Pod| selector.iter().all(|(key, value)| pod.template.labels.get(key) == Some(value));
-        let waiting = state.pods.iter().filter(own).filter(|pod| pod.phase == Phase::Pending);
+        decisions::schedule(state)?;
+        let is_selected = |pod: &&Pod| selector.iter().all(|(key, value)| pod.template.labels.get(key) == Some(value));
+        let waiting = state.pods.iter().filter(is_selected).filter(|pod| pod.phase == Phase::Pending);
         Ok(waiting.map(|pod| (pod.id(), pod.message.clone())).collect::<Vec<_>>())
     });
     let waiting = waiting.await?;
-    out::say(format!("Created deployment {name} with {replicas} replicas"))?;
-    if let Some((first, why)) = waiting.first() {
-        out::note(format!("{} of its pods are pending, such as {first}: {why}", waiting.len()));
+    out::println(format!("Created deployment {name} with {replicas} replicas"))?;
+    if let Some((first, reason)) = waiting.first() {
+        out::eprintln(format!("{} of its pods are pending, such as {first}: {reason}", waiting.len()));
     }
-    out::note(format!("each pod of {name} {runs}"));
+    out::eprintln(format!("each pod of {name} {runs}"));
     Ok(())
 }
 
@@ -183,8 +184,8 @@ fn route(state: &mut State, name: &str) -> anyhow::Result<u64> {
     if endpoints.is_empty() {
         bail!("service {name} has no ready pods with the labels {}", service.selector);
     }
-    let at = service.turn % u64::try_from(endpoints.len())?;
-    service.turn = at + 1;
+    let at = service.rr_index % u64::try_from(endpoints.len())?;
+    service.rr_index = at + 1;
     Ok(endpoints[usize::try_from(at)?])
 }
 
@@ -196,7 +197,7 @@ fn nodes(state: &State) -> String {
         let (used, capacity) = (state.used(&node.name), node.capacity);
         [node.name.as_str().into(), used.cpu.into(), capacity.cpu.into(), used.mem.into(), capacity.mem.into()]
     });
-    table::text(["name", "cpu_used", "cpu_capacity", "mem_used", "mem_capacity"], &rows.collect::<Vec<_>>())
+    table::render(["name", "cpu_used", "cpu_capacity", "mem_used", "mem_capacity"], &rows.collect::<Vec<_>>())
 }
 
 fn pods(state: &State, wide: bool) -> String {
@@ -218,7 +219,7 @@ fn pods(state: &State, wide: bool) -> String {
     };
     if !wide {
         let headings = ["uid", "name", "image", "phase", "node", "cpu", "mem", "labels"];
-        return table::text(headings, &state.pods.iter().map(row).collect::<Vec<_>>());
+        return table::render(headings, &state.pods.iter().map(row).collect::<Vec<_>>());
     }
     let wide = |pod: &Pod| {
         let [uid, name, image, phase, node, cpu, mem, labels] = row(pod);
@@ -228,7 +229,7 @@ fn pods(state: &State, wide: bool) -> String {
         [uid, name, image, phase, node, cpu, mem, labels, runs, restarts, message]
     };
     let headings = ["uid", "name", "image", "phase", "node", "cpu", "mem", "labels", "runtime", "restarts", "message"];
-    table::text(headings, &state.pods.iter().map(wide).collect::<Vec<_>>())
+    table::render(headings, &state.pods.iter().map(wide).collect::<Vec<_>>())
 }
 
 fn services(state: &State) -> anyhow::Result<String> {
@@ -247,7 +248,7 @@ fn services(state: &State) -> anyhow::Result<String> {
             selector.into(),
         ]
     });
-    Ok(table::text(["name", "vip", "port", "targets", "selector"], &rows.collect::<Vec<_>>()))
+    Ok(table::render(["name", "vip", "port", "targets", "selector"], &rows.collect::<Vec<_>>()))
 }
 
 fn status(state: &State) -> String {
@@ -260,5 +261,5 @@ fn status(state: &State) -> String {
         sum(|state, node| state.used(&node.name).mem),
         sum(|_, node| node.capacity.mem),
     ];
-    table::text(["cpu_used", "cpu_total", "mem_used", "mem_total"], &[row])
+    table::render(["cpu_used", "cpu_total", "mem_used", "mem_total"], &[row])
 }

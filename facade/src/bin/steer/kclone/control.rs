@@ -2,7 +2,7 @@
 
 use super::database::Database;
 use super::decisions;
-use super::live::Live;
+use super::live::LiveCluster;
 use super::state::State;
 use crate::{out, stop};
 use std::path::{Path, PathBuf};
@@ -14,24 +14,27 @@ use std::time::Duration;
 /// When the first pass fails. Later failures are printed, and pods keep running.
 pub(super) fn run(path: PathBuf, interval: Duration) -> anyhow::Result<()> {
     stop::block_on(async move |mut stop| {
-        out::say(format!("Starting control loop with DB {} (ctrl-c to stop)", path.display()))?;
-        let mut live = Live::new(&path)?;
-        let (mut settled, mut failure, mut is_first) = (None, None, true);
-        let ended = loop {
-            let looked = tokio::select! {
+        out::println(format!("Starting control loop with DB {} (ctrl-c to stop)", path.display()))?;
+        let mut live = LiveCluster::new(&path)?;
+        let (mut last_state, mut failure, mut is_first) = (None, None, true);
+        let result = loop {
+            let outcome = tokio::select! {
                 biased;
                 () = stop.signalled() => break Ok(()),
-                looked = tick(&path, &mut live, &mut settled) => looked,
+                outcome = tick(&path, &mut live, &mut last_state) => outcome,
             };
-            match looked {
+            match outcome {
                 Ok(()) => (failure, is_first) = (None, false),
                 Err(error) if is_first => break Err(error),
                 Err(error) => {
-                    let words = crate::format_error(&error);
-                    if failure.as_ref() != Some(&words) {
-                        out::note(format!("{words}; the pods keep running, retrying in {} s", interval.as_secs()));
+                    let message = crate::format_error(&error);
+                    if failure.as_ref() != Some(&message) {
+                        out::eprintln(format!(
+                            "{message}; the pods keep running, retrying in {} s",
+                            interval.as_secs()
+                        ));
                     }
-                    failure = Some(words);
+                    failure = Some(message);
                 }
             }
             tokio::select! {
@@ -40,20 +43,20 @@ pub(super) fn run(path: PathBuf, interval: Duration) -> anyhow::Result<()> {
                 () = tokio::time::sleep(interval) => {}
             }
         };
-        live.end(&mut stop).await;
-        ended
+        live.shut_down(&mut stop).await;
+        result
     })
 }
 
 /// Runs one pass: reconciles deployments, places pods, saves the state and runs processes.
-/// `settled` is the state after the last pass; an unchanged state needs no work.
-async fn tick(path: &Path, live: &mut Live, settled: &mut Option<State>) -> anyhow::Result<()> {
+/// `last_state` is the state after the last pass; an unchanged state needs no work.
+async fn tick(path: &Path, live: &mut LiveCluster, last_state: &mut Option<State>) -> anyhow::Result<()> {
     let (database, before) = Database::open(path).await?;
     let mut state = before.clone();
     live.observe(&mut state).await?;
-    if settled.as_ref() != Some(&state) {
+    if last_state.as_ref() != Some(&state) {
         decisions::reconcile(&mut state)?;
-        decisions::place(&mut state)?;
+        decisions::schedule(&mut state)?;
     }
     if state == before {
         database.close().await;
@@ -61,6 +64,6 @@ async fn tick(path: &Path, live: &mut Live, settled: &mut Option<State>) -> anyh
         database.save(&state).await?;
     }
     live.run(&state).await?;
-    *settled = Some(state);
+    *last_state = Some(state);
     Ok(())
 }

@@ -6,7 +6,7 @@
 //! A command that changes the state holds the database lock from its first read to its commit, so
 //! concurrent commands run one after the other.
 
-use super::form;
+use super::codec;
 use super::json::Json;
 use super::row::Row;
 use super::state::{Pod, State};
@@ -104,7 +104,7 @@ impl Database {
         let _closed = self.connection.close().await;
     }
 
-    async fn texts(&mut self, query: &'static str) -> anyhow::Result<Vec<String>> {
+    async fn query_strings(&mut self, query: &'static str) -> anyhow::Result<Vec<String>> {
         let rows = sqlx::query_scalar(query).fetch_all(&mut self.connection).await;
         rows.map_err(|error| explain(&self.path, &error))
     }
@@ -116,45 +116,45 @@ impl Database {
         query: &'static str,
         read: impl Fn(&Row<'_>) -> anyhow::Result<T>,
     ) -> anyhow::Result<Vec<T>> {
-        let texts = self.texts(query).await.with_context(|| format!("the table {name}"))?;
+        let texts = self.query_strings(query).await.with_context(|| format!("the table {name}"))?;
         let rows = texts.iter().zip(1..).map(|(text, number)| {
-            let place = format!("{}: row {number} of table {name}", self.path.display());
-            let json: Json = serde_json::from_str(text).with_context(|| place.clone())?;
-            read(&Row::new(place, &json)?)
+            let location = format!("{}: row {number} of table {name}", self.path.display());
+            let json: Json = serde_json::from_str(text).with_context(|| location.clone())?;
+            read(&Row::new(location, &json)?)
         });
         rows.collect()
     }
 
     async fn load(&mut self) -> anyhow::Result<State> {
-        let tables = self.texts("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name").await?;
+        let tables = self.query_strings("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name").await?;
         let has = |name: &str| tables.iter().any(|table| table == name);
         if tables.is_empty() {
             return Ok(State::default());
         }
-        let place = self.path.display().to_string();
+        let location = self.path.display().to_string();
         if !has("nodes") || !has("pods") {
-            bail!("{place} belongs to another program, with the tables {}: choose another file", tables.join(", "));
+            bail!("{location} belongs to another program, with the tables {}: choose another file", tables.join(", "));
         }
         if has("state_store")
-            && let Some(text) = self.texts("SELECT data FROM state_store WHERE id = 'cluster'").await?.first()
+            && let Some(text) = self.query_strings("SELECT data FROM state_store WHERE id = 'cluster'").await?.first()
         {
-            return parse(text).with_context(|| format!("{place}: row cluster of table state_store"));
+            return parse(text).with_context(|| format!("{location}: row cluster of table state_store"));
         }
         let mut state = State {
-            nodes: self.table("nodes", NODES, form::node).await?,
-            pods: self.table("pods", PODS, |row| form::pod(row, row, row)).await?,
-            services: self.table("services", SERVICES, form::service).await?,
+            nodes: self.table("nodes", NODES, codec::node).await?,
+            pods: self.table("pods", PODS, |row| codec::pod(row, row, row)).await?,
+            services: self.table("services", SERVICES, codec::service).await?,
             deployments: self.table("replica_sets", REPLICA_SETS, replica_set).await?,
             ..State::default()
         };
         if has("steersman_state") {
-            let texts = self.texts("SELECT data FROM steersman_state WHERE id = 'cluster'").await?;
+            let texts = self.query_strings("SELECT data FROM steersman_state WHERE id = 'cluster'").await?;
             for text in &texts {
-                let more = parse(text).with_context(|| format!("{place}: row cluster of table steersman_state"))?;
-                supplement(&mut state, more);
+                let extra = parse(text).with_context(|| format!("{location}: row cluster of table steersman_state"))?;
+                supplement(&mut state, extra);
             }
         }
-        state.normalize().with_context(|| place)
+        state.normalize().with_context(|| location)
     }
 
     /// Writes the state and releases the lock.
@@ -186,9 +186,9 @@ impl Database {
         // The Python program may have created a numeric column.
         let type_of_id = "SELECT type FROM pragma_table_info('pods') WHERE name = 'id'";
         let type_of_id: Option<String> = sqlx::query_scalar(type_of_id).fetch_optional(&mut *connection).await?;
-        let counts = type_of_id.is_some_and(|name| name.to_uppercase().contains("INT"));
+        let id_is_number = type_of_id.is_some_and(|name| name.to_uppercase().contains("INT"));
         for pod in &state.pods {
-            insert_pod(connection, pod, counts).await?;
+            insert_pod(connection, pod, id_is_number).await?;
         }
         for service in &state.services {
             let insert = "INSERT INTO services (name, cluster_ip, selector, port, target_port) VALUES (?, ?, ?, ?, ?)";
@@ -199,11 +199,11 @@ impl Database {
         for deployment in &state.deployments {
             let insert = "INSERT INTO replica_sets (name, selector, replicas_count, pod_template) VALUES (?, ?, ?, ?)";
             let query = sqlx::query(insert).bind(&deployment.name).bind(deployment.selector.json().to_string());
-            let template = form::template_json(&deployment.template).to_string();
+            let template = codec::template_json(&deployment.template).to_string();
             query.bind(deployment.replicas).bind(template).execute(&mut *connection).await?;
         }
-        let more = sqlx::query("INSERT INTO steersman_state (id, data) VALUES ('cluster', ?)");
-        more.bind(form::write(state, &[]).to_string()).execute(&mut *connection).await?;
+        let extra = sqlx::query("INSERT INTO steersman_state (id, data) VALUES ('cluster', ?)");
+        extra.bind(codec::write(state, &[]).to_string()).execute(&mut *connection).await?;
         let has_store = "SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'state_store'";
         if sqlx::query_scalar::<_, i64>(has_store).fetch_one(&mut *connection).await? > 0 {
             // The tables hold this state now. A later row from the Go program is newer.
@@ -228,31 +228,33 @@ async fn insert_pod(connection: &mut SqliteConnection, pod: &Pod, id_is_number: 
 pub(super) fn parse(text: &str) -> anyhow::Result<State> {
     let text = text.trim_start_matches('\u{feff}');
     let json: Json = serde_json::from_str(text).map_err(|error| anyhow!("invalid JSON: {error}"))?;
-    form::read(&json)
+    codec::read(&json)
 }
 
 fn replica_set(row: &Row<'_>) -> anyhow::Result<super::state::Deployment> {
     let template: Json = serde_json::from_str(&row.text("pod_template")?)
-        .map_err(|error| row.wrong(format!("pod_template: {error}")))?;
-    form::deployment(row, &row.inner("pod_template", &template)?)
+        .map_err(|error| row.error(format!("pod_template: {error}")))?;
+    codec::deployment(row, &row.inner("pod_template", &template)?)
 }
 
 /// Adds the data for which the tables have no columns. The tables define which objects exist, and
 /// where.
-fn supplement(state: &mut State, more: State) {
-    (state.uid_counter, state.vip_counter) = (more.uid_counter, more.vip_counter);
-    let mut pods: BTreeMap<u64, Pod> = more.pods.into_iter().map(|pod| (pod.uid, pod)).collect();
+fn supplement(state: &mut State, extra: State) {
+    (state.uid_counter, state.vip_counter) = (extra.uid_counter, extra.vip_counter);
+    let mut pods: BTreeMap<u64, Pod> = extra.pods.into_iter().map(|pod| (pod.uid, pod)).collect();
     for pod in &mut state.pods {
         if let Some(known) = pods.remove(&pod.uid) {
             pod.template.command = known.template.command;
             (pod.message, pod.restarts, pod.start_time) = (known.message, known.restarts, known.start_time);
         }
     }
-    let turns: BTreeMap<String, u64> = more.services.into_iter().map(|service| (service.name, service.turn)).collect();
+    let rr_indexes: BTreeMap<String, u64> =
+        extra.services.into_iter().map(|service| (service.name, service.rr_index)).collect();
     for service in &mut state.services {
-        service.turn = turns.get(&service.name).copied().unwrap_or(0);
+        service.rr_index = rr_indexes.get(&service.name).copied().unwrap_or(0);
     }
-    let mut taints: BTreeMap<String, Vec<Json>> = more.nodes.into_iter().map(|node| (node.name, node.taints)).collect();
+    let mut taints: BTreeMap<String, Vec<Json>> =
+        extra.nodes.into_iter().map(|node| (node.name, node.taints)).collect();
     for node in &mut state.nodes {
         node.taints = taints.remove(&node.name).unwrap_or_default();
     }
@@ -260,13 +262,13 @@ fn supplement(state: &mut State, more: State) {
 
 /// Converts an SQLite error into a message with the file and a fix.
 fn explain(path: &Path, error: &sqlx::Error) -> anyhow::Error {
-    let place = path.display();
+    let location = path.display();
     let code = error.as_database_error().and_then(|error| error.code()?.parse::<u32>().ok()).map(|code| code & 0xff);
-    let said = error.as_database_error().map_or_else(|| error.to_string(), |error| error.message().to_owned());
+    let message = error.as_database_error().map_or_else(|| error.to_string(), |error| error.message().to_owned());
     match code {
-        Some(5 | 6) => anyhow!("{place} is in use by another program: try again later"),
-        Some(26) => anyhow!("{place} is not an SQLite database: choose another file"),
-        Some(14) => anyhow!("cannot open {place}: check that its directory exists and is writable ({said})"),
-        _ => anyhow!("{place}: {said}"),
+        Some(5 | 6) => anyhow!("{location} is in use by another program: try again later"),
+        Some(26) => anyhow!("{location} is not an SQLite database: choose another file"),
+        Some(14) => anyhow!("cannot open {location}: check that its directory exists and is writable ({message})"),
+        _ => anyhow!("{location}: {message}"),
     }
 }

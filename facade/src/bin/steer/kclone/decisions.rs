@@ -24,17 +24,17 @@ use steersman::domain::meta::condition;
 use steersman::domain::{EndpointSlice, Node, ReplicaSet, Resource, object};
 use steersman::simulation::{Order, Resources, SimulatedCluster, SimulatedNode, Simulation, SimulationBuilder};
 
-/// Time without writes, by the cluster's clock, after which the cluster counts as settled.
-const SETTLE_PERIOD: Duration = Duration::from_secs(3);
-/// Timeout for the cluster to settle, by its clock.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(3600);
+/// Time without writes, by the cluster's clock, after which the cluster has converged.
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
+/// Timeout for the cluster to converge, by its clock.
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Interval of lease renewals. No node fails here, and each renewal costs time.
-const HEARTBEAT: Duration = Duration::from_secs(1200);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1200);
 /// Pod capacity of a node: kclone has no limit.
 const MAX_PODS: i64 = 1_000_000;
 /// The label of all pods. An empty selector becomes this label, since it selects all pods in
 /// kclone.
-const ALL: &str = "kclone";
+const COMMON_LABEL: &str = "kclone";
 /// The annotation that orders deletions by a ReplicaSet: the lowest cost first.
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
@@ -49,7 +49,7 @@ impl Interner {
     }
 
     fn labels(&mut self, labels: &Labels) -> Value {
-        let mut map = serde_json::Map::from_iter([(ALL.to_owned(), "".into())]);
+        let mut map = serde_json::Map::from_iter([(COMMON_LABEL.to_owned(), "".into())]);
         for (key, value) in labels.iter() {
             map.insert(format!("k{}", self.number(key)), format!("v{}", self.number(value)).into());
         }
@@ -95,14 +95,14 @@ async fn create_pod(cluster: &SimulatedCluster, pod: &Pod, labels: Value, node: 
 }
 
 fn builder() -> SimulationBuilder {
-    let builder = Simulation::builder().order(Order::Arrival).heartbeat(HEARTBEAT).start_delay(Duration::ZERO);
+    let builder = Simulation::builder().order(Order::Arrival).heartbeat(HEARTBEAT_INTERVAL).start_delay(Duration::ZERO);
     // Only the explicitly created nodes.
     builder.nodes(0, Resources::default()).untraced()
 }
 
 /// Runs a cluster without a scheduler until it is prepared, then returns the objects once it has
-/// settled.
-fn run_until_settled(
+/// converged.
+fn run_until_converged(
     builder: SimulationBuilder,
     prepare: impl AsyncFnOnce(&SimulatedCluster) -> anyhow::Result<()> + Send,
 ) -> anyhow::Result<Snapshot> {
@@ -110,7 +110,7 @@ fn run_until_settled(
     simulation.run(async |cluster| {
         cluster.kill_scheduler();
         prepare(cluster).await?;
-        cluster.rest(SETTLE_PERIOD, SETTLE_TIMEOUT).await?;
+        cluster.rest(QUIET_PERIOD, CONVERGE_TIMEOUT).await?;
         Ok(cluster.world())
     })?
 }
@@ -118,7 +118,7 @@ fn run_until_settled(
 /// Creates and deletes pods until every deployment has its replicas. New pods are pending.
 ///
 /// # Errors
-/// When the cluster rejects an object or does not settle.
+/// When the cluster rejects an object or does not converge.
 pub(super) fn reconcile(state: &mut State) -> anyhow::Result<()> {
     // One at a time: with overlapping selectors, pods of one deployment count for the next.
     for deployment in &state.deployments.clone() {
@@ -133,42 +133,42 @@ pub(super) fn reconcile(state: &mut State) -> anyhow::Result<()> {
 
 /// The difference between the current and the desired pods of a deployment.
 #[derive(Debug, PartialEq, Eq)]
-struct Replicas {
+struct ReplicaDiff {
     /// Current number of pods.
     count: usize,
     missing: usize,
     surplus: Vec<u64>,
 }
 
-fn replicas(deployment: &Deployment, pods: &[Pod]) -> anyhow::Result<Replicas> {
+fn replicas(deployment: &Deployment, pods: &[Pod]) -> anyhow::Result<ReplicaDiff> {
     let mut interner = Interner::default();
     let active: Vec<(&Pod, Value)> =
         pods.iter().filter(|pod| pod.is_active()).map(|pod| (pod, interner.labels(&pod.template.labels))).collect();
     let selector = interner.labels(&deployment.selector);
     let template = json!({"metadata": {"labels": selector}, "spec": spec(deployment.template.request)});
     let spec = json!({"replicas": deployment.replicas, "selector": {"matchLabels": selector}, "template": template});
-    let world = run_until_settled(builder(), async |cluster| {
+    let snapshot = run_until_converged(builder(), async |cluster| {
         for (pod, labels) in &active {
             // Without nodes all pods rank equal, so the newest surplus pods are deleted.
             create_pod(cluster, pod, labels.clone(), None).await?;
         }
         create::<ReplicaSet>(cluster, json!({"metadata": {"name": "deployment"}, "spec": spec})).await
     })?;
-    let left: Vec<&str> = world.all::<steersman::domain::Pod>().map(|pod| pod.metadata.name.as_str()).collect();
-    let kept: Vec<u64> = left.iter().filter_map(|name| pod_uid(name)).collect();
+    let remaining: Vec<&str> = snapshot.all::<steersman::domain::Pod>().map(|pod| pod.metadata.name.as_str()).collect();
+    let surviving: Vec<u64> = remaining.iter().filter_map(|name| pod_uid(name)).collect();
     let surplus: Vec<u64> =
-        active.iter().map(|(pod, _)| pod.uid).filter(|uid| kept.binary_search(uid).is_err()).collect();
-    let set = world.get::<ReplicaSet>("default", "deployment").context("the ReplicaSet no longer exists")?;
-    let missing = left.len() - kept.len();
+        active.iter().map(|(pod, _)| pod.uid).filter(|uid| surviving.binary_search(uid).is_err()).collect();
+    let set = snapshot.get::<ReplicaSet>("default", "deployment").context("the ReplicaSet no longer exists")?;
+    let missing = remaining.len() - surviving.len();
     let owned = usize::try_from(set.status.replicas.0)?;
-    Ok(Replicas { count: owned + surplus.len() - missing, missing, surplus })
+    Ok(ReplicaDiff { count: owned + surplus.len() - missing, missing, surplus })
 }
 
 /// Schedules the pending pods that fit.
 ///
 /// # Errors
 /// As [`reconcile`].
-pub(super) fn place(state: &mut State) -> anyhow::Result<()> {
+pub(super) fn schedule(state: &mut State) -> anyhow::Result<()> {
     if state.pods.iter().all(|pod| pod.phase != Phase::Pending) {
         return Ok(());
     }
@@ -180,10 +180,10 @@ pub(super) fn place(state: &mut State) -> anyhow::Result<()> {
         let machine = SimulatedNode::new(&node_name(at), resources(node.capacity));
         builder = builder.machine(machine.reserved(Resources { pods: 0, ..resources(reserved) }));
     }
-    let closed = state.nodes.iter().zip(0..).filter(|(node, _)| !node.ready || !node.taints.is_empty());
-    let closed: Vec<String> = closed.map(|(_, at)| node_name(at)).collect();
-    let world = run_until_settled(builder, async |cluster| {
-        for name in &closed {
+    let cordoned = state.nodes.iter().zip(0..).filter(|(node, _)| !node.ready || !node.taints.is_empty());
+    let cordoned: Vec<String> = cordoned.map(|(_, at)| node_name(at)).collect();
+    let snapshot = run_until_converged(builder, async |cluster| {
+        for name in &cordoned {
             cluster.edit::<Node>("", name, |node| node.spec.unschedulable = true).await?;
         }
         for pod in state.pods.iter().filter(|pod| pod.phase == Phase::Pending) {
@@ -194,7 +194,7 @@ pub(super) fn place(state: &mut State) -> anyhow::Result<()> {
     })?;
     let names: Vec<String> = state.nodes.iter().map(|node| node.name.clone()).collect();
     for pod in state.pods.iter_mut().filter(|pod| pod.phase == Phase::Pending) {
-        let object = world.get::<steersman::domain::Pod>("default", &pod_name(pod.uid));
+        let object = snapshot.get::<steersman::domain::Pod>("default", &pod_name(pod.uid));
         let object = object.with_context(|| format!("{} is gone", pod.id()))?;
         let at = object.spec.node_name.strip_prefix("node-").and_then(|digits| digits.parse::<usize>().ok());
         match at.and_then(|at| names.get(at)) {
@@ -239,7 +239,7 @@ pub(super) fn endpoints(services: &[Service], pods: &[Pod]) -> anyhow::Result<Ve
         json!({"metadata": {"name": format!("service-{at}")}, "spec": spec})
     });
     let objects: Vec<Value> = objects.collect();
-    let world = run_until_settled(builder().node("all", resources(Size { cpu: 1, mem: 1 })), async |cluster| {
+    let snapshot = run_until_converged(builder().node("all", resources(Size { cpu: 1, mem: 1 })), async |cluster| {
         for (pod, labels) in &running {
             create_pod(cluster, pod, labels.clone(), Some("all")).await?;
         }
@@ -249,7 +249,7 @@ pub(super) fn endpoints(services: &[Service], pods: &[Pod]) -> anyhow::Result<Ve
         Ok(())
     })?;
     let mut found = vec![Vec::new(); services.len()];
-    for slice in world.all::<EndpointSlice>() {
+    for slice in snapshot.all::<EndpointSlice>() {
         let service = slice.metadata.labels.get("kubernetes.io/service-name");
         let at = service.and_then(|name| name.strip_prefix("service-")?.parse::<usize>().ok());
         let Some(uids) = at.and_then(|at| found.get_mut(at)) else { continue };

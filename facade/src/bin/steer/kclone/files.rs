@@ -2,7 +2,7 @@
 
 use super::database::{self, Database};
 use super::state::State;
-use super::{decisions, form};
+use super::{codec, decisions};
 use anyhow::{Context as _, bail};
 use std::io::Write as _;
 use std::path::Path;
@@ -19,7 +19,7 @@ pub(super) async fn save(path: &Path, state: &State) -> anyhow::Result<()> {
     if is_database(path) {
         return Database::open(path).await?.0.save(state).await;
     }
-    let json = form::write(state, &decisions::endpoints(&state.services, &state.pods)?);
+    let json = codec::write(state, &decisions::endpoints(&state.services, &state.pods)?);
     let text = serde_json::to_string_pretty(&json)? + "\n";
     write(path, &text).with_context(|| format!("cannot write {}", path.display()))
 }
@@ -30,12 +30,12 @@ fn write(path: &Path, text: &str) -> std::io::Result<()> {
     if path.exists() && !path.is_file() {
         return std::fs::OpenOptions::new().write(true).open(&path)?.write_all(text.as_bytes());
     }
-    let mut beside = path.clone().into_os_string();
-    beside.push(".new");
-    let mut file = std::fs::File::create(&beside)?;
+    let mut temp_path = path.clone().into_os_string();
+    temp_path.push(".new");
+    let mut file = std::fs::File::create(&temp_path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    std::fs::rename(beside, path)
+    std::fs::rename(temp_path, path)
 }
 
 /// Reads a saved state of the Python or the Go program.
@@ -43,17 +43,17 @@ fn write(path: &Path, text: &str) -> std::io::Result<()> {
 /// # Errors
 /// When the file does not exist or has an invalid part, which the error names.
 pub(super) async fn load(path: &Path) -> anyhow::Result<State> {
-    let place = || path.display().to_string();
+    let location = || path.display().to_string();
     if is_database(path) {
         return match database::read(path).await? {
             Some(state) => Ok(state),
-            None => bail!("{} not found", place()),
+            None => bail!("{} not found", location()),
         };
     }
-    let bytes = std::fs::read(path).with_context(place)?;
+    let bytes = std::fs::read(path).with_context(location)?;
     if bytes.starts_with(b"SQLite format 3\0") {
-        bail!("{} is a database: rename it so that it ends in .db", place());
+        bail!("{} is a database: rename it so that it ends in .db", location());
     }
-    let text = String::from_utf8(bytes).ok().with_context(|| format!("{} is not text", place()))?;
-    database::parse(&text).with_context(place)
+    let text = String::from_utf8(bytes).ok().with_context(|| format!("{} is not text", location()))?;
+    database::parse(&text).with_context(location)
 }

@@ -122,6 +122,6 @@ mod tests {
             assert_eq!(text.parse::<Labels>(), Err(InvalidLabel(part.to_owned())));
         }
         assert!(Labels::read(&Json::Text("[1]".into())).is_err());
-        assert!(Labels::read(&Json::object([("a", 1_u32.into())])).is_err_and(|why| why.contains("label a")));
+        assert!(Labels::read(&Json::object([("a", 1_u32.into())])).is_err_and(|reason| reason.contains("label a")));
     }
 }

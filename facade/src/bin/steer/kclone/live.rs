@@ -3,10 +3,10 @@
 //! node of this machine. Services get local addresses; the cluster forwards connections from the
 //! service port to the pod port.
 
-use super::form;
+use super::codec;
 use super::labels::Labels;
 use super::state::{Phase, Pod, Service, State, uid_number};
-use crate::stop::{Pods, Stop, end};
+use crate::stop::{PodShutdown, StopSignals, shut_down};
 use crate::up::PROGRAM;
 use anyhow::Context as _;
 use serde_json::{Value, json};
@@ -20,33 +20,33 @@ use steersman::domain::{self, Resource, Str, names};
 use steersman::{Cluster, Leftovers, Query, Storage};
 
 /// Grace period for pods that a killed loop has left running.
-const GRACE: Duration = Duration::from_secs(10);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// Number of pod addresses of a node.
 const MAX_PODS: u16 = 254;
 /// The label of all objects created from the state.
-const ALL: &str = "kclone";
+const COMMON_LABEL: &str = "kclone";
 /// The annotation with the source of an object. A different source requires a new object.
 const SOURCE: &str = "kclone/source";
 
 /// The live cluster.
 #[derive(Debug)]
-pub(super) struct Live {
+pub(super) struct LiveCluster {
     /// Its directory, next to the database.
     dir: PathBuf,
     cluster: Option<Cluster>,
 }
 
-impl Live {
+impl LiveCluster {
     /// Prepares the cluster for a database without starting it.
     pub(super) fn new(database: &Path) -> anyhow::Result<Self> {
         let mut dir = std::path::absolute(database)?.into_os_string();
         dir.push(".pods");
-        Ok(Live { dir: dir.into(), cluster: None })
+        Ok(LiveCluster { dir: dir.into(), cluster: None })
     }
 
     async fn start(&self) -> anyhow::Result<Cluster> {
         if self.dir.exists() {
-            Leftovers::find(&self.dir, None).await?.end(GRACE).await?;
+            Leftovers::find(&self.dir, None).await?.end(GRACE_PERIOD).await?;
         }
         let builder = Cluster::builder().data_dir(&self.dir).storage(Storage::Memory).runtimes(&["process"]);
         let builder = builder.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).program_name(PROGRAM);
@@ -56,14 +56,14 @@ impl Live {
     /// Records restart counts and errors of processes in the state.
     pub(super) async fn observe(&self, state: &mut State) -> anyhow::Result<()> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
-        let objects = cluster.list::<domain::Pod>(&Query::all().label(ALL)).await?;
+        let objects = cluster.list::<domain::Pod>(&Query::all().label(COMMON_LABEL)).await?;
         let objects: BTreeMap<_, _> =
             objects.iter().filter_map(|object| Some((uid_number(&object.metadata.name)?, object))).collect();
         for pod in &mut state.pods {
             let Some(object) = objects.get(&pod.uid) else { continue };
             let restarts = object.status.container_statuses.first().map_or(0, |container| container.restart_count.0);
             pod.restarts = u64::try_from(restarts).unwrap_or(0);
-            pod.message = trouble(object);
+            pod.message = problem(object);
         }
         Ok(())
     }
@@ -85,11 +85,11 @@ impl Live {
     }
 
     /// Ends all processes and the cluster.
-    pub(super) async fn end(self, stop: &mut Stop) {
+    pub(super) async fn shut_down(self, stop: &mut StopSignals) {
         if let Some(cluster) = self.cluster {
-            end(cluster, stop, Pods::End).await;
+            shut_down(cluster, stop, PodShutdown::Terminate).await;
             // The remaining files have no use; the next loop creates the directory again.
-            let _left = std::fs::remove_dir_all(&self.dir);
+            let _removed = std::fs::remove_dir_all(&self.dir);
         }
     }
 }
@@ -97,11 +97,11 @@ impl Live {
 /// Creates the missing objects of a kind, and deletes those that the state no longer has.
 async fn sync<T: Resource>(cluster: &Cluster, wanted: Vec<T>) -> anyhow::Result<()> {
     let mut wanted: BTreeMap<Str, T> = wanted.into_iter().map(|object| (object.meta().name.clone(), object)).collect();
-    for there in cluster.list::<T>(&Query::all().label(ALL)).await? {
-        let (meta, source) = (there.meta(), |object: &T| object.meta().annotations.get(SOURCE).cloned());
+    for existing in cluster.list::<T>(&Query::all().label(COMMON_LABEL)).await? {
+        let (meta, source) = (existing.meta(), |object: &T| object.meta().annotations.get(SOURCE).cloned());
         // The old object must be gone first; the next pass creates the new one.
         let new = wanted.remove(&meta.name);
-        if new.is_none_or(|new| source(&new) != source(&there)) && !meta.is_deleting() {
+        if new.is_none_or(|new| source(&new) != source(&existing)) && !meta.is_deleting() {
             cluster.delete::<T>("default", &meta.name).await?;
         }
     }
@@ -116,15 +116,15 @@ fn labels(labels: &Labels) -> Value {
     let key = |pair: (&str, &str)| {
         let mut hasher = DefaultHasher::new();
         pair.hash(&mut hasher);
-        format!("{ALL}-{:016x}", hasher.finish())
+        format!("{COMMON_LABEL}-{:016x}", hasher.finish())
     };
-    let keys = labels.iter().map(key).chain([ALL.to_owned()]);
+    let keys = labels.iter().map(key).chain([COMMON_LABEL.to_owned()]);
     keys.map(|key| (key, "".into())).collect::<serde_json::Map<_, Value>>().into()
 }
 
 fn pod_object(pod: &Pod) -> anyhow::Result<domain::Pod> {
     let node = pod.node.as_deref().unwrap_or_default();
-    let source = format!("{} on {node}: {}", pod.name, form::template_json(&pod.template));
+    let source = format!("{} on {node}: {}", pod.name, codec::template_json(&pod.template));
     let metadata = json!({"name": pod.id(), "labels": labels(&pod.template.labels), "annotations": {SOURCE: source}});
     let container = json!({"name": "main", "command": pod.template.command});
     let spec = json!({"runtimeClassName": "process", "restartPolicy": "Always", "containers": [container]});
@@ -137,13 +137,13 @@ fn service_object(service: &Service) -> anyhow::Result<domain::Service> {
     let name = if is_free { service.name.clone() } else { format!("vip-{}", service.vip).replace('.', "-") };
     let (port, target_port) = (service.port, service.target_port);
     let source = format!("{}: {port} to {target_port} of {}", service.name, service.selector);
-    let metadata = json!({"name": name, "labels": {ALL: ""}, "annotations": {SOURCE: source}});
+    let metadata = json!({"name": name, "labels": {COMMON_LABEL: ""}, "annotations": {SOURCE: source}});
     let spec = json!({"selector": labels(&service.selector), "ports": [{"port": port, "targetPort": target_port}]});
     Ok(domain::object::from_value(&json!({"metadata": metadata, "spec": spec}))?)
 }
 
 /// Returns the reason why a pod does not run; empty while it runs or starts.
-fn trouble(pod: &domain::Pod) -> String {
+fn problem(pod: &domain::Pod) -> String {
     let Some(container) = pod.status.container_statuses.first() else {
         let scheduled = condition(&pod.status.conditions, "PodScheduled").filter(|scheduled| !scheduled.is_true());
         return scheduled.map(|scheduled| scheduled.message.to_string()).unwrap_or_default();

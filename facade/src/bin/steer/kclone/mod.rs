@@ -7,18 +7,18 @@
 //! command run as processes: see [`live`].
 //!
 //! A program that is called `kclone`, for example by a link, needs no `steer kclone` before its
-//! arguments: see [`words`].
+//! arguments: see [`expand_alias`].
 //!
 //! To add a command, add a variant to [`Command`], a match arm to [`commands`], and a method with
 //! the change to [`state::State`].
 
 mod banner;
+mod codec;
 mod commands;
 mod control;
 mod database;
 mod decisions;
 mod files;
-mod form;
 mod json;
 mod labels;
 mod live;
@@ -181,12 +181,12 @@ fn replicas() -> clap::builder::RangedI64ValueParser<u32> {
 }
 
 /// Replaces `kclone` with `steer kclone` in the arguments if the program was called by that name.
-pub(crate) fn words(line: Vec<OsString>) -> Vec<OsString> {
-    let called = line.first().and_then(|name| Path::new(name).file_stem()).is_some_and(|name| name == "kclone");
+pub(crate) fn expand_alias(args: Vec<OsString>) -> Vec<OsString> {
+    let called = args.first().and_then(|name| Path::new(name).file_stem()).is_some_and(|name| name == "kclone");
     if !called {
-        return line;
+        return args;
     }
-    ["steer", "kclone"].map(OsString::from).into_iter().chain(line.into_iter().skip(1)).collect()
+    ["steer", "kclone"].map(OsString::from).into_iter().chain(args.into_iter().skip(1)).collect()
 }
 
 /// Returns the time in the format of the Python program: seconds since 1970.
@@ -212,7 +212,7 @@ pub(crate) fn run(kclone: Kclone, program: clap::Command) -> anyhow::Result<Exit
             let path = db_path.unwrap_or_else(|| loop_database(db));
             control::run(path, std::time::Duration::from_secs(interval)).map(|()| ExitCode::SUCCESS)
         }
-        Some(command) => crate::client(commands::run(command, &db)),
+        Some(command) => crate::run_client(commands::run(command, &db)),
     }
 }
 

@@ -36,12 +36,12 @@ impl Score for MostFree {
         Basis::Pods
     }
 
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
-        let request = at.demand.request();
+    fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
+        let request = input.demand.request();
         let fits = |info: &NodeInfo| free(info).0 >= request.cpu_milli && free(info).1 >= request.memory_bytes;
-        let open = at.nodes.iter().filter(|(node, info)| node.spec.taints.is_empty() && fits(info));
+        let feasible = input.nodes.iter().filter(|(node, info)| node.spec.taints.is_empty() && fits(info));
         let mut ranked: Vec<(i64, &Str)> =
-            open.map(|(_, info)| (-(free(info).0 + free(info).1 / MEGABYTE), &info.name)).collect();
+            feasible.map(|(_, info)| (-(free(info).0 + free(info).1 / MEGABYTE), &info.name)).collect();
         ranked.sort_unstable();
         Some(Box::new(Ranks(
             ranked.into_iter().zip((0..=100).rev()).map(|((_, name), rank)| (name.clone(), rank)).collect(),

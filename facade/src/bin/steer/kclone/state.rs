@@ -87,7 +87,7 @@ pub(super) struct Service {
     pub(super) target_port: u16,
     pub(super) vip: Ipv4Addr,
     /// Round-robin counter: modulo the number of endpoints, it is the index of the next one.
-    pub(super) turn: u64,
+    pub(super) rr_index: u64,
 }
 
 /// A deployment.
@@ -190,8 +190,8 @@ impl State {
     pub(super) fn remove_node(&mut self, name: &str) -> anyhow::Result<()> {
         let at = self.nodes.iter().position(|node| node.name == name);
         self.nodes.remove(at.with_context(|| format!("node {name} not found"))?);
-        let here = |pod: &&mut Pod| pod.node.as_deref() == Some(name);
-        self.pods.iter_mut().filter(here).for_each(Pod::unassign);
+        let on_node = |pod: &&mut Pod| pod.node.as_deref() == Some(name);
+        self.pods.iter_mut().filter(on_node).for_each(Pod::unassign);
         Ok(())
     }
 
@@ -251,14 +251,14 @@ impl State {
         self.vip_counter += 1;
         let vip = Ipv4Addr::from(u32::from(VIP_BASE) + self.vip_counter);
         let (port, target_port) = ports;
-        self.services.push(Service { name, selector, port, target_port, vip, turn: 0 });
+        self.services.push(Service { name, selector, port, target_port, vip, rr_index: 0 });
         Ok(vip)
     }
 
     /// Returns the total requests of the pods on a node.
     pub(super) fn used(&self, node: &str) -> Size {
-        let here = self.pods.iter().filter(|pod| pod.node.as_deref() == Some(node));
-        here.fold(Size::default(), |sum, pod| sum.plus(pod.template.request))
+        let on_node = self.pods.iter().filter(|pod| pod.node.as_deref() == Some(node));
+        on_node.fold(Size::default(), |sum, pod| sum.plus(pod.template.request))
     }
 
     /// Repairs states of earlier programs: sorts pods, marks pods without a node as pending, and
@@ -271,18 +271,18 @@ impl State {
         if let Some(pair) = self.pods.windows(2).find(|pair| pair[0].uid == pair[1].uid) {
             bail!("two pods have the UID {}", pair[0].id());
         }
-        unique("node", self.nodes.iter().map(|node| &node.name))?;
-        unique("service", self.services.iter().map(|service| &service.name))?;
-        unique("deployment", self.deployments.iter().map(|deployment| &deployment.name))?;
+        ensure_unique("node", self.nodes.iter().map(|node| &node.name))?;
+        ensure_unique("service", self.services.iter().map(|service| &service.name))?;
+        ensure_unique("deployment", self.deployments.iter().map(|deployment| &deployment.name))?;
         let nodes = &self.nodes;
         for pod in &mut self.pods {
             let placed = nodes.iter().any(|node| Some(&node.name) == pod.node.as_ref());
-            let refused = pod.phase == Phase::Ended("Failed".to_owned()) && pod.node.is_none();
+            let unschedulable = pod.phase == Phase::Ended("Failed".to_owned()) && pod.node.is_none();
             match pod.phase {
                 Phase::Running if placed => {}
                 Phase::Pending | Phase::Running => pod.unassign(),
                 // The Go program marked pods that fit no node as ended.
-                Phase::Ended(_) if refused => pod.unassign(),
+                Phase::Ended(_) if unschedulable => pod.unassign(),
                 // Ended pods use no capacity.
                 Phase::Ended(_) => pod.node = None,
             }
@@ -294,7 +294,7 @@ impl State {
     }
 }
 
-fn unique<'a>(kind: &str, names: impl Iterator<Item = &'a String>) -> anyhow::Result<()> {
+fn ensure_unique<'a>(kind: &str, names: impl Iterator<Item = &'a String>) -> anyhow::Result<()> {
     let mut seen = std::collections::BTreeSet::new();
     for name in names {
         if !seen.insert(name) {
@@ -342,8 +342,8 @@ mod tests {
         state.remove_node("a").expect("there");
         assert_eq!((&state.pods[0].phase, &state.pods[0].node), (&Phase::Pending, &None));
         assert!(state.remove_node("a").expect_err("gone").to_string().contains("node a not found"));
-        let why = state.delete_pod("web").expect_err("a name").to_string();
-        assert!(why.contains("pod web not found") && why.contains("pod-1"), "{why}");
+        let reason = state.delete_pod("web").expect_err("a name").to_string();
+        assert!(reason.contains("pod web not found") && reason.contains("pod-1"), "{reason}");
         state.delete_pod("pod-1").expect("there");
         assert_eq!(state.add_pod("web".into(), Template::default()), 2, "uids are never reused");
     }

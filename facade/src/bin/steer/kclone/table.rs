@@ -39,8 +39,8 @@ impl From<u32> for Cell {
 const PADDING: usize = 2;
 
 /// Formats a table. All cells of a column have the same type.
-pub(super) fn text<const N: usize>(headings: [&str; N], rows: &[[Cell; N]]) -> String {
-    let plain: Vec<[String; N]> = rows.iter().map(|row| std::array::from_fn(|at| written(&row[at]))).collect();
+pub(super) fn render<const N: usize>(headings: [&str; N], rows: &[[Cell; N]]) -> String {
+    let plain: Vec<[String; N]> = rows.iter().map(|row| std::array::from_fn(|at| format_cell(&row[at]))).collect();
     let is_number: [bool; N] = std::array::from_fn(|at| rows.iter().all(|row| matches!(row[at], Cell::Number(_))));
     let widths: [usize; N] = std::array::from_fn(|at| {
         let cells = plain.iter().map(|row| row[at].chars().count());
@@ -59,7 +59,7 @@ pub(super) fn text<const N: usize>(headings: [&str; N], rows: &[[Cell; N]]) -> S
     head.into_iter().chain(body).collect()
 }
 
-fn written(cell: &Cell) -> String {
+fn format_cell(cell: &Cell) -> String {
     match cell {
         Cell::Text(text) => text.clone(),
         Cell::Number(number) => number.to_string(),
@@ -83,14 +83,14 @@ uid    name    image    phase    node      cpu    mem  labels
 -----  ------  -------  -------  ------  -----  -----  --------
 pod-1  web-1   nginx    Running  a           1    128  app=web
 ";
-        assert_eq!(text(headings, &[row("a", 128)]), expected);
-        let wide = text(headings, &[row("a-long-name", 1_234_567), row("", 1)]);
+        assert_eq!(render(headings, &[row("a", 128)]), expected);
+        let wide = render(headings, &[row("a-long-name", 1_234_567), row("", 1)]);
         assert!(wide.contains("Running  a-long-name      1  1234567  app=web\n"), "{wide}");
         assert!(wide.contains("Running                   1        1  app=web\n"), "{wide}");
     }
 
     #[test]
-    fn what_users_wrote_breaks_no_table() {
+    fn control_characters_in_cells_are_escaped() {
         assert_eq!(Cell::from("a\nb\x1b[2J"), Cell::Text("a\\nb^[[2J".into()));
     }
 }

@@ -20,7 +20,7 @@ fn state(nodes: &[(&str, u32, u32)]) -> State {
     state
 }
 
-fn places(state: &State) -> Vec<&str> {
+fn assigned_nodes(state: &State) -> Vec<&str> {
     state.pods.iter().map(|pod| pod.node.as_deref().unwrap_or("-")).collect()
 }
 
@@ -31,25 +31,25 @@ fn the_node_with_the_most_free_cores_and_memory_gets_the_pod() {
     for _ in 0..4 {
         state.add_pod("x".into(), template(1, 100, ""));
     }
-    decisions::place(&mut state).expect("placed");
-    assert_eq!(places(&state), ["a", "Big_Memory", "z", "a"]);
+    decisions::schedule(&mut state).expect("placed");
+    assert_eq!(assigned_nodes(&state), ["a", "Big_Memory", "z", "a"]);
 }
 
 #[test]
-fn pods_wait_in_order_and_the_first_that_fits_goes() {
+fn pending_pods_are_scheduled_in_order_if_they_fit() {
     let mut state = state(&[("a", 2, 1000)]);
     for cpu in [4, 1, 1, 1] {
         state.add_pod("x".into(), template(cpu, 100, ""));
     }
-    decisions::place(&mut state).expect("placed");
-    assert_eq!(places(&state), ["-", "a", "a", "-"]);
+    decisions::schedule(&mut state).expect("placed");
+    assert_eq!(assigned_nodes(&state), ["-", "a", "a", "-"]);
     assert!(state.pods[0].message.contains("Insufficient cpu"), "{}", state.pods[0].message);
     let before = state.clone();
-    decisions::place(&mut state).expect("placed");
+    decisions::schedule(&mut state).expect("placed");
     assert_eq!(state, before, "no room has come");
     state.add_node("b".into(), Size { cpu: 5, mem: 1000 }, Labels::default()).expect("new");
-    decisions::place(&mut state).expect("placed");
-    assert_eq!(places(&state), ["b", "a", "a", "b"]);
+    decisions::schedule(&mut state).expect("placed");
+    assert_eq!(assigned_nodes(&state), ["b", "a", "a", "b"]);
 }
 
 #[test]
@@ -57,23 +57,23 @@ fn nodes_that_are_not_ready_or_have_taints_get_none() {
     let mut state = state(&[("a", 9, 9000), ("b", 8, 8000), ("c", 1, 100)]);
     (state.nodes[0].ready, state.nodes[1].taints) = (false, vec!["no".into()]);
     state.add_pod("x".into(), template(1, 10, ""));
-    decisions::place(&mut state).expect("placed");
-    assert_eq!(places(&state), ["c"]);
+    decisions::schedule(&mut state).expect("placed");
+    assert_eq!(assigned_nodes(&state), ["c"]);
 }
 
 #[test]
 fn a_node_that_has_shrunk_keeps_its_pods_and_gets_no_more() {
     let mut state = state(&[("a", 4, 1000)]);
     state.add_pod("x".into(), template(3, 900, ""));
-    decisions::place(&mut state).expect("placed");
+    decisions::schedule(&mut state).expect("placed");
     state.nodes[0].capacity = Size { cpu: 2, mem: 100 };
     state.add_pod("y".into(), template(1, 1, ""));
-    decisions::place(&mut state).expect("placed");
-    assert_eq!(places(&state), ["a", "-"]);
+    decisions::schedule(&mut state).expect("placed");
+    assert_eq!(assigned_nodes(&state), ["a", "-"]);
 }
 
 #[test]
-fn deployments_count_what_they_select_and_lose_the_newest() {
+fn deployments_count_selected_pods_and_delete_the_newest() {
     let mut state = state(&[("a", 9, 9000)]);
     state.add_pod("own".into(), template(1, 10, "app=web,x=Any text!"));
     state.add_pod("other".into(), template(1, 10, "app=db"));
@@ -83,7 +83,7 @@ fn deployments_count_what_they_select_and_lose_the_newest() {
     decisions::reconcile(&mut state).expect("reconciled");
     let names = |state: &State| state.pods.iter().map(|pod| pod.name.clone()).collect::<Vec<_>>();
     assert_eq!(names(&state), ["own", "other", "web-2", "web-3", "web-4"]);
-    decisions::place(&mut state).expect("placed");
+    decisions::schedule(&mut state).expect("placed");
     // A running pod is newer than this pending one.
     state.pods[2].unassign();
     state.deployments[0].replicas = 2;
@@ -102,7 +102,7 @@ fn services_reach_running_pods_in_order() {
         state.add_pod("x".into(), template(1, 10, labels));
     }
     state.nodes[0].capacity.cpu = 3;
-    decisions::place(&mut state).expect("placed");
+    decisions::schedule(&mut state).expect("placed");
     for (name, selector) in [("web", "app=web"), ("all", ""), ("none", "app=x")] {
         state.add_service(name.into(), selector.parse().expect("labels"), (80, 8080)).expect("new");
     }
@@ -147,7 +147,7 @@ async fn a_database_of_the_python_program_is_read_and_written() {
     assert_eq!((state.uid_counter, state.vip_counter, state.pods.len()), (3, 2, 1));
     assert_eq!((state.nodes[0].address.as_str(), state.nodes[1].ready), ("10.0.0.7", false));
     assert_eq!((state.deployments[0].replicas, state.services[0].target_port), (1, 8080));
-    state.services[0].turn = 5;
+    state.services[0].rr_index = 5;
     let command = vec!["sleep".to_owned(), "1".to_owned()];
     state.add_pod("job".into(), Template { command, ..template(1, 1, "") });
     state.delete_pod("pod-3").expect("there");

@@ -17,9 +17,9 @@ use steersman::http::{RemoteClient, RemoteConfig};
 use steersman::{Handle, SystemClock};
 
 /// Timeout for responses of the service to a node.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum response size in bytes that a node reads.
-const MAX_ANSWER: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Access data of a node.
 #[derive(Clone, Serialize, Deserialize)]
@@ -79,12 +79,12 @@ impl Access {
             }
             let response = sender.send_request(request.body(Full::new(Bytes::from(body.to_string())))?).await?;
             let status = response.status();
-            let answer = Limited::new(response.into_body(), MAX_ANSWER).collect().await;
+            let payload = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
             connection.abort();
-            let answer = answer.map_err(|error| anyhow::anyhow!("{error}"))?.to_bytes();
-            anyhow::Ok((status, serde_json::from_slice(&answer).unwrap_or_default()))
+            let payload = payload.map_err(|error| anyhow::anyhow!("{error}"))?.to_bytes();
+            anyhow::Ok((status, serde_json::from_slice(&payload).unwrap_or_default()))
         };
-        let late = || format!("the service at {} did not respond in time", self.service);
-        tokio::time::timeout(ANSWER_TIMEOUT, exchange).await.with_context(late)?
+        let timed_out = || format!("the service at {} did not respond in time", self.service);
+        tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await.with_context(timed_out)?
     }
 }

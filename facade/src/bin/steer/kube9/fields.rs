@@ -11,9 +11,9 @@ const MAX_TEXT: usize = 65_536;
 const MAX_ENTRIES: usize = 50;
 /// Maximum integer value, which is also the maximum number of cores that the scheduler
 /// distinguishes.
-pub(super) const MAX_WHOLE: u64 = 10_000;
+pub(super) const MAX_CORES: u64 = 10_000;
 /// Maximum length of an invalid value in error messages.
-const SHOWN: usize = 60;
+const MAX_SHOWN_CHARS: usize = 60;
 
 /// One field of a JSON object.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +43,7 @@ pub(super) enum Kind {
     /// A non-empty string without control characters.
     Text,
     /// Any string.
-    Anything,
+    AnyString,
     /// A valid name of an environment variable.
     Variable,
     /// An absolute path.
@@ -51,7 +51,7 @@ pub(super) enum Kind {
     /// A command: a string for the shell, or a list of strings that is executed directly.
     Command,
     /// A number of cores: an integer above 0.
-    Whole,
+    Cores,
     /// The ID of a node or pod.
     Id,
     /// An integer from 0.
@@ -67,7 +67,7 @@ pub(super) enum Kind {
     /// A list of IDs.
     Ids,
     /// An object whose values are strings.
-    Texts,
+    StringMap,
 }
 
 impl Field {
@@ -87,125 +87,131 @@ impl Field {
 
 /// A valid body with defaults filled in.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Checked {
+pub(super) struct ValidatedBody {
     pub(super) object: Map<String, Value>,
     /// Names of unknown fields, which have no effect.
     pub(super) ignored: Vec<String>,
 }
 
 /// Checks an object and fills in defaults. Errors name the field.
-pub(super) fn check(value: &Value, fields: &[Field]) -> Result<Checked, String> {
+pub(super) fn check(value: &Value, fields: &[Field]) -> Result<ValidatedBody, String> {
     let mut ignored = Vec::new();
-    let object = object(value, fields, "", &mut ignored)?;
-    Ok(Checked { object, ignored })
+    let object = check_object(value, fields, "", &mut ignored)?;
+    Ok(ValidatedBody { object, ignored })
 }
 
 /// Formats a value for an error message.
-fn shown(value: &Value) -> String {
+fn abbreviate(value: &Value) -> String {
     let text = value.to_string();
-    match text.char_indices().nth(SHOWN) {
+    match text.char_indices().nth(MAX_SHOWN_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
     }
 }
 
-fn object(value: &Value, fields: &[Field], at: &str, ignored: &mut Vec<String>) -> Result<Map<String, Value>, String> {
+fn check_object(
+    value: &Value,
+    fields: &[Field],
+    at: &str,
+    ignored: &mut Vec<String>,
+) -> Result<Map<String, Value>, String> {
     let Some(given) = value.as_object() else {
-        let what = if at.is_empty() { "the body" } else { at.trim_end_matches('.') };
-        return Err(format!("{what} must be an object, not {}", shown(value)));
+        let subject = if at.is_empty() { "the body" } else { at.trim_end_matches('.') };
+        return Err(format!("{subject} must be an object, not {}", abbreviate(value)));
     };
     ignored.extend(given.keys().filter(|key| fields.iter().all(|f| f.name != *key)).map(|key| format!("{at}{key}")));
-    let mut whole = Map::new();
+    let mut validated = Map::new();
     for field in fields {
         let at = format!("{at}{}", field.name);
         let value = match (given.get(field.name).filter(|value| !value.is_null()), field.presence) {
-            (Some(value), _) => of_kind(value, field.kind, &at, ignored)?,
+            (Some(value), _) => check_value(value, field.kind, &at, ignored)?,
             (None, Presence::Required) => return Err(format!("{at} is missing: expected {}", field.about)),
             (None, Presence::Default(json)) => serde_json::from_str(json).map_err(|error| format!("{at}: {error}"))?,
             (None, Presence::Optional) => Value::Null,
         };
-        whole.insert(field.name.to_owned(), value);
+        validated.insert(field.name.to_owned(), value);
     }
-    Ok(whole)
+    Ok(validated)
 }
 
-fn of_kind(value: &Value, kind: Kind, at: &str, ignored: &mut Vec<String>) -> Result<Value, String> {
-    let wrong = |what: &str| Err(format!("{at} must be {what}, not {}", shown(value)));
+fn check_value(value: &Value, kind: Kind, at: &str, ignored: &mut Vec<String>) -> Result<Value, String> {
+    let invalid = |expected: &str| Err(format!("{at} must be {expected}, not {}", abbreviate(value)));
     let text = value.as_str();
     let plain = text.map(str::trim).filter(|text| !text.chars().any(char::is_control) && text.len() <= MAX_TEXT);
     match kind {
         Kind::Name => match plain.filter(|name| (1..=MAX_NAME).contains(&name.chars().count())) {
             Some(name) => Ok(name.into()),
-            None => wrong(&format!("a string of 1 to {MAX_NAME} characters without control characters")),
+            None => invalid(&format!("a string of 1 to {MAX_NAME} characters without control characters")),
         },
         Kind::Text => match plain.filter(|text| !text.is_empty()) {
             Some(text) => Ok(text.into()),
-            None => wrong("a string without control characters"),
+            None => invalid("a string without control characters"),
         },
-        Kind::Anything => match text.filter(|text| is_passable(text)) {
+        Kind::AnyString => match text.filter(|text| is_valid_argument(text)) {
             Some(text) => Ok(text.into()),
-            None => wrong(&format!("a string of at most {MAX_TEXT} bytes without NUL characters")),
+            None => invalid(&format!("a string of at most {MAX_TEXT} bytes without NUL characters")),
         },
         Kind::Variable => match plain.filter(|name| steersman::domain::names::config_key(name).is_ok()) {
             Some(name) => Ok(name.into()),
-            None => wrong("the name of an environment variable: letters, digits, _, - and ."),
+            None => invalid("the name of an environment variable: letters, digits, _, - and ."),
         },
         Kind::Path => match plain.filter(|path| path.starts_with('/') && !path.split('/').any(|part| part == "..")) {
-            Some(path) if path.trim_matches('/').is_empty() => wrong("a path below /"),
+            Some(path) if path.trim_matches('/').is_empty() => invalid("a path below /"),
             Some(path) => Ok(path.trim_end_matches('/').into()),
-            None => wrong("an absolute path without `..`"),
+            None => invalid("an absolute path without `..`"),
         },
-        Kind::Command => command(value).map_or_else(|| wrong("a string for the shell, or a list of strings"), Ok),
-        Kind::Whole => match whole(value).filter(|number| *number > 0) {
-            Some(number) if number <= MAX_WHOLE => Ok(number.into()),
-            Some(_) => wrong(&format!("at most {MAX_WHOLE}")),
-            None => wrong("an integer above 0"),
+        Kind::Command => command(value).map_or_else(|| invalid("a string for the shell, or a list of strings"), Ok),
+        Kind::Cores => match integer(value).filter(|number| *number > 0) {
+            Some(number) if number <= MAX_CORES => Ok(number.into()),
+            Some(_) => invalid(&format!("at most {MAX_CORES}")),
+            None => invalid("an integer above 0"),
         },
-        Kind::Id => match whole(value).filter(|number| *number > 0) {
+        Kind::Id => match integer(value).filter(|number| *number > 0) {
             Some(number) => Ok(number.into()),
-            None => wrong("an id"),
+            None => invalid("an id"),
         },
-        Kind::Count => whole(value).map_or_else(|| wrong("an integer from 0"), |number| Ok(number.into())),
+        Kind::Count => integer(value).map_or_else(|| invalid("an integer from 0"), |number| Ok(number.into())),
         Kind::Amount => match value.as_f64().filter(|number| *number > 0.0 && *number <= 1e9) {
             Some(_) => Ok(value.clone()),
-            None => wrong("a number above 0"),
+            None => invalid("a number above 0"),
         },
         Kind::OneOf(known) => match known.iter().find(|word| plain.is_some_and(|text| text.eq_ignore_ascii_case(word)))
         {
             Some(word) => Ok((*word).into()),
-            None => wrong(&known.iter().map(|word| format!("{word:?}")).collect::<Vec<_>>().join(" or ")),
+            None => invalid(&known.iter().map(|word| format!("{word:?}")).collect::<Vec<_>>().join(" or ")),
         },
-        Kind::Object(fields) => object(value, fields, &format!("{at}."), ignored).map(Value::Object),
-        Kind::List(fields, least) => {
-            let entries = value.as_array().filter(|entries| (least..=MAX_ENTRIES).contains(&entries.len()));
-            let Some(entries) = entries else { return wrong(&format!("a list of {least} to {MAX_ENTRIES} objects")) };
-            let entry =
-                |(n, value): (usize, &Value)| object(value, fields, &format!("{at}[{n}]."), ignored).map(Value::Object);
+        Kind::Object(fields) => check_object(value, fields, &format!("{at}."), ignored).map(Value::Object),
+        Kind::List(fields, min) => {
+            let entries = value.as_array().filter(|entries| (min..=MAX_ENTRIES).contains(&entries.len()));
+            let Some(entries) = entries else { return invalid(&format!("a list of {min} to {MAX_ENTRIES} objects")) };
+            let entry = |(n, value): (usize, &Value)| {
+                check_object(value, fields, &format!("{at}[{n}]."), ignored).map(Value::Object)
+            };
             entries.iter().enumerate().map(entry).collect::<Result<Vec<_>, _>>().map(Value::Array)
         }
-        Kind::Ids => match value.as_array().filter(|ids| ids.iter().all(|id| whole(id).is_some())) {
-            Some(ids) => Ok(ids.iter().filter_map(whole).collect()),
-            None => wrong("a list of IDs"),
+        Kind::Ids => match value.as_array().filter(|ids| ids.iter().all(|id| integer(id).is_some())) {
+            Some(ids) => Ok(ids.iter().filter_map(integer).collect()),
+            None => invalid("a list of IDs"),
         },
-        Kind::Texts => {
+        Kind::StringMap => {
             let is_text = |(key, value): (&String, &Value)| {
-                !key.chars().any(char::is_control) && value.as_str().is_some_and(is_passable)
+                !key.chars().any(char::is_control) && value.as_str().is_some_and(is_valid_argument)
             };
             match value.as_object().filter(|texts| texts.len() <= MAX_ENTRIES && texts.iter().all(is_text)) {
                 Some(_) => Ok(value.clone()),
-                None => wrong("an object whose values are strings"),
+                None => invalid("an object whose values are strings"),
             }
         }
     }
 }
 
 /// Returns whether a string can be a program argument.
-fn is_passable(text: &str) -> bool {
+fn is_valid_argument(text: &str) -> bool {
     text.len() <= MAX_TEXT && !text.contains('\0')
 }
 
 /// Returns an integer, written as 2 or as 2.0.
-fn whole(value: &Value) -> Option<u64> {
+fn integer(value: &Value) -> Option<u64> {
     let float = || value.as_f64().filter(|n| n.fract() == 0.0 && (0.0..1e9).contains(n)).map(|n| n as u64);
     value.as_u64().or_else(float)
 }
@@ -214,9 +220,11 @@ fn whole(value: &Value) -> Option<u64> {
 fn command(value: &Value) -> Option<Value> {
     match value {
         Value::String(text) if text.trim().is_empty() => Some(Value::Null),
-        Value::String(text) if is_passable(text) => Some(value.clone()),
+        Value::String(text) if is_valid_argument(text) => Some(value.clone()),
         Value::Array(words) if words.is_empty() => Some(Value::Null),
-        Value::Array(words) if words.iter().all(|word| word.as_str().is_some_and(is_passable)) => Some(value.clone()),
+        Value::Array(words) if words.iter().all(|word| word.as_str().is_some_and(is_valid_argument)) => {
+            Some(value.clone())
+        }
         _ => None,
     }
 }
@@ -246,22 +254,22 @@ pub(super) fn schema(fields: &[Field]) -> Value {
 fn schema_of(kind: Kind) -> Value {
     match kind {
         Kind::Name => json!({"type": "string", "minLength": 1, "maxLength": MAX_NAME}),
-        Kind::Text | Kind::Anything | Kind::Variable => json!({"type": "string"}),
+        Kind::Text | Kind::AnyString | Kind::Variable => json!({"type": "string"}),
         Kind::Path => json!({"type": "string", "pattern": "^/."}),
         Kind::Command => {
             json!({"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}}, {"type": "null"}]})
         }
-        Kind::Whole => json!({"type": "integer", "minimum": 1, "maximum": MAX_WHOLE}),
+        Kind::Cores => json!({"type": "integer", "minimum": 1, "maximum": MAX_CORES}),
         Kind::Id => json!({"type": "integer", "minimum": 1}),
         Kind::Count => json!({"type": "integer", "minimum": 0}),
         Kind::Amount => json!({"type": "number", "exclusiveMinimum": 0}),
         Kind::OneOf(known) => json!({"type": "string", "enum": known}),
         Kind::Object(fields) => schema(fields),
-        Kind::List(fields, least) => {
-            json!({"type": "array", "minItems": least, "maxItems": MAX_ENTRIES, "items": schema(fields)})
+        Kind::List(fields, min) => {
+            json!({"type": "array", "minItems": min, "maxItems": MAX_ENTRIES, "items": schema(fields)})
         }
         Kind::Ids => json!({"type": "array", "items": {"type": "integer"}}),
-        Kind::Texts => json!({"type": "object", "additionalProperties": {"type": "string"}}),
+        Kind::StringMap => json!({"type": "object", "additionalProperties": {"type": "string"}}),
     }
 }
 
@@ -272,14 +280,14 @@ mod tests {
     const PART: &[Field] = &[Field::or("key", Kind::Variable, r#""KEY""#, "the key")];
     const FIELDS: &[Field] = &[
         Field::required("name", Kind::Name, "the name"),
-        Field::required("cores", Kind::Whole, "how many cores"),
+        Field::required("cores", Kind::Cores, "how many cores"),
         Field::or("type", Kind::OneOf(&["worker", "master"]), r#""worker""#, "the type"),
         Field::or("parts", Kind::List(PART, 0), "[]", "the parts"),
         Field::optional("command", Kind::Command, "what runs"),
     ];
 
     #[test]
-    fn defaults_are_filled_in_and_clean_values_made_of_unclean_ones() {
+    fn defaults_are_filled_in_and_values_normalized() {
         let given = json!({"name": " <b> ", "cores": 2.0, "type": "MASTER", "parts": [{"more": 1}], "command": " "});
         let checked = check(&given, FIELDS).expect("good");
         let whole = json!({"name": "<b>", "cores": 2, "type": "master", "parts": [{"key": "KEY"}], "command": null});
@@ -288,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_with_its_place() {
+    fn errors_name_the_field_path() {
         for (given, says) in [
             (json!([]), "the body must be an object, not []"),
             (json!({"cores": 1}), "name is missing: expected the name"),
@@ -308,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn the_schema_says_what_is_checked() {
+    fn schema_matches_validation() {
         let schema = schema(FIELDS);
         assert_eq!(schema["required"], json!(["name", "cores"]));
         assert_eq!(schema["properties"]["type"]["default"], "worker");

@@ -16,7 +16,7 @@ pub(super) struct Guard {
 }
 
 /// Compares in constant time.
-fn is_same(a: &str, b: &str) -> bool {
+fn constant_time_eq(a: &str, b: &str) -> bool {
     let differ = a.bytes().zip(b.bytes()).fold(0, |differ, (a, b)| differ | (a ^ b));
     a.len() == b.len() && differ == 0
 }
@@ -24,11 +24,13 @@ fn is_same(a: &str, b: &str) -> bool {
 impl Guard {
     /// Rejects requests from pages of other sites, which a user's browser may send here, and
     /// requests without a required token.
-    pub(super) fn admit(&self, headers: &HeaderMap) -> Result<(), ErrorResponse> {
+    pub(super) fn authorize(&self, headers: &HeaderMap) -> Result<(), ErrorResponse> {
         let forbidden = |error: String| Err(ErrorResponse::new(StatusCode::FORBIDDEN, error));
         let text = |name| headers.get(name).map(|value: &HeaderValue| value.to_str().unwrap_or("?"));
-        let Some(host) = text(header::HOST) else { return Err(ErrorResponse::bad("the Host header is missing")) };
-        if !self.is_own(host) {
+        let Some(host) = text(header::HOST) else {
+            return Err(ErrorResponse::bad_request("the Host header is missing"));
+        };
+        if !self.is_allowed_host(host) {
             return forbidden(format!(
                 "unknown host {host:?}: use the IP address of this service, or start it with --allow-host"
             ));
@@ -41,7 +43,7 @@ impl Guard {
         let Some(token) = &self.token else { return Ok(()) };
         let given = text(header::AUTHORIZATION).and_then(|given| given.split_once(' '));
         match given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")) {
-            Some((_, given)) if is_same(given.trim(), token) => Ok(()),
+            Some((_, given)) if constant_time_eq(given.trim(), token) => Ok(()),
             _ => Err(ErrorResponse::new(
                 StatusCode::UNAUTHORIZED,
                 "token required: send the header `Authorization: Bearer TOKEN`",
@@ -51,7 +53,7 @@ impl Guard {
 
     /// Returns whether a host belongs to this service. IP addresses do, since DNS rebinding needs a
     /// name. Without a token only loopback addresses do, since no other host can connect.
-    fn is_own(&self, host: &str) -> bool {
+    fn is_allowed_host(&self, host: &str) -> bool {
         let name = match host.rsplit_once(':') {
             Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
             _ => host,
@@ -68,10 +70,10 @@ impl Guard {
 mod tests {
     use super::*;
 
-    fn admitted(guard: &Guard, headers: &[(&'static str, &str)]) -> u16 {
+    fn status_for(guard: &Guard, headers: &[(&'static str, &str)]) -> u16 {
         let value = |text: &str| HeaderValue::from_str(text).expect("a header");
         let headers = headers.iter().map(|(name, text)| (hyper::header::HeaderName::from_static(name), value(text)));
-        guard.admit(&headers.collect()).map_or_else(|refusal| refusal.status.as_u16(), |()| 200)
+        guard.authorize(&headers.collect()).map_or_else(|refusal| refusal.status.as_u16(), |()| 200)
     }
 
     #[test]
@@ -87,20 +89,20 @@ mod tests {
             ("localhost.evil.example", 403),
             ("10.0.0.7:5000", 403),
         ] {
-            assert_eq!(admitted(&guard, &[("host", host)]), code, "{host}");
+            assert_eq!(status_for(&guard, &[("host", host)]), code, "{host}");
         }
-        assert_eq!(admitted(&guard, &[]), 400);
-        let from = |origin| admitted(&guard, &[("host", "localhost:5000"), ("origin", origin)]);
+        assert_eq!(status_for(&guard, &[]), 400);
+        let from = |origin| status_for(&guard, &[("host", "localhost:5000"), ("origin", origin)]);
         let codes = ["http://localhost:5000", "http://localhost:8501", "https://evil.example", "null"].map(from);
         assert_eq!(codes, [200, 403, 403, 403]);
     }
 
     #[test]
-    fn a_token_is_needed_where_there_is_one() {
+    fn a_configured_token_is_required() {
         let guard = Guard { token: Some("secret".into()), hosts: Vec::new() };
-        assert_eq!(admitted(&guard, &[("host", "10.0.0.7:5000")]), 401);
+        assert_eq!(status_for(&guard, &[("host", "10.0.0.7:5000")]), 401);
         for (given, code) in [("Bearer secret", 200), ("bearer  secret", 200), ("Bearer secre", 401), ("secret", 401)] {
-            assert_eq!(admitted(&guard, &[("host", "10.0.0.7:5000"), ("authorization", given)]), code, "{given}");
+            assert_eq!(status_for(&guard, &[("host", "10.0.0.7:5000"), ("authorization", given)]), code, "{given}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The HTTP server of the service and its nodes: finds the route of a request, and responds in JSON.
 
-use super::fields::{self, Checked, Field};
+use super::fields::{self, Field, ValidatedBody};
 use super::guard::Guard;
 use super::openapi;
 use super::route::{Body, ErrorResponse, Reply, Route, RouteRequest};
@@ -28,7 +28,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for running requests to finish during shutdown.
-const DRAIN: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Routes and access rules of a listener.
 pub(super) struct Endpoint<S: 'static> {
@@ -39,12 +39,12 @@ pub(super) struct Endpoint<S: 'static> {
 
 /// Returns the variable segment of a path that matches the pattern.
 fn match_path<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
-    let mut place = "";
+    let mut path_param = "";
     let (mut wanted, mut given) = (pattern.split('/'), path.split('/'));
     loop {
         match (wanted.next(), given.next()) {
-            (None, None) => return Some(place),
-            (Some(part), Some(text)) if part.starts_with('{') && !text.is_empty() => place = text,
+            (None, None) => return Some(path_param),
+            (Some(part), Some(text)) if part.starts_with('{') && !text.is_empty() => path_param = text,
             (Some(part), Some(text)) if part == text => {}
             _ => return None,
         }
@@ -52,10 +52,10 @@ fn match_path<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
 }
 
 impl<S: Send + Sync + 'static> Endpoint<S> {
-    async fn answer(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    async fn respond(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
         let path = request.uri().path().to_owned();
         // Existing Kube-9 clients omit the trailing slash.
-        if self.guard.admit(request.headers()).is_ok()
+        if self.guard.authorize(request.headers()).is_ok()
             && self.routes.iter().any(|route| path == route.path.trim_end_matches('/') && path != route.path)
         {
             return redirect(&request, &path);
@@ -63,10 +63,10 @@ impl<S: Send + Sync + 'static> Endpoint<S> {
         let is_head = request.method() == Method::HEAD;
         let (status, body, allow) = match self.handle(&path, request).await {
             Ok(reply) => (reply.status, reply.body, None),
-            Err((refusal, allow)) => {
-                let error = ("error".to_owned(), refusal.error.into());
-                let object: Map<String, Value> = std::iter::once(error).chain(refusal.more).collect();
-                (refusal.status, Body::Json(Value::Object(object)), allow)
+            Err((rejection, allow)) => {
+                let error = ("error".to_owned(), rejection.error.into());
+                let object: Map<String, Value> = std::iter::once(error).chain(rejection.extra).collect();
+                (rejection.status, Body::Json(Value::Object(object)), allow)
             }
         };
         let (kind, text) = match body {
@@ -96,20 +96,20 @@ impl<S: Send + Sync + 'static> Endpoint<S> {
     /// Handles a request. The second part of an error lists the allowed methods if the path exists
     /// with another method.
     async fn handle(&self, path: &str, request: Request<Incoming>) -> Result<Reply, (ErrorResponse, Option<String>)> {
-        let plain = |refusal| (refusal, None);
-        self.guard.admit(request.headers()).map_err(plain)?;
+        let plain = |rejection| (rejection, None);
+        self.guard.authorize(request.headers()).map_err(plain)?;
         let method = if request.method() == Method::HEAD { Method::GET } else { request.method().clone() };
         if path == openapi::PATH && method == Method::GET {
             return Ok(Reply::json(openapi::document(self.routes, self.guard.token.is_some())));
         }
-        let there: Vec<_> =
+        let candidates: Vec<_> =
             self.routes.iter().filter_map(|route| Some((route, match_path(route.path, path)?))).collect();
-        let Some((route, place)) = there.iter().find(|(route, _)| route.method == method) else {
-            let methods: Vec<&str> = there.iter().map(|(route, _)| route.method.as_str()).collect();
+        let Some((route, path_param)) = candidates.iter().find(|(route, _)| route.method == method) else {
+            let methods: Vec<&str> = candidates.iter().map(|(route, _)| route.method.as_str()).collect();
             return Err(match methods.is_empty() {
                 true => {
                     let error = format!("no route {path:?}: {} lists all routes", openapi::PATH);
-                    plain(ErrorResponse::unknown(error))
+                    plain(ErrorResponse::not_found(error))
                 }
                 false => {
                     let allow = methods.join(", ");
@@ -118,8 +118,8 @@ impl<S: Send + Sync + 'static> Endpoint<S> {
                 }
             });
         };
-        let body = read(request, route.body).await.map_err(plain)?;
-        let call = RouteRequest { place: (*place).to_owned(), body };
+        let body = read_body(request, route.body).await.map_err(plain)?;
+        let call = RouteRequest { path_param: (*path_param).to_owned(), body };
         (route.handler)(&self.state, call).await.map_err(plain)
     }
 }
@@ -136,52 +136,57 @@ fn redirect(request: &Request<Incoming>, path: &str) -> Response<Full<Bytes>> {
 }
 
 /// Reads and checks a body.
-async fn read(request: Request<Incoming>, fields: Option<&'static [Field]>) -> Result<Checked, ErrorResponse> {
+async fn read_body(
+    request: Request<Incoming>,
+    fields: Option<&'static [Field]>,
+) -> Result<ValidatedBody, ErrorResponse> {
     let kind = request.headers().get(header::CONTENT_TYPE).map(|kind| kind.to_str().unwrap_or("?").to_owned());
-    let whole = tokio::time::timeout(BODY_TIMEOUT, Limited::new(request.into_body(), MAX_BODY).collect());
-    let body = match whole.await {
+    let collected = tokio::time::timeout(BODY_TIMEOUT, Limited::new(request.into_body(), MAX_BODY).collect());
+    let body = match collected.await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
             let error = format!("the body is larger than {MAX_BODY} bytes");
             return Err(ErrorResponse::new(StatusCode::PAYLOAD_TOO_LARGE, error));
         }
-        Ok(Err(error)) => return Err(ErrorResponse::bad(format!("the connection closed during the body: {error}"))),
+        Ok(Err(error)) => {
+            return Err(ErrorResponse::bad_request(format!("the connection closed during the body: {error}")));
+        }
         Err(_) => return Err(ErrorResponse::new(StatusCode::REQUEST_TIMEOUT, "timed out while reading the body")),
     };
-    let text = std::str::from_utf8(&body).map_err(|_| ErrorResponse::bad("the body is not UTF-8"))?;
+    let text = std::str::from_utf8(&body).map_err(|_| ErrorResponse::bad_request("the body is not UTF-8"))?;
     let text = text.trim_start_matches('\u{feff}').trim();
     let is_json = kind.as_deref().is_some_and(|kind| {
         kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
     });
     if !is_json && (fields.is_some() || !text.is_empty()) {
         let given = kind.map_or_else(|| "but the header is missing".to_owned(), |kind| format!("not {kind:?}"));
-        return Err(ErrorResponse::bad(format!(
+        return Err(ErrorResponse::bad_request(format!(
             "the body must be JSON, with the Content-Type application/json, {given}"
         )));
     }
-    let Some(fields) = fields else { return Ok(Checked::default()) };
+    let Some(fields) = fields else { return Ok(ValidatedBody::default()) };
     if text.is_empty() {
-        return Err(ErrorResponse::bad("the body is empty: send a JSON object"));
+        return Err(ErrorResponse::bad_request("the body is empty: send a JSON object"));
     }
-    let value: Value =
-        serde_json::from_str(text).map_err(|error| ErrorResponse::bad(format!("the body is not JSON: {error}")))?;
-    fields::check(&value, fields).map_err(ErrorResponse::bad)
+    let value: Value = serde_json::from_str(text)
+        .map_err(|error| ErrorResponse::bad_request(format!("the body is not JSON: {error}")))?;
+    fields::check(&value, fields).map_err(ErrorResponse::bad_request)
 }
 
 /// Serves until `stop` resolves, then gives running requests a short time to finish.
 pub(super) async fn serve<S: Send + Sync + 'static>(
     listener: TcpListener,
-    door: Arc<Endpoint<S>>,
+    endpoint: Arc<Endpoint<S>>,
     stop: impl Future<Output = ()>,
 ) {
-    let (graceful, places) = (GracefulShutdown::new(), Arc::new(Semaphore::new(MAX_CONNECTIONS)));
+    let (graceful, permits) = (GracefulShutdown::new(), Arc::new(Semaphore::new(MAX_CONNECTIONS)));
     let mut stop = std::pin::pin!(stop);
     loop {
         let accept = async {
-            let place = places.clone().acquire_owned().await.map_err(std::io::Error::other)?;
-            Ok::<_, std::io::Error>((listener.accept().await?.0, place))
+            let permit = permits.clone().acquire_owned().await.map_err(std::io::Error::other)?;
+            Ok::<_, std::io::Error>((listener.accept().await?.0, permit))
         };
-        let (stream, place) = tokio::select! {
+        let (stream, permit) = tokio::select! {
             biased;
             () = &mut stop => break,
             accepted = accept => match accepted {
@@ -193,24 +198,24 @@ pub(super) async fn serve<S: Send + Sync + 'static>(
                 }
             },
         };
-        let _slower_without = stream.set_nodelay(true);
-        let door = door.clone();
+        let _nodelay = stream.set_nodelay(true);
+        let endpoint = endpoint.clone();
         let service = service_fn(move |request| {
-            let door = door.clone();
-            async move { Ok::<_, Infallible>(door.answer(request).await) }
+            let endpoint = endpoint.clone();
+            async move { Ok::<_, Infallible>(endpoint.respond(request).await) }
         });
         let mut builder = hyper::server::conn::http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
         let connection = graceful.watch(builder.serve_connection(TokioIo::new(stream), service));
         tokio::spawn(async move {
-            let _place = place;
+            let _permit = permit;
             // A client that disconnects is no error.
             let _ended = connection.await;
         });
     }
     drop(listener);
     // Connections that are still open now close when the runtime ends.
-    let _ended = tokio::time::timeout(DRAIN, graceful.shutdown()).await;
+    let _ended = tokio::time::timeout(DRAIN_TIMEOUT, graceful.shutdown()).await;
 }
 
 #[cfg(test)]
@@ -218,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_fit_part_by_part() {
+    fn paths_match_segment_by_segment() {
         assert_eq!(match_path("/nodes/{id}/heartbeat", "/nodes/7/heartbeat"), Some("7"));
         assert_eq!(match_path("/nodes/", "/nodes/"), Some(""));
         for path in ["/nodes//heartbeat", "/nodes/7", "/nodes/7/heartbeat/"] {

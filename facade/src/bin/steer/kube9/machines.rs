@@ -16,7 +16,7 @@ use steersman::{Handle, WaitError};
 use steersman_runtime::LocalNodes;
 
 /// Timeout for a node to join, from the start of its process.
-const JOINING_TIMEOUT: Duration = Duration::from_secs(600);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Issues join tokens to node processes.
 pub(super) struct JoinTokenIssuer {
@@ -30,9 +30,9 @@ pub(super) struct JoinTokenIssuer {
 impl Invitations for JoinTokenIssuer {
     async fn invite(&self, is_new: bool) -> Result<Option<JoinCredentials>, ApiError> {
         let token = match is_new {
-            true => Some(
-                create_join_token(&self.api, &self.authority, (Joins::Node, JOINING_TIMEOUT)).await?.reveal().into(),
-            ),
+            true => {
+                Some(create_join_token(&self.api, &self.authority, (Joins::Node, JOIN_TIMEOUT)).await?.reveal().into())
+            }
             false => None,
         };
         Ok(Some(JoinCredentials { server: self.server.clone(), token }))
@@ -45,24 +45,24 @@ pub(super) struct Machines {
     pub(super) local: LocalNodes,
     pub(super) cluster: Handle,
     /// Delay before a failed node is restarted.
-    pub(super) pause: Duration,
+    pub(super) restart_delay: Duration,
     /// Maximum restarts in the lifetime of a node.
-    pub(super) most_attempts: u32,
+    pub(super) max_attempts: u32,
 }
 
 impl Machines {
     /// Waits until a failed node is due for a restart, and counts the attempt.
-    async fn attempt(&self, name: &str) -> Result<(), ProvisionError> {
+    async fn wait_for_restart(&self, name: &str) -> Result<(), ProvisionError> {
         let unavailable = |error: &dyn std::fmt::Display| ProvisionError::Unavailable(error.to_string());
         let node = self.cluster.get::<Node>("", name).await.map_err(|error| unavailable(&error))?;
         let is_failed = |node: &Node| node.recovery().is_some_and(|recovery| recovery.state == NodeLife::Recovering);
         let Some(record) = NodeRecord::of(&node).filter(|_| is_failed(&node)) else { return Ok(()) };
-        if record.attempts >= self.most_attempts {
-            let all = self.most_attempts;
-            return Err(ProvisionError::Refused(format!("recovery limit reached: {all} attempts")));
+        if record.attempts >= self.max_attempts {
+            let limit = self.max_attempts;
+            return Err(ProvisionError::Refused(format!("recovery limit reached: {limit} attempts")));
         }
         let given_up = |node: Option<&Node>| !node.is_some_and(is_failed);
-        match self.cluster.wait_for(("", name), self.pause, given_up).await {
+        match self.cluster.wait_for(("", name), self.restart_delay, given_up).await {
             Ok(_) => return Err(ProvisionError::Refused("the node was deregistered meanwhile".into())),
             Err(WaitError::Timeout(_)) => {}
             Err(WaitError::Api(error)) => return Err(unavailable(&error)),
@@ -70,7 +70,7 @@ impl Machines {
         let count = |node: &mut Node| {
             if let Some(mut record) = NodeRecord::of(node) {
                 record.attempts = record.attempts.saturating_add(1);
-                record.put(node);
+                record.write_to(node);
             }
         };
         self.cluster.edit::<Node>("", name, count).await.map_err(|error| unavailable(&error))?;
@@ -81,9 +81,11 @@ impl Machines {
     pub(super) async fn reap(&self) -> Result<(), String> {
         let found = self.local.nodes().await.map_err(|error| error.to_string())?;
         let known = nodes(&self.cluster).await.map_err(|error| error.to_string())?;
-        for left in found.nodes.iter().filter(|left| known.iter().all(|(_, node)| node.metadata.name != left.name)) {
-            tracing::warn!(node = %left.name, "removing the process of a deleted node");
-            self.local.remove(&left.name).await.map_err(|error| error.to_string())?;
+        for process in
+            found.nodes.iter().filter(|process| known.iter().all(|(_, node)| node.metadata.name != process.name))
+        {
+            tracing::warn!(node = %process.name, "removing the process of a deleted node");
+            self.local.remove(&process.name).await.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -99,13 +101,13 @@ impl NodeProvisioner for Machines {
         self.local.changed(turn).await;
     }
 
-    async fn provision(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
-        self.local.provision(order).await
+    async fn provision(&self, request: &NodeRequest) -> Result<(), ProvisionError> {
+        self.local.provision(request).await
     }
 
-    async fn restart(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
-        self.attempt(&order.name).await?;
-        self.local.restart(order).await
+    async fn restart(&self, request: &NodeRequest) -> Result<(), ProvisionError> {
+        self.wait_for_restart(&request.name).await?;
+        self.local.restart(request).await
     }
 
     async fn remove(&self, name: &str) -> Result<(), ProvisionError> {

@@ -85,8 +85,8 @@ impl PodRequest {
     /// # Errors
     /// When two volumes have the same mount path.
     pub(super) fn record(&self, id: u32) -> Result<PodRecord, String> {
-        let named = |name: &Option<String>, what: &str, n: usize| {
-            name.clone().unwrap_or_else(|| format!("{}-{what}-{:04}", self.name, n + 1))
+        let named = |name: &Option<String>, kind: &str, n: usize| {
+            name.clone().unwrap_or_else(|| format!("{}-{kind}-{:04}", self.name, n + 1))
         };
         let container = |(n, c): (usize, &ContainerRequest)| ContainerRecord {
             name: named(&c.name, "container", n),
@@ -123,7 +123,7 @@ impl PodRequest {
     ///
     /// # Errors
     /// As [`PodRequest::record`], and when the API cannot parse them.
-    pub(super) fn objects(&self, id: u32, place: &PodPlacement) -> Result<Objects, String> {
+    pub(super) fn objects(&self, id: u32, placement: &PodPlacement) -> Result<Objects, String> {
         let record = self.record(id)?;
         let name = pod_name(id);
         let items = |secret: bool| -> Map<String, Value> {
@@ -131,21 +131,21 @@ impl PodRequest {
             items.map(|item| (item.key.clone(), item.value.clone().into())).collect()
         };
         let metadata = json!({"name": name, "namespace": NAMESPACE});
-        let said = serde_json::to_string(&record).map_err(|error| error.to_string())?;
+        let annotation = serde_json::to_string(&record).map_err(|error| error.to_string())?;
         // Pods leave a node when it has failed permanently, not while it restarts.
         let tolerations = ["not-ready", "unreachable"].map(
             |state| json!({"key": format!("node.kubernetes.io/{state}"), "operator": "Exists", "effect": "NoExecute"}),
         );
         let pod = json!({
-            "metadata": {"name": name, "namespace": NAMESPACE, "annotations": {ANNOTATION: said, HEALING: COMPAT}},
+            "metadata": {"name": name, "namespace": NAMESPACE, "annotations": {ANNOTATION: annotation, HEALING: COMPAT}},
             "spec": {
                 "schedulerName": PROFILE,
-                "nodeName": place.node.clone().unwrap_or_default(),
+                "nodeName": placement.node.clone().unwrap_or_default(),
                 "restartPolicy": "Never",
                 "runtimeClassName": if record.is_simulated() { "simulated" } else { "process" },
                 "terminationGracePeriodSeconds": GRACE_SECONDS,
                 "tolerations": tolerations,
-                "containers": self.containers(&record, place),
+                "containers": self.containers(&record, placement),
                 "volumes": record.volumes.iter().enumerate().map(|(n, v)| volume(n, v, &name)).collect::<Vec<_>>(),
             },
         });
@@ -157,17 +157,17 @@ impl PodRequest {
         })
     }
 
-    fn containers(&self, record: &PodRecord, place: &PodPlacement) -> Vec<Value> {
+    fn containers(&self, record: &PodRecord, placement: &PodPlacement) -> Vec<Value> {
         let name = pod_name(record.id);
-        let further = self.environment.iter().flatten().map(|(key, value)| variable(key, value));
-        let own = self.config.iter().map(|item| match item.kind.as_str() {
+        let extra_env = self.environment.iter().flatten().map(|(key, value)| variable(key, value));
+        let config_env = self.config.iter().map(|item| match item.kind.as_str() {
             "secret" => json!({"name": item.key, "valueFrom": {"secretKeyRef": {"name": name, "key": item.key}}}),
             _ => variable(&item.key, &item.value),
         });
-        let env: Vec<Value> = further.chain(own).collect();
+        let env: Vec<Value> = extra_env.chain(config_env).collect();
         let milli = shares(u64::from(record.cores) * 1000, &record.containers);
         let container = |(n, (container, milli)): (usize, (&ContainerRecord, u64))| {
-            let within = |path: &str| match &place.links {
+            let within = |path: &str| match &placement.links {
                 Some(dir) => dir.join(format!("c{}", n + 1)).join(path.trim_start_matches('/')),
                 None => path.into(),
             };
@@ -187,7 +187,7 @@ impl PodRequest {
                     "limits": {"memory": format!("{memory}Mi")},
                 },
             });
-            if place.links.is_some() {
+            if placement.links.is_some() {
                 object["workingDir"] = within("").display().to_string().trim_end_matches('/').into();
             }
             object
@@ -221,13 +221,13 @@ fn mount_paths(volumes: &[VolumeRequest]) -> Result<Vec<String>, String> {
 /// Builds a volume of the pod; `objects` is the name of its objects.
 fn volume(n: usize, volume: &VolumeRecord, objects: &str) -> Value {
     let mut object = json!({"name": format!("v{}", n + 1)});
-    let (source, what) = match volume.kind.as_str() {
+    let (source, spec) = match volume.kind.as_str() {
         "hostPath" => ("hostPath", json!({"path": volume.path, "type": "DirectoryOrCreate"})),
         "configMap" => ("configMap", json!({"name": objects})),
         "secret" => ("secret", json!({"secretName": objects})),
         _ => ("emptyDir", json!({"sizeLimit": format!("{}M", (volume.size * 1000.0).ceil() as u64)})),
     };
-    object[source] = what;
+    object[source] = spec;
     object
 }
 
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_has_the_founding_defaults() {
+    fn omitted_fields_get_the_kube9_defaults() {
         let record = request(json!({"name": "web", "cpu_cores_req": 2, "containers": [{}], "volumes": [{}, {}]}));
         let record = record.record(7).expect("good");
         let container = &record.containers[0];
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn two_volumes_cannot_be_in_one_place() {
+    fn two_volumes_cannot_share_a_mount_path() {
         let volumes = json!([{"path": "/a"}, {"path": "/a/"}]);
         let pod = request(json!({"name": "web", "cpu_cores_req": 1, "containers": [{}], "volumes": volumes}));
         let error = pod.record(1).expect_err("refused");
@@ -344,8 +344,8 @@ mod tests {
     fn where_nothing_can_be_mounted_volumes_are_below_the_working_directory() {
         let volumes = json!([{"path": "/data/in"}, {"type": "hostPath", "path": "/srv"}]);
         let pod = request(json!({"name": "web", "cpu_cores_req": 1, "containers": [{}], "volumes": volumes}));
-        let place = PodPlacement { node: None, links: Some("/d/pod-7".into()) };
-        let container = &pod.objects(7, &place).expect("good").pod.spec.containers[0];
+        let placement = PodPlacement { node: None, links: Some("/d/pod-7".into()) };
+        let container = &pod.objects(7, &placement).expect("good").pod.spec.containers[0];
         assert_eq!(container.working_dir, "/d/pod-7/c1");
         let mounts: Vec<&str> = container.volume_mounts.iter().map(|mount| mount.mount_path.as_str()).collect();
         assert_eq!(mounts, ["/d/pod-7/c1/data/in"]);

@@ -49,7 +49,7 @@ use steersman_runtime::{LocalNodes, LocalNodesConfig};
 use tokio::net::TcpListener;
 
 /// Interval of the search for processes of deleted nodes.
-const REAPING_INTERVAL: Duration = Duration::from_secs(15);
+const REAP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Delay before a failed request to the cluster is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -83,12 +83,12 @@ pub(crate) struct Kube9 {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(0..=100))]
     recovery_attempts: u32,
     #[command(subcommand)]
-    part: Option<Part>,
+    part: Option<InternalCommand>,
 }
 
 /// Internal subcommands.
 #[derive(Debug, Subcommand)]
-enum Part {
+enum InternalCommand {
     /// The process of a node
     #[command(hide = true)]
     Node(node::NodeArgs),
@@ -102,23 +102,23 @@ impl std::fmt::Debug for Kube9 {
 
 /// Data directory of the cluster.
 enum DataDir {
-    Kept(PathBuf),
+    Persistent(PathBuf),
     /// Temporary; removed when the service ends.
-    Brief(tempfile::TempDir),
+    Temporary(tempfile::TempDir),
 }
 
 impl DataDir {
     fn open(data_dir: Option<&Path>) -> anyhow::Result<Self> {
         Ok(match data_dir {
-            Some(dir) => DataDir::Kept(std::path::absolute(dir)?),
-            None => DataDir::Brief(tempfile::Builder::new().prefix("steer-kube9-").tempdir()?),
+            Some(dir) => DataDir::Persistent(std::path::absolute(dir)?),
+            None => DataDir::Temporary(tempfile::Builder::new().prefix("steer-kube9-").tempdir()?),
         })
     }
 
     fn path(&self) -> &Path {
         match self {
-            DataDir::Kept(path) => path,
-            DataDir::Brief(dir) => dir.path(),
+            DataDir::Persistent(path) => path,
+            DataDir::Temporary(dir) => dir.path(),
         }
     }
 }
@@ -130,7 +130,7 @@ impl DataDir {
 /// When the address or the data directory is not available, or when other hosts could use the
 /// service without a token.
 pub(crate) fn run(mut options: Kube9) -> anyhow::Result<()> {
-    if let Some(Part::Node(node)) = options.part {
+    if let Some(InternalCommand::Node(node)) = options.part {
         return node::run(node);
     }
     options.token = options.token.map(|token| token.trim().to_owned()).filter(|token| !token.is_empty());
@@ -140,33 +140,38 @@ pub(crate) fn run(mut options: Kube9) -> anyhow::Result<()> {
         options.listen
     );
     stop::block_on(async move |mut stop| {
-        let home = DataDir::open(options.data_dir.as_deref())?;
-        let at = || format!("cannot listen on {}: choose another address with --listen", options.listen);
-        let listener = TcpListener::bind(options.listen).await.with_context(at)?;
+        let data_dir = DataDir::open(options.data_dir.as_deref())?;
+        let context = || format!("cannot listen on {}: choose another address with --listen", options.listen);
+        let listener = TcpListener::bind(options.listen).await.with_context(context)?;
         let cluster = tokio::select! {
             biased;
             () = stop.signalled() => return Ok(()),
-            cluster = start_cluster(&options, home.path()) => cluster?,
+            cluster = start_cluster(&options, data_dir.path()) => cluster?,
         };
-        let ended = serve(&options, &cluster, listener, &mut stop).await;
+        let result = serve(&options, &cluster, listener, &mut stop).await;
         cluster.stop().await;
-        ended
+        result
     })
 }
 
 /// Serves requests until the process is asked to stop, then stops the nodes.
-async fn serve(options: &Kube9, cluster: &Cluster, listener: TcpListener, stop: &mut stop::Stop) -> anyhow::Result<()> {
+async fn serve(
+    options: &Kube9,
+    cluster: &Cluster,
+    listener: TcpListener,
+    stop: &mut stop::StopSignals,
+) -> anyhow::Result<()> {
     let address = listener.local_addr()?;
     let service = Arc::new(start_service(options, cluster, address).await?);
     let guard = Guard { token: options.token.clone(), hosts: options.hosts.clone() };
-    let door = Arc::new(Endpoint { state: service.clone(), routes: routes::ROUTES, guard });
-    let (end, ended) = tokio::sync::oneshot::channel::<()>();
-    let serving = tokio::spawn(http::serve(listener, door, async move { drop(ended.await) }));
-    let taken_up = service.restore_nodes().await;
-    if taken_up.is_ok() {
+    let endpoint = Arc::new(Endpoint { state: service.clone(), routes: routes::ROUTES, guard });
+    let (shutdown_tx, shutdown_rx) = tokio::sync::oneshot::channel::<()>();
+    let serving = tokio::spawn(http::serve(listener, endpoint, async move { drop(shutdown_rx.await) }));
+    let restored = service.restore_nodes().await;
+    if restored.is_ok() {
         let kubeconfig = cluster.kubeconfig_path().unwrap_or(Path::new("-")).display().to_string();
-        if let Err(error) = out::say(format!("ready: http://{address} kubeconfig: {kubeconfig}")) {
-            out::note(format!("cannot write to standard output ({error:#}): the service keeps running"));
+        if let Err(error) = out::println(format!("ready: http://{address} kubeconfig: {kubeconfig}")) {
+            out::eprintln(format!("cannot write to standard output ({error:#}): the service keeps running"));
         }
         tokio::select! {
             biased;
@@ -174,22 +179,22 @@ async fn serve(options: &Kube9, cluster: &Cluster, listener: TcpListener, stop: 
             () = reap(&service) => {}
             () = label(&service) => {}
         }
-        out::note("stopping; a second Ctrl-C or SIGTERM stops immediately");
+        out::eprintln("stopping; a second Ctrl-C or SIGTERM stops immediately");
     }
     service.stop();
     let nodes = service.machines.local.clone();
-    let stop_nodes = async |hurry| {
+    let stop_nodes = async |force| {
         tokio::select! {
             biased;
             () = nodes.stop() => {}
             // After a second signal, the nodes kill their pods immediately.
-            () = hurry => nodes.stop().await,
+            () = force => nodes.stop().await,
         }
     };
     stop::stop_with_signals(stop, stop_nodes).await;
-    let _served_already = end.send(());
+    let _sent = shutdown_tx.send(());
     let _panicked = serving.await;
-    taken_up.map_err(|refusal| anyhow::anyhow!("cannot restore the nodes of the last start: {}", refusal.error))
+    restored.map_err(|rejection| anyhow::anyhow!("cannot restore the nodes of the last start: {}", rejection.error))
 }
 
 /// Updates the node labels that mark schedulable nodes, in an endless loop.
@@ -205,7 +210,7 @@ async fn label(service: &Service) {
 /// Removes leftover processes in an endless loop.
 async fn reap(service: &Service) {
     loop {
-        tokio::time::sleep(REAPING_INTERVAL).await;
+        tokio::time::sleep(REAP_INTERVAL).await;
         if let Err(error) = service.reap().await {
             tracing::warn!(%error, "cannot remove leftover processes");
         }
@@ -233,9 +238,9 @@ async fn start_service(options: &Kube9, cluster: &Cluster, address: SocketAddr) 
     let authority = Authority::open(&data_dir)?;
     let api = cluster.url().context("the cluster has no API listener")?;
     let admin = authority.client("steersman-kube9", "system:masters")?;
-    let own = data_dir.join("kube9");
-    std::fs::create_dir_all(&own).with_context(|| format!("making {}", own.display()))?;
-    let file = own.join("access.json");
+    let kube9_dir = data_dir.join("kube9");
+    std::fs::create_dir_all(&kube9_dir).with_context(|| format!("creating {}", kube9_dir.display()))?;
+    let file = kube9_dir.join("access.json");
     let access = Access {
         service: reachable(address),
         token: options.token.clone(),
@@ -251,12 +256,12 @@ async fn start_service(options: &Kube9, cluster: &Cluster, address: SocketAddr) 
     let program = OsString::from(std::env::current_exe().context("cannot find the path of this program")?);
     let agent = [program.clone(), "kube9".into(), "node".into(), "--access".into(), file.into()].to_vec();
     let shim = vec![program, "__shim".into()];
-    let local = LocalNodes::open(LocalNodesConfig { data_dir: own.join("nodes"), agent, shim })?;
+    let local = LocalNodes::open(LocalNodesConfig { data_dir: kube9_dir.join("nodes"), agent, shim })?;
     let machines = Machines {
         local,
         cluster: cluster.handle().clone(),
-        pause: options.recovery_interval,
-        most_attempts: options.recovery_attempts,
+        restart_delay: options.recovery_interval,
+        max_attempts: options.recovery_attempts,
     };
     let provisioning = Provisioning {
         provisioner: Arc::new(machines.clone()),
@@ -271,7 +276,7 @@ async fn start_service(options: &Kube9, cluster: &Cluster, address: SocketAddr) 
         provisioning,
         pods: pods::Pods { cluster: cluster.handle().clone(), data_dir },
         supervisors: Default::default(),
-        naming: Default::default(),
+        name_lock: Default::default(),
         is_stopping: Default::default(),
     })
 }

@@ -2,7 +2,7 @@
 //! Kube-9 node service and its heartbeats.
 
 use super::access::Access;
-use super::fields::MAX_WHOLE;
+use super::fields::MAX_CORES;
 use super::guard::Guard;
 use super::http::{Endpoint, serve};
 use super::manifest::MB_PER_CORE;
@@ -63,7 +63,7 @@ pub(super) struct NodeService {
     pub(super) cluster: Handle,
     pub(super) pods: Pods,
     /// Name of its cluster object.
-    pub(super) object: String,
+    pub(super) object_name: String,
     pub(super) id: u32,
     pub(super) access: Access,
     pub(super) components: Mutex<BTreeMap<String, String>>,
@@ -79,7 +79,7 @@ impl NodeService {
         Ok(ClusterSnapshot {
             nodes: nodes.into_iter().filter(|(node, _)| node.id == self.id).collect(),
             pods,
-            most_attempts: 0,
+            max_attempts: 0,
         })
     }
 
@@ -89,26 +89,26 @@ impl NodeService {
 
     /// Sends a heartbeat and returns the response of the service.
     pub(super) async fn send_heartbeat(&self) -> anyhow::Result<Value> {
-        let picture = self.snapshot().await?;
-        let (record, node) = picture.nodes.first().context("the node is not in the cluster")?;
+        let snapshot = self.snapshot().await?;
+        let (record, node) = snapshot.nodes.first().context("the node is not in the cluster")?;
         let heartbeat = json!({
-            "pod_ids": picture.pods_on(node).map(|(pod, _)| pod.id).collect::<Vec<_>>(),
-            "cpu_cores_avail": picture.free_cores(record, node),
+            "pod_ids": snapshot.pods_on(node).map(|(pod, _)| pod.id).collect::<Vec<_>>(),
+            "cpu_cores_avail": snapshot.free_cores(record, node),
             "health_status": "healthy",
             "components": self.components(),
             "process_id": std::process::id(),
             "ip": self.access.service.ip(),
             "port": self.port,
         });
-        let (status, answer) = self.access.post(&format!("/nodes/{}/heartbeat", self.id), &heartbeat).await?;
-        if answer["should_terminate"] == true {
+        let (status, response) = self.access.post(&format!("/nodes/{}/heartbeat", self.id), &heartbeat).await?;
+        if response["should_terminate"] == true {
             self.terminated.notify_one();
         }
         anyhow::ensure!(
             status.is_success() || status == StatusCode::NOT_FOUND,
-            "the service responded with {status}: {answer}"
+            "the service responded with {status}: {response}"
         );
-        Ok(answer)
+        Ok(response)
     }
 
     /// Sends heartbeats until the service rejects them. The first follows the registration by the
@@ -117,19 +117,19 @@ impl NodeService {
         let is_ready = |node: Option<&Node>| {
             node.and_then(|node| condition(&node.status.conditions, "Ready")).is_some_and(Condition::is_true)
         };
-        if let Err(error) = self.cluster.wait_for(("", &self.object), READY_TIMEOUT, is_ready).await {
+        if let Err(error) = self.cluster.wait_for(("", &self.object_name), READY_TIMEOUT, is_ready).await {
             tracing::warn!(%error, "the agent did not register the node in time");
         }
         loop {
-            let pause = match self.send_heartbeat().await {
-                Ok(answer) if answer["should_stop_heartbeat"] == true => return,
+            let delay = match self.send_heartbeat().await {
+                Ok(response) if response["should_stop_heartbeat"] == true => return,
                 Ok(_) => self.access.heartbeat_interval,
                 Err(error) => {
                     tracing::warn!("heartbeat failed: {error:#}");
                     RETRY_INTERVAL.min(self.access.heartbeat_interval)
                 }
             };
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
         }
     }
 
@@ -169,7 +169,7 @@ pub(super) fn run(args: NodeArgs) -> anyhow::Result<()> {
         let cluster = access.cluster()?;
         let object = cluster.get::<Node>("", &args.name).await?;
         let record = NodeRecord::of(&object).context("the node was not created by Kube-9")?;
-        anyhow::ensure!(u64::from(record.cores) <= MAX_WHOLE, "too many cores: {}", record.cores);
+        anyhow::ensure!(u64::from(record.cores) <= MAX_CORES, "too many cores: {}", record.cores);
         let options = NodeOptions {
             server: args.server,
             token,
@@ -197,16 +197,16 @@ pub(super) fn run(args: NodeArgs) -> anyhow::Result<()> {
         let service = Arc::new(NodeService {
             pods: Pods { cluster: cluster.clone(), data_dir: access.data_dir.clone() },
             cluster,
-            object: args.name,
+            object_name: args.name,
             id: record.id,
             access,
             components: Mutex::new(components.collect()),
             port: listener.local_addr()?.port(),
             terminated: Notify::new(),
         });
-        let door = Arc::new(Endpoint { state: service.clone(), routes: ROUTES, guard });
-        let serving = tokio::spawn(serve(listener, door, std::future::pending()));
-        let beating = tokio::spawn({
+        let endpoint = Arc::new(Endpoint { state: service.clone(), routes: ROUTES, guard });
+        let serving = tokio::spawn(serve(listener, endpoint, std::future::pending()));
+        let heartbeats = tokio::spawn({
             let service = service.clone();
             async move { service.send_heartbeats().await }
         });
@@ -215,12 +215,12 @@ pub(super) fn run(args: NodeArgs) -> anyhow::Result<()> {
             () = stop.signalled() => {}
             () = service.terminated.notified() => {}
         }
-        beating.abort();
+        heartbeats.abort();
         if service.deregister().await {
             // The service ends the pods here and restarts them on other nodes.
             joined.leave().await;
         } else {
-            stop::stop_with_signals(&mut stop, async |hurry| joined.stop_or_kill(hurry).await).await;
+            stop::stop_with_signals(&mut stop, async |force| joined.stop_or_kill(force).await).await;
         }
         serving.abort();
         Ok(())

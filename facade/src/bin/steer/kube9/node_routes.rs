@@ -4,7 +4,7 @@ use super::fields::{Field, Kind};
 use super::manifest::PodRequest;
 use super::node::NodeService;
 use super::record::PodRecord;
-use super::route::{Answer, ErrorResponse, Reply, Route, RouteRequest};
+use super::route::{ErrorResponse, HandlerResult, Reply, Route, RouteRequest};
 use super::routes::CONTAINER;
 use super::view::{pod_health, state};
 use hyper::Method;
@@ -13,17 +13,17 @@ use serde_json::{Value, json};
 use std::sync::{Arc, PoisonError};
 use steersman::domain::Pod;
 
-const BOOKING: &[Field] = &[
+const RESERVATION: &[Field] = &[
     Field::required("pod_id", Kind::Id, "ID of the pod"),
-    Field::or("cpu_cores_req", Kind::Whole, "1", "Cores that the pod uses"),
+    Field::or("cpu_cores_req", Kind::Cores, "1", "Cores that the pod uses"),
 ];
 
 const POD_SPEC: &[Field] = &[
     Field::required("name", Kind::Name, "Name of the pod"),
-    Field::or("cpu_cores_req", Kind::Whole, "1", "Cores that the pod uses"),
+    Field::or("cpu_cores_req", Kind::Cores, "1", "Cores that the pod uses"),
     Field::optional("ip_address", Kind::Text, "Address that the service assigned; derived from the ID"),
     Field::required("containers", Kind::List(CONTAINER, 1), "List of at least one container"),
-    Field::optional("environment", Kind::Texts, "Environment variables for all containers"),
+    Field::optional("environment", Kind::StringMap, "Environment variables for all containers"),
 ];
 
 const RUN_POD: &[Field] = &[
@@ -66,8 +66,8 @@ pub(super) const ROUTES: &[Route<NodeService>] = &[
         path: "/pods",
         about: "Reserves the cores of a pod without running anything",
         codes: &[200],
-        body: Some(BOOKING),
-        handler: |node, call| Box::pin(book(node, call)),
+        body: Some(RESERVATION),
+        handler: |node, call| Box::pin(reserve(node, call)),
     },
     Route {
         method: Method::POST,
@@ -119,108 +119,109 @@ pub(super) const ROUTES: &[Route<NodeService>] = &[
     },
 ];
 
-async fn status(node: &NodeService) -> Answer {
-    let picture = node.snapshot().await?;
-    let found = picture.nodes.first().ok_or_else(|| ErrorResponse::unknown("the node is no longer in the cluster"))?;
+async fn status(node: &NodeService) -> HandlerResult {
+    let snapshot = node.snapshot().await?;
+    let found =
+        snapshot.nodes.first().ok_or_else(|| ErrorResponse::not_found("the node is no longer in the cluster"))?;
     let (record, object) = found;
     Ok(Reply::json(json!({
         "id": record.id,
         "name": record.name,
         "node_type": record.node_type,
         "cpu_cores_total": record.cores,
-        "cpu_cores_avail": picture.free_cores(record, object),
+        "cpu_cores_avail": snapshot.free_cores(record, object),
         "health_status": state(record, object),
-        "pod_ids": picture.pods_on(object).map(|(pod, _)| pod.id).collect::<Vec<_>>(),
+        "pod_ids": snapshot.pods_on(object).map(|(pod, _)| pod.id).collect::<Vec<_>>(),
         "components": node.components(),
     })))
 }
 
-async fn list(node: &NodeService) -> Answer {
-    let picture = node.snapshot().await?;
-    let here = picture.pods.iter().filter(|(_, pod)| pod.spec.node_name == node.object);
-    Ok(Reply::json(json!({"pod_ids": here.map(|(pod, _)| pod.id).collect::<Vec<_>>()})))
+async fn list(node: &NodeService) -> HandlerResult {
+    let snapshot = node.snapshot().await?;
+    let on_node = snapshot.pods.iter().filter(|(_, pod)| pod.spec.node_name == node.object_name);
+    Ok(Reply::json(json!({"pod_ids": on_node.map(|(pod, _)| pod.id).collect::<Vec<_>>()})))
 }
 
 /// Finds a pod of this node.
 async fn find(node: &NodeService, call: &RouteRequest) -> Result<(PodRecord, Arc<Pod>), ErrorResponse> {
     let id = call.id("pod")?;
     let found = node.pods.find(id).await?;
-    if found.1.spec.node_name == node.object {
+    if found.1.spec.node_name == node.object_name {
         Ok(found)
     } else {
-        Err(ErrorResponse::unknown(format!("pod {id} is not on this node")))
+        Err(ErrorResponse::not_found(format!("pod {id} is not on this node")))
     }
 }
 
 /// Runs a pod on this node, or returns it if it already runs.
 async fn run_here(node: &NodeService, id: u32, request: &PodRequest) -> Result<Arc<Pod>, ErrorResponse> {
-    if node.pods.create((id, request), Some(&node.object)).await?.is_none() {
+    if node.pods.create((id, request), Some(&node.object_name)).await?.is_none() {
         let (_, pod) = node.pods.find(id).await?;
-        if pod.spec.node_name != node.object {
-            return Err(ErrorResponse::bad(format!("pod_id: pod {id} already exists on another node")));
+        if pod.spec.node_name != node.object_name {
+            return Err(ErrorResponse::bad_request(format!("pod_id: pod {id} already exists on another node")));
         }
     }
-    node.pods.started(id).await
+    node.pods.wait_until_started(id).await
 }
 
-async fn book(node: &NodeService, mut call: RouteRequest) -> Answer {
+async fn reserve(node: &NodeService, mut call: RouteRequest) -> HandlerResult {
     #[derive(Deserialize)]
-    struct Booking {
+    struct Reservation {
         pod_id: u32,
         cpu_cores_req: u32,
     }
-    let Booking { pod_id, cpu_cores_req } = call.read()?;
-    let container = super::fields::check(&json!({}), CONTAINER).map_err(ErrorResponse::failed)?.object;
+    let Reservation { pod_id, cpu_cores_req } = call.parse_body()?;
+    let container = super::fields::check(&json!({}), CONTAINER).map_err(ErrorResponse::internal)?.object;
     let request = json!({"name": format!("pod-{pod_id}"), "cpu_cores_req": cpu_cores_req, "containers": [container]});
     let request: PodRequest =
-        serde_json::from_value(request).map_err(|error| ErrorResponse::failed(error.to_string()))?;
+        serde_json::from_value(request).map_err(|error| ErrorResponse::internal(error.to_string()))?;
     run_here(node, pod_id, &request).await?;
-    Ok(Reply::message(format!("pod {pod_id} has {cpu_cores_req} cores")).ignoring(&call.body.ignored))
+    Ok(Reply::message(format!("pod {pod_id} has {cpu_cores_req} cores")).with_ignored(&call.body.ignored))
 }
 
-async fn run(node: &NodeService, mut call: RouteRequest) -> Answer {
+async fn run(node: &NodeService, mut call: RouteRequest) -> HandlerResult {
     #[derive(Deserialize)]
     struct Run {
         pod_id: u32,
         pod_spec: PodRequest,
     }
-    let Run { pod_id, pod_spec } = call.read()?;
+    let Run { pod_id, pod_spec } = call.parse_body()?;
     let pod = run_here(node, pod_id, &pod_spec).await?;
-    let record = PodRecord::of(&pod).ok_or_else(|| ErrorResponse::failed("the pod was replaced"))?;
+    let record = PodRecord::of(&pod).ok_or_else(|| ErrorResponse::internal("the pod was replaced"))?;
     let containers = pod_health(&record, &pod)["containers"].take();
-    let answer = json!({
+    let response = json!({
         "status": "success",
         "message": format!("pod {pod_id} runs on node {}", node.id),
         "pod_status": {"containers": containers},
     });
-    Ok(Reply::json(answer).ignoring(&call.body.ignored))
+    Ok(Reply::json(response).with_ignored(&call.body.ignored))
 }
 
-async fn pod_status(node: &NodeService, call: RouteRequest) -> Answer {
+async fn pod_status(node: &NodeService, call: RouteRequest) -> HandlerResult {
     let (record, pod) = find(node, &call).await?;
     Ok(Reply::json(pod_health(&record, &pod)))
 }
 
-async fn delete(node: &NodeService, call: RouteRequest) -> Answer {
+async fn delete(node: &NodeService, call: RouteRequest) -> HandlerResult {
     let (record, _) = find(node, &call).await?;
     node.pods.delete(record.id, false).await?;
     Ok(Reply::message(format!("pod {} deleted", record.id)))
 }
 
 async fn report(node: &NodeService) -> Result<Value, ErrorResponse> {
-    node.send_heartbeat().await.map_err(|error| ErrorResponse::failed(format!("heartbeat failed: {error:#}")))
+    node.send_heartbeat().await.map_err(|error| ErrorResponse::internal(format!("heartbeat failed: {error:#}")))
 }
 
-async fn set_component(node: &NodeService, call: RouteRequest) -> Answer {
+async fn set_component(node: &NodeService, call: RouteRequest) -> HandlerResult {
     let status = call.body.object.get("status").and_then(Value::as_str).unwrap_or_default().to_owned();
-    let message = format!("{} is {status}", call.place);
+    let message = format!("{} is {status}", call.path_param);
     {
         let mut components = node.components.lock().unwrap_or_else(PoisonError::into_inner);
         let known = components.keys().cloned().collect::<Vec<_>>().join(", ");
-        let Some(component) = components.get_mut(&call.place) else {
-            return Err(ErrorResponse::unknown(format!(
+        let Some(component) = components.get_mut(&call.path_param) else {
+            return Err(ErrorResponse::not_found(format!(
                 "unknown component {:?}: the components are {known}",
-                call.place
+                call.path_param
             )));
         };
         *component = status;
@@ -229,15 +230,18 @@ async fn set_component(node: &NodeService, call: RouteRequest) -> Answer {
     Ok(Reply::message(message))
 }
 
-async fn heartbeat(node: &NodeService) -> Answer {
-    let answer = report(node).await?;
-    Ok(Reply::json(json!({"message": "heartbeat sent", "answer": answer})))
+async fn heartbeat(node: &NodeService) -> HandlerResult {
+    let response = report(node).await?;
+    Ok(Reply::json(json!({"message": "heartbeat sent", "answer": response})))
 }
 
-async fn update_id(node: &NodeService, call: RouteRequest) -> Answer {
+async fn update_id(node: &NodeService, call: RouteRequest) -> HandlerResult {
     let id = call.body.object.get("node_id").and_then(Value::as_u64);
     if id != Some(node.id.into()) {
-        return Err(ErrorResponse::bad(format!("node_id: the ID of this node is {} and cannot change", node.id)));
+        return Err(ErrorResponse::bad_request(format!(
+            "node_id: the ID of this node is {} and cannot change",
+            node.id
+        )));
     }
     report(node).await?;
     Ok(Reply::json(json!({"message": "ID confirmed, heartbeat sent", "node_id": node.id})))

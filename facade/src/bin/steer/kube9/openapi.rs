@@ -13,12 +13,12 @@ fn variable(path: &str) -> Option<&str> {
 }
 
 fn operation<S>(route: &Route<S>) -> Value {
-    let answer = |code: u16| {
+    let response = |code: u16| {
         let status = StatusCode::from_u16(code).ok().and_then(|status| status.canonical_reason()).unwrap_or_default();
         (code.to_string(), json!({"description": status}))
     };
     let checked = route.body.map(|_| 400);
-    let responses: Map<String, Value> = route.codes.iter().copied().chain(checked).map(answer).collect();
+    let responses: Map<String, Value> = route.codes.iter().copied().chain(checked).map(response).collect();
     let mut operation = json!({"summary": route.about, "responses": responses});
     if let Some(name) = variable(route.path) {
         let kind = if name == "id" { "integer" } else { "string" };

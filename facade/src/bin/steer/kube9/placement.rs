@@ -14,12 +14,12 @@ pub(super) const PROFILE: &str = "kube9";
 struct HealthyWorker;
 
 impl HealthyWorker {
-    fn why_not(node: &NodeInfo) -> Option<&'static str> {
+    fn rejection_reason(node: &NodeInfo) -> Option<&'static str> {
         let node = node.node.as_ref()?;
         let (Some(record), Some(recovery)) = (NodeRecord::of(node), node.recovery()) else {
             return Some("node(s) were not created by Kube-9");
         };
-        match record.takes_pods(recovery.state) {
+        match record.is_schedulable(recovery.state) {
             true => None,
             false if record.node_type != "worker" => Some("node(s) were not workers"),
             false => Some("node(s) were not healthy"),
@@ -39,11 +39,11 @@ impl Filter for HealthyWorker {
     }
 
     fn passes(&self, _: &Demand, node: &NodeInfo) -> bool {
-        node.node.is_some() && Self::why_not(node).is_none()
+        node.node.is_some() && Self::rejection_reason(node).is_none()
     }
 
     fn explain(&self, _: &Demand, node: &NodeInfo) -> Reason {
-        Self::why_not(node).unwrap_or("node(s) did not exist").into()
+        Self::rejection_reason(node).unwrap_or("node(s) did not exist").into()
     }
 }
 

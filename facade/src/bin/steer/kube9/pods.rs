@@ -3,7 +3,7 @@
 use super::manifest::{Objects, PodPlacement, PodRequest, links};
 use super::record::{NAMESPACE, PodRecord, nodes, pod_name};
 use super::route::ErrorResponse;
-use super::view::{pod_state, refusal};
+use super::view::{pod_state, start_error};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use steersman::domain::{ConfigMap, Key, Kind, Pod, Secret};
 use steersman::{Handle, WaitError};
 
 /// Timeout for scheduling. It takes milliseconds, but longer on a busy machine.
-const PLACING_TIMEOUT: Duration = Duration::from_secs(30);
+const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time that a response waits for a pod to start.
-const STARTING_TIMEOUT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a pod to end: its grace period and the time to report it.
-const ENDING_TIMEOUT: Duration = Duration::from_secs(30);
+const TERMINATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pods of a cluster.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl Pods {
     pub(super) async fn find(&self, id: u32) -> Result<(PodRecord, Arc<Pod>), ErrorResponse> {
         let pod = self.cluster.find::<Pod>(NAMESPACE, &pod_name(id)).await?;
         let found = pod.and_then(|pod| Some((PodRecord::of(&pod)?, pod)));
-        found.ok_or_else(|| ErrorResponse::unknown(format!("pod {id} not found")))
+        found.ok_or_else(|| ErrorResponse::not_found(format!("pod {id} not found")))
     }
 
     /// Creates the objects of a pod; returns `None` if the ID is in use.
@@ -43,23 +43,23 @@ impl Pods {
     ) -> Result<Option<Arc<Pod>>, ErrorResponse> {
         let cluster = &self.cluster;
         let links = if can_mount(cluster).await? { None } else { Some(links(&self.data_dir, id)) };
-        let place = PodPlacement { node: node.map(str::to_owned), links };
-        let Objects { pod, config, secret } = request.objects(id, &place).map_err(ErrorResponse::bad)?;
+        let placement = PodPlacement { node: node.map(str::to_owned), links };
+        let Objects { pod, config, secret } = request.objects(id, &placement).map_err(ErrorResponse::bad_request)?;
         if cluster.find::<Pod>(NAMESPACE, &pod_name(id)).await?.is_some() {
             return Ok(None);
         }
         // Removes leftovers of an earlier pod with this ID.
-        self.forget(id).await?;
+        self.delete_related(id).await?;
         cluster.create(config).await?;
         cluster.create(secret).await?;
         match cluster.create(pod).await {
             Ok(pod) => Ok(Some(pod)),
             Err(ApiError::AlreadyExists(_)) => Ok(None),
             Err(error) => {
-                self.forget(id).await?;
+                self.delete_related(id).await?;
                 Err(match error {
                     // The node has too little capacity.
-                    ApiError::Conflict { message, .. } => ErrorResponse::bad(message),
+                    ApiError::Conflict { message, .. } => ErrorResponse::bad_request(message),
                     error => error.into(),
                 })
             }
@@ -70,64 +70,64 @@ impl Pods {
     ///
     /// # Errors
     /// When no node fits, or when the node rejects the pod, which then stays as `failed`.
-    pub(super) async fn started(&self, id: u32) -> Result<Arc<Pod>, ErrorResponse> {
+    pub(super) async fn wait_until_started(&self, id: u32) -> Result<Arc<Pod>, ErrorResponse> {
         let cluster = &self.cluster;
-        let (name, gone) = (pod_name(id), || ErrorResponse::failed("the pod was deleted before it started"));
+        let (name, gone) = (pod_name(id), || ErrorResponse::internal("the pod was deleted before it started"));
         let decided =
             |pod: Option<&Pod>| pod.is_none_or(|pod| !pod.spec.node_name.is_empty() || unschedulable(pod).is_some());
-        let pod = cluster.wait_for((NAMESPACE, &name), PLACING_TIMEOUT, decided).await.map_err(waiting)?;
+        let pod = cluster.wait_for((NAMESPACE, &name), SCHEDULING_TIMEOUT, decided).await.map_err(wait_error)?;
         let pod = pod.ok_or_else(gone)?;
-        if let Some(why) = unschedulable(&pod).filter(|_| pod.spec.node_name.is_empty()) {
+        if let Some(reason) = unschedulable(&pod).filter(|_| pod.spec.node_name.is_empty()) {
             self.delete(id, true).await?;
-            return Err(ErrorResponse::bad(format!("no node fits the pod: {why}")));
+            return Err(ErrorResponse::bad_request(format!("no node fits the pod: {reason}")));
         }
         let is_up = |pod: Option<&Pod>| pod.is_none_or(|pod| pod_state(pod) != "pending");
-        let pod = match cluster.wait_for((NAMESPACE, &name), STARTING_TIMEOUT, is_up).await {
+        let pod = match cluster.wait_for((NAMESPACE, &name), START_TIMEOUT, is_up).await {
             Ok(pod) => pod,
             // The pod is scheduled and still starting.
             Err(WaitError::Timeout(_)) => cluster.find(NAMESPACE, &name).await?,
-            Err(error) => return Err(waiting(error)),
+            Err(error) => return Err(wait_error(error)),
         };
         let pod = pod.ok_or_else(gone)?;
         // Pods with a fixed node bypass the scheduler, so the node itself reports missing capacity.
         if pod.status.reason.starts_with("OutOf") {
             self.delete(id, true).await?;
-            return Err(ErrorResponse::bad(format!(
+            return Err(ErrorResponse::bad_request(format!(
                 "the node has too little capacity for the pod: {}",
                 pod.status.message
             )));
         }
-        match pod.status.container_statuses.iter().find_map(refusal) {
-            Some(why) => Err(ErrorResponse::failed(format!("the node rejects pod {id}: {why}"))),
+        match pod.status.container_statuses.iter().find_map(start_error) {
+            Some(reason) => Err(ErrorResponse::internal(format!("the node rejects pod {id}: {reason}"))),
             None => Ok(pod),
         }
     }
 
     /// Deletes a pod and its related objects, and returns once all its processes have ended. With
-    /// `at_once` there is no graceful shutdown, since the node is gone.
-    pub(super) async fn delete(&self, id: u32, at_once: bool) -> Result<(), ErrorResponse> {
+    /// `force` there is no graceful shutdown, since the node is gone.
+    pub(super) async fn delete(&self, id: u32, force: bool) -> Result<(), ErrorResponse> {
         let (cluster, name) = (&self.cluster, pod_name(id));
-        let options = DeleteOptions { grace_period_seconds: at_once.then_some(0), ..DeleteOptions::default() };
+        let options = DeleteOptions { grace_period_seconds: force.then_some(0), ..DeleteOptions::default() };
         match cluster.client().delete(&Key::new(Kind::Pod, NAMESPACE, &name), &options).await {
             Ok(_) | Err(ApiError::NotFound(_)) => {}
             Err(error) => return Err(error.into()),
         }
         cluster
-            .wait_for((NAMESPACE, &name), ENDING_TIMEOUT, |pod: Option<&Pod>| pod.is_none())
+            .wait_for((NAMESPACE, &name), TERMINATION_TIMEOUT, |pod: Option<&Pod>| pod.is_none())
             .await
-            .map_err(waiting)?;
-        self.forget(id).await?;
+            .map_err(wait_error)?;
+        self.delete_related(id).await?;
         Ok(())
     }
 
     /// Deletes the related objects of a pod.
-    async fn forget(&self, id: u32) -> Result<(), ApiError> {
+    async fn delete_related(&self, id: u32) -> Result<(), ApiError> {
         let (cluster, name) = (&self.cluster, pod_name(id));
         let links = links(&self.data_dir, id);
         if let Err(error) = std::fs::remove_dir_all(&links)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            tracing::warn!(%error, "{} stays", links.display());
+            tracing::warn!(%error, "cannot remove {}", links.display());
         }
         let config = cluster.delete::<ConfigMap>(NAMESPACE, &name).await;
         let secret = cluster.delete::<Secret>(NAMESPACE, &name).await;
@@ -144,17 +144,17 @@ impl Pods {
 /// Returns whether this machine can mount volumes, as reported by any of its nodes.
 async fn can_mount(cluster: &Handle) -> Result<bool, ApiError> {
     let nodes = nodes(cluster).await?;
-    let said = nodes.iter().find_map(|(_, node)| condition(&node.status.conditions, "VolumeMounts"));
-    Ok(said.is_none_or(|mounts| mounts.is_true()))
+    let reported = nodes.iter().find_map(|(_, node)| condition(&node.status.conditions, "VolumeMounts"));
+    Ok(reported.is_none_or(|mounts| mounts.is_true()))
 }
 
 /// Returns the reason why the scheduler cannot place a pod.
 fn unschedulable(pod: &Pod) -> Option<String> {
-    let said = condition(&pod.status.conditions, "PodScheduled")?;
-    (!said.is_true() && said.reason == "Unschedulable").then(|| said.message.to_string())
+    let scheduled = condition(&pod.status.conditions, "PodScheduled")?;
+    (!scheduled.is_true() && scheduled.reason == "Unschedulable").then(|| scheduled.message.to_string())
 }
 
-fn waiting(error: WaitError) -> ErrorResponse {
+fn wait_error(error: WaitError) -> ErrorResponse {
     match error {
         WaitError::Api(error) => error.into(),
         error @ WaitError::Timeout(_) => {

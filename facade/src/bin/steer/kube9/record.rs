@@ -29,7 +29,8 @@ pub(super) struct NodeRecord {
     pub(super) attempts: u32,
     /// The last heartbeat; `None` before the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) heard: Option<ReceivedHeartbeat>,
+    #[serde(rename = "heard")]
+    pub(super) last_heartbeat: Option<ReceivedHeartbeat>,
 }
 
 /// A heartbeat and its time of arrival.
@@ -55,7 +56,7 @@ pub(super) struct Heartbeat {
 
 impl Heartbeat {
     /// Merges this heartbeat with the previous one.
-    pub(super) fn after(self, last: Option<Heartbeat>) -> Self {
+    pub(super) fn merged_with(self, last: Option<Heartbeat>) -> Self {
         let last = last.unwrap_or_default();
         Heartbeat {
             pod_ids: self.pod_ids.or(last.pod_ids),
@@ -126,21 +127,21 @@ impl NodeRecord {
         serde_json::from_str(node.metadata.annotations.get(ANNOTATION)?).ok()
     }
 
-    pub(super) fn put(&self, node: &mut Node) {
+    pub(super) fn write_to(&self, node: &mut Node) {
         let text = serde_json::to_string(self).expect("strings and numbers always serialize to JSON");
         node.metadata.annotations.insert(ANNOTATION, text.into());
     }
 
     /// Returns the last reported state of a component; an unreported one does not count as running.
     pub(super) fn component(&self, name: &str) -> &str {
-        let components = self.heard.as_ref().and_then(|heard| heard.heartbeat.components.as_ref());
+        let components = self.last_heartbeat.as_ref().and_then(|received| received.heartbeat.components.as_ref());
         components.and_then(|all| all.get(name)).map_or("unknown", String::as_str)
     }
 
     /// Returns whether the node accepts new pods in this state.
-    pub(super) fn takes_pods(&self, life: NodeLife) -> bool {
+    pub(super) fn is_schedulable(&self, state: NodeLife) -> bool {
         let runs = |name| self.component(name) == "running";
-        self.node_type == "worker" && life == NodeLife::Healthy && runs("kubelet") && runs("container_runtime")
+        self.node_type == "worker" && state == NodeLife::Healthy && runs("kubelet") && runs("container_runtime")
     }
 }
 

@@ -1,6 +1,6 @@
 //! The routes of a listener, with the requests and responses of their handlers.
 
-use super::fields::{Checked, Field};
+use super::fields::{Field, ValidatedBody};
 use hyper::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 use std::pin::Pin;
@@ -38,7 +38,7 @@ impl Reply {
     }
 
     /// Lists the request fields that had no effect, if there are any.
-    pub(super) fn ignoring(mut self, ignored: &[String]) -> Self {
+    pub(super) fn with_ignored(mut self, ignored: &[String]) -> Self {
         if let (Body::Json(Value::Object(object)), false) = (&mut self.body, ignored.is_empty()) {
             object.insert("ignored_fields".to_owned(), ignored.into());
         }
@@ -52,23 +52,23 @@ pub(super) struct ErrorResponse {
     pub(super) status: StatusCode,
     pub(super) error: String,
     /// Additional fields of the response.
-    pub(super) more: Map<String, Value>,
+    pub(super) extra: Map<String, Value>,
 }
 
 impl ErrorResponse {
     pub(super) fn new(status: StatusCode, error: impl Into<String>) -> Self {
-        ErrorResponse { status, error: error.into(), more: Map::new() }
+        ErrorResponse { status, error: error.into(), extra: Map::new() }
     }
 
-    pub(super) fn bad(error: impl Into<String>) -> Self {
+    pub(super) fn bad_request(error: impl Into<String>) -> Self {
         ErrorResponse::new(StatusCode::BAD_REQUEST, error)
     }
 
-    pub(super) fn unknown(error: impl Into<String>) -> Self {
+    pub(super) fn not_found(error: impl Into<String>) -> Self {
         ErrorResponse::new(StatusCode::NOT_FOUND, error)
     }
 
-    pub(super) fn failed(error: impl Into<String>) -> Self {
+    pub(super) fn internal(error: impl Into<String>) -> Self {
         ErrorResponse::new(StatusCode::INTERNAL_SERVER_ERROR, error)
     }
 
@@ -88,15 +88,15 @@ impl From<ApiError> for ErrorResponse {
     }
 }
 
-pub(super) type Answer = Result<Reply, ErrorResponse>;
-pub(super) type Work<'a> = Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
+pub(super) type HandlerResult = Result<Reply, ErrorResponse>;
+pub(super) type HandlerFuture<'a> = Pin<Box<dyn Future<Output = HandlerResult> + Send + 'a>>;
 
 /// Input of a handler.
 #[derive(Debug, Default)]
 pub(super) struct RouteRequest {
     /// The value of `{id}` or `{name}` in the path.
-    pub(super) place: String,
-    pub(super) body: Checked,
+    pub(super) path_param: String,
+    pub(super) body: ValidatedBody,
 }
 
 impl RouteRequest {
@@ -104,15 +104,17 @@ impl RouteRequest {
     ///
     /// # Errors
     /// When it is not an integer, which is treated as not found.
-    pub(super) fn id(&self, what: &str) -> Result<u32, ErrorResponse> {
-        let id = self.place.parse().ok().filter(|_| self.place.bytes().all(|byte| byte.is_ascii_digit()));
-        id.ok_or_else(|| ErrorResponse::unknown(format!("{what} {:?} not found: an ID is an integer", self.place)))
+    pub(super) fn id(&self, kind: &str) -> Result<u32, ErrorResponse> {
+        let id = self.path_param.parse().ok().filter(|_| self.path_param.bytes().all(|byte| byte.is_ascii_digit()));
+        id.ok_or_else(|| {
+            ErrorResponse::not_found(format!("{kind} {:?} not found: an ID is an integer", self.path_param))
+        })
     }
 
     /// Parses the body as a type with the fields of the route's table.
-    pub(super) fn read<T: serde::de::DeserializeOwned>(&mut self) -> Result<T, ErrorResponse> {
+    pub(super) fn parse_body<T: serde::de::DeserializeOwned>(&mut self) -> Result<T, ErrorResponse> {
         let object = Value::Object(std::mem::take(&mut self.body.object));
-        serde_json::from_value(object).map_err(|error| ErrorResponse::bad(error.to_string()))
+        serde_json::from_value(object).map_err(|error| ErrorResponse::bad_request(error.to_string()))
     }
 }
 
@@ -126,5 +128,5 @@ pub(super) struct Route<S> {
     pub(super) codes: &'static [u16],
     /// Fields of the body; `None` if it has no body.
     pub(super) body: Option<&'static [Field]>,
-    pub(super) handler: for<'a> fn(&'a S, RouteRequest) -> Work<'a>,
+    pub(super) handler: for<'a> fn(&'a S, RouteRequest) -> HandlerFuture<'a>,
 }

@@ -3,7 +3,7 @@
 use super::fields::{Field, Kind};
 use super::manifest::PodRequest;
 use super::record::Heartbeat;
-use super::route::{Answer, ErrorResponse, Reply, Route, RouteRequest};
+use super::route::{ErrorResponse, HandlerResult, Reply, Route, RouteRequest};
 use super::service::Service;
 use super::view::{address, container, ip_address, kind, pod_health, pod_state, runtime, state};
 use hyper::Method;
@@ -14,7 +14,7 @@ use steersman::domain::Namespace;
 
 const NODE: &[Field] = &[
     Field::required("name", Kind::Name, "Unique name of the node"),
-    Field::required("cpu_cores_avail", Kind::Whole, "Number of cores"),
+    Field::required("cpu_cores_avail", Kind::Cores, "Number of cores"),
     Field::or("node_type", Kind::OneOf(&["worker", "master"]), "\"worker\"", "Workers run pods, masters do not"),
 ];
 
@@ -53,14 +53,14 @@ const CONFIG: &[Field] = &[
     Field::optional("name", Kind::Name, "Name of the item. Default: POD-config-NNNN"),
     Field::or("type", Kind::OneOf(&["env", "secret"]), "\"env\"", "Responses never contain the value of a secret"),
     Field::or("key", Kind::Variable, "\"KEY\"", "Environment variable that holds the value in the containers"),
-    Field::or("value", Kind::Anything, "\"VALUE\"", "its value"),
+    Field::or("value", Kind::AnyString, "\"VALUE\"", "Value of the item"),
 ];
 
 pub(super) const POD: &[Field] = &[
     Field::required("name", Kind::Name, "Unique name of the pod"),
-    Field::required("cpu_cores_req", Kind::Whole, "Number of cores that the pod uses"),
+    Field::required("cpu_cores_req", Kind::Cores, "Number of cores that the pod uses"),
     Field::required("containers", Kind::List(CONTAINER, 1), "List of at least one container"),
-    Field::or("volumes", Kind::List(VOLUME, 0), "[]", "its volumes"),
+    Field::or("volumes", Kind::List(VOLUME, 0), "[]", "Volumes of the pod"),
     Field::or("config", Kind::List(CONFIG, 0), "[]", "Config items of the pod"),
 ];
 
@@ -68,7 +68,7 @@ const HEARTBEAT: &[Field] = &[
     Field::optional("pod_ids", Kind::Ids, "Pods of the node"),
     Field::optional("cpu_cores_avail", Kind::Count, "Number of free cores"),
     Field::optional("health_status", Kind::Name, "Health of the node"),
-    Field::optional("components", Kind::Texts, "State of each component"),
+    Field::optional("components", Kind::StringMap, "State of each component"),
     Field::optional("process_id", Kind::Id, "Process ID of the node"),
     Field::optional("ip", Kind::Name, "Address of the node's own routes"),
     Field::optional("port", Kind::Id, "Port of the node's own routes"),
@@ -90,9 +90,9 @@ macro_rules! route {
 
 /// All routes of the service. If two match a path, the first one handles it.
 pub(super) const ROUTES: &[Route<Service>] = &[
-    route!(GET "/" [200], None, home, "Confirms that the service runs"),
+    route!(GET "/" [200], None, index, "Confirms that the service runs"),
     route!(GET "/test_db" [200], None, test_db, "Checks whether the cluster's objects can be read"),
-    route!(POST "/nodes/" [201, 500], Some(NODE), create_node, "Makes a node"),
+    route!(POST "/nodes/" [201, 500], Some(NODE), create_node, "Creates a node"),
     route!(GET "/nodes/" [200], None, list_nodes, "All nodes"),
     route!(GET "/nodes/health" [200], None, nodes_health, "Returns the health of all nodes"),
     route!(GET "/nodes/{id}" [200, 404], None, get_node, "A node"),
@@ -110,18 +110,18 @@ pub(super) const ROUTES: &[Route<Service>] = &[
         POST "/nodes/{id}/force_cleanup" [200, 400, 404], None, force_cleanup,
         "Removes the process of a node that has failed permanently"
     ),
-    route!(POST "/pods/" [200, 500], Some(POD), create_pod, "Makes a pod"),
+    route!(POST "/pods/" [200, 500], Some(POD), create_pod, "Creates a pod"),
     route!(GET "/pods/" [200], None, list_pods, "All pods"),
     route!(GET "/pods/{id}" [200, 404], None, get_pod, "A pod"),
     route!(DELETE "/pods/{id}" [200, 404], None, delete_pod, "Deletes a pod"),
     route!(GET "/pods/{id}/health" [200, 404], None, get_pod_health, "Returns the state of the containers of a pod"),
 ];
 
-async fn home(_: &Service, _: RouteRequest) -> Answer {
+async fn index(_: &Service, _: RouteRequest) -> HandlerResult {
     Ok(Reply::text("Kube_9 API is running!"))
 }
 
-async fn test_db(service: &Service, _: RouteRequest) -> Answer {
+async fn test_db(service: &Service, _: RouteRequest) -> HandlerResult {
     let read = service.cluster.list::<Namespace>(&Query::all()).await;
     Ok(Reply::text(match read {
         Ok(_) => "Database Connected!".to_owned(),
@@ -129,17 +129,17 @@ async fn test_db(service: &Service, _: RouteRequest) -> Answer {
     }))
 }
 
-async fn create_node(service: &Service, mut call: RouteRequest) -> Answer {
+async fn create_node(service: &Service, mut call: RouteRequest) -> HandlerResult {
     #[derive(Deserialize)]
     struct Request {
         name: String,
         node_type: String,
         cpu_cores_avail: u32,
     }
-    let Request { name, node_type, cpu_cores_avail } = call.read()?;
+    let Request { name, node_type, cpu_cores_avail } = call.parse_body()?;
     let (record, node) = service.create_node(&name, &node_type, cpu_cores_avail).await?;
     let process = container(&record, &node);
-    let answer = json!({
+    let response = json!({
         "id": record.id,
         "name": record.name,
         "node_type": record.node_type,
@@ -149,45 +149,45 @@ async fn create_node(service: &Service, mut call: RouteRequest) -> Answer {
         "node_ip": process["ip"],
         "message": format!("node {:?} created", record.name),
     });
-    Ok(Reply::created(answer).ignoring(&call.body.ignored))
+    Ok(Reply::created(response).with_ignored(&call.body.ignored))
 }
 
-async fn list_nodes(service: &Service, _: RouteRequest) -> Answer {
-    let picture = service.snapshot().await?;
-    Ok(Reply::json(picture.nodes.iter().map(|node| picture.node_in_list(node)).collect()))
+async fn list_nodes(service: &Service, _: RouteRequest) -> HandlerResult {
+    let snapshot = service.snapshot().await?;
+    Ok(Reply::json(snapshot.nodes.iter().map(|node| snapshot.node_summary(node)).collect()))
 }
 
-async fn nodes_health(service: &Service, _: RouteRequest) -> Answer {
-    let picture = service.snapshot().await?;
-    Ok(Reply::json(picture.nodes.iter().map(|node| picture.node_health(node)).collect()))
+async fn nodes_health(service: &Service, _: RouteRequest) -> HandlerResult {
+    let snapshot = service.snapshot().await?;
+    Ok(Reply::json(snapshot.nodes.iter().map(|node| snapshot.node_health(node)).collect()))
 }
 
-async fn get_node(service: &Service, call: RouteRequest) -> Answer {
+async fn get_node(service: &Service, call: RouteRequest) -> HandlerResult {
     let id = call.id("node")?;
-    let picture = service.snapshot().await?;
-    let node = picture.nodes.iter().find(|(record, _)| record.id == id);
-    let node = node.ok_or_else(|| ErrorResponse::unknown(format!("node {id} not found")))?;
-    Ok(Reply::json(picture.node_in_full(node)))
+    let snapshot = service.snapshot().await?;
+    let node = snapshot.nodes.iter().find(|(record, _)| record.id == id);
+    let node = node.ok_or_else(|| ErrorResponse::not_found(format!("node {id} not found")))?;
+    Ok(Reply::json(snapshot.node_details(node)))
 }
 
-async fn delete_node(service: &Service, call: RouteRequest) -> Answer {
+async fn delete_node(service: &Service, call: RouteRequest) -> HandlerResult {
     let id = call.id("node")?;
     service.delete_node(id).await?;
     Ok(Reply::message(format!("node {id} deleted")))
 }
 
-async fn heartbeat(service: &Service, mut call: RouteRequest) -> Answer {
-    let heartbeat: Heartbeat = call.read()?;
+async fn heartbeat(service: &Service, mut call: RouteRequest) -> HandlerResult {
+    let heartbeat: Heartbeat = call.parse_body()?;
     let found = match call.id("node") {
         Ok(id) => service.node(id).await,
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
-    let found = found.map_err(|mut refusal| {
-        if refusal.status == hyper::StatusCode::NOT_FOUND {
-            refusal.more.insert("node_status".to_owned(), "non_existent".into());
-            refusal.more.insert("should_stop_heartbeat".to_owned(), true.into());
+    let found = found.map_err(|mut rejection| {
+        if rejection.status == hyper::StatusCode::NOT_FOUND {
+            rejection.extra.insert("node_status".to_owned(), "non_existent".into());
+            rejection.extra.insert("should_stop_heartbeat".to_owned(), true.into());
         }
-        refusal
+        rejection
     })?;
     if state(&found.0, &found.1) == "permanently_failed" {
         return Ok(Reply::json(json!({
@@ -198,78 +198,80 @@ async fn heartbeat(service: &Service, mut call: RouteRequest) -> Answer {
         })));
     }
     let status = service.record_heartbeat(&found, heartbeat).await?;
-    let answer = json!({"message": "heartbeat received", "node_status": status, "should_stop_heartbeat": false});
-    Ok(Reply::json(answer).ignoring(&call.body.ignored))
+    let response = json!({"message": "heartbeat received", "node_status": status, "should_stop_heartbeat": false});
+    Ok(Reply::json(response).with_ignored(&call.body.ignored))
 }
 
-async fn simulate_failure(service: &Service, call: RouteRequest) -> Answer {
+async fn simulate_failure(service: &Service, call: RouteRequest) -> HandlerResult {
     let id = call.id("node")?;
     service.fail_node(id).await?;
     Ok(Reply::message(format!("node {id} has failed")))
 }
 
-async fn deregister(service: &Service, call: RouteRequest) -> Answer {
+async fn deregister(service: &Service, call: RouteRequest) -> HandlerResult {
     let id = call.id("node")?;
     service.deregister_node(id).await?;
     Ok(Reply::message(format!("node {id} deregistered: its pods move to other nodes")))
 }
 
-async fn force_cleanup(service: &Service, call: RouteRequest) -> Answer {
+async fn force_cleanup(service: &Service, call: RouteRequest) -> HandlerResult {
     let id = call.id("node")?;
     service.clean_up_node(id).await?;
     Ok(Reply::message(format!("removed the process of node {id}")))
 }
 
-async fn create_pod(service: &Service, mut call: RouteRequest) -> Answer {
-    let request: PodRequest = call.read()?;
+async fn create_pod(service: &Service, mut call: RouteRequest) -> HandlerResult {
+    let request: PodRequest = call.parse_body()?;
     let (record, pod) = service.create_pod(&request).await?;
-    let picture = service.snapshot().await?;
+    let snapshot = service.snapshot().await?;
     let details = json!({
         "id": record.id,
         "name": record.name,
         "ip_address": ip_address(record.id),
         "address": address(&record, &pod),
-        "node": picture.node_of(&pod).map(|(node, _)| node.name.as_str()),
+        "node": snapshot.node_of(&pod).map(|(node, _)| node.name.as_str()),
         "type": kind(&record),
         "runtime": runtime(&record),
         "status": pod_state(&pod),
         "containers_count": record.containers.len(),
     });
-    let answer = json!({"message": format!("pod {:?} created", record.name), "pod_details": details});
-    Ok(Reply::json(answer).ignoring(&call.body.ignored))
+    let response = json!({"message": format!("pod {:?} created", record.name), "pod_details": details});
+    Ok(Reply::json(response).with_ignored(&call.body.ignored))
 }
 
-async fn list_pods(service: &Service, _: RouteRequest) -> Answer {
-    let picture = service.snapshot().await?;
-    Ok(Reply::json(picture.pods.iter().map(|pod| picture.pod(pod, false)).collect()))
+async fn list_pods(service: &Service, _: RouteRequest) -> HandlerResult {
+    let snapshot = service.snapshot().await?;
+    Ok(Reply::json(snapshot.pods.iter().map(|pod| snapshot.pod(pod, false)).collect()))
 }
 
-async fn get_pod(service: &Service, call: RouteRequest) -> Answer {
+async fn get_pod(service: &Service, call: RouteRequest) -> HandlerResult {
     let id = call.id("pod")?;
-    let picture = service.snapshot().await?;
-    let pod = picture.pods.iter().find(|(record, _)| record.id == id);
-    let pod = pod.ok_or_else(|| ErrorResponse::unknown(format!("pod {id} not found")))?;
-    Ok(Reply::json(picture.pod(pod, true)))
+    let snapshot = service.snapshot().await?;
+    let pod = snapshot.pods.iter().find(|(record, _)| record.id == id);
+    let pod = pod.ok_or_else(|| ErrorResponse::not_found(format!("pod {id} not found")))?;
+    Ok(Reply::json(snapshot.pod(pod, true)))
 }
 
-async fn delete_pod(service: &Service, call: RouteRequest) -> Answer {
+async fn delete_pod(service: &Service, call: RouteRequest) -> HandlerResult {
     let id = call.id("pod")?;
     service.delete_pod(id).await?;
     Ok(Reply::message(format!("pod {id} deleted")))
 }
 
-async fn get_pod_health(service: &Service, call: RouteRequest) -> Answer {
+async fn get_pod_health(service: &Service, call: RouteRequest) -> HandlerResult {
     let (record, pod) = service.pods.find(call.id("pod")?).await?;
-    let picture = service.snapshot().await?;
-    let silent =
-        picture.node_of(&pod).map(|(node, object)| (node, state(node, object))).filter(|(_, is)| *is != "healthy");
-    Ok(Reply::json(match silent {
+    let snapshot = service.snapshot().await?;
+    let unhealthy = snapshot
+        .node_of(&pod)
+        .map(|(node, object)| (node, state(node, object)))
+        .filter(|(_, health)| *health != "healthy");
+    Ok(Reply::json(match unhealthy {
         None => pod_health(&record, &pod),
-        Some((node, is)) => json!({
+        Some((node, health)) => json!({
             "pod_id": record.id.to_string(),
             "pod_name": record.name,
             "overall_status": pod_state(&pod),
-            "error": format!("node {:?} is {is} and does not report the state of the pod", node.name),
+            "error": format!("node {:?} is {health} and does not report the state of the pod", node.name),
         }),
     }))
 }

@@ -23,12 +23,12 @@ use steersman::domain::{MicroTime, Node, Pod, Str};
 use steersman::{Handle, Query, WaitError, WatchEvent};
 
 /// Timeout for the first heartbeat of a new node process.
-const JOINING_TIMEOUT: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout until a node is removed, or is detected as failed.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// The node label that marks schedulable nodes.
-const TAKES_PODS: &str = "steersman.io/kube9-takes-pods";
+const SCHEDULABLE_LABEL: &str = "steersman.io/kube9-takes-pods";
 
 /// The Kube-9 service.
 pub(super) struct Service {
@@ -39,20 +39,20 @@ pub(super) struct Service {
     /// Supervisors of the node processes, by node ID.
     pub(super) supervisors: Mutex<BTreeMap<u32, SpawnHandle>>,
     /// Held while a name is assigned, so that names are unique.
-    pub(super) naming: tokio::sync::Mutex<()>,
+    pub(super) name_lock: tokio::sync::Mutex<()>,
     /// True while the service is shutting down; nodes and pods stay for the next start.
     pub(super) is_stopping: AtomicBool,
 }
 
 /// A node record with its cluster object.
-pub(super) type Found = (NodeRecord, Arc<Node>);
+pub(super) type NodeEntry = (NodeRecord, Arc<Node>);
 
 fn wait_error(error: WaitError) -> ErrorResponse {
     match error {
         WaitError::Api(error) => error.into(),
         error @ WaitError::Timeout(_) => {
             tracing::warn!(%error, "a node did not change its state in time");
-            ErrorResponse::failed("timed out waiting for the node: see GET /nodes/ID")
+            ErrorResponse::internal("timed out waiting for the node: see GET /nodes/ID")
         }
     }
 }
@@ -61,22 +61,22 @@ impl Service {
     /// Returns a snapshot of all nodes and pods.
     pub(super) async fn snapshot(&self) -> Result<ClusterSnapshot, ApiError> {
         let (nodes, pods) = tokio::try_join!(nodes(&self.cluster), all_pods(&self.cluster))?;
-        Ok(ClusterSnapshot { nodes, pods, most_attempts: self.machines.most_attempts })
+        Ok(ClusterSnapshot { nodes, pods, max_attempts: self.machines.max_attempts })
     }
 
-    pub(super) async fn node(&self, id: u32) -> Result<Found, ErrorResponse> {
+    pub(super) async fn node(&self, id: u32) -> Result<NodeEntry, ErrorResponse> {
         let node = self.cluster.find::<Node>("", &node_name(id)).await?;
         let found = node.and_then(|node| Some((NodeRecord::of(&node)?, node)));
-        found.ok_or_else(|| ErrorResponse::unknown(format!("node {id} not found")))
+        found.ok_or_else(|| ErrorResponse::not_found(format!("node {id} not found")))
     }
 
     /// Starts supervising a node process, or removes it if `wanted` is false.
-    fn keep(&self, id: u32, wanted: bool) {
+    fn supervise(&self, id: u32, wanted: bool) {
         let name = Str::from(node_name(id));
-        let mut kept = self.supervisors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut supervisors = self.supervisors.lock().unwrap_or_else(PoisonError::into_inner);
         // The previous supervisor ends first, so there is never more than one.
-        drop(kept.remove(&id));
-        kept.insert(id, self.provisioning.keep_up(&name, wanted));
+        drop(supervisors.remove(&id));
+        supervisors.insert(id, self.provisioning.keep_up(&name, wanted));
     }
 
     /// Stops supervising all nodes, so that none is restarted.
@@ -87,26 +87,31 @@ impl Service {
 
     /// Creates a node and returns after the first heartbeat of its process. A node that fails to
     /// start is removed.
-    pub(super) async fn create_node(&self, name: &str, node_type: &str, cores: u32) -> Result<Found, ErrorResponse> {
+    pub(super) async fn create_node(
+        &self,
+        name: &str,
+        node_type: &str,
+        cores: u32,
+    ) -> Result<NodeEntry, ErrorResponse> {
         let id = {
-            let _alone = self.naming.lock().await;
+            let _guard = self.name_lock.lock().await;
             if nodes(&self.cluster).await?.iter().any(|(record, _)| record.name == name) {
-                return Err(ErrorResponse::bad(format!("name: node {name:?} already exists")));
+                return Err(ErrorResponse::bad_request(format!("name: node {name:?} already exists")));
             }
             let id = next_id(&self.cluster, "node").await?;
             let mut node = begin(&node_name(id), None, None, false, self.cluster.clock().now());
             let (name, node_type) = (name.to_owned(), node_type.to_owned());
-            NodeRecord { id, name, node_type, cores, attempts: 0, heard: None }.put(&mut node);
+            NodeRecord { id, name, node_type, cores, attempts: 0, last_heartbeat: None }.write_to(&mut node);
             self.cluster.create(node).await?;
             id
         };
-        self.keep(id, true);
+        self.supervise(id, true);
         let is_decided = |node: Option<&Node>| {
             let record = node.and_then(|node| Some(state(&NodeRecord::of(node)?, node)));
             record != Some("initializing")
         };
-        let joined = self.cluster.wait_for(("", &node_name(id)), JOINING_TIMEOUT, is_decided).await;
-        let why = match joined {
+        let joined = self.cluster.wait_for(("", &node_name(id)), JOIN_TIMEOUT, is_decided).await;
+        let reason = match joined {
             Ok(Some(node)) => match NodeRecord::of(&node) {
                 Some(record) if state(&record, &node) == "healthy" => return Ok((record, node)),
                 _ => node.recovery().map(|recovery| recovery.reason.to_string()).unwrap_or_default(),
@@ -116,12 +121,12 @@ impl Service {
             Err(WaitError::Api(error)) => error.to_string(),
         };
         self.remove_node(id).await?;
-        Err(ErrorResponse::failed(format!("node {name:?} did not start: {why}")))
+        Err(ErrorResponse::internal(format!("node {name:?} did not start: {reason}")))
     }
 
     /// Ends the process of a node with all its pods, and deletes its object.
     async fn remove_node(&self, id: u32) -> Result<(), ErrorResponse> {
-        self.keep(id, false);
+        self.supervise(id, false);
         let is_gone = |node: Option<&Node>| node.is_none();
         self.cluster.wait_for(("", &node_name(id)), CHANGE_TIMEOUT, is_gone).await.map_err(wait_error)?;
         drop(self.supervisors.lock().unwrap_or_else(PoisonError::into_inner).remove(&id));
@@ -131,11 +136,11 @@ impl Service {
     /// Deletes a node without pods, or a permanently failed node with its remaining pods.
     pub(super) async fn delete_node(&self, id: u32) -> Result<(), ErrorResponse> {
         let (record, node) = self.node(id).await?;
-        let picture = self.snapshot().await?;
-        let pods: Vec<u32> = picture.pods_on(&node).map(|(pod, _)| pod.id).collect();
+        let snapshot = self.snapshot().await?;
+        let pods: Vec<u32> = snapshot.pods_on(&node).map(|(pod, _)| pod.id).collect();
         if state(&record, &node) != "permanently_failed" && !pods.is_empty() {
             let count = pods.len();
-            return Err(ErrorResponse::bad(format!(
+            return Err(ErrorResponse::bad_request(format!(
                 "node {id} has {count} pods: delete them first, or deregister the node"
             )));
         }
@@ -148,18 +153,18 @@ impl Service {
     /// Records a heartbeat and returns the resulting state of the node.
     pub(super) async fn record_heartbeat(
         &self,
-        (record, _): &Found,
+        (record, _): &NodeEntry,
         heartbeat: Heartbeat,
     ) -> Result<&'static str, ApiError> {
         let at = MicroTime(self.cluster.clock().now());
-        let note = |node: &mut Node| {
+        let update = |node: &mut Node| {
             if let Some(mut record) = NodeRecord::of(node) {
-                let last = record.heard.take().map(|heard| heard.heartbeat);
-                record.heard = Some(ReceivedHeartbeat { at, heartbeat: heartbeat.clone().after(last) });
-                record.put(node);
+                let last = record.last_heartbeat.take().map(|received| received.heartbeat);
+                record.last_heartbeat = Some(ReceivedHeartbeat { at, heartbeat: heartbeat.clone().merged_with(last) });
+                record.write_to(node);
             }
         };
-        let node = self.cluster.edit::<Node>("", &node_name(record.id), note).await?;
+        let node = self.cluster.edit::<Node>("", &node_name(record.id), update).await?;
         Ok(NodeRecord::of(&node).map_or("unknown", |record| state(&record, &node)))
     }
 
@@ -168,13 +173,13 @@ impl Service {
         let (record, node) = self.node(id).await?;
         match state(&record, &node) {
             "permanently_failed" => {
-                return Err(ErrorResponse::bad(format!("node {id} has already failed permanently")));
+                return Err(ErrorResponse::bad_request(format!("node {id} has already failed permanently")));
             }
             "failed" => return Ok(()),
             _ => {}
         }
         let name = node_name(id);
-        self.machines.local.crash(&name).await.map_err(|error| ErrorResponse::failed(error.to_string()))?;
+        self.machines.local.crash(&name).await.map_err(|error| ErrorResponse::internal(error.to_string()))?;
         // The node may already be recovering.
         let is_seen = |node: Option<&Node>| {
             let now = node.and_then(|node| Some((NodeRecord::of(node)?, node)));
@@ -206,32 +211,34 @@ impl Service {
     /// Removes the remaining process of a permanently failed node.
     pub(super) async fn clean_up_node(&self, id: u32) -> Result<(), ErrorResponse> {
         let (record, node) = self.node(id).await?;
-        let is = state(&record, &node);
-        if is != "permanently_failed" {
-            return Err(ErrorResponse::bad(format!(
-                "node {id} is {is}: only permanently_failed nodes can be cleaned up"
+        let health = state(&record, &node);
+        if health != "permanently_failed" {
+            return Err(ErrorResponse::bad_request(format!(
+                "node {id} is {health}: only permanently_failed nodes can be cleaned up"
             )));
         }
-        self.machines.remove(&node_name(id)).await.map_err(|error| ErrorResponse::failed(error.to_string()))
+        self.machines.remove(&node_name(id)).await.map_err(|error| ErrorResponse::internal(error.to_string()))
     }
 
     /// Updates the label of schedulable nodes in an endless loop. A label change makes the
     /// scheduler retry pending pods.
     pub(super) async fn label_nodes(&self) -> Result<(), ApiError> {
-        let takes_pods = |node: &Node| {
+        let is_schedulable = |node: &Node| {
             let recovery = node.recovery()?;
-            Some(NodeRecord::of(node)?.takes_pods(recovery.state))
+            Some(NodeRecord::of(node)?.is_schedulable(recovery.state))
         };
         let label = |node: &mut Node| {
-            if let Some(takes) = takes_pods(node) {
-                node.metadata.labels.insert(TAKES_PODS, takes.to_string().into());
+            if let Some(schedulable) = is_schedulable(node) {
+                node.metadata.labels.insert(SCHEDULABLE_LABEL, schedulable.to_string().into());
             }
         };
         let mut watch = self.cluster.watch::<Node>(&Query::all())?;
         loop {
             if let WatchEvent::Applied(node) = watch.next().await? {
-                let said = node.metadata.labels.get(TAKES_PODS).map(Str::as_str);
-                if takes_pods(&node).is_some_and(|takes| said != Some(if takes { "true" } else { "false" })) {
+                let current = node.metadata.labels.get(SCHEDULABLE_LABEL).map(Str::as_str);
+                if is_schedulable(&node)
+                    .is_some_and(|schedulable| current != Some(if schedulable { "true" } else { "false" }))
+                {
                     match self.cluster.edit::<Node>("", &node.metadata.name, label).await {
                         Ok(_) | Err(ApiError::NotFound(_)) => {}
                         Err(error) => return Err(error),
@@ -244,9 +251,9 @@ impl Service {
     /// Creates a pod and returns once it runs or has failed to start.
     pub(super) async fn create_pod(&self, request: &PodRequest) -> Result<(PodRecord, Arc<Pod>), ErrorResponse> {
         let id = {
-            let _alone = self.naming.lock().await;
+            let _guard = self.name_lock.lock().await;
             if all_pods(&self.cluster).await?.iter().any(|(record, _)| record.name == request.name) {
-                return Err(ErrorResponse::bad(format!("name: pod {:?} already exists", request.name)));
+                return Err(ErrorResponse::bad_request(format!("name: pod {:?} already exists", request.name)));
             }
             loop {
                 let id = next_id(&self.cluster, "pod").await?;
@@ -256,35 +263,35 @@ impl Service {
                 }
             }
         };
-        let pod = self.pods.started(id).await?;
-        let record = PodRecord::of(&pod).ok_or_else(|| ErrorResponse::failed("the pod was replaced"))?;
+        let pod = self.pods.wait_until_started(id).await?;
+        let record = PodRecord::of(&pod).ok_or_else(|| ErrorResponse::internal("the pod was replaced"))?;
         Ok((record, pod))
     }
 
     /// Deletes a pod and returns once its cores are free.
     pub(super) async fn delete_pod(&self, id: u32) -> Result<(), ErrorResponse> {
         let (_, pod) = self.pods.find(id).await?;
-        let picture = self.snapshot().await?;
-        let is_heard = picture.node_of(&pod).is_some_and(|(record, node)| state(record, node) == "healthy");
-        self.pods.delete(id, !is_heard).await
+        let snapshot = self.snapshot().await?;
+        let is_healthy = snapshot.node_of(&pod).is_some_and(|(record, node)| state(record, node) == "healthy");
+        self.pods.delete(id, !is_healthy).await
     }
 
     /// Restores the nodes of an earlier run. Nodes without a heartbeat are removed, permanently
     /// failed nodes stay, and all others restart with their pods.
     pub(super) async fn restore_nodes(&self) -> Result<(), ErrorResponse> {
-        let found = self.machines.nodes().await.map_err(|error| ErrorResponse::failed(error.to_string()))?;
+        let found = self.machines.nodes().await.map_err(|error| ErrorResponse::internal(error.to_string()))?;
         for (record, node) in nodes(&self.cluster).await? {
             let name = &node.metadata.name;
-            let is_over = node.recovery().is_some_and(|recovery| recovery.state == NodeLife::PermanentlyFailed);
-            if record.heard.is_some() && !is_over {
-                let left = found.nodes.iter().find(|left| left.name == *name);
+            let has_failed = node.recovery().is_some_and(|recovery| recovery.state == NodeLife::PermanentlyFailed);
+            if record.last_heartbeat.is_some() && !has_failed {
+                let process = found.nodes.iter().find(|process| process.name == *name);
                 let now = self.cluster.clock().now();
-                let start = |node: &mut Node| *node = begin(name, Some(&node.clone()), left, false, now);
+                let start = |node: &mut Node| *node = begin(name, Some(&node.clone()), process, false, now);
                 self.cluster.edit_status::<Node>("", name, start).await?;
             }
-            self.keep(record.id, record.heard.is_some());
+            self.supervise(record.id, record.last_heartbeat.is_some());
         }
-        self.reap().await.map_err(ErrorResponse::failed)
+        self.reap().await.map_err(ErrorResponse::internal)
     }
 
     /// Removes processes without a node, and nodes that were deleted by other means than this
@@ -293,7 +300,7 @@ impl Service {
         let nodes = self.cluster.list::<Node>(&Query::all()).await.map_err(|error| error.to_string())?;
         let bare = nodes.iter().filter(|node| node.recovery().is_some() && NodeRecord::of(node).is_none());
         for id in bare.filter_map(|node| node_id(&node.metadata.name)) {
-            self.keep(id, false);
+            self.supervise(id, false);
         }
         self.machines.reap().await
     }

@@ -10,7 +10,7 @@ use steersman::domain::{ContainerStatus, MicroTime, Node, Pod, PodPhase};
 
 /// The components of every node, and the additional ones of a master.
 pub(super) const COMPONENTS: [&str; 4] = ["kubelet", "container_runtime", "kube_proxy", "node_agent"];
-pub(super) const OF_MASTERS: [&str; 4] = ["api_server", "scheduler", "controller", "etcd"];
+pub(super) const MASTER_COMPONENTS: [&str; 4] = ["api_server", "scheduler", "controller", "etcd"];
 
 /// Placeholder for the value of a secret.
 const HIDDEN: &str = "******";
@@ -35,7 +35,7 @@ pub(super) fn state(record: &NodeRecord, node: &Node) -> &'static str {
     let Some(recovery) = node.recovery() else { return "initializing" };
     match recovery.state {
         NodeLife::Initializing => "initializing",
-        NodeLife::Healthy if record.heard.is_none() => "initializing",
+        NodeLife::Healthy if record.last_heartbeat.is_none() => "initializing",
         NodeLife::Healthy => "healthy",
         NodeLife::Recovering if node.instance().start == recovery.start && node.instance().ended.is_none() => {
             "recovering"
@@ -50,7 +50,7 @@ pub(super) fn state(record: &NodeRecord, node: &Node) -> &'static str {
 pub(super) struct ClusterSnapshot {
     pub(super) nodes: Vec<(NodeRecord, Arc<Node>)>,
     pub(super) pods: Vec<(PodRecord, Arc<Pod>)>,
-    pub(super) most_attempts: u32,
+    pub(super) max_attempts: u32,
 }
 
 impl ClusterSnapshot {
@@ -78,27 +78,27 @@ impl ClusterSnapshot {
             "cpu_cores_avail": self.free_cores(record, node),
             "health_status": state(record, node),
             "components": components(record),
-            "last_heartbeat": record.heard.as_ref().map(|heard| iso(heard.at)),
+            "last_heartbeat": record.last_heartbeat.as_ref().map(|received| iso(received.at)),
             "docker_container_id": container["id"],
             "container": container,
             "recovery_attempts": record.attempts,
-            "max_recovery_attempts": self.most_attempts,
+            "max_recovery_attempts": self.max_attempts,
         });
         fields.as_object().cloned().unwrap_or_default()
     }
 
-    pub(super) fn node_in_list(&self, node: &(NodeRecord, Arc<Node>)) -> Value {
+    pub(super) fn node_summary(&self, node: &(NodeRecord, Arc<Node>)) -> Value {
         let mut fields = self.node(node);
         fields.insert("hosted_pods".to_owned(), self.pod_ids(&node.1).into());
         fields.into()
     }
 
-    pub(super) fn node_in_full(&self, node: &(NodeRecord, Arc<Node>)) -> Value {
+    pub(super) fn node_details(&self, node: &(NodeRecord, Arc<Node>)) -> Value {
         let mut fields = self.node(node);
         fields.insert("pod_ids".to_owned(), self.pod_ids(&node.1).into());
         let reason = node.1.recovery().map(|recovery| recovery.reason);
         fields.insert("health_reason".to_owned(), reason.map(|reason| reason.to_string()).into());
-        let reported = node.0.heard.as_ref().map(|ReceivedHeartbeat { heartbeat, .. }| {
+        let reported = node.0.last_heartbeat.as_ref().map(|ReceivedHeartbeat { heartbeat, .. }| {
             json!({
                 "pod_ids": heartbeat.pod_ids,
                 "cpu_cores_avail": heartbeat.cpu_cores_avail,
@@ -129,7 +129,7 @@ impl ClusterSnapshot {
         self.nodes.iter().find(|(_, node)| node.metadata.name == pod.spec.node_name)
     }
 
-    pub(super) fn pod(&self, (record, pod): &(PodRecord, Arc<Pod>), in_full: bool) -> Value {
+    pub(super) fn pod(&self, (record, pod): &(PodRecord, Arc<Pod>), detailed: bool) -> Value {
         let node = self.node_of(pod).map(|(node, _)| json!({"id": node.id, "name": node.name, "type": node.node_type}));
         let id = |n: usize| u64::from(record.id) * 100 + n as u64 + 1;
         let with_id = |n: usize, mut object: Value| {
@@ -139,17 +139,17 @@ impl ClusterSnapshot {
         let containers = record.containers.iter().enumerate().map(|(n, container)| {
             let status = status(pod, n);
             let mut object = with_id(n, container_of(container, status));
-            if in_full {
+            if detailed {
                 object["docker_id"] = status.map(|status| status.container_id.as_str()).into();
                 object["docker_status"] = docker_status(status).into();
             }
             object
         });
-        let volumes = record.volumes.iter().enumerate().map(|(n, volume)| match in_full {
+        let volumes = record.volumes.iter().enumerate().map(|(n, volume)| match detailed {
             true => with_id(n, volume_of(volume, Some(format!("{}/v{}", pod.metadata.name, n + 1)))),
             false => volume_of(volume, None),
         });
-        let config = record.config.iter().enumerate().map(|(n, item)| match in_full {
+        let config = record.config.iter().enumerate().map(|(n, item)| match detailed {
             true => with_id(n, config_of(item)),
             false => config_of(item),
         });
@@ -169,7 +169,7 @@ impl ClusterSnapshot {
             "has_volumes": !record.volumes.is_empty(),
             "has_config": !record.config.is_empty(),
         });
-        if in_full {
+        if detailed {
             // Docker's name for the host network: pods use addresses of the machine.
             object["docker_network_id"] = "host".into();
         }
@@ -179,11 +179,14 @@ impl ClusterSnapshot {
 
 /// Describes the process of a node as a container.
 pub(super) fn container(record: &NodeRecord, node: &Node) -> Value {
-    let heartbeat = record.heard.as_ref().map(|heard| &heard.heartbeat);
+    let heartbeat = record.last_heartbeat.as_ref().map(|received| &received.heartbeat);
     let recovery = node.recovery();
     let runs = recovery.is_some_and(|recovery| {
-        let is = node.instance();
-        recovery.state != NodeLife::PermanentlyFailed && is.start == recovery.start && is.ended.is_none() && !is.removed
+        let instance = node.instance();
+        recovery.state != NodeLife::PermanentlyFailed
+            && instance.start == recovery.start
+            && instance.ended.is_none()
+            && !instance.removed
     });
     json!({
         "id": heartbeat.and_then(|heartbeat| heartbeat.process_id).map(|id| id.to_string()),
@@ -195,8 +198,8 @@ pub(super) fn container(record: &NodeRecord, node: &Node) -> Value {
 
 /// Returns the components of a node of this type.
 pub(super) fn components_of(node_type: &str) -> impl Iterator<Item = &'static str> {
-    let of_masters = if node_type == "master" { &OF_MASTERS[..] } else { &[] };
-    COMPONENTS.iter().chain(of_masters).copied()
+    let master_components = if node_type == "master" { &MASTER_COMPONENTS[..] } else { &[] };
+    COMPONENTS.iter().chain(master_components).copied()
 }
 
 fn components(record: &NodeRecord) -> Map<String, Value> {
@@ -229,21 +232,23 @@ fn status(pod: &Pod, n: usize) -> Option<&ContainerStatus> {
 }
 
 /// Returns the reason why a container cannot start.
-pub(super) fn refusal(status: &ContainerStatus) -> Option<String> {
+pub(super) fn start_error(status: &ContainerStatus) -> Option<String> {
     let (waiting, ended) = (status.state.waiting.as_ref(), status.state.terminated.as_ref());
-    let said = waiting.map(|w| (&w.reason, &w.message)).or(ended.map(|t| (&t.reason, &t.message)));
+    let details = waiting.map(|w| (&w.reason, &w.message)).or(ended.map(|t| (&t.reason, &t.message)));
     let failed = |reason: &str| {
         ["CreateContainer", "RunContainer", "StartError", "ContainerCannotRun", "InvalidImage", "ErrImage"]
             .iter()
             .any(|start| reason.starts_with(start))
     };
-    said.filter(|(reason, _)| failed(reason)).map(|(reason, message)| format!("{reason}: {message}"))
+    details.filter(|(reason, _)| failed(reason)).map(|(reason, message)| format!("{reason}: {message}"))
 }
 
 /// Returns the state of a pod. A pod that its node rejects has failed.
 pub(super) fn pod_state(pod: &Pod) -> &'static str {
     match pod.status.phase {
-        PodPhase::Pending if pod.status.container_statuses.iter().any(|status| refusal(status).is_some()) => "failed",
+        PodPhase::Pending if pod.status.container_statuses.iter().any(|status| start_error(status).is_some()) => {
+            "failed"
+        }
         PodPhase::Pending => "pending",
         PodPhase::Running => "running",
         PodPhase::Succeeded => "succeeded",
@@ -259,7 +264,7 @@ fn container_state(status: Option<&ContainerStatus>) -> &'static str {
         (Some(_), _) => "running",
         (_, Some(ended)) if ended.exit_code.0 == 0 => "succeeded",
         (_, Some(_)) => "failed",
-        _ if refusal(status).is_some() => "failed",
+        _ if start_error(status).is_some() => "failed",
         _ => "pending",
     }
 }
@@ -317,7 +322,7 @@ pub(super) fn pod_health(record: &PodRecord, pod: &Pod) -> Value {
             "status": container_state(status),
             "start_time": started.map(|at| iso(MicroTime(at))),
             "exit_code": exit_code(status),
-            "message": status.and_then(refusal),
+            "message": status.and_then(start_error),
         })
     });
     json!({"pod_id": record.id.to_string(), "status": pod_state(pod), "containers": containers.collect::<Vec<_>>()})
@@ -332,18 +337,24 @@ mod tests {
 
     #[test]
     fn a_node_has_failed_until_its_process_is_started_again() {
-        let mut record =
-            NodeRecord { id: 1, name: "a".into(), node_type: "worker".into(), cores: 2, attempts: 0, heard: None };
+        let mut record = NodeRecord {
+            id: 1,
+            name: "a".into(),
+            node_type: "worker".into(),
+            cores: 2,
+            attempts: 0,
+            last_heartbeat: None,
+        };
         let mut node = begin("node-00001", None, None, false, Time::from_secs(1));
         let first = node.recovery().expect("kept");
-        let mut seen = |record: &NodeRecord, state, start, (is, ended): (u32, Option<&str>)| {
+        let mut seen = |record: &NodeRecord, state, start, (instance, ended): (u32, Option<&str>)| {
             node.decide(&Recovery { state, start, ..first.clone() });
-            node.report(&Instance { start: is, ended: ended.map(Into::into), removed: false });
+            node.report(&Instance { start: instance, ended: ended.map(Into::into), removed: false });
             super::state(record, &node)
         };
         assert_eq!(seen(&record, NodeLife::Initializing, 1, (0, None)), "initializing");
         assert_eq!(seen(&record, NodeLife::Healthy, 1, (1, None)), "initializing", "it has sent no heartbeat");
-        record.heard = Some(ReceivedHeartbeat { at: MicroTime::default(), heartbeat: Default::default() });
+        record.last_heartbeat = Some(ReceivedHeartbeat { at: MicroTime::default(), heartbeat: Default::default() });
         assert_eq!(seen(&record, NodeLife::Healthy, 1, (1, None)), "healthy");
         assert_eq!(seen(&record, NodeLife::Recovering, 2, (1, Some("was killed"))), "failed");
         assert_eq!(seen(&record, NodeLife::Recovering, 2, (2, None)), "recovering");
@@ -351,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_and_times_are_written_as_the_clients_know_them() {
+    fn amounts_and_times_use_the_kube9_formats() {
         assert_eq!((amount(128.0), amount(0.5)), (json!(128), json!(0.5)));
         assert_eq!(iso(MicroTime(Time::from_secs(0))), "1970-01-01T00:00:00.000000+00:00");
         assert_eq!((ip_address(1), ip_address(300)), ("10.244.0.1".to_owned(), "10.244.1.44".to_owned()));

@@ -4,8 +4,8 @@
 use crate::out;
 use serde_json::{Value, json};
 
-/// Sets a text at the top of the file.
-pub(super) fn set_text(text: &str, key: &str, value: &str) -> Option<String> {
+/// Sets a top-level string.
+pub(super) fn set_scalar(text: &str, key: &str, value: &str) -> Option<String> {
     let line = out::yaml(&json!({ key: value })).ok()?;
     let mut lines = split(text);
     match key_line(&lines, key) {
@@ -15,7 +15,7 @@ pub(super) fn set_text(text: &str, key: &str, value: &str) -> Option<String> {
     Some(joined(text, &lines))
 }
 
-/// Replaces the entry with the same name in a list at the top of the file, or adds it.
+/// Replaces the entry with the same name in a top-level list, or adds it.
 pub(super) fn set_entry(text: &str, list: &str, entry: &Value) -> Option<String> {
     let mut lines = split(text);
     let key = match key_line(&lines, list) {
@@ -46,7 +46,7 @@ pub(super) fn set_entry(text: &str, list: &str, entry: &Value) -> Option<String>
     Some(joined(text, &lines))
 }
 
-/// Returns the lines, each with an end.
+/// Returns the lines, each with a line feed.
 fn split(text: &str) -> Vec<String> {
     text.lines().map(|line| format!("{line}\n")).collect()
 }
@@ -57,7 +57,7 @@ fn joined(before: &str, lines: &[String]) -> String {
     if before.contains("\r\n") { text.replace('\n', "\r\n") } else { text }
 }
 
-/// Returns the line of a key at the top.
+/// Returns the line of a top-level key.
 fn key_line(lines: &[String], key: &str) -> Option<usize> {
     lines.iter().position(|line| line.strip_prefix(key).is_some_and(|rest| rest.starts_with(':')))
 }

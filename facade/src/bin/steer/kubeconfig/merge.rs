@@ -5,8 +5,8 @@ use anyhow::{Context as _, bail};
 use serde_json::{Map, Value, json};
 
 /// Name of the context where none is given.
-const NAME: &str = "steersman";
-/// Contexts of one name that are tried; nobody has as many clusters on one machine.
+const DEFAULT_NAME: &str = "steersman";
+/// Maximum numbered context names to try, far above the clusters of one machine.
 const MAX_NAMES: usize = 1000;
 
 /// A kubeconfig with the entries of a cluster.
@@ -14,9 +14,9 @@ const MAX_NAMES: usize = 1000;
 pub(super) struct Merged {
     pub(super) text: String,
     pub(super) context: String,
-    /// Whether the context is the current one.
+    /// True if the context is the current one.
     pub(super) is_current: bool,
-    /// Whether the comments of the old text are missing: it had an unusual form.
+    /// True if the comments of the old text are missing: it had an unusual form.
     pub(super) lost_comments: bool,
 }
 
@@ -28,7 +28,7 @@ pub(super) fn merge(old: &str, source: &str, name: Option<&str>) -> anyhow::Resu
     let source = read(source).context("the kubeconfig of the cluster is malformed")?;
     let (cluster, user) = (&source["clusters"][0]["cluster"], &source["users"][0]["user"]);
     let before = read(old)?;
-    let name = choose(&before, cluster, name)?;
+    let name = choose_name(&before, cluster, name)?;
     let user_name = format!("{name}-admin");
     let mut entries = vec![
         ("clusters", json!({"name": name, "cluster": cluster})),
@@ -47,7 +47,7 @@ pub(super) fn merge(old: &str, source: &str, name: Option<&str>) -> anyhow::Resu
     let mut text = Some(old.to_owned());
     for (key, value) in texts {
         wanted[key] = value.into();
-        text = text.and_then(|text| lines::set_text(&text, key, value));
+        text = text.and_then(|text| lines::set_scalar(&text, key, value));
     }
     for (list, new) in entries {
         if *entry(&before, list, new["name"].as_str().unwrap_or_default()) != new {
@@ -56,9 +56,9 @@ pub(super) fn merge(old: &str, source: &str, name: Option<&str>) -> anyhow::Resu
         }
     }
     let is_current = wanted["current-context"] == name.as_str();
-    // The lines are changed by their look, so the result counts only if it means what is wanted.
-    let kept = text.filter(|text| read(text).is_ok_and(|value| value == wanted));
-    let (text, lost_comments) = match kept {
+    // The edits are textual, so the result is used only if it parses to the expected value.
+    let edited = text.filter(|text| read(text).is_ok_and(|value| value == wanted));
+    let (text, lost_comments) = match edited {
         Some(text) => (text, false),
         None if old.trim_start().starts_with('{') => (format!("{}\n", serde_json::to_string_pretty(&wanted)?), false),
         None => (crate::out::yaml(&wanted)?, old.contains('#')),
@@ -100,7 +100,7 @@ fn set(config: &mut Value, list: &str, new: &Value) -> anyhow::Result<()> {
 }
 
 /// Returns the name for the entries: that of an earlier merge of this cluster, or a free one.
-fn choose(config: &Value, cluster: &Value, name: Option<&str>) -> anyhow::Result<String> {
+fn choose_name(config: &Value, cluster: &Value, name: Option<&str>) -> anyhow::Result<String> {
     let is_free = |name: &str| {
         let user = format!("{name}-admin");
         [("clusters", name), ("contexts", name), ("users", &user)].iter().all(|(l, n)| entry(config, l, n).is_null())
@@ -122,7 +122,8 @@ fn choose(config: &Value, cluster: &Value, name: Option<&str>) -> anyhow::Result
     if let Some(merged) = names.into_iter().find(|name| is_same(name, "certificate-authority-data")) {
         return Ok(merged.to_owned());
     }
-    let mut names = (1..MAX_NAMES).map(|n| if n == 1 { NAME.to_owned() } else { format!("{NAME}-{n}") });
+    let mut names =
+        (1..MAX_NAMES).map(|n| if n == 1 { DEFAULT_NAME.to_owned() } else { format!("{DEFAULT_NAME}-{n}") });
     names.find(|name| is_free(name) || is_ours(name)).context("all names are taken: choose one with --name")
 }
 
@@ -203,7 +204,7 @@ users:
         let second = merged(&first, &source("https://b:1", "Qg=="));
         assert_eq!((second.context.as_str(), second.is_current), ("steersman-2", false));
         assert_eq!(merged(&second.text, &source("https://b:2", "Qg==")).context, "steersman-2", "moved");
-        assert_eq!(merged(&second.text, &source("https://a:1", "Qw==")).context, "steersman", "made anew");
+        assert_eq!(merged(&second.text, &source("https://a:1", "Qw==")).context, "steersman", "recreated");
         let named = |name: &str| merge(&second.text, &source("https://c:1", "Qw=="), Some(name));
         assert_eq!(named("c").expect("free").context, "c");
         assert!(named("steersman").expect_err("taken").to_string().contains("choose another --name"));

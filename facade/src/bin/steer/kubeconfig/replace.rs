@@ -1,4 +1,4 @@
-//! Replaces a kubeconfig as a whole: whoever reads it finds the old text or the new one.
+//! Replaces a kubeconfig atomically: readers see the old text or the new one.
 
 use super::merge::Merged;
 use crate::{files, out};
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 struct Lock(PathBuf);
 
 impl Lock {
-    fn take(path: &Path) -> anyhow::Result<Self> {
+    fn acquire(path: &Path) -> anyhow::Result<Self> {
         let mut name = path.as_os_str().to_owned();
         name.push(".lock");
         let lock = PathBuf::from(name);
@@ -44,16 +44,15 @@ impl Drop for Lock {
 pub(super) fn replace(path: &Path, change: impl FnOnce(&str) -> anyhow::Result<Merged>) -> anyhow::Result<Merged> {
     // The target of a link is replaced, not the link.
     let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let folder = path.parent().with_context(|| format!("{} is not a file", path.display()))?;
-    let cannot = || format!("cannot replace {}", path.display());
-    if !folder.exists() {
-        DirBuilder::new().recursive(true).mode(0o700).create(folder).with_context(cannot)?;
-        keep_owner(&File::open(folder).with_context(cannot)?, folder.parent().unwrap_or(folder))
-            .with_context(cannot)?;
+    let dir = path.parent().with_context(|| format!("{} is not a file", path.display()))?;
+    let context = || format!("cannot replace {}", path.display());
+    if !dir.exists() {
+        DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(context)?;
+        copy_owner(&File::open(dir).with_context(context)?, dir.parent().unwrap_or(dir)).with_context(context)?;
     }
-    let _lock = Lock::take(path)?;
+    let _lock = Lock::acquire(path)?;
     let old = match fs::read(path) {
-        Ok(bytes) => Some(files::decoded(bytes).with_context(|| format!("cannot read {}", path.display()))?),
+        Ok(bytes) => Some(files::decode_text(bytes).with_context(|| format!("cannot read {}", path.display()))?),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
     };
@@ -64,23 +63,23 @@ pub(super) fn replace(path: &Path, change: impl FnOnce(&str) -> anyhow::Result<M
     if merged.lost_comments {
         let mut copy = path.as_os_str().to_owned();
         copy.push(".bak");
-        fs::copy(path, &copy).with_context(cannot)?;
-        out::note(format!("note: comments could not be kept: the old file is {}", Path::new(&copy).display()));
+        fs::copy(path, &copy).with_context(context)?;
+        out::eprintln(format!("note: comments could not be kept: the old file is {}", Path::new(&copy).display()));
     }
     // Readable by its owner alone until it has the mode of the old one.
-    let mut new = tempfile::Builder::new().prefix(".kubeconfig-").tempfile_in(folder).with_context(cannot)?;
-    new.write_all(merged.text.as_bytes()).with_context(cannot)?;
-    keep_owner(new.as_file(), if old.is_some() { path } else { folder }).with_context(cannot)?;
+    let mut new = tempfile::Builder::new().prefix(".kubeconfig-").tempfile_in(dir).with_context(context)?;
+    new.write_all(merged.text.as_bytes()).with_context(context)?;
+    copy_owner(new.as_file(), if old.is_some() { path } else { dir }).with_context(context)?;
     if old.is_some() {
-        new.as_file().set_permissions(fs::metadata(path).with_context(cannot)?.permissions()).with_context(cannot)?;
+        new.as_file().set_permissions(fs::metadata(path).with_context(context)?.permissions()).with_context(context)?;
     }
-    new.as_file().sync_all().with_context(cannot)?;
-    new.persist(path).with_context(cannot)?;
+    new.as_file().sync_all().with_context(context)?;
+    new.persist(path).with_context(context)?;
     Ok(merged)
 }
 
 /// Gives a file to the owner of another one: with `sudo`, the user's files must stay the user's.
-fn keep_owner(file: &File, like: &Path) -> std::io::Result<()> {
+fn copy_owner(file: &File, like: &Path) -> std::io::Result<()> {
     let (new, like) = (file.metadata()?, fs::metadata(like)?);
     if new.uid() == like.uid() {
         return Ok(());
@@ -102,27 +101,27 @@ mod tests {
 
     #[test]
     fn the_mode_and_links_stay() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (file, link) = (folder.path().join("new/config"), folder.path().join("link"));
+        let dir = tempfile::tempdir().expect("a folder");
+        let (file, link) = (dir.path().join("new/config"), dir.path().join("link"));
         let mode = |path: &Path| fs::metadata(path).expect("exists").permissions().mode() & 0o777;
         write(&file, "one").expect("created");
-        assert_eq!((mode(&file), mode(&folder.path().join("new"))), (0o600, 0o700));
+        assert_eq!((mode(&file), mode(&dir.path().join("new"))), (0o600, 0o700));
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).expect("changed");
         std::os::unix::fs::symlink(&file, &link).expect("linked");
         write(&link, "two").expect("replaced");
         assert_eq!((fs::read_to_string(&file).expect("readable").as_str(), mode(&file)), ("two", 0o640));
         assert!(fs::symlink_metadata(&link).expect("exists").is_symlink());
-        assert_eq!(fs::read_dir(folder.path().join("new")).expect("readable").count(), 1, "nothing else is left");
+        assert_eq!(fs::read_dir(dir.path().join("new")).expect("readable").count(), 1, "nothing else is left");
     }
 
     #[test]
     fn a_file_that_another_program_changes_is_left_alone() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("config");
-        fs::write(folder.path().join("config.lock"), "").expect("written");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("config");
+        fs::write(dir.path().join("config.lock"), "").expect("written");
         assert!(write(&file, "x").expect_err("locked").to_string().contains("config.lock if none is"));
         assert!(!file.exists());
-        fs::remove_file(folder.path().join("config.lock")).expect("removed");
+        fs::remove_file(dir.path().join("config.lock")).expect("removed");
         write(&file, "x").expect("free");
     }
 }

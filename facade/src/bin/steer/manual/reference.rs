@@ -62,8 +62,8 @@ fn add(text: &mut String, command: &Command) {
             let _ = writeln!(text, "| {} | {} |", cell(&names(arg)), description(arg));
         }
     }
-    for below in command.get_subcommands().filter(|below| !below.is_hide_set()) {
-        add(text, below);
+    for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+        add(text, subcommand);
     }
 }
 
@@ -87,10 +87,10 @@ fn the_page_of_commands_is_that_of_the_command_line() {
 
 #[test]
 fn every_command_has_a_man_page() {
-    let folder = tempfile::tempdir().expect("a folder");
-    super::run(&super::Manual { folder: folder.path().join("man1") }, Cli::command()).expect("written");
+    let dir = tempfile::tempdir().expect("a folder");
+    super::run(&super::Manual { folder: dir.path().join("man1") }, Cli::command()).expect("written");
     for name in ["steer.1", "steer-up.1", "steer-token-create.1"] {
-        let page = std::fs::read_to_string(folder.path().join("man1").join(name)).expect("a page");
+        let page = std::fs::read_to_string(dir.path().join("man1").join(name)).expect("a page");
         assert!(page.contains(".SH NAME"), "{name}: {page}");
     }
 }

@@ -1,7 +1,7 @@
 //! `steer diff`: shows the differences between two points in time, for all or some objects.
 
 use super::history::Output;
-use super::{At, format_difference, text};
+use super::{PointInTime, format_difference, text};
 use crate::client::{self, Api, ApiRequest, Discovery, Target, TargetFlags};
 use crate::out::{self, Colour};
 use clap::Args;
@@ -20,10 +20,10 @@ pub(crate) struct Diff {
     what: Vec<String>,
     /// Start: a revision, a time (2006-01-02T15:04:05Z) or an age (10m)
     #[arg(long, value_name = "REVISION|TIME")]
-    at: At,
+    at: PointInTime,
     /// End, in the same format. Default: now
     #[arg(long, value_name = "REVISION|TIME")]
-    to: Option<At>,
+    to: Option<PointInTime>,
     /// The default is all namespaces or, for named objects, the namespace of the kubeconfig.
     #[command(flatten)]
     target: TargetFlags,
@@ -42,32 +42,32 @@ pub(crate) async fn run(diff: Diff) -> anyhow::Result<()> {
         true => Vec::new(),
         false => client::resolve(&diff.what, &Discovery::load(&api).await?)?,
     };
-    let mut call = ApiRequest::get("/apis/steersman.io/v1/changes").query("from", diff.at.written());
-    call = call.query("to", diff.to.as_ref().map(At::written).unwrap_or_default());
+    let mut call = ApiRequest::get("/apis/steersman.io/v1/changes").query("from", diff.at.to_query());
+    call = call.query("to", diff.to.as_ref().map(PointInTime::to_query).unwrap_or_default());
     call = targets.iter().fold(call, |call, target| call.query("resource", target.resource.qualified()));
     let is_named = targets.iter().any(|target| !target.names.is_empty() && target.resource.namespaced);
     let namespace = if is_named { Some(diff.target.namespace(&api.namespace)) } else { diff.target.namespace.clone() };
-    let mut answer = api.json(call.query("namespace", namespace.unwrap_or_default())).await?;
-    if let Some(items) = answer["items"].as_array_mut() {
-        items.retain(|item| is_meant(item, &targets));
+    let mut response = api.json(call.query("namespace", namespace.unwrap_or_default())).await?;
+    if let Some(items) = response["items"].as_array_mut() {
+        items.retain(|item| is_selected(item, &targets));
     }
     match diff.output {
-        Some(Output::Json) => return out::print(format!("{answer:#}\n")),
-        Some(Output::Yaml) => return out::print(&out::yaml(&answer)?),
+        Some(Output::Json) => return out::print(format!("{response:#}\n")),
+        Some(Output::Yaml) => return out::print(&out::yaml(&response)?),
         Some(Output::Wide) | None => {}
     }
-    let items = answer["items"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let most = if diff.output.is_some() { usize::MAX } else { MAX_VALUE_CHARS };
-    items.iter().try_for_each(|item| out::show(&block(item, most, out::coloured())))?;
+    let items = response["items"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let max = if diff.output.is_some() { usize::MAX } else { MAX_VALUE_CHARS };
+    items.iter().try_for_each(|item| out::print_escaped(&block(item, max, out::coloured())))?;
     let point =
-        |of: &str| format!("revision {}, of {}", text(&answer[of]["resourceVersion"]), text(&answer[of]["time"]));
+        |of: &str| format!("revision {}, of {}", text(&response[of]["resourceVersion"]), text(&response[of]["time"]));
     let count =
         if items.len() == 1 { "1 object differs".to_owned() } else { format!("{} objects differ", items.len()) };
-    out::note(format!("{count} between {} and {}.", point("from"), point("to")));
+    out::eprintln(format!("{count} between {} and {}.", point("from"), point("to")));
     Ok(())
 }
 
-fn is_meant(item: &Value, targets: &[Target]) -> bool {
+fn is_selected(item: &Value, targets: &[Target]) -> bool {
     let (resource, name) = (text(&item["resource"]), text(&item["object"]["name"]));
     if targets.is_empty() {
         return !NOISE.contains(&resource.as_str());
@@ -77,20 +77,20 @@ fn is_meant(item: &Value, targets: &[Target]) -> bool {
 }
 
 /// Formats an object with its differences: `+` added, `-` removed, `~` changed.
-fn block(item: &Value, most: usize, colour: bool) -> String {
+fn block(item: &Value, max: usize, colour: bool) -> String {
     let (sign, shade) = match item["type"].as_str() {
         Some("ADDED") => ("+", Colour::Green),
         Some("DELETED") => ("-", Colour::Red),
         _ => ("~", Colour::Yellow),
     };
     let namespace = Some(text(&item["object"]["namespace"])).filter(|namespace| !namespace.is_empty());
-    let place = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
+    let location = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
     let by = Some(text(&item["by"])).filter(|by| !by.is_empty()).map(|by| format!(", by {by}")).unwrap_or_default();
     let sign = if colour { shade.paint(sign) } else { sign.to_owned() };
     let (resource, name) = (text(&item["resource"]), text(&item["object"]["name"]));
-    let mut block = format!("{sign} {resource}/{name}{place} (revision {}{by})\n", text(&item["resourceVersion"]));
+    let mut block = format!("{sign} {resource}/{name}{location} (revision {}{by})\n", text(&item["resourceVersion"]));
     for difference in item["differences"].as_array().into_iter().flatten() {
-        block.push_str(&format!("    {}\n", format_difference(difference, most)));
+        block.push_str(&format!("    {}\n", format_difference(difference, max)));
     }
     block
 }
@@ -101,13 +101,13 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn objects_are_told_with_what_differs_in_them() {
+    fn objects_are_shown_with_their_differences() {
         let item = json!({"type": "MODIFIED", "resource": "deployments.apps", "resourceVersion": "9", "by": "me",
             "object": {"namespace": "shop", "name": "web"}, "differences": [{"path": "spec.replicas", "from": 2, "to": 3}]});
         let expected = "~ deployments.apps/web in shop (revision 9, by me)\n    spec.replicas: 2 -> 3\n";
         assert_eq!(block(&item, MAX_VALUE_CHARS, false), expected);
         let gone = json!({"type": "DELETED", "resource": "nodes", "resourceVersion": "9", "object": {"name": "n"}});
         assert_eq!(block(&gone, MAX_VALUE_CHARS, false), "- nodes/n (revision 9)\n");
-        assert!(is_meant(&item, &[]) && !is_meant(&json!({"resource": "events"}), &[]));
+        assert!(is_selected(&item, &[]) && !is_selected(&json!({"resource": "events"}), &[]));
     }
 }

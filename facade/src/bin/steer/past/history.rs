@@ -43,40 +43,41 @@ pub(crate) enum Output {
 pub(crate) async fn run(history: History) -> anyhow::Result<()> {
     let api = Api::new(&history.target.client)?;
     let namespace = history.target.namespace(&api.namespace);
-    let (resource, name) = client::one(&history.what, &Discovery::load(&api).await?)?;
+    let (resource, name) = client::resolve_one(&history.what, &Discovery::load(&api).await?)?;
     let path = resource.path(Some(&namespace), Some(&name));
-    let answer = api.json(ApiRequest::get(format!("{path}/history")).query("limit", history.limit.to_string())).await?;
+    let response =
+        api.json(ApiRequest::get(format!("{path}/history")).query("limit", history.limit.to_string())).await?;
     match history.output {
-        Some(Output::Json) => return out::print(format!("{answer:#}\n")),
-        Some(Output::Yaml) => return out::print(&out::yaml(&answer)?),
+        Some(Output::Json) => return out::print(format!("{response:#}\n")),
+        Some(Output::Yaml) => return out::print(&out::yaml(&response)?),
         Some(Output::Wide) | None => {}
     }
-    let items = answer["items"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let items = response["items"].as_array().map(Vec::as_slice).unwrap_or_default();
     let since =
-        format!("revision {}, of {}", text(&answer["since"]["resourceVersion"]), text(&answer["since"]["time"]));
+        format!("revision {}, of {}", text(&response["since"]["resourceVersion"]), text(&response["since"]["time"]));
     if items.is_empty() {
-        return out::say(format!(
+        return out::println(format!(
             "{} has not changed since {since}; older changes are no longer kept",
-            resource.named(&name)
+            resource.object_ref(&name)
         ));
     }
-    out::show(&out::columns(&lines(items, history.output == Some(Output::Wide)), false))?;
-    match answer["metadata"]["remainingItemCount"].as_u64().unwrap_or(0) {
-        0 if answer["since"]["resourceVersion"] == "0" => {}
-        0 => out::note(format!("Changes before {since} are no longer kept.")),
-        more => out::note(format!("{more} older changes are not shown: use --limit to see them.")),
+    out::print_escaped(&out::columns(&lines(items, history.output == Some(Output::Wide)), false))?;
+    match response["metadata"]["remainingItemCount"].as_u64().unwrap_or(0) {
+        0 if response["since"]["resourceVersion"] == "0" => {}
+        0 => out::eprintln(format!("Changes before {since} are no longer kept.")),
+        more => out::eprintln(format!("{more} older changes are not shown: use --limit to see them.")),
     }
     Ok(())
 }
 
 /// Returns changes as lines of cells, header first.
-fn lines(items: &[Value], whole: bool) -> Vec<Vec<String>> {
+fn lines(items: &[Value], wide: bool) -> Vec<Vec<String>> {
     let mut lines = vec![["REVISION", "TIME", "BY", "WHAT"].map(str::to_owned).to_vec()];
     for item in items {
         let by = Some(text(&item["by"])).filter(|by| !by.is_empty()).unwrap_or_else(|| "<unknown>".to_owned());
         let mut cells = vec![text(&item["resourceVersion"]), text(&item["time"]), by];
-        for what in what(item, whole) {
-            cells.push(what);
+        for description in describe_change(item, wide) {
+            cells.push(description);
             // Further fields of the same change follow on their own lines.
             lines.push(std::mem::replace(&mut cells, vec![String::new(); 3]));
         }
@@ -85,7 +86,7 @@ fn lines(items: &[Value], whole: bool) -> Vec<Vec<String>> {
 }
 
 /// Describes a change, on one line or on one line per field.
-fn what(item: &Value, whole: bool) -> Vec<String> {
+fn describe_change(item: &Value, wide: bool) -> Vec<String> {
     match item["type"].as_str() {
         Some("ADDED") => return vec!["created".to_owned()],
         Some("DELETED") => return vec!["deleted".to_owned()],
@@ -95,17 +96,17 @@ fn what(item: &Value, whole: bool) -> Vec<String> {
     if all.is_empty() {
         return vec!["no visible change".to_owned()];
     }
-    if whole {
+    if wide {
         return all.iter().map(|difference| format_difference(difference, usize::MAX)).collect();
     }
     let mut all: Vec<_> = all.iter().collect();
     all.sort_by_key(|difference| rank(difference["path"].as_str().unwrap_or_default()));
-    let mut some: Vec<_> =
+    let mut shown: Vec<_> =
         all.iter().take(MAX_FIELDS).map(|difference| format_difference(difference, MAX_VALUE_CHARS)).collect();
     if all.len() > MAX_FIELDS {
-        some.push(format!("{} more", all.len() - MAX_FIELDS));
+        shown.push(format!("{} more", all.len() - MAX_FIELDS));
     }
-    vec![some.join(", ")]
+    vec![shown.join(", ")]
 }
 
 /// Sorts specification fields before status fields, and explanations last.
@@ -124,7 +125,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn changes_are_told_in_a_line_or_field_by_field() {
+    fn changes_are_shown_in_a_line_or_field_by_field() {
         let field = |path: &str| json!({"path": path, "from": 1, "to": 2});
         let items = [
             json!({"type": "ADDED", "resourceVersion": "7", "time": "T", "by": "me"}),
@@ -135,7 +136,7 @@ mod tests {
         let expected = "REVISION   TIME   BY          WHAT\n7          T      me          created\n\
             8          T      <unknown>   a: 1 -> 2, b: 1 -> 2, c: 1 -> 2, 1 more\n";
         assert_eq!(short, expected);
-        let whole = lines(&items, true);
-        assert_eq!((whole.len(), whole[5].join("|")), (6, "|||c: 1 -> 2".to_owned()));
+        let wide = lines(&items, true);
+        assert_eq!((wide.len(), wide[5].join("|")), (6, "|||c: 1 -> 2".to_owned()));
     }
 }

@@ -66,14 +66,14 @@ pub(super) async fn show(history: History) -> anyhow::Result<()> {
     let api = Api::new(&history.which.target.client)?;
     for deployment in deployments(&history.which, &api).await? {
         let revisions = revisions(&deployment, &api).await?;
-        let named = deployment.resource.named(&deployment.name);
+        let named = deployment.resource.object_ref(&deployment.name);
         if history.revision == 0 {
-            out::show(&format!("{named} \n{}\n", table(&revisions)))?;
+            out::print_escaped(&format!("{named} \n{}\n", table(&revisions)))?;
             continue;
         }
         let template = template(&revisions, history.revision)?;
         let text = crate::describe::tree(&template, 2);
-        out::show(&format!("{named} with revision #{}\nPod Template:\n{text}\n", history.revision))?;
+        out::print_escaped(&format!("{named} with revision #{}\nPod Template:\n{text}\n", history.revision))?;
     }
     Ok(())
 }
@@ -106,12 +106,14 @@ pub(super) async fn undo(undo: Undo) -> anyhow::Result<()> {
         }
         let revisions = revisions(&deployment, &api).await?;
         let wanted = choose(&revisions, undo.to_revision)?;
-        let named = deployment.resource.named(&deployment.name);
+        let named = deployment.resource.object_ref(&deployment.name);
         match rollback(&deployment.object, &revisions, wanted)? {
-            None => out::say(format!("{named} skipped rollback (current template already matches revision {wanted})"))?,
+            None => {
+                out::println(format!("{named} skipped rollback (current template already matches revision {wanted})"))?
+            }
             Some(patch) => {
                 api.json(ApiRequest::patch(deployment.path.clone(), JSON_PATCH, &patch).idempotent()).await?;
-                out::say(format!("{named} rolled back"))?;
+                out::println(format!("{named} rolled back"))?;
             }
         }
     }
@@ -119,9 +121,9 @@ pub(super) async fn undo(undo: Undo) -> anyhow::Result<()> {
 }
 
 /// Returns the revision to return to: the requested one or the previous one.
-fn choose(revisions: &[Revision], asked: i64) -> anyhow::Result<i64> {
-    if asked > 0 {
-        return Ok(asked);
+fn choose(revisions: &[Revision], requested: i64) -> anyhow::Result<i64> {
+    if requested > 0 {
+        return Ok(requested);
     }
     match revisions {
         [.., (before, _), _] => Ok(*before),
@@ -132,21 +134,22 @@ fn choose(revisions: &[Revision], asked: i64) -> anyhow::Result<i64> {
 /// Returns the patch that restores the template and annotations of a revision, or `None` if the
 /// template is the same.
 fn rollback(deployment: &Value, revisions: &[Revision], wanted: i64) -> anyhow::Result<Option<Value>> {
-    let back = template(revisions, wanted)?;
-    let mut now = deployment["spec"]["template"].clone();
-    if let Some(labels) = now.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
+    let target = template(revisions, wanted)?;
+    let mut current = deployment["spec"]["template"].clone();
+    if let Some(labels) = current.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
         labels.remove(TEMPLATE_HASH);
     }
-    if now == back {
+    if current == target {
         return Ok(None);
     }
     let annotations = |object: &Value| object["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
     let set = revisions.iter().find(|(number, _)| *number == wanted).map_or(Value::Null, |(_, set)| set.clone());
-    let kept = annotations(deployment).into_iter().filter(|(name, _)| DEPLOYMENT_ANNOTATIONS.contains(&name.as_str()));
-    let brought = annotations(&set).into_iter().filter(|(name, _)| !DEPLOYMENT_ANNOTATIONS.contains(&name.as_str()));
-    let merged: Map<String, Value> = kept.chain(brought).collect();
+    let retained =
+        annotations(deployment).into_iter().filter(|(name, _)| DEPLOYMENT_ANNOTATIONS.contains(&name.as_str()));
+    let restored = annotations(&set).into_iter().filter(|(name, _)| !DEPLOYMENT_ANNOTATIONS.contains(&name.as_str()));
+    let merged: Map<String, Value> = retained.chain(restored).collect();
     Ok(Some(json!([
-        {"op": "replace", "path": "/spec/template", "value": back},
+        {"op": "replace", "path": "/spec/template", "value": target},
         // `add` also replaces an existing value.
         {"op": "add", "path": "/metadata/annotations", "value": merged},
     ])))
@@ -182,12 +185,12 @@ mod tests {
         let (_, revisions) = web();
         assert_eq!(table(&revisions), "REVISION  CHANGE-CAUSE\n2         to a\n9         to b\n10        to c\n");
         assert_eq!(choose(&revisions, 0).expect("one before"), 9);
-        assert_eq!(choose(&revisions, 2).expect("asked"), 2);
+        assert_eq!(choose(&revisions, 2).expect("requested"), 2);
         assert!(choose(&revisions[..1], 0).is_err());
     }
 
     #[test]
-    fn going_back_brings_template_and_annotations() {
+    fn rollback_restores_template_and_annotations() {
         let (deployment, revisions) = web();
         let patch = rollback(&deployment, &revisions, 2).expect("known").expect("another template");
         assert_eq!(patch[0]["value"], json!({"metadata": {"labels": {"app": "web"}}, "spec": {"image": "a"}}));

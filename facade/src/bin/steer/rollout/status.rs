@@ -31,11 +31,11 @@ pub(crate) struct Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Progress {
     /// In progress; the text says what it waits for.
-    Waits(String),
+    Waiting(String),
     /// Complete.
     Done(String),
     /// Failed.
-    Fails(String),
+    Failed(String),
 }
 
 /// Returns the progress of a deployment's rollout from its status.
@@ -48,24 +48,24 @@ pub(crate) fn progress(deployment: &Value, revision: i64) -> Progress {
         let have = annotation.as_str().and_then(|text| text.parse::<i64>().ok());
         if have != Some(revision) {
             let have = have.map_or_else(|| "none".to_owned(), |have| have.to_string());
-            return Progress::Fails(format!(
+            return Progress::Failed(format!(
                 "desired revision ({revision}) is different from the running revision ({have})"
             ));
         }
     }
     if count(&deployment["metadata"]["generation"]) > count(&status["observedGeneration"]) {
-        return Progress::Waits("Waiting for deployment spec update to be observed...".to_owned());
+        return Progress::Waiting("Waiting for deployment spec update to be observed...".to_owned());
     }
     let conditions = status["conditions"].as_array().map_or(&[][..], Vec::as_slice);
     let progressing = conditions.iter().find(|condition| condition["type"] == "Progressing");
     if progressing.is_some_and(|condition| condition["reason"] == "ProgressDeadlineExceeded") {
-        return Progress::Fails(format!("deployment {name:?} exceeded its progress deadline"));
+        return Progress::Failed(format!("deployment {name:?} exceeded its progress deadline"));
     }
     let wanted = spec["replicas"].as_i64().unwrap_or(1);
     let (all, updated) = (count(&status["replicas"]), count(&status["updatedReplicas"]));
     let available = count(&status["availableReplicas"]);
     let waiting =
-        |what: String| Progress::Waits(format!("Waiting for deployment {name:?} rollout to finish: {what}..."));
+        |message: String| Progress::Waiting(format!("Waiting for deployment {name:?} rollout to finish: {message}..."));
     if updated < wanted {
         waiting(format!("{updated} out of {wanted} new replicas have been updated"))
     } else if all > updated {
@@ -94,9 +94,9 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
         let mut object = deployment.object.clone();
         let list = deployment.resource.path(Some(&deployment.namespace), None);
         let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", deployment.name));
-        let (mut said, mut said_ports) = (String::new(), BTreeSet::new());
-        'look: loop {
-            if step(&object, status, &mut said)? {
+        let (mut printed, mut printed_ports) = (String::new(), BTreeSet::new());
+        'relist: loop {
+            if report_progress(&object, status, &mut printed)? {
                 break;
             }
             let revision = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
@@ -109,15 +109,15 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
                         tokio::select! {
                             biased;
                             changed = &mut next => break changed,
-                            () = tokio::time::sleep(CLOSED_PORT_DELAY) => print_closed_ports(&api, &deployment, &mut said_ports).await?,
+                            () = tokio::time::sleep(CLOSED_PORT_DELAY) => print_closed_ports(&api, &deployment, &mut printed_ports).await?,
                         }
                     }
                 };
                 match next {
                     Ok((event, _)) if event == "DELETED" => bail!("object has been deleted"),
                     Ok((_, changed)) => {
-                        if step(&changed, status, &mut said)? {
-                            break 'look;
+                        if report_progress(&changed, status, &mut printed)? {
+                            break 'relist;
                         }
                     }
                     // The revision was compacted: list again and watch from there.
@@ -135,13 +135,13 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
 const CLOSED_PORT_DELAY: Duration = Duration::from_secs(2);
 
 /// Prints each closed port that keeps pods from becoming ready, once.
-async fn print_closed_ports(api: &Api, deployment: &Deployment, said: &mut BTreeSet<String>) -> anyhow::Result<()> {
+async fn print_closed_ports(api: &Api, deployment: &Deployment, printed: &mut BTreeSet<String>) -> anyhow::Result<()> {
     let Ok(selector) = selector_of(&deployment.resource, &deployment.object) else { return Ok(()) };
     let pods = format!("/api/v1/namespaces/{}/pods", deployment.namespace);
     for line in api.list(&ApiRequest::get(pods).query("labelSelector", selector)).await?.iter().filter_map(closed_port)
     {
-        if said.insert(line.clone()) {
-            out::say(line)?;
+        if printed.insert(line.clone()) {
+            out::println(line)?;
         }
     }
     Ok(())
@@ -151,19 +151,19 @@ async fn print_closed_ports(api: &Api, deployment: &Deployment, said: &mut BTree
 fn closed_port(pod: &Value) -> Option<String> {
     let conditions = pod["status"]["conditions"].as_array()?;
     let ready = conditions.iter().find(|condition| condition["type"] == "Ready")?;
-    let (_, why) = ready["message"].as_str()?.split_once("; container ")?;
-    Some(format!("pod {:?} is not ready: container {why}", pod["metadata"]["name"].as_str()?))
+    let (_, reason) = ready["message"].as_str()?.split_once("; container ")?;
+    Some(format!("pod {:?} is not ready: container {reason}", pod["metadata"]["name"].as_str()?))
 }
 
 /// Prints new progress. Returns whether the rollout is complete.
-fn step(object: &Value, status: &Status, said: &mut String) -> anyhow::Result<bool> {
+fn report_progress(object: &Value, status: &Status, printed: &mut String) -> anyhow::Result<bool> {
     match progress(object, status.revision) {
-        Progress::Fails(why) => bail!(why),
-        Progress::Done(what) => out::say(what).map(|()| true),
-        Progress::Waits(what) => {
-            if what != *said {
-                out::say(&what)?;
-                *said = what;
+        Progress::Failed(reason) => bail!(reason),
+        Progress::Done(message) => out::println(message).map(|()| true),
+        Progress::Waiting(message) => {
+            if message != *printed {
+                out::println(&message)?;
+                *printed = message;
             }
             Ok(!status.watch)
         }
@@ -186,9 +186,10 @@ mod tests {
     }
 
     #[test]
-    fn the_words_are_kubectls() {
-        let waits =
-            |what: &str| Progress::Waits(format!("Waiting for deployment \"web\" rollout to finish: {what}..."));
+    fn messages_match_kubectl() {
+        let waits = |message: &str| {
+            Progress::Waiting(format!("Waiting for deployment \"web\" rollout to finish: {message}..."))
+        };
         assert_eq!(progress(&web(3, 1, 3), 0), waits("1 out of 3 new replicas have been updated"));
         assert_eq!(progress(&web(4, 3, 3), 0), waits("1 old replicas are pending termination"));
         assert_eq!(progress(&web(3, 3, 2), 0), waits("2 of 3 updated replicas are available"));
@@ -205,20 +206,22 @@ mod tests {
         };
         let unready = "containers with unready status: [web]";
         let port = pod(&format!("{unready}; container web: port 8080 does not accept connections"));
-        let told = "pod \"web-1\" is not ready: container web: port 8080 does not accept connections";
-        assert_eq!((closed_port(&port).as_deref(), closed_port(&pod(unready))), (Some(told), None));
+        let expected = "pod \"web-1\" is not ready: container web: port 8080 does not accept connections";
+        assert_eq!((closed_port(&port).as_deref(), closed_port(&pod(unready))), (Some(expected), None));
     }
 
     #[test]
-    fn unobserved_overdue_and_other_revisions_are_told_apart() {
+    fn unobserved_overdue_and_other_revisions_are_distinguished() {
         let mut unobserved = web(3, 3, 3);
         unobserved["metadata"]["generation"] = json!(3);
-        let waits = Progress::Waits("Waiting for deployment spec update to be observed...".to_owned());
+        let waits = Progress::Waiting("Waiting for deployment spec update to be observed...".to_owned());
         assert_eq!(progress(&unobserved, 0), waits);
         let mut overdue = web(3, 1, 1);
         overdue["status"]["conditions"] = json!([{"type": "Progressing", "reason": "ProgressDeadlineExceeded"}]);
-        let fails = Progress::Fails("deployment \"web\" exceeded its progress deadline".to_owned());
+        let fails = Progress::Failed("deployment \"web\" exceeded its progress deadline".to_owned());
         assert_eq!(progress(&overdue, 0), fails);
-        assert!(matches!(progress(&web(3, 3, 3), 3), Progress::Fails(why) if why.contains("running revision (4)")));
+        assert!(
+            matches!(progress(&web(3, 3, 3), 3), Progress::Failed(reason) if reason.contains("running revision (4)"))
+        );
     }
 }

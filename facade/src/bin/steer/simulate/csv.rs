@@ -8,17 +8,17 @@ use std::collections::BTreeSet;
 
 /// A row by column. It records which columns were read, so that unused ones can be reported.
 pub(super) struct Row<'a> {
-    head: &'a csv::StringRecord,
+    header: &'a csv::StringRecord,
     cells: csv::StringRecord,
-    asked: &'a RefCell<BTreeSet<String>>,
+    used_columns: &'a RefCell<BTreeSet<String>>,
 }
 
 impl Row<'_> {
     /// Returns the text of a column, or `None` if the column is missing or the cell is empty.
     pub(super) fn text(&self, column: &str) -> Option<&str> {
-        let at = self.head.iter().position(|name| name == column)?;
-        if !self.asked.borrow().contains(column) {
-            self.asked.borrow_mut().insert(column.to_owned());
+        let at = self.header.iter().position(|name| name == column)?;
+        if !self.used_columns.borrow().contains(column) {
+            self.used_columns.borrow_mut().insert(column.to_owned());
         }
         self.cells.get(at).filter(|text| !text.is_empty())
     }
@@ -42,12 +42,12 @@ impl Row<'_> {
         let mut amounts = Map::new();
         for (column, resource, unit) in [("cpu_milli", "cpu", "m"), ("memory_mib", "memory", "Mi")] {
             if let Some(amount) = self.number(column)? {
-                amounts.insert(resource.into(), format!("{}{unit}", whole(amount)).into());
+                amounts.insert(resource.into(), format!("{}{unit}", round_up(amount)).into());
             }
         }
-        for column in self.head.iter().filter(|column| column.contains('/')) {
+        for column in self.header.iter().filter(|column| column.contains('/')) {
             if let Some(amount) = self.number(column)?.filter(|amount| *amount > 0.0) {
-                amounts.insert(column.into(), whole(amount).into());
+                amounts.insert(column.into(), round_up(amount).into());
             }
         }
         Ok(amounts)
@@ -55,10 +55,10 @@ impl Row<'_> {
 }
 
 /// Rounds up a number from [`Row::number`].
-pub(super) fn whole(number: f64) -> u64 {
+pub(super) fn round_up(number: f64) -> u64 {
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the number is from 0 to 1e15")]
-    let whole = number.ceil() as u64;
-    whole
+    let rounded = number.ceil() as u64;
+    rounded
 }
 
 /// Converts every row with `make`. Also returns the columns that no row used.
@@ -70,23 +70,23 @@ pub(super) fn read<T>(
     make: impl Fn(&Row<'_>) -> anyhow::Result<T>,
 ) -> anyhow::Result<(Vec<T>, Vec<String>)> {
     let mut reader = csv::ReaderBuilder::new().trim(csv::Trim::All).from_reader(text.as_bytes());
-    let head = reader.headers().context("line 1")?.clone();
-    let asked = RefCell::default();
-    let mut made = Vec::new();
+    let header = reader.headers().context("line 1")?.clone();
+    let used_columns = RefCell::default();
+    let mut items = Vec::new();
     for record in reader.records() {
         let cells = record?;
         let line = cells.position().map_or(0, csv::Position::line);
-        let row = Row { head: &head, cells, asked: &asked };
-        made.push(make(&row).with_context(|| format!("line {line}"))?);
+        let row = Row { header: &header, cells, used_columns: &used_columns };
+        items.push(make(&row).with_context(|| format!("line {line}"))?);
     }
-    let asked = asked.into_inner();
-    let unused = head.iter().filter(|column| !asked.contains(*column)).map(str::to_owned);
-    Ok((made, unused.collect()))
+    let used_columns = used_columns.into_inner();
+    let unused = header.iter().filter(|column| !used_columns.contains(*column)).map(str::to_owned);
+    Ok((items, unused.collect()))
 }
 
 /// Prints the unused columns.
 pub(super) fn print_unused(columns: &[String]) {
     if !columns.is_empty() {
-        out::note(format!("note: unused columns: {}", columns.join(", ")));
+        out::eprintln(format!("note: unused columns: {}", columns.join(", ")));
     }
 }

@@ -34,7 +34,7 @@ fn total(resources: &Resources) -> i64 {
 }
 
 /// Converts the GPUs in a pod's request to thousandths.
-pub(super) fn requested(mut resources: Resources) -> Resources {
+pub(super) fn request_in_milli(mut resources: Resources) -> Resources {
     let gpus = total(&resources);
     resources.extended.remove(GPU_MILLI);
     if gpus > 0 {
@@ -44,13 +44,13 @@ pub(super) fn requested(mut resources: Resources) -> Resources {
 }
 
 /// Converts the GPUs in a node's capacity to thousandths.
-pub(super) fn offered(mut resources: Resources) -> Resources {
+pub(super) fn capacity_in_milli(mut resources: Resources) -> Resources {
     resources.extended.remove(GPU_MILLI);
-    requested(resources)
+    request_in_milli(resources)
 }
 
 /// Adds GPU fractions to the capacity of a node with GPUs.
-pub(super) fn divided(mut resources: Resources) -> Resources {
+pub(super) fn with_fractions(mut resources: Resources) -> Resources {
     let gpus = amount(&resources, GPU);
     if gpus > 0 {
         resources.extended.insert(GPU_MILLI, gpus.saturating_mul(MILLI_PER_GPU));
@@ -62,32 +62,32 @@ pub(super) fn divided(mut resources: Resources) -> Resources {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct GpuRequest {
     whole: i64,
-    part: i64,
+    milli: i64,
 }
 
 impl GpuRequest {
     /// Returns `None` if the pod requests no GPU.
     fn of(request: &Resources) -> Option<Self> {
-        let want = GpuRequest { whole: amount(request, GPU), part: amount(request, GPU_MILLI) };
-        (want.whole > 0 || want.part > 0).then_some(want)
+        let want = GpuRequest { whole: amount(request, GPU), milli: amount(request, GPU_MILLI) };
+        (want.whole > 0 || want.milli > 0).then_some(want)
     }
 
     /// Selects devices and the amount of each; `taken` is the current usage per device.
-    fn place(self, taken: &[i64]) -> Option<Vec<(usize, i64)>> {
+    fn allocate(self, taken: &[i64]) -> Option<Vec<(usize, i64)>> {
         let idle = taken.iter().enumerate().filter(|(_, taken)| **taken == 0).map(|(at, _)| (at, MILLI_PER_GPU));
-        let mut places: Vec<(usize, i64)> = idle.take(usize::try_from(self.whole).unwrap_or(usize::MAX)).collect();
-        if i64::try_from(places.len()) != Ok(self.whole.max(0)) {
+        let mut slots: Vec<(usize, i64)> = idle.take(usize::try_from(self.whole).unwrap_or(usize::MAX)).collect();
+        if i64::try_from(slots.len()) != Ok(self.whole.max(0)) {
             return None;
         }
-        if self.part > 0 {
+        if self.milli > 0 {
             let fits = |at: usize, taken: i64| {
-                places.iter().all(|(own, _)| *own != at) && taken.saturating_add(self.part) <= MILLI_PER_GPU
+                slots.iter().all(|(used, _)| *used != at) && taken.saturating_add(self.milli) <= MILLI_PER_GPU
             };
             let fitting = taken.iter().enumerate().filter(|(at, taken)| fits(*at, **taken));
             let (at, _) = fitting.max_by_key(|(at, taken)| (**taken, std::cmp::Reverse(*at)))?;
-            places.push((at, self.part));
+            slots.push((at, self.milli));
         }
-        Some(places)
+        Some(slots)
     }
 }
 
@@ -97,7 +97,7 @@ struct GpuAssignment {
     node: Str,
     devices: Vec<(usize, i64)>,
     /// True if the pod is bound, after which the assignment is final.
-    settled: bool,
+    bound: bool,
 }
 
 /// GPU assignments of all nodes. Clones share them.
@@ -106,7 +106,7 @@ pub(super) struct Gpus(Arc<Mutex<GpuLedger>>);
 
 #[derive(Debug, Default)]
 struct GpuLedger {
-    held: BTreeMap<Uid, GpuAssignment>,
+    assignments: BTreeMap<Uid, GpuAssignment>,
     /// Number of devices per node.
     devices: BTreeMap<Str, usize>,
 }
@@ -117,10 +117,12 @@ fn devices_of(allocatable: &Resources) -> usize {
 
 impl GpuLedger {
     /// Returns the usage of each device of a node by these pods.
-    fn taken<'a>(&self, node: &Str, devices: usize, pods: impl Iterator<Item = &'a Uid>) -> Vec<i64> {
+    fn device_usage<'a>(&self, node: &Str, devices: usize, pods: impl Iterator<Item = &'a Uid>) -> Vec<i64> {
         let mut taken = vec![0; devices];
-        for held in pods.filter_map(|uid| self.held.get(uid)).filter(|held| held.node == *node) {
-            for (at, amount) in &held.devices {
+        for assignments in
+            pods.filter_map(|uid| self.assignments.get(uid)).filter(|assignments| assignments.node == *node)
+        {
+            for (at, amount) in &assignments.devices {
                 if let Some(taken) = taken.get_mut(*at) {
                     *taken += amount;
                 }
@@ -132,14 +134,18 @@ impl GpuLedger {
     /// Records a bound pod. A pod that skipped the scheduler gets any free devices.
     fn record_binding(&mut self, pod: &Pod, want: GpuRequest) {
         let (uid, node) = (&pod.metadata.uid, &pod.spec.node_name);
-        if let Some(held) = self.held.get_mut(uid).filter(|held| held.node == *node) {
-            held.settled = true;
+        if let Some(assignments) = self.assignments.get_mut(uid).filter(|assignments| assignments.node == *node) {
+            assignments.bound = true;
             return;
         }
-        let others = self.held.iter().filter(|(other, held)| *other != uid && held.settled).map(|(other, _)| other);
-        let taken = self.taken(node, self.devices.get(node).copied().unwrap_or(0), others);
-        let devices = want.place(&taken).unwrap_or_default();
-        self.held.insert(uid.clone(), GpuAssignment { node: node.clone(), devices, settled: true });
+        let others = self
+            .assignments
+            .iter()
+            .filter(|(other, assignments)| *other != uid && assignments.bound)
+            .map(|(other, _)| other);
+        let taken = self.device_usage(node, self.devices.get(node).copied().unwrap_or(0), others);
+        let devices = want.allocate(&taken).unwrap_or_default();
+        self.assignments.insert(uid.clone(), GpuAssignment { node: node.clone(), devices, bound: true });
     }
 }
 
@@ -149,14 +155,14 @@ impl Gpus {
     }
 
     /// Returns the usage of each device of a node in the scheduler's current snapshot.
-    fn taken(&self, nodes: &Nodes, node: &NodeInfo, but: Option<&Uid>) -> Vec<i64> {
+    fn device_usage(&self, nodes: &Nodes, node: &NodeInfo, except: Option<&Uid>) -> Vec<i64> {
         let pods = nodes.pods_on(node);
-        let pods = pods.iter().map(|pod| &pod.metadata.uid).filter(|uid| Some(*uid) != but);
-        self.lock().taken(&node.name, devices_of(&node.allocatable), pods)
+        let pods = pods.iter().map(|pod| &pod.metadata.uid).filter(|uid| Some(*uid) != except);
+        self.lock().device_usage(&node.name, devices_of(&node.allocatable), pods)
     }
 
     /// Records bindings and deletions.
-    pub(super) fn note(&self, change: &Change) {
+    pub(super) fn observe(&self, change: &Change) {
         let (before, after) = match change {
             Change::Put { before, after } => (before.as_ref(), Some(after)),
             Change::Delete { before, .. } => (Some(before), None),
@@ -171,11 +177,11 @@ impl Gpus {
         {
             self.lock().record_binding(pod, want);
         }
-        let is_there = |uid: &Uid| after.is_some_and(|pod| pod.metadata.uid == *uid && !pod.is_terminal());
-        if let Some(was) = before.and_then(|stored| stored.typed::<Pod>()).map(|pod| &pod.metadata.uid)
-            && !is_there(was)
+        let is_active = |uid: &Uid| after.is_some_and(|pod| pod.metadata.uid == *uid && !pod.is_terminal());
+        if let Some(old_uid) = before.and_then(|stored| stored.typed::<Pod>()).map(|pod| &pod.metadata.uid)
+            && !is_active(old_uid)
         {
-            self.lock().held.remove(was);
+            self.lock().assignments.remove(old_uid);
         }
     }
 
@@ -184,11 +190,11 @@ impl Gpus {
     /// # Errors
     /// Never in practice: the profile names are built in.
     pub(super) fn scheduling(&self) -> Result<Scheduling, ProfileError> {
-        let heeding = |profile: Profile| profile.filter(Arc::new(SingleDeviceFilter(self.clone())));
+        let with_filter = |profile: Profile| profile.filter(Arc::new(SingleDeviceFilter(self.clone())));
         Scheduling::default()
             .scheduler(Arc::new(SequentialBatches(self.clone())))
-            .profile(heeding(Profile::spreading("default-scheduler"))?)?
-            .profile(heeding(Profile::packing("bin-packing"))?)
+            .profile(with_filter(Profile::spreading("default-scheduler"))?)?
+            .profile(with_filter(Profile::packing("bin-packing"))?)
     }
 }
 
@@ -200,14 +206,14 @@ impl Scheduler for SequentialBatches {
     fn schedule(&self, nodes: &mut Nodes, pods: &[Arc<Pod>], context: &SchedulingContext) -> Vec<Decision> {
         let want = |pod: &Arc<Pod>| GpuRequest::of(&pod.requests());
         // Members of a gang are scheduled together.
-        let together = |a: &Arc<Pod>, b: &Arc<Pod>| match (a.gang(), b.gang()) {
+        let same_batch = |a: &Arc<Pod>, b: &Arc<Pod>| match (a.gang(), b.gang()) {
             (Some(a), Some(b)) => (a.namespace, a.name) == (b.namespace, b.name),
             (None, None) => want(a).is_none() && want(b).is_none(),
             _ => false,
         };
         let mut decisions = Vec::with_capacity(pods.len());
-        for some in pods.chunk_by(together) {
-            for decision in DefaultScheduler.schedule(nodes, some, context) {
+        for batch in pods.chunk_by(same_batch) {
+            for decision in DefaultScheduler.schedule(nodes, batch, context) {
                 if let (Placement::Node(node), Some(want)) = (&decision.placement, want(&decision.pod)) {
                     self.0.reserve(nodes, &decision.pod, (node, want));
                 }
@@ -222,11 +228,13 @@ impl Gpus {
     /// Reserves devices for a pod that is about to be bound.
     fn reserve(&self, nodes: &Nodes, pod: &Pod, (node, want): (&Str, GpuRequest)) {
         let uid = &pod.metadata.uid;
-        let Some(info) = nodes.get(node).filter(|_| self.lock().held.get(uid).is_none_or(|held| !held.settled)) else {
+        let Some(info) =
+            nodes.get(node).filter(|_| self.lock().assignments.get(uid).is_none_or(|assigned| !assigned.bound))
+        else {
             return;
         };
-        let devices = want.place(&self.taken(nodes, info, Some(uid))).unwrap_or_default();
-        self.lock().held.insert(uid.clone(), GpuAssignment { node: node.clone(), devices, settled: false });
+        let devices = want.allocate(&self.device_usage(nodes, info, Some(uid))).unwrap_or_default();
+        self.lock().assignments.insert(uid.clone(), GpuAssignment { node: node.clone(), devices, bound: false });
     }
 }
 
@@ -247,29 +255,29 @@ impl Filter for SingleDeviceFilter {
         "node(s) had too little free capacity on any single GPU".into()
     }
 
-    fn begin<'a>(&'a self, at: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
-        let want = GpuRequest::of(at.demand.request())?;
-        Some(Box::new(Looking { gpus: &self.0, nodes: at.nodes, want }))
+    fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
+        let want = GpuRequest::of(input.demand.request())?;
+        Some(Box::new(PreparedDeviceFilter { gpus: &self.0, nodes: input.nodes, want }))
     }
 }
 
-struct Looking<'a> {
+struct PreparedDeviceFilter<'a> {
     gpus: &'a Gpus,
     nodes: &'a Nodes,
     want: GpuRequest,
 }
 
-impl PreparedFilter for Looking<'_> {
+impl PreparedFilter for PreparedDeviceFilter<'_> {
     fn passes(&self, node: &NodeInfo) -> bool {
-        let mut taken = self.gpus.taken(self.nodes, node, None);
+        let mut taken = self.gpus.device_usage(self.nodes, node, None);
         // Gang members count towards the allocation before they appear in the pod list. The earlier
         // ones have the same request as this one.
         let mut unseen = total(&node.taken.allocated).saturating_sub(taken.iter().sum());
-        while let Some(places) = self.want.place(&taken) {
+        while let Some(slots) = self.want.allocate(&taken) {
             if unseen <= 0 {
                 return true;
             }
-            for (at, amount) in places {
+            for (at, amount) in slots {
                 taken[at] += amount;
                 unseen -= amount;
             }
@@ -279,7 +287,7 @@ impl PreparedFilter for Looking<'_> {
 
     fn explain(&self, _: &NodeInfo) -> Reason {
         match self.want {
-            GpuRequest { whole: 0, part } => format!("node(s) had no GPU with {part}/{MILLI_PER_GPU} free").into(),
+            GpuRequest { whole: 0, milli } => format!("node(s) had no GPU with {milli}/{MILLI_PER_GPU} free").into(),
             GpuRequest { whole, .. } => format!("node(s) had fewer than {whole} idle GPUs").into(),
         }
     }
@@ -290,31 +298,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_is_of_one_device_and_whole_ones_are_idle() {
-        let part = |part: i64| GpuRequest { whole: 0, part };
-        let whole = |whole: i64| GpuRequest { whole, part: 0 };
+    fn fractions_use_one_device_and_whole_gpus_need_idle_ones() {
+        let milli = |milli: i64| GpuRequest { whole: 0, milli };
+        let whole = |whole: i64| GpuRequest { whole, milli: 0 };
         for (want, taken, expected) in [
-            (part(460), &[0, 0][..], Some(vec![(0, 460)])),
-            (part(460), &[0, 500, 540], Some(vec![(2, 460)])),
-            (part(460), &[600, 600], None),
-            (part(1), &[], None),
+            (milli(460), &[0, 0][..], Some(vec![(0, 460)])),
+            (milli(460), &[0, 500, 540], Some(vec![(2, 460)])),
+            (milli(460), &[600, 600], None),
+            (milli(1), &[], None),
             (whole(2), &[0, 1, 0], Some(vec![(0, MILLI_PER_GPU), (2, MILLI_PER_GPU)])),
             (whole(2), &[0, 1], None),
-            (GpuRequest { whole: 1, part: 300 }, &[0, 0], Some(vec![(0, MILLI_PER_GPU), (1, 300)])),
-            (GpuRequest { whole: 1, part: 300 }, &[0, 800], None),
+            (GpuRequest { whole: 1, milli: 300 }, &[0, 0], Some(vec![(0, MILLI_PER_GPU), (1, 300)])),
+            (GpuRequest { whole: 1, milli: 300 }, &[0, 800], None),
         ] {
-            assert_eq!(want.place(taken), expected, "{want:?} of {taken:?}");
+            assert_eq!(want.allocate(taken), expected, "{want:?} of {taken:?}");
         }
     }
 
     #[test]
-    fn gpus_are_told_in_thousandths() {
+    fn gpus_are_counted_in_thousandths() {
         let of = |list: &[(&'static str, i64)]| Resources {
             extended: list.iter().map(|(name, amount)| (*name, *amount)).collect(),
             ..Resources::default()
         };
-        assert_eq!(requested(of(&[(GPU, 2), (GPU_MILLI, 300)])), of(&[(GPU, 2300)]));
-        assert_eq!(requested(of(&[("a/b", 2)])), of(&[("a/b", 2)]));
-        assert_eq!(offered(divided(of(&[(GPU, 2)]))), of(&[(GPU, 2000)]));
+        assert_eq!(request_in_milli(of(&[(GPU, 2), (GPU_MILLI, 300)])), of(&[(GPU, 2300)]));
+        assert_eq!(request_in_milli(of(&[("a/b", 2)])), of(&[("a/b", 2)]));
+        assert_eq!(capacity_in_milli(with_fractions(of(&[(GPU, 2)]))), of(&[(GPU, 2000)]));
     }
 }

@@ -3,7 +3,7 @@
 use super::csv::{self, Row};
 use super::gpus::{GPU, GPU_MILLI, MILLI_PER_GPU};
 use super::nodes::GPU_MODEL;
-use super::play::MAX_SIMULATED_TIME;
+use super::runner::MAX_SIMULATED_TIME;
 use anyhow::{Context as _, bail, ensure};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -85,7 +85,7 @@ fn job(row: &Row<'_>) -> anyhow::Result<Job> {
     });
     if let Some(run_for) = run_for {
         // Whole milliseconds, the precision of the duration format.
-        template["metadata"]["annotations"][RUN_FOR] = format!("{}ms", csv::whole(run_for * 1000.0)).into();
+        template["metadata"]["annotations"][RUN_FOR] = format!("{}ms", csv::round_up(run_for * 1000.0)).into();
     }
     if let Some(models) = row.text("gpu_spec") {
         let models: Vec<&str> = models.split('|').collect();
@@ -110,10 +110,10 @@ fn job(row: &Row<'_>) -> anyhow::Result<Job> {
 fn gpus(row: &Row<'_>) -> anyhow::Result<Option<(&'static str, u64)>> {
     let count = row.number("num_gpu")?.unwrap_or(0.0);
     let whole = u64::try_from(MILLI_PER_GPU).unwrap_or(u64::MAX);
-    let of_each = row.number("gpu_milli")?.map(csv::whole).filter(|milli| (1..whole).contains(milli));
-    Ok(match of_each {
+    let fraction = row.number("gpu_milli")?.map(csv::round_up).filter(|milli| (1..whole).contains(milli));
+    Ok(match fraction {
         _ if count == 0.0 => None,
-        None => Some((GPU, csv::whole(count))),
+        None => Some((GPU, csv::round_up(count))),
         Some(milli) => {
             ensure!(count <= 1.0, "requests {milli}/{whole} of each of {count} GPUs: a fraction needs num_gpu 1");
             Some((GPU_MILLI, milli))
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_become_jobs_in_the_order_of_their_coming() {
+    fn rows_become_jobs_in_arrival_order() {
         let text = "name,creation_time,deletion_time,scheduled_time,cpu_milli,memory_mib,num_gpu,gpu_milli,gpu_spec,qos\n\
                     late,110,130.5,120,500,64,1,460,P100|T4,LS\nearly,100,,,12000,16384,0,0,,LS\n";
         let (jobs, unused) = parse(text).expect("well-formed");
@@ -145,8 +145,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_job_is_refused_with_its_line() {
-        for (text, said) in [
+    fn invalid_rows_are_rejected_with_their_line() {
+        for (text, expected) in [
             ("name\n", "no jobs found"),
             ("id\na\n", "line 2: every row needs a value in the column name"),
             ("name,cpu_milli\na,1\nb,much\n", "line 3: cpu_milli is \"much\": expected a number"),
@@ -157,8 +157,8 @@ mod tests {
             ("name,num_gpu,gpu_milli\na,2,500\n", "line 2: requests 500/1000 of each of 2 GPUs"),
             ("name,cpu_milli\na\n", "record 1"),
         ] {
-            let error = format!("{:#}", parse(text).expect_err(said));
-            assert!(error.contains(said), "{text}: {error}");
+            let error = format!("{:#}", parse(text).expect_err(expected));
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

@@ -6,12 +6,12 @@ mod faults;
 mod gpus;
 mod jobs;
 mod nodes;
-mod play;
 mod progress;
 mod report;
+mod runner;
+mod stats;
 mod svg;
 mod table;
-mod tally;
 #[cfg(test)]
 mod tests;
 
@@ -19,8 +19,8 @@ use crate::{files, out, up};
 use anyhow::{Context as _, ensure};
 use clap::{Args, ValueEnum};
 use faults::Fault;
-use play::Script;
 use report::Report;
+use runner::Script;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman::domain::spans;
@@ -54,7 +54,7 @@ pub(crate) struct Simulate {
     /// Interval of node heartbeats; a node that misses five is lost [default: 10s if nodes fail or
     /// autoscalers read pod usage, else 10m]. Longer intervals speed up simulations of many nodes
     /// over days
-    #[arg(long, value_name = "SPAN", value_parser = heartbeat)]
+    #[arg(long, value_name = "SPAN", value_parser = parse_heartbeat)]
     heartbeat: Option<Duration>,
     /// Report format
     #[arg(short, long, value_name = "FORMAT", default_value = "table")]
@@ -71,10 +71,10 @@ enum Format {
     Json,
 }
 
-fn heartbeat(text: &str) -> Result<Duration, String> {
-    let every = spans::read(text)?;
-    let fits = every >= Duration::from_secs(1) && every <= Duration::from_secs(24 * 3600);
-    if fits { Ok(every) } else { Err("must be from 1s to 24h".into()) }
+fn parse_heartbeat(text: &str) -> Result<Duration, String> {
+    let interval = spans::read(text)?;
+    let fits = interval >= Duration::from_secs(1) && interval <= Duration::from_secs(24 * 3600);
+    if fits { Ok(interval) } else { Err("must be from 1s to 24h".into()) }
 }
 
 /// Runs `simulate`.
@@ -85,7 +85,7 @@ pub(crate) fn run(simulate: Simulate) -> anyhow::Result<()> {
     let manifests =
         if simulate.files.is_empty() { Vec::new() } else { files::read(&simulate.files, simulate.recursive)? };
     up::check::documents(&manifests)?;
-    let heartbeat = simulate.heartbeat.unwrap_or_else(|| play::heartbeat(&manifests, &simulate.fail));
+    let heartbeat = simulate.heartbeat.unwrap_or_else(|| runner::default_heartbeat(&manifests, &simulate.fail));
     let script = Script {
         nodes: nodes::read(&simulate.nodes)?,
         manifests,
@@ -96,14 +96,14 @@ pub(crate) fn run(simulate: Simulate) -> anyhow::Result<()> {
         span: simulate.span,
     };
     ensure!(script.span != Some(Duration::ZERO), "--for 0s: the simulated time must be above 0");
-    let played = play::play(&script)?;
-    let report = Report::of(&script, &played);
+    let result = runner::run(&script)?;
+    let report = Report::of(&script, &result);
     if let Some(path) = &simulate.svg {
-        let picture = svg::picture(&report, &played);
-        std::fs::write(path, picture).with_context(|| format!("cannot write {}", path.display()))?;
+        let document = svg::render(&report, &result);
+        std::fs::write(path, document).with_context(|| format!("cannot write {}", path.display()))?;
     }
     out::print(&match simulate.output {
-        Format::Table => table::text(&report, out::coloured()),
+        Format::Table => table::render(&report, out::coloured()),
         Format::Json => serde_json::to_string_pretty(&report)? + "\n",
     })
 }

@@ -22,7 +22,7 @@ pub(super) const GPU_MODEL: &str = "nvidia.com/gpu.product";
 const FIELDS: [&str; 9] =
     ["name", "count", "cpu", "memory", "pods", "ephemeralStorage", "resources", "labels", "taints"];
 /// Labels that every node sets itself.
-const OWN_LABELS: [&str; 3] = ["kubernetes.io/hostname", "kubernetes.io/os", "kubernetes.io/arch"];
+const BUILTIN_LABELS: [&str; 3] = ["kubernetes.io/hostname", "kubernetes.io/os", "kubernetes.io/arch"];
 
 /// A node to simulate.
 #[derive(Debug, Clone)]
@@ -47,7 +47,7 @@ fn documents(text: &str) -> anyhow::Result<Vec<Spec>> {
         match &document["nodes"] {
             Value::Array(items) => {
                 for (at, item) in items.iter().enumerate() {
-                    nodes.extend(short(item).with_context(|| format!("nodes[{at}]"))?);
+                    nodes.extend(expand_short_form(item).with_context(|| format!("nodes[{at}]"))?);
                 }
             }
             Value::Null if document["kind"] == "Node" => nodes.push(document),
@@ -58,11 +58,11 @@ fn documents(text: &str) -> anyhow::Result<Vec<Spec>> {
         }
         ensure!(nodes.len() <= MAX_NODES, "more than {MAX_NODES} nodes");
     }
-    all(nodes)
+    to_specs(nodes)
 }
 
 /// Expands an entry of the short form into Kubernetes nodes.
-fn short(item: &Value) -> anyhow::Result<Vec<Value>> {
+fn expand_short_form(item: &Value) -> anyhow::Result<Vec<Value>> {
     let fields = item.as_object().ok_or_else(|| anyhow!("must be an object with {}", FIELDS.join(", ")))?;
     if let Some(unknown) = fields.keys().find(|field| !FIELDS.contains(&field.as_str())) {
         bail!("unknown field {unknown:?}: the fields are {}", FIELDS.join(", "));
@@ -112,7 +112,7 @@ fn table(text: &str) -> anyhow::Result<Vec<Spec>> {
         let name = row.text("name").or_else(|| row.text("sn")).context("the column name (or sn) is missing")?;
         let mut amounts = row.amounts()?;
         if let Some(count) = row.number("gpu")?.filter(|count| *count > 0.0) {
-            amounts.insert(gpus::GPU.into(), csv::whole(count).into());
+            amounts.insert(gpus::GPU.into(), csv::round_up(count).into());
         }
         let mut labels = Map::new();
         if let Some(model) = row.text("model") {
@@ -125,10 +125,10 @@ fn table(text: &str) -> anyhow::Result<Vec<Spec>> {
     };
     let (nodes, unused) = csv::read(text, node)?;
     csv::print_unused(&unused);
-    all(nodes)
+    to_specs(nodes)
 }
 
-fn all(nodes: Vec<Value>) -> anyhow::Result<Vec<Spec>> {
+fn to_specs(nodes: Vec<Value>) -> anyhow::Result<Vec<Spec>> {
     ensure!(!nodes.is_empty(), "no nodes found");
     let mut names = BTreeSet::new();
     let mut specs = Vec::with_capacity(nodes.len());
@@ -157,8 +157,8 @@ fn spec(value: Value) -> anyhow::Result<Spec> {
     if !amounts.contains_key("pods") {
         size.pods = DEFAULT_MAX_PODS;
     }
-    let mut simulated = SimulatedNode::new(&node.metadata.name, gpus::divided(size));
-    for (key, text) in node.metadata.labels.iter().filter(|(key, _)| !OWN_LABELS.contains(&key.as_str())) {
+    let mut simulated = SimulatedNode::new(&node.metadata.name, gpus::with_fractions(size));
+    for (key, text) in node.metadata.labels.iter().filter(|(key, _)| !BUILTIN_LABELS.contains(&key.as_str())) {
         simulated = simulated.label(key, text);
     }
     // These taints describe the node's state at export, not its simulated state.
@@ -183,8 +183,8 @@ mod tests {
                      taints: [{key: gpu, effect: NoSchedule}]}\n- {name: b, cpu: 500m, memory: 1Gi, pods: 5}";
         let read = names(short).expect("well-formed");
         assert_eq!(read.len(), 3);
-        for said in ["\"a-1\"", "cpu_milli: 4000", "pods: 110", "nvidia.com/gpu", "zone", "NoSchedule"] {
-            assert!(read[0].contains(said), "{said}: {}", read[0]);
+        for expected in ["\"a-1\"", "cpu_milli: 4000", "pods: 110", "nvidia.com/gpu", "zone", "NoSchedule"] {
+            assert!(read[0].contains(expected), "{expected}: {}", read[0]);
         }
         assert!(read[2].contains("\"b\"") && read[2].contains("pods: 5") && read[2].contains("cpu_milli: 500"));
         let list = "apiVersion: v1\nkind: List\nitems:\n- apiVersion: v1\n  kind: Node\n  metadata: {name: old, labels: \
@@ -201,8 +201,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_node_is_refused_with_its_place() {
-        for (text, said) in [
+    fn invalid_nodes_are_rejected_with_their_location() {
+        for (text, expected) in [
             ("kind: Pod", "neither a Node nor a list `nodes:`"),
             ("nodes: []", "no nodes found"),
             ("nodes: [{cpu: 1, memory: 1Gi}]", "nodes[0]: name is missing"),
@@ -215,8 +215,8 @@ mod tests {
             ("nodes: [{name: a, cpu: 1, memory: 1}, {name: a, cpu: 1, memory: 1}]", "duplicate node name \"a\""),
             ("{apiVersion: v1, kind: Node, metadata: {name: a}}", "neither status.allocatable nor"),
         ] {
-            let error = names(text).expect_err(said);
-            assert!(error.contains(said), "{text}: {error}");
+            let error = names(text).expect_err(expected);
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Progress messages of long simulations.
 
-use super::tally::Tally;
+use super::stats::Stats;
 use crate::out;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -13,30 +13,30 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 /// Prints the progress of a simulation.
 #[derive(Debug)]
 pub(super) struct Progress {
-    begun: Instant,
+    started: Instant,
     next: Mutex<Duration>,
 }
 
 impl Progress {
     pub(super) fn new() -> Self {
-        Progress { begun: Instant::now(), next: Mutex::new(INITIAL_DELAY) }
+        Progress { started: Instant::now(), next: Mutex::new(INITIAL_DELAY) }
     }
 
     /// Prints a message if one is due; `at` is the simulated time since the start.
-    pub(super) fn print_if_due(&self, at: Duration, tally: &Tally) {
-        let passed = self.begun.elapsed();
-        if let Some(line) = self.line(passed, at, tally) {
-            out::note(line);
+    pub(super) fn print_if_due(&self, at: Duration, stats: &Stats) {
+        let elapsed = self.started.elapsed();
+        if let Some(line) = self.line(elapsed, at, stats) {
+            out::eprintln(line);
         }
     }
 
-    fn line(&self, passed: Duration, at: Duration, tally: &Tally) -> Option<String> {
+    fn line(&self, elapsed: Duration, at: Duration, stats: &Stats) -> Option<String> {
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
-        if passed < *next {
+        if elapsed < *next {
             return None;
         }
-        *next = passed + passed.clamp(INITIAL_DELAY, MAX_INTERVAL);
-        let counts = tally.counts();
+        *next = elapsed + elapsed.clamp(INITIAL_DELAY, MAX_INTERVAL);
+        let counts = stats.counts();
         let simulated = out::duration(i64::try_from(at.as_secs()).unwrap_or(i64::MAX));
         let (ready, placed, waiting) = (counts.ready_nodes(), counts.placed(), counts.waiting());
         Some(format!("simulated {simulated}: {ready} nodes ready, {placed} pods scheduled, {waiting} pending"))
@@ -48,13 +48,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_simulations_tell_ever_more_rarely_how_far_they_are() {
-        let (progress, tally) = (Progress::new(), Tally::default());
+    fn progress_interval_doubles_up_to_a_limit() {
+        let (progress, stats) = (Progress::new(), Stats::default());
         let secs = Duration::from_secs;
-        let told: Vec<u64> =
-            (0..200).filter(|at| progress.line(secs(*at), secs(3600 * at), &tally).is_some()).collect();
-        assert_eq!(told, [2, 4, 8, 16, 32, 64, 124, 184]);
-        let line = progress.line(secs(1000), secs(5400), &tally).expect("it is time");
+        let printed: Vec<u64> =
+            (0..200).filter(|at| progress.line(secs(*at), secs(3600 * at), &stats).is_some()).collect();
+        assert_eq!(printed, [2, 4, 8, 16, 32, 64, 124, 184]);
+        let line = progress.line(secs(1000), secs(5400), &stats).expect("it is time");
         assert_eq!(line, "simulated 90m: 0 nodes ready, 0 pods scheduled, 0 pending");
     }
 }

@@ -1,8 +1,8 @@
 //! The results of a simulation.
 
 use super::jobs::TRACE;
-use super::play::{Script, SimulationResult};
-use super::tally::{self, Counts};
+use super::runner::{Script, SimulationResult};
+use super::stats::{self, Counts};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const MAX_POINTS: usize = 1000;
 pub(super) struct Report {
     pub(super) seed: u64,
     pub(super) simulated_seconds: f64,
-    /// True if the simulation was stopped after a day in which the cluster never settled.
+    /// True if the simulation was stopped after a day in which the cluster never converged.
     pub(super) unfinished: bool,
     /// Checksum of all bindings with their nodes and times, in order. It is the same in every run
     /// with the same seed.
@@ -151,48 +151,48 @@ fn permille(number: i64) -> f64 {
 }
 
 impl Report {
-    pub(super) fn of(script: &Script, played: &SimulationResult) -> Report {
-        let counts = played.tally.counts();
-        let since = |at: Duration| thousandth(tally::millis(at.saturating_sub(played.start)));
+    pub(super) fn of(script: &Script, result: &SimulationResult) -> Report {
+        let counts = result.stats.counts();
+        let since = |at: Duration| thousandth(stats::millis(at.saturating_sub(result.start)));
         let after =
-            |from: Duration, to: Option<Duration>| to.map(|to| thousandth(tally::millis(to.saturating_sub(from))));
-        let end = played.start.saturating_add(played.span);
-        let use_of = |(name, used): (&String, &tally::Use)| {
-            let mean = if used.had_seconds > 0.0 { used.used_seconds / used.had_seconds } else { 0.0 };
+            |from: Duration, to: Option<Duration>| to.map(|to| thousandth(stats::millis(to.saturating_sub(from))));
+        let end = result.start.saturating_add(result.span);
+        let use_of = |(name, used): (&String, &stats::Usage)| {
+            let mean = if used.capacity_seconds > 0.0 { used.used_seconds / used.capacity_seconds } else { 0.0 };
             (name.clone(), Utilisation { mean, peak: used.peak, peak_at: since(used.peak_at) })
         };
-        let failures = counts.losses.iter().map(|loss| Failure {
-            node: loss.node.clone(),
-            at: since(loss.at),
-            pods: loss.pods,
-            noticed_after: after(loss.at, loss.noticed),
-            ready_before: loss.ready_before,
-            ready_least: loss.ready_least,
+        let failures = counts.failures.iter().map(|failure| Failure {
+            node: failure.node.clone(),
+            at: since(failure.at),
+            pods: failure.pods,
+            noticed_after: after(failure.at, failure.detected),
+            ready_before: failure.ready_before,
+            ready_least: failure.ready_min,
             // If no pod was missing, there was no recovery time.
             recovered_after: after(
-                loss.at,
-                loss.recovered.or((loss.ready_least == loss.ready_before).then_some(loss.at)),
+                failure.at,
+                failure.recovered.or((failure.ready_min == failure.ready_before).then_some(failure.at)),
             ),
         });
         Report {
             seed: script.seed,
             simulated_seconds: since(end),
-            unfinished: played.unfinished,
+            unfinished: result.unfinished,
             placement_checksum: format!("{:016x}", counts.checksum),
             pods: Pods {
                 created: counts.created,
                 bound: counts.waits.len(),
                 succeeded: counts.succeeded,
                 failed: counts.failed,
-                deleted: counts.cut_short,
+                deleted: counts.deleted,
                 running: counts.placed(),
                 waiting: counts.waiting(),
                 lost: counts.lost(),
             },
             waits: waits(&counts, end),
-            utilisation: counts.uses.iter().map(use_of).collect(),
-            workloads: workloads(played),
-            waiting: waiting(played),
+            utilisation: counts.usage.iter().map(use_of).collect(),
+            workloads: workloads(result),
+            waiting: waiting(result),
             failures: failures.collect(),
             nodes: nodes(&counts),
             timeline: timeline(&counts, since),
@@ -201,7 +201,7 @@ impl Report {
 }
 
 fn waits(counts: &Counts, end: Duration) -> Waits {
-    let mut all: Vec<u64> = counts.waits.iter().copied().chain(counts.waits_of_waiting(end)).collect();
+    let mut all: Vec<u64> = counts.waits.iter().copied().chain(counts.pending_waits(end)).collect();
     all.sort_unstable();
     let at =
         |percent: usize| all.get((all.len() * percent / 100).min(all.len().saturating_sub(1))).copied().unwrap_or(0);
@@ -215,20 +215,20 @@ fn waits(counts: &Counts, end: Duration) -> Waits {
     }
 }
 
-fn workloads(played: &SimulationResult) -> Vec<Workload> {
-    let world = &played.world;
+fn workloads(result: &SimulationResult) -> Vec<Workload> {
+    let snapshot = &result.snapshot;
     let mut all = Vec::new();
     let mut add = |kind, meta: &steersman::domain::ObjectMeta, done: i64, wanted: i64| {
         let (namespace, name) = (meta.namespace.to_string(), meta.name.to_string());
         all.push(Workload { kind, namespace, name, done, wanted });
     };
-    for item in world.all::<Deployment>() {
+    for item in snapshot.all::<Deployment>() {
         add("Deployment", &item.metadata, item.status.ready_replicas.into(), item.spec.replicas.unwrap_or(1).into());
     }
-    for item in world.all::<StatefulSet>() {
+    for item in snapshot.all::<StatefulSet>() {
         add("StatefulSet", &item.metadata, item.status.ready_replicas.into(), item.spec.replicas.unwrap_or(1).into());
     }
-    for item in world.all::<DaemonSet>() {
+    for item in snapshot.all::<DaemonSet>() {
         add(
             "DaemonSet",
             &item.metadata,
@@ -236,23 +236,23 @@ fn workloads(played: &SimulationResult) -> Vec<Workload> {
             item.status.desired_number_scheduled.0.into(),
         );
     }
-    for item in world.all::<ReplicaSet>().filter(|set| set.metadata.controller().is_none()) {
+    for item in snapshot.all::<ReplicaSet>().filter(|set| set.metadata.controller().is_none()) {
         add("ReplicaSet", &item.metadata, item.status.ready_replicas.into(), item.spec.replicas.unwrap_or(1).into());
     }
-    for item in world.all::<Job>().filter(|job| !job.metadata.labels.contains_key(TRACE)) {
+    for item in snapshot.all::<Job>().filter(|job| !job.metadata.labels.contains_key(TRACE)) {
         let wanted = item.spec.completions.or(item.spec.parallelism).unwrap_or(1);
         add("Job", &item.metadata, item.status.succeeded.into(), wanted.into());
     }
-    for item in world.all::<Pod>().filter(|pod| pod.metadata.controller().is_none()) {
+    for item in snapshot.all::<Pod>().filter(|pod| pod.metadata.controller().is_none()) {
         add("Pod", &item.metadata, i64::from(item.is_ready()), 1);
     }
     all
 }
 
 /// Returns the pending pods by reason, the most frequent first.
-fn waiting(played: &SimulationResult) -> Vec<Waiting> {
+fn waiting(result: &SimulationResult) -> Vec<Waiting> {
     let mut by_reason: BTreeMap<String, (usize, String)> = BTreeMap::new();
-    for pod in played.world.all::<Pod>().filter(|pod| pod.spec.node_name.is_empty()) {
+    for pod in result.snapshot.all::<Pod>().filter(|pod| pod.spec.node_name.is_empty()) {
         let scheduled = condition(&pod.status.conditions, "PodScheduled").filter(|condition| !condition.is_true());
         let reason = scheduled.map_or_else(|| "not scheduled yet".into(), |c| c.message.to_string());
         let name = || (0, format!("{}/{}", pod.metadata.namespace, pod.metadata.name));
@@ -266,14 +266,14 @@ fn waiting(played: &SimulationResult) -> Vec<Waiting> {
 
 fn nodes(counts: &Counts) -> Vec<NodeReport> {
     let listed =
-        |resources: &Resources| tally::amounts(resources).map(|(name, amount)| (name.to_owned(), amount)).collect();
-    let report = |(name, carried): (&steersman::domain::Str, &tally::NodeLoad)| NodeReport {
+        |resources: &Resources| stats::amounts(resources).map(|(name, amount)| (name.to_owned(), amount)).collect();
+    let report = |(name, load): (&steersman::domain::Str, &stats::NodeLoad)| NodeReport {
         name: name.to_string(),
-        ready: carried.ready && !carried.lost,
-        pods: carried.pods,
-        requested: listed(&carried.used),
-        allocatable: listed(&carried.allocatable),
-        peak: permille(carried.peak),
+        ready: load.ready && !load.lost,
+        pods: load.pods,
+        requested: listed(&load.used),
+        allocatable: listed(&load.allocatable),
+        peak: permille(load.peak),
     };
     counts.nodes.iter().map(report).collect()
 }

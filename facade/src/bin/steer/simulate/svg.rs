@@ -1,9 +1,9 @@
 //! The report as an SVG image: requests over time, pending pods, and the load of each node.
 
-use super::play::SimulationResult;
 use super::report::Report;
+use super::runner::SimulationResult;
+use super::stats::NodeLoad;
 use super::table::span;
-use super::tally::NodeLoad;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const CHART: f64 = 120.0;
 const GAP: f64 = 44.0;
 const TOP: f64 = 56.0;
 /// Maximum lanes; with more nodes, each lane shows the average of several.
-const LANES: usize = 40;
+const MAX_LANES: usize = 40;
 const LANE: f64 = 16.0;
 /// Maximum horizontal steps, more than there are pixels.
 const STEPS: u32 = 480;
@@ -27,10 +27,10 @@ const GREY: &str = "#8a8f98";
 const RED: &str = "#c8372d";
 
 /// Returns the complete SVG document.
-pub(super) fn picture(report: &Report, played: &SimulationResult) -> String {
-    let counts = played.tally.counts();
-    let nodes: Vec<(&str, &NodeLoad)> = counts.nodes.iter().map(|(name, carried)| (name.as_str(), carried)).collect();
-    let lanes = nodes.len().clamp(1, LANES);
+pub(super) fn render(report: &Report, result: &SimulationResult) -> String {
+    let counts = result.stats.counts();
+    let nodes: Vec<(&str, &NodeLoad)> = counts.nodes.iter().map(|(name, load)| (name.as_str(), load)).collect();
+    let lanes = nodes.len().clamp(1, MAX_LANES);
     let lanes_top = TOP + 2.0 * (CHART + GAP);
     #[expect(clippy::cast_precision_loss, reason = "40 at most")]
     let height = lanes_top + LANE * lanes as f64 + 36.0;
@@ -38,7 +38,7 @@ pub(super) fn picture(report: &Report, played: &SimulationResult) -> String {
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" height=\"{height}\" \
          font-family=\"system-ui, sans-serif\" font-size=\"12\">\n<rect width=\"100%\" height=\"100%\" fill=\"#ffffff\"/>\n"
     );
-    let time = Time { start: played.start, seconds: report.simulated_seconds.max(0.001) };
+    let time = TimeAxis { start: result.start, seconds: report.simulated_seconds.max(0.001) };
     let title = format!(
         "{} nodes, {} pods, {}; seed {}",
         nodes.len(),
@@ -56,12 +56,12 @@ pub(super) fn picture(report: &Report, played: &SimulationResult) -> String {
 }
 
 /// The time axis.
-struct Time {
+struct TimeAxis {
     start: Duration,
     seconds: f64,
 }
 
-impl Time {
+impl TimeAxis {
     fn x(&self, at: f64) -> f64 {
         LEFT + PLOT * (at / self.seconds).clamp(0.0, 1.0)
     }
@@ -111,10 +111,10 @@ fn line(svg: &mut String, (x1, y1): (f64, f64), (x2, y2): (f64, f64), colour: &s
     );
 }
 
-fn area(svg: &mut String, (x, y): (f64, f64), (wide, high): (f64, f64), (colour, strength): (&str, f64)) {
+fn area(svg: &mut String, (x, y): (f64, f64), (width, height): (f64, f64), (colour, opacity): (&str, f64)) {
     let _ = writeln!(
         svg,
-        "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{wide:.1}\" height=\"{high:.1}\" fill=\"{colour}\" fill-opacity=\"{strength:.3}\"/>"
+        "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" fill=\"{colour}\" fill-opacity=\"{opacity:.3}\"/>"
     );
 }
 
@@ -158,12 +158,12 @@ fn legend(svg: &mut String, y: f64, words: &[(&str, &str)]) {
     for (word, colour) in words {
         text(svg, (x, y), "start", colour, word);
         #[expect(clippy::cast_precision_loss, reason = "a few words")]
-        let wide = word.chars().count() as f64 * 7.0 + 16.0;
-        x += wide;
+        let width = word.chars().count() as f64 * 7.0 + 16.0;
+        x += width;
     }
 }
 
-fn shares(svg: &mut String, report: &Report, time: &Time) {
+fn shares(svg: &mut String, report: &Report, time: &TimeAxis) {
     let base = TOP + CHART;
     let y = |share: f64| base - CHART * share.clamp(0.0, 1.0);
     legend(svg, TOP - 8.0, &[("cpu requested", BLUE), ("memory requested", ORANGE)]);
@@ -176,17 +176,17 @@ fn shares(svg: &mut String, report: &Report, time: &Time) {
     steps(svg, points(|p| p.memory), (ORANGE, false), base);
 }
 
-fn pods(svg: &mut String, report: &Report, time: &Time) {
+fn pods(svg: &mut String, report: &Report, time: &TimeAxis) {
     let top = TOP + CHART + GAP;
     let base = top + CHART;
-    let most = report.timeline.iter().map(|p| (p.placed + p.lost).max(p.waiting)).max().unwrap_or(0).max(1);
+    let max = report.timeline.iter().map(|p| (p.placed + p.lost).max(p.waiting)).max().unwrap_or(0).max(1);
     #[expect(clippy::cast_precision_loss, reason = "a picture")]
-    let y = |pods: usize| base - CHART * pods as f64 / most as f64;
+    let y = |pods: usize| base - CHART * pods as f64 / max as f64;
     let legend_of = [("pods on nodes", BLUE), ("pending pods", RED), ("on failed nodes, not evicted yet", GREY)];
     legend(svg, top - 8.0, &legend_of);
     line(svg, (LEFT, base), (LEFT + PLOT, base), "#d5d8dd");
     text(svg, (LEFT - 8.0, base + 4.0), "end", GREY, "0");
-    text(svg, (LEFT - 8.0, top + 4.0), "end", GREY, &most.to_string());
+    text(svg, (LEFT - 8.0, top + 4.0), "end", GREY, &max.to_string());
     let placed = report.timeline.iter().map(|p| (time.x(p.at), y(p.placed)));
     steps(svg, placed, (BLUE, true), base);
     // Stacked on top of the running pods.
@@ -200,7 +200,7 @@ fn pods(svg: &mut String, report: &Report, time: &Time) {
 
 /// Draws a lane for each node or group of nodes: the requested share of its scarcest resource, red
 /// while the node is down.
-fn lanes_of(svg: &mut String, nodes: &[(&str, &NodeLoad)], lanes: usize, top: f64, time: &Time) {
+fn lanes_of(svg: &mut String, nodes: &[(&str, &NodeLoad)], lanes: usize, top: f64, time: &TimeAxis) {
     legend(svg, top - 8.0, &[("requested share of each node's scarcest resource", BLUE), ("node down", RED)]);
     let per = nodes.len().div_ceil(lanes).max(1);
     for (number, group) in nodes.chunks(per).enumerate() {
@@ -215,24 +215,24 @@ fn lanes_of(svg: &mut String, nodes: &[(&str, &NodeLoad)], lanes: usize, top: f6
             if name.chars().count() > 14 { name.chars().take(13).chain(['…']).collect() } else { name };
         text(svg, (LEFT - 8.0, base - 2.0), "end", GREY, &short);
         line(svg, (LEFT, base), (LEFT + PLOT, base), "#e4e6ea");
-        for (_, carried) in group {
-            lost(svg, carried, (base, group.len()), time);
+        for (_, load) in group {
+            outages(svg, load, (base, group.len()), time);
         }
         steps(svg, lane(group, base, time), (BLUE, true), base);
     }
 }
 
 /// Returns the average share of a group of nodes at equal time steps.
-fn lane<'a>(group: &'a [(&str, &'a NodeLoad)], base: f64, time: &'a Time) -> impl Iterator<Item = (f64, f64)> + 'a {
-    let mut places = vec![0_usize; group.len()];
+fn lane<'a>(group: &'a [(&str, &'a NodeLoad)], base: f64, time: &'a TimeAxis) -> impl Iterator<Item = (f64, f64)> + 'a {
+    let mut cursors = vec![0_usize; group.len()];
     (0..=STEPS).map(move |step| {
         let at = time.seconds * f64::from(step) / f64::from(STEPS);
         let mut sum = 0;
-        for ((_, carried), place) in group.iter().zip(&mut places) {
-            while carried.shares.get(*place).is_some_and(|(changed, _)| time.since(*changed) <= at) {
-                *place += 1;
+        for ((_, load), cursor) in group.iter().zip(&mut cursors) {
+            while load.shares.get(*cursor).is_some_and(|(changed, _)| time.since(*changed) <= at) {
+                *cursor += 1;
             }
-            sum += place.checked_sub(1).map_or(0, |last| carried.shares[last].1);
+            sum += cursor.checked_sub(1).map_or(0, |last| load.shares[last].1);
         }
         #[expect(clippy::cast_precision_loss, reason = "thousandths")]
         let mean = sum as f64 / 1000.0 / group.len().max(1) as f64;
@@ -241,17 +241,17 @@ fn lane<'a>(group: &'a [(&str, &'a NodeLoad)], base: f64, time: &'a Time) -> imp
 }
 
 /// Draws the outages of a node after it was first ready.
-fn lost(svg: &mut String, carried: &NodeLoad, (base, of): (f64, usize), time: &Time) {
-    let mut changes = carried.works.iter().skip_while(|(_, works)| !works).peekable();
-    while let Some((at, works)) = changes.next() {
-        if *works {
+fn outages(svg: &mut String, load: &NodeLoad, (base, group_size): (f64, usize), time: &TimeAxis) {
+    let mut changes = load.transitions.iter().skip_while(|(_, is_up)| !is_up).peekable();
+    while let Some((at, is_up)) = changes.next() {
+        if *is_up {
             continue;
         }
         let (from, to) =
             (time.x(time.since(*at)), changes.peek().map_or(LEFT + PLOT, |(at, _)| time.x(time.since(*at))));
-        let (y, wide) = (base - (LANE - 4.0), (to - from).max(1.0));
+        let (y, width) = (base - (LANE - 4.0), (to - from).max(1.0));
         #[expect(clippy::cast_precision_loss, reason = "a picture")]
-        let strength = 0.5 / of as f64;
-        area(svg, (from, y), (wide, LANE - 4.0), (RED, strength));
+        let opacity = 0.5 / group_size as f64;
+        area(svg, (from, y), (width, LANE - 4.0), (RED, opacity));
     }
 }

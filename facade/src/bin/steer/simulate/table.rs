@@ -43,7 +43,7 @@ fn amount(resource: &str, amount: i64) -> String {
 }
 
 /// Formats the report as tables.
-pub(super) fn text(report: &Report, colour: bool) -> String {
+pub(super) fn render(report: &Report, colour: bool) -> String {
     let mut parts = vec![summary(report)];
     let mut table = |title: &str, lines: Vec<Vec<String>>, hidden: usize| {
         if lines.len() > 1 {
@@ -63,11 +63,11 @@ fn summary(report: &Report) -> String {
     let (pods, waits) = (&report.pods, &report.waits);
     let ready = report.nodes.iter().filter(|node| node.ready).count();
     let lost = if pods.lost > 0 { format!("; {} are on failed nodes", pods.lost) } else { String::new() };
-    let unfinished = if report.unfinished { "(stopped here: the cluster does not settle)" } else { "" };
+    let unfinished = if report.unfinished { " (stopped here: the cluster does not converge)" } else { "" };
     let lines = [
         row(["Simulated", &format!("{}{unfinished}", span(report.simulated_seconds))]),
         row(["Nodes", &format!("{} ({ready} ready at the end)", report.nodes.len())]),
-        row(["Pods", &format!("{} made, {} bound", pods.created, pods.bound)]),
+        row(["Pods", &format!("{} created, {} bound", pods.created, pods.bound)]),
         row(["", &format!("{} succeeded, {} failed, {} deleted", pods.succeeded, pods.failed, pods.deleted)]),
         row(["", &format!("{} scheduled and {} pending at the end{lost}", pods.running, pods.waiting)]),
         row([

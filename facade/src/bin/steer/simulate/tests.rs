@@ -1,8 +1,8 @@
 //! Tests that simulate the examples, and tests of invalid input.
 
 use super::faults::Fault;
-use super::play::{Script, SimulationResult, play};
 use super::report::Report;
+use super::runner::{Script, SimulationResult, run};
 use super::{jobs, nodes, svg, table};
 use crate::files;
 use std::path::{Path, PathBuf};
@@ -25,14 +25,14 @@ fn script() -> Script {
     }
 }
 
-fn reported(script: &Script) -> (Report, SimulationResult) {
-    let played = play(script).expect("it can be played");
-    (Report::of(script, &played), played)
+fn run_and_report(script: &Script) -> (Report, SimulationResult) {
+    let result = run(script).expect("it can be played");
+    (Report::of(script, &result), result)
 }
 
 #[test]
-fn the_examples_end_as_they_must() {
-    let (report, _) = reported(&script());
+fn examples_give_the_expected_reports() {
+    let (report, _) = run_and_report(&script());
     assert_eq!(report.simulated_seconds.round(), 5702.0, "the last job of four GPUs: 5400 + 300 s, and two starts");
     let pods = &report.pods;
     assert_eq!((pods.running, pods.waiting), (8, 1), "the service, and a job that is larger than any node");
@@ -53,37 +53,37 @@ fn the_examples_end_as_they_must() {
 }
 
 #[test]
-fn what_ran_on_a_node_that_never_comes_back_is_not_waited_for() {
+fn pods_on_a_permanently_failed_node_do_not_block_the_end() {
     let lost = Script { faults: vec!["large-1@30s".parse().expect("a failure")], ..script() };
-    let (report, played) = reported(&lost);
-    assert!(!played.unfinished && report.simulated_seconds < 3.0 * 3600.0, "{} s", report.simulated_seconds);
+    let (report, result) = run_and_report(&lost);
+    assert!(!result.unfinished && report.simulated_seconds < 3.0 * 3600.0, "{} s", report.simulated_seconds);
 }
 
 #[test]
-fn idle_nodes_cost_little_where_nobody_looks_at_them() {
+fn heartbeats_are_rare_without_faults_or_autoscalers() {
     let autoscaler =
-        files::Document { from: String::new(), object: serde_json::json!({"kind": "HorizontalPodAutoscaler"}) };
+        files::Document { origin: String::new(), object: serde_json::json!({"kind": "HorizontalPodAutoscaler"}) };
     let fault: Fault = "a@1m".parse().expect("a failure");
-    let secs = |manifests, faults| super::play::heartbeat(manifests, faults).as_secs();
+    let secs = |manifests, faults| super::runner::default_heartbeat(manifests, faults).as_secs();
     assert_eq!((secs(&[], &[]), secs(&[], &[fault]), secs(&[autoscaler], &[])), (600, 10, 10));
 }
 
 #[test]
 fn a_run_is_a_function_of_its_seed() {
-    let told = |script: &Script| {
-        let (report, played) = reported(script);
+    let output = |script: &Script| {
+        let (report, result) = run_and_report(script);
         let json = serde_json::to_string(&report).expect("a report is JSON");
-        (json, svg::picture(&report, &played), table::text(&report, false))
+        (json, svg::render(&report, &result), table::render(&report, false))
     };
-    assert_eq!(told(&script()), told(&script()));
+    assert_eq!(output(&script()), output(&script()));
     let other = Script { seed: 1, ..script() };
-    assert_ne!(reported(&other).0.placement_checksum, reported(&script()).0.placement_checksum);
+    assert_ne!(run_and_report(&other).0.placement_checksum, run_and_report(&script()).0.placement_checksum);
 }
 
 #[test]
-fn the_picture_is_whole() {
-    let (report, played) = reported(&script());
-    let picture = svg::picture(&report, &played);
+fn svg_is_complete() {
+    let (report, result) = run_and_report(&script());
+    let picture = svg::render(&report, &result);
     assert!(picture.starts_with("<svg xmlns") && picture.ends_with("</svg>\n"));
     for name in ["large-1", "small-2", "gpu", "90 m", "node down"] {
         let name = if name == "90 m" { ">90m<" } else { name };
@@ -113,11 +113,11 @@ fn jobs_on(nodes: &str, jobs: &str, faults: Vec<Fault>) -> Script {
 }
 
 #[test]
-fn a_part_of_a_gpu_is_never_of_two() {
+fn a_gpu_fraction_never_spans_two_devices() {
     // Two devices of 1000 each: 600 + 300 and 600 leave 500 in total, but no device has 450 free.
     let jobs = "name,creation_time,duration,cpu_milli,num_gpu,gpu_milli\n\
                 a,0,100,1,1,600\nb,1,200,1,1,600\nc,2,300,1,1,300\nlate,3,100,1,1,450\nwhole,4,100,1,1,1000\n";
-    let (report, _) = reported(&jobs_on("name,cpu_milli,memory_mib,gpu\nn,8000,8192,2\n", jobs, Vec::new()));
+    let (report, _) = run_and_report(&jobs_on("name,cpu_milli,memory_mib,gpu\nn,8000,8192,2\n", jobs, Vec::new()));
     assert_eq!((report.pods.succeeded, report.pods.waiting), (5, 0));
     // The late job waits 98 s for the end of the first. The request for a whole GPU waits until one
     // is idle, after the second job: 198 s.
@@ -127,14 +127,14 @@ fn a_part_of_a_gpu_is_never_of_two() {
 }
 
 #[test]
-fn what_a_lost_node_ran_is_gone_at_once() {
+fn pods_of_a_failed_node_count_as_lost_immediately() {
     let mut script = jobs_on(
         "name,cpu_milli,memory_mib\nn,8000,8192\nsmall,1000,8192\nless,1000,8192\n",
         "name,cpu_milli\na,4000\n",
         vec!["n@60s".parse().expect("a failure")],
     );
     script.span = Some(Duration::from_secs(120));
-    let (report, _) = reported(&script);
+    let (report, _) = run_and_report(&script);
     let at = |second: f64| report.timeline.iter().rfind(|point| point.at <= second).expect("a point");
     assert_eq!((at(59.0).placed, at(59.0).lost, at(59.0).cpu), (1, 0, 0.4));
     assert_eq!((at(61.0).placed, at(61.0).lost, at(61.0).cpu), (0, 1, 0.0), "before anybody knows");
@@ -142,17 +142,17 @@ fn what_a_lost_node_ran_is_gone_at_once() {
     assert_eq!((report.failures[0].ready_least, report.failures[0].recovered_after), (0, None));
     // Evicted pods no longer count as lost.
     script.span = Some(Duration::from_secs(600));
-    let (report, _) = reported(&script);
+    let (report, _) = run_and_report(&script);
     assert_eq!((report.pods.running, report.pods.lost, report.pods.waiting), (0, 0, 1));
     // The failure of a node without pods has no effect.
     script.faults = vec!["less@60s".parse().expect("a failure")];
-    let (report, _) = reported(&script);
+    let (report, _) = run_and_report(&script);
     assert_eq!((report.failures[0].ready_least, report.failures[0].recovered_after), (1, Some(0.0)));
 }
 
 #[test]
-fn time_can_be_limited_and_what_never_rests_is_ended() {
-    let (report, _) = reported(&Script { span: Some(Duration::from_secs(600)), ..script() });
+fn runs_stop_at_the_time_limit_or_when_not_converging() {
+    let (report, _) = run_and_report(&Script { span: Some(Duration::from_secs(600)), ..script() });
     assert_eq!((report.simulated_seconds, report.unfinished), (600.0, false));
     assert!(report.failures.is_empty(), "it was to come later");
     let heartbeat = Duration::from_secs(600);
@@ -164,22 +164,22 @@ fn time_can_be_limited_and_what_never_rests_is_ended() {
             "spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": "tick"}]},
         }}}},
     });
-    restless.manifests = vec![files::Document { from: "here".into(), object: cron }];
-    let (report, _) = reported(&restless);
+    restless.manifests = vec![files::Document { origin: "here".into(), object: cron }];
+    let (report, _) = run_and_report(&restless);
     assert!(report.unfinished && report.simulated_seconds >= 24.0 * 3600.0, "{}", report.simulated_seconds);
     // One every five minutes of a day, and possibly one that has just started.
     assert!((287..=290).contains(&report.pods.succeeded), "{:?}", report.pods);
 }
 
 #[test]
-fn what_cannot_be_played_is_refused_with_its_place() {
-    let refused = |script: Script| format!("{:#}", play(&script).expect_err("it cannot be played"));
+fn invalid_scripts_are_rejected_with_their_location() {
+    let refused = |script: Script| format!("{:#}", run(&script).expect_err("it cannot be played"));
     let error = refused(Script { faults: vec!["nobody@1m".parse().expect("a failure")], ..script() });
     assert!(error.contains("node not found; the nodes are gpu, large-1"), "{error}");
     let object = serde_json::json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"},
         "spec": {"containers": [{"name": "main", "image": "a", "resources": {"requests": {"cpu": "2", "memory": "-1"}}}]},
     });
-    let error = refused(Script { manifests: vec![files::Document { from: "a.yaml".into(), object }], ..script() });
+    let error = refused(Script { manifests: vec![files::Document { origin: "a.yaml".into(), object }], ..script() });
     assert!(error.starts_with("in a.yaml: ") && error.contains("requests"), "{error}");
 }

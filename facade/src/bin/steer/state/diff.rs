@@ -1,6 +1,6 @@
 //! `steer state diff`: shows the differences between two saved states.
 
-use super::{read, saved_online};
+use super::{download_state, read};
 use crate::client::ClientFlags;
 use crate::out::{self, Colour};
 use clap::Args;
@@ -40,7 +40,7 @@ pub(super) async fn run(diff: Diff) -> ExitCode {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::from(1),
         Err(error) => {
-            out::note(crate::format_error(&error));
+            out::eprintln(crate::format_error(&error));
             ExitCode::from(2)
         }
     }
@@ -50,15 +50,15 @@ async fn compare(diff: Diff) -> anyhow::Result<usize> {
     let from = read(&diff.from)?;
     let to = match &diff.to {
         Some(file) => read(file)?,
-        None => StateFile::read(&saved_online(&diff.client, SavedSecrets::Encrypted).await?)?,
+        None => StateFile::read(&download_state(&diff.client, SavedSecrets::Encrypted).await?)?,
     };
     let keys = diff.encryption_keys.map(KeyRing::open).transpose()?;
     let mut count = 0;
     for block in blocks(&from, &to, diff.all, keys.as_ref(), out::coloured())? {
-        out::show(&block)?;
+        out::print_escaped(&block)?;
         count += 1;
     }
-    out::note(match count {
+    out::eprintln(match count {
         0 => "nothing differs".to_owned(),
         1 => "1 object differs".to_owned(),
         _ => format!("{count} objects differ"),
@@ -87,18 +87,18 @@ fn blocks(
     let keys_of_both: std::collections::BTreeSet<&Key> = old.keys().chain(new.keys()).collect();
     let mut blocks = Vec::new();
     for key in keys_of_both {
-        let (sign, shade, told) = match (old.get(key), new.get(key)) {
+        let (sign, shade, details) = match (old.get(key), new.get(key)) {
             (Some(old), Some(new)) => match changes(old, new, keys)? {
-                told if told.is_empty() => continue,
-                told => ("~", Colour::Yellow, told),
+                details if details.is_empty() => continue,
+                details => ("~", Colour::Yellow, details),
             },
             (None, _) => ("+", Colour::Green, Vec::new()),
             (_, None) => ("-", Colour::Red, Vec::new()),
         };
         let sign = if colour { shade.paint(sign) } else { sign.to_owned() };
-        let place = if key.namespace.is_empty() { String::new() } else { format!(" in {}", key.namespace) };
-        let lines: String = told.iter().map(|line| format!("    {line}\n")).collect();
-        blocks.push(format!("{sign} {}/{}{place}\n{lines}", key.kind.qualified_plural(), key.name));
+        let location = if key.namespace.is_empty() { String::new() } else { format!(" in {}", key.namespace) };
+        let lines: String = details.iter().map(|line| format!("    {line}\n")).collect();
+        blocks.push(format!("{sign} {}/{}{location}\n{lines}", key.kind.qualified_plural(), key.name));
     }
     Ok(blocks)
 }
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_told_by_object_and_field() {
+    fn differences_are_shown_by_object_and_field() {
         let before = state(&[
             r#"ConfigMap gone 1 {}"#,
             r#"Deployment web 2 {"spec":{"replicas":2}}"#,
@@ -152,12 +152,12 @@ mod tests {
             r#"Secret kept 4 "sealed:c""#,
             r#"Secret written 9 "sealed:d""#,
         ]);
-        let told = blocks(&before, &after, false, None, false).expect("legible").concat();
+        let details = blocks(&before, &after, false, None, false).expect("valid").concat();
         let expected = "- configmaps/gone in ns\n+ configmaps/new in ns\n~ secrets/written in ns\n    the encrypted object \
             was written since: set --encryption-keys to see the changes\n~ deployments.apps/web in ns\n    \
             spec.replicas: 2 -> 3\n";
-        assert_eq!(told, expected);
-        assert_eq!(blocks(&before, &after, true, None, false).expect("legible").len(), 5, "events too");
-        assert!(blocks(&before, &before, true, None, false).expect("legible").is_empty());
+        assert_eq!(details, expected);
+        assert_eq!(blocks(&before, &after, true, None, false).expect("valid").len(), 5, "events too");
+        assert!(blocks(&before, &before, true, None, false).expect("valid").is_empty());
     }
 }

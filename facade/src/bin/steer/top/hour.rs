@@ -8,14 +8,14 @@ const MINUTES_PER_BAR: usize = 5;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// Draws the maximum of each five minutes; the highest bar is the overall maximum.
-fn curve(amounts: &[i64]) -> String {
-    let most = amounts.iter().copied().max().unwrap_or(0).max(1);
+fn sparkline(amounts: &[i64]) -> String {
+    let max = amounts.iter().copied().max().unwrap_or(0).max(1);
     // Counted back from now, so that all charts in a table end at the same time.
     let mut bars: Vec<char> = amounts
         .rchunks(MINUTES_PER_BAR)
         .map(|chunk| {
             let highest = chunk.iter().copied().max().unwrap_or(0);
-            BARS[usize::try_from(highest.saturating_mul(7) / most).unwrap_or(0).min(7)]
+            BARS[usize::try_from(highest.saturating_mul(7) / max).unwrap_or(0).min(7)]
         })
         .collect();
     bars.reverse();
@@ -23,19 +23,19 @@ fn curve(amounts: &[i64]) -> String {
 }
 
 /// Column titles for the cells from [`cells`].
-pub(super) const TITLES: [&str; 4] = ["CPU MOST", "CPU LAST HOUR", "MEMORY MOST", "MEMORY LAST HOUR"];
+pub(super) const TITLES: [&str; 4] = ["CPU MAX", "CPU LAST HOUR", "MEMORY MAX", "MEMORY LAST HOUR"];
 
 /// Returns the maximum and the chart for CPU and for memory.
 pub(super) fn cells(metrics: &Value) -> [String; 4] {
     let samples: Vec<Usage> =
         metrics["samples"].as_array().into_iter().flatten().map(|sample| Usage::of(&sample["usage"])).collect();
-    let most = samples.iter().fold(Usage::default(), |most, used| Usage {
-        cpu_milli: most.cpu_milli.max(used.cpu_milli),
-        memory_bytes: most.memory_bytes.max(used.memory_bytes),
+    let max = samples.iter().fold(Usage::default(), |max, used| Usage {
+        cpu_milli: max.cpu_milli.max(used.cpu_milli),
+        memory_bytes: max.memory_bytes.max(used.memory_bytes),
     });
-    let [cpu, memory] = if samples.is_empty() { ["", ""].map(str::to_owned) } else { most.cells() };
-    let curve = |amount: fn(&Usage) -> i64| curve(&samples.iter().map(amount).collect::<Vec<_>>());
-    [cpu, curve(|used| used.cpu_milli), memory, curve(|used| used.memory_bytes)]
+    let [cpu, memory] = if samples.is_empty() { ["", ""].map(str::to_owned) } else { max.cells() };
+    let sparkline = |amount: fn(&Usage) -> i64| sparkline(&samples.iter().map(amount).collect::<Vec<_>>());
+    [cpu, sparkline(|used| used.cpu_milli), memory, sparkline(|used| used.memory_bytes)]
 }
 
 #[cfg(test)]
@@ -44,11 +44,11 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn curves_end_now_and_have_their_most_as_the_highest_bar() {
-        assert_eq!(curve(&[0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0]), "▁▁█");
-        assert_eq!(curve(&[3, 3]), "█");
-        assert_eq!(curve(&[]), "");
-        assert_eq!(curve(&[0]), "▁");
+    fn sparklines_end_now_and_scale_to_their_maximum() {
+        assert_eq!(sparkline(&[0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0]), "▁▁█");
+        assert_eq!(sparkline(&[3, 3]), "█");
+        assert_eq!(sparkline(&[]), "");
+        assert_eq!(sparkline(&[0]), "▁");
     }
 
     #[test]

@@ -14,19 +14,19 @@ use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 
 /// Set for the process in the background. Not a setting, so it has another prefix.
-const MARK: &str = "STEER_IN_BACKGROUND";
+const BACKGROUND_ENV: &str = "STEER_IN_BACKGROUND";
 /// The log in the data directory, and the one of the start before.
-const LOG: [&str; 2] = ["steer.log", "steer.log.1"];
-/// Names the process in the background, in the data directory.
-const PID: &str = "steer.pid";
-/// How often new lines of the log are shown.
+const LOG_FILES: [&str; 2] = ["steer.log", "steer.log.1"];
+/// PID file of the background process, in the data directory.
+const PID_FILE: &str = "steer.pid";
+/// Interval at which the log and the process are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a cluster may take to stop after its pods were killed.
+/// Timeout for a cluster to stop after its pods were killed.
 const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns whether this is the process in the background. It leaves the terminal then.
-pub(super) fn enter() -> bool {
-    let is_background = std::env::var_os(MARK).is_some();
+pub(super) fn detach_if_background() -> bool {
+    let is_background = std::env::var_os(BACKGROUND_ENV).is_some();
     if is_background {
         // It fails only where this process leads a session already, which is as good.
         let _session = rustix::process::setsid();
@@ -40,8 +40,8 @@ pub(super) fn enter() -> bool {
 /// When another process uses the data directory, or the cluster ends before it is ready.
 pub(super) fn start(options: UpOptions) -> anyhow::Result<()> {
     stop::block_on(async move |mut stop| {
-        let folder = &options.serve.data_dir;
-        match Leftovers::find(folder, None).await {
+        let dir = &options.serve.data_dir;
+        match Leftovers::find(dir, None).await {
             Ok(_) | Err(LeftoversError::Absent { .. }) => {}
             // Before the log of the cluster that runs is touched.
             Err(error) => return Err(error.into()),
@@ -49,22 +49,22 @@ pub(super) fn start(options: UpOptions) -> anyhow::Result<()> {
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(folder)
-            .with_context(|| format!("cannot create {}", folder.display()))?;
-        let (log, path) = new_log(folder)?;
+            .create(dir)
+            .with_context(|| format!("cannot create {}", dir.display()))?;
+        let (log, path) = new_log(dir)?;
         let sockets = tempfile::tempdir().context("cannot create a temporary directory")?;
         let socket = sockets.path().join("notify");
         let notified = UnixDatagram::bind(&socket).with_context(|| format!("cannot create {}", socket.display()))?;
         let mut child = spawn(&options, &log, &socket)?;
         let pid = child.id().context("the cluster has no process")?;
-        fs::write(folder.join(PID), format!("{pid}\n")).context("cannot write the process number")?;
-        let mut shown = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        fs::write(dir.join(PID_FILE), format!("{pid}\n")).context("cannot write the PID file")?;
+        let mut log_reader = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let mut message = [0; 4096];
         loop {
             tokio::select! {
                 biased;
                 () = stop.signalled() => {
-                    signal(pid)?;
+                    send_sigterm(pid)?;
                     child.wait().await?;
                     bail!("interrupted: the cluster has stopped");
                 }
@@ -74,29 +74,29 @@ pub(super) fn start(options: UpOptions) -> anyhow::Result<()> {
                     }
                 }
                 ended = child.wait() => {
-                    out::note(rest(&mut shown)?.trim_end());
+                    out::eprintln(read_new_output(&mut log_reader)?.trim_end());
                     bail!("the cluster ended before it was ready ({}); its log is {}", ended?, path.display());
                 }
-                () = tokio::time::sleep(POLL_INTERVAL) => out::show(&rest(&mut shown)?)?,
+                () = tokio::time::sleep(POLL_INTERVAL) => out::print_escaped(&read_new_output(&mut log_reader)?)?,
             }
         }
-        out::show(&rest(&mut shown)?)?;
-        out::say(format!("log: {}", path.display()))?;
-        out::say(format!("stop it with: steer down{}", selection(folder)))
+        out::print_escaped(&read_new_output(&mut log_reader)?)?;
+        out::println(format!("log: {}", path.display()))?;
+        out::println(format!("stop it with: steer down{}", data_dir_flag(dir)))
     })
 }
 
 /// Returns the flag with which `steer down` finds this directory, if it needs one.
-fn selection(folder: &Path) -> String {
+fn data_dir_flag(dir: &Path) -> String {
     match local::data_dir(None) {
-        Ok(found) if found == folder => String::new(),
-        _ => format!(" --data-dir {}", local::quoted(&folder.display().to_string())),
+        Ok(found) if found == dir => String::new(),
+        _ => format!(" --data-dir {}", local::shell_quote(&dir.display().to_string())),
     }
 }
 
 /// Creates the log, and keeps the one before.
-fn new_log(folder: &Path) -> anyhow::Result<(File, PathBuf)> {
-    let [path, old] = LOG.map(|name| folder.join(name));
+fn new_log(dir: &Path) -> anyhow::Result<(File, PathBuf)> {
+    let [path, old] = LOG_FILES.map(|name| dir.join(name));
     match fs::rename(&path, &old) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             return Err(error).with_context(|| format!("cannot rename {}", path.display()));
@@ -113,7 +113,7 @@ fn spawn(options: &UpOptions, log: &File, socket: &Path) -> anyhow::Result<Child
     let mut command = Command::new(program);
     command
         .args(std::env::args_os().skip(1))
-        .env(MARK, "1")
+        .env(BACKGROUND_ENV, "1")
         .env("NOTIFY_SOCKET", socket)
         .env_remove("WATCHDOG_USEC")
         .stdin(if has_input { Stdio::inherit() } else { Stdio::null() })
@@ -123,14 +123,14 @@ fn spawn(options: &UpOptions, log: &File, socket: &Path) -> anyhow::Result<Child
 }
 
 /// Returns what was added to the log since the last call.
-fn rest(log: &mut File) -> anyhow::Result<String> {
+fn read_new_output(log: &mut File) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     log.read_to_end(&mut bytes).context("cannot read the log")?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn signal(pid: u32) -> anyhow::Result<()> {
-    let pid = rustix::process::Pid::from_raw(pid.cast_signed()).context("no process has the number 0")?;
+fn send_sigterm(pid: u32) -> anyhow::Result<()> {
+    let pid = rustix::process::Pid::from_raw(pid.cast_signed()).context("invalid PID 0")?;
     match rustix::process::kill_process(pid, rustix::process::Signal::TERM) {
         Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
         Err(error) => Err(error).context("cannot stop the cluster"),
@@ -142,19 +142,19 @@ fn signal(pid: u32) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// When it does not stop.
-pub(crate) async fn stop(folder: &Path, grace: Duration) -> anyhow::Result<bool> {
-    let Some(pid) = running(folder).await else { return Ok(false) };
-    signal(pid)?;
+pub(crate) async fn stop(dir: &Path, grace: Duration) -> anyhow::Result<bool> {
+    let Some(pid) = running_pid(dir).await else { return Ok(false) };
+    send_sigterm(pid)?;
     let start = Instant::now();
     let mut killed = false;
-    while running(folder).await == Some(pid) {
+    while running_pid(dir).await == Some(pid) {
         if !killed && start.elapsed() >= grace {
             // The second signal skips the grace period of pods.
-            signal(pid)?;
+            send_sigterm(pid)?;
             killed = true;
         }
         if start.elapsed() >= grace + KILL_TIMEOUT {
-            bail!("the cluster (pid {pid}) does not stop: its log is {}", folder.join(LOG[0]).display());
+            bail!("the cluster (pid {pid}) does not stop: its log is {}", dir.join(LOG_FILES[0]).display());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -162,9 +162,9 @@ pub(crate) async fn stop(folder: &Path, grace: Duration) -> anyhow::Result<bool>
 }
 
 /// Returns the process in the background that uses this directory.
-async fn running(folder: &Path) -> Option<u32> {
-    let started: u32 = fs::read_to_string(folder.join(PID)).ok()?.trim().parse().ok()?;
-    match Leftovers::find(folder, None).await {
+async fn running_pid(dir: &Path) -> Option<u32> {
+    let started: u32 = fs::read_to_string(dir.join(PID_FILE)).ok()?.trim().parse().ok()?;
+    match Leftovers::find(dir, None).await {
         Err(LeftoversError::DataDir(DataDirError::InUse { pid, .. })) => pid.filter(|pid| *pid == started),
         _ => None,
     }

@@ -10,14 +10,14 @@ use steersman_kubernetes::{Gvk, check_fields};
 /// # Errors
 /// The error itself when there is one, else the number of errors, each already printed.
 pub(crate) fn documents(documents: &[Document]) -> anyhow::Result<()> {
-    let judged = documents.iter().map(|document| {
-        let judged = judge(document);
-        judged.with_context(|| format!("in {}; nothing was started", document.from))
+    let checked = documents.iter().map(|document| {
+        let checked = check_document(document);
+        checked.with_context(|| format!("in {}; nothing was started", document.origin))
     });
-    crate::combine_errors(judged.filter_map(Result::err).collect())
+    crate::combine_errors(checked.filter_map(Result::err).collect())
 }
 
-fn judge(document: &Document) -> anyhow::Result<()> {
+fn check_document(document: &Document) -> anyhow::Result<()> {
     let object = &document.object;
     if steersman_kubernetes::k4s::kind_of(object).is_some() {
         return steersman_kubernetes::k4s::Document::read(object).map(drop).map_err(anyhow::Error::msg);
@@ -51,18 +51,18 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn said(object: Value) -> Result<(), String> {
-        documents(&[Document { from: "shop.yaml".into(), object }]).map_err(|e| format!("{e:#}"))
+    fn check(object: Value) -> Result<(), String> {
+        documents(&[Document { origin: "shop.yaml".into(), object }]).map_err(|e| format!("{e:#}"))
     }
 
     #[test]
-    fn what_no_cluster_would_take_is_refused_with_its_place() {
+    fn invalid_manifests_are_rejected_with_their_location() {
         let map = |extra: Value| {
             let mut map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}});
             map.as_object_mut().expect("an object").extend(extra.as_object().expect("an object").clone());
             map
         };
-        assert_eq!(said(map(json!({"data": {"k": "v"}}))), Ok(()));
+        assert_eq!(check(map(json!({"data": {"k": "v"}}))), Ok(()));
         for (object, words) in [
             (map(json!({"kind": "ConfigMop"})), "no matches for kind \"ConfigMop\""),
             (map(json!({"kind": "Deployment"})), "it is in apps/v1"),
@@ -71,10 +71,10 @@ mod tests {
             (map(json!({"data": ["v"]})), "data"),
             (map(json!({"metadata": {}})), "no metadata.name"),
         ] {
-            let error = said(object).expect_err(words);
+            let error = check(object).expect_err(words);
             assert!(error.contains(words) && error.contains("in shop.yaml; nothing was started"), "{error}");
         }
-        let two = |object: Value| Document { from: "f".into(), object };
+        let two = |object: Value| Document { origin: "f".into(), object };
         let both = documents(&[two(map(json!({"kind": "A"}))), two(map(json!({"kind": "B"})))]).expect_err("two");
         assert!(both.downcast_ref::<crate::AlreadyPrinted>().is_some(), "{both}");
     }

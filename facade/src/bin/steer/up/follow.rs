@@ -32,14 +32,14 @@ enum Change {
 #[derive(Clone)]
 pub(crate) enum Source {
     /// In this process; only relevant objects are serialized.
-    Here(Arc<dyn Client>),
+    InProcess(Arc<dyn Client>),
     /// Through its API.
-    There(Arc<Api>),
+    Remote(Arc<Api>),
 }
 
 /// Options that select workloads and the end of the watch.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Follow {
+pub(crate) struct FollowOptions {
     /// Watch only these workloads; `None` watches all.
     pub(crate) only: Option<Workloads>,
     /// Return when all workloads are ready; otherwise run until dropped.
@@ -51,19 +51,19 @@ pub(crate) struct Follow {
 /// # Errors
 /// When the server cannot be watched. With `until_ready`, also when a workload fails, with its
 /// reason.
-pub(crate) async fn follow(source: Source, what: Follow) -> anyhow::Result<()> {
+pub(crate) async fn follow(source: Source, options: FollowOptions) -> anyhow::Result<()> {
     let (sender, mut changes) = mpsc::channel(MAX_QUEUED_CHANGES);
     // Dropping this future also ends the tasks.
     let mut readers = JoinSet::new();
     for kind in WATCHED_KINDS {
         match &source {
-            Source::Here(client) => readers.spawn(read_here(Arc::clone(client), kind, sender.clone())),
-            Source::There(api) => readers.spawn(read(Arc::clone(api), kind, sender.clone())),
+            Source::InProcess(client) => readers.spawn(watch_in_process(Arc::clone(client), kind, sender.clone())),
+            Source::Remote(api) => readers.spawn(watch_remote(Arc::clone(api), kind, sender.clone())),
         };
     }
     drop(sender);
     let terminal = std::io::stdout().is_terminal();
-    let (mut progress, mut listed) = (Progress::new(what.only), 0);
+    let (mut progress, mut listed) = (Progress::new(options.only), 0);
     loop {
         let change = tokio::select! {
             biased;
@@ -77,7 +77,7 @@ pub(crate) async fn follow(source: Source, what: Follow) -> anyhow::Result<()> {
             Change::Event(kind, object) => {
                 let lines = progress.observe(&kind, &object);
                 if !terminal {
-                    lines.iter().try_for_each(out::say)?;
+                    lines.iter().try_for_each(out::println)?;
                 } else if changes.is_empty() {
                     // Redraw only when the queue is empty, so that a thousand pods do not cause a
                     // thousand frames.
@@ -85,7 +85,7 @@ pub(crate) async fn follow(source: Source, what: Follow) -> anyhow::Result<()> {
                 }
             }
         }
-        if what.until_ready && listed >= WATCHED_KINDS.len() && changes.is_empty() {
+        if options.until_ready && listed >= WATCHED_KINDS.len() && changes.is_empty() {
             let failed = progress.failed();
             if !failed.is_empty() {
                 bail!("not all workloads became ready: {}", failed.join("; "));
@@ -107,7 +107,7 @@ fn screen() -> Screen {
 
 /// Sends every change of a kind, starting with a list. Lists again when the watch revision was
 /// compacted.
-async fn read(api: Arc<Api>, kind: Kind, sender: mpsc::Sender<Change>) -> anyhow::Result<()> {
+async fn watch_remote(api: Arc<Api>, kind: Kind, sender: mpsc::Sender<Change>) -> anyhow::Result<()> {
     let info = kind.info();
     let path = format!("/{}/{}/{}", if info.group.is_empty() { "api" } else { "apis" }, info.api_version, info.plural);
     loop {
@@ -135,20 +135,20 @@ async fn read(api: Arc<Api>, kind: Kind, sender: mpsc::Sender<Change>) -> anyhow
     }
 }
 
-/// Like [`read`], for a cluster in this process.
-async fn read_here(client: Arc<dyn Client>, kind: Kind, sender: mpsc::Sender<Change>) -> anyhow::Result<()> {
+/// Like [`watch_remote`], for a cluster in this process.
+async fn watch_in_process(client: Arc<dyn Client>, kind: Kind, sender: mpsc::Sender<Change>) -> anyhow::Result<()> {
     let selection = Selection { scope: Scope::kind(kind), ..Selection::default() };
-    let mut troubled = BTreeSet::new();
+    let mut failing = BTreeSet::new();
     loop {
         let page = client.list(&selection).await?;
         let mut watch = client.watch(&selection, page.revision).await?;
-        let mut news: Vec<Change> = Vec::new();
+        let mut batch: Vec<Change> = Vec::new();
         for stored in &page.items {
-            news.extend(convert_event("ADDED", stored, &mut troubled)?);
+            batch.extend(convert_event("ADDED", stored, &mut failing)?);
         }
-        news.push(Change::Listed);
+        batch.push(Change::Listed);
         loop {
-            for change in news.drain(..) {
+            for change in batch.drain(..) {
                 if sender.send(change).await.is_err() {
                     return Ok(());
                 }
@@ -159,9 +159,9 @@ async fn read_here(client: Arc<dyn Client>, kind: Kind, sender: mpsc::Sender<Cha
                 Err(error) => return Err(error.into()),
             };
             for change in &changes {
-                news.extend(match change {
-                    ports::Change::Put { after, .. } => convert_event("MODIFIED", after, &mut troubled)?,
-                    ports::Change::Delete { last, .. } => convert_event("DELETED", last, &mut troubled)?,
+                batch.extend(match change {
+                    ports::Change::Put { after, .. } => convert_event("MODIFIED", after, &mut failing)?,
+                    ports::Change::Delete { last, .. } => convert_event("DELETED", last, &mut failing)?,
                 });
             }
         }
@@ -170,13 +170,13 @@ async fn read_here(client: Arc<dyn Client>, kind: Kind, sender: mpsc::Sender<Cha
 
 /// Converts an event. Pods that belong to a workload are only included if they have or had a
 /// problem, since most pods of a large workload have none.
-fn convert_event(event: &str, stored: &Stored, troubled: &mut BTreeSet<Uid>) -> anyhow::Result<Option<Change>> {
+fn convert_event(event: &str, stored: &Stored, failing: &mut BTreeSet<Uid>) -> anyhow::Result<Option<Change>> {
     if let Some(pod) = stored.typed::<Pod>().filter(|pod| pod.metadata.controller().is_some()) {
         let uid = &pod.metadata.uid;
-        let was = troubled.remove(uid);
-        if event != "DELETED" && state::may_be_in_trouble(pod) {
-            troubled.insert(uid.clone());
-        } else if !was {
+        let was_failing = failing.remove(uid);
+        if event != "DELETED" && state::may_have_problem(pod) {
+            failing.insert(uid.clone());
+        } else if !was_failing {
             return Ok(None);
         }
     }
@@ -186,7 +186,7 @@ fn convert_event(event: &str, stored: &Stored, troubled: &mut BTreeSet<Uid>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::testing::{answer, plain, serve};
+    use crate::client::testing::{plain_client, serve, test_response};
     use serde_json::json;
 
     fn web(available: i64, reason: &str) -> Value {
@@ -198,17 +198,20 @@ mod tests {
     /// Watches a cluster that lists `first` and then delivers `then`.
     async fn followed(first: Value, then: Value) -> anyhow::Result<()> {
         let (address, _) = serve(move |_, uri| match (uri.contains("deployments"), uri.contains("watch=true")) {
-            (true, false) => answer(
+            (true, false) => test_response(
                 200,
                 &json!({"kind": "DeploymentList", "metadata": {"resourceVersion": "1"}, "items": [first]}).to_string(),
             ),
-            (true, true) => answer(200, &format!("{}\n", json!({"type": "MODIFIED", "object": then}))),
-            (false, false) => answer(200, r#"{"kind": "List", "metadata": {"resourceVersion": "1"}, "items": []}"#),
+            (true, true) => test_response(200, &format!("{}\n", json!({"type": "MODIFIED", "object": then}))),
+            (false, false) => {
+                test_response(200, r#"{"kind": "List", "metadata": {"resourceVersion": "1"}, "items": []}"#)
+            }
             // An event of another kind. Without any event, the watch would count as unsupported.
-            (false, true) => answer(200, "{\"type\": \"BOOKMARK\", \"object\": {\"kind\": \"Pod\"}}\n"),
+            (false, true) => test_response(200, "{\"type\": \"BOOKMARK\", \"object\": {\"kind\": \"Pod\"}}\n"),
         })
         .await;
-        let following = follow(Source::There(Arc::new(plain(address))), Follow { only: None, until_ready: true });
+        let following =
+            follow(Source::Remote(Arc::new(plain_client(address))), FollowOptions { only: None, until_ready: true });
         tokio::time::timeout(std::time::Duration::from_secs(10), following).await.expect("it ends")
     }
 
@@ -227,8 +230,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_that_is_gone_ends_the_following() {
-        let nobody = plain("127.0.0.1:1".parse().expect("an address"));
-        assert!(follow(Source::There(Arc::new(nobody)), Follow::default()).await.is_err());
+        let unreachable = plain_client("127.0.0.1:1".parse().expect("an address"));
+        assert!(follow(Source::Remote(Arc::new(unreachable)), FollowOptions::default()).await.is_err());
     }
 
     #[tokio::test]
@@ -238,13 +241,14 @@ mod tests {
             "selector": {"matchLabels": {"app": "web"}}, "template": {"metadata": {"labels": {"app": "web"}}, "spec":
             {"runtimeClassName": "simulated", "containers": [{"name": "c", "image": "none"}]}}}}"#;
         cluster.handle().apply(web).await.expect("applied");
-        let following = follow(Source::Here(cluster.handle().client()), Follow { only: None, until_ready: true });
+        let following =
+            follow(Source::InProcess(cluster.handle().client()), FollowOptions { only: None, until_ready: true });
         tokio::time::timeout(std::time::Duration::from_secs(30), following).await.expect("it ends").expect("ready");
         cluster.stop().await;
     }
 
     #[test]
-    fn of_pods_that_others_count_those_in_trouble_are_told_until_they_are_out_of_it() {
+    fn owned_pods_are_reported_from_failure_until_recovery() {
         let pod = |waiting: Value| {
             let object = json!({"metadata": {"name": "p", "namespace": "n", "uid": "u", "ownerReferences": [{"apiVersion": "apps/v1",
                 "kind": "ReplicaSet", "name": "r", "uid": "r", "controller": true}]},
@@ -252,13 +256,21 @@ mod tests {
             let object = steersman::domain::Object::from_value(Kind::Pod, object).expect("a pod");
             Stored::new(steersman::domain::Key::new(Kind::Pod, "n", "p"), steersman::domain::Revision(1), object)
         };
-        let (well, ill) = (pod(json!({"reason": "ContainerCreating"})), pod(json!({"reason": "CrashLoopBackOff"})));
-        let mut troubled = BTreeSet::new();
-        let mut tell = |event, stored| convert_event(event, stored, &mut troubled).expect("JSON").is_some();
+        let (healthy, unhealthy) =
+            (pod(json!({"reason": "ContainerCreating"})), pod(json!({"reason": "CrashLoopBackOff"})));
+        let mut failing = BTreeSet::new();
+        let mut is_reported = |event, stored| convert_event(event, stored, &mut failing).expect("JSON").is_some();
         assert_eq!(
-            [&well, &ill, &ill, &well, &well].map(|stored| tell("MODIFIED", stored)),
+            [&healthy, &unhealthy, &unhealthy, &healthy, &healthy].map(|stored| is_reported("MODIFIED", stored)),
             [false, true, true, true, false]
         );
-        assert_eq!([tell("MODIFIED", &ill), tell("DELETED", &ill), tell("DELETED", &ill)], [true, true, false]);
+        assert_eq!(
+            [
+                is_reported("MODIFIED", &unhealthy),
+                is_reported("DELETED", &unhealthy),
+                is_reported("DELETED", &unhealthy)
+            ],
+            [true, true, false]
+        );
     }
 }

@@ -22,9 +22,9 @@ pub(crate) type Workloads = BTreeSet<(String, String, String)>;
 pub(crate) fn workloads(documents: &[Document], namespace: &str) -> Workloads {
     let of = |document: &Document| {
         let object = &document.object;
-        let kind = state::word(object)?.to_owned();
-        let own = object["metadata"]["namespace"].as_str().filter(|own| !own.is_empty());
-        Some((kind, own.unwrap_or(namespace).to_owned(), text(&object["metadata"]["name"])))
+        let kind = state::kind_name(object)?.to_owned();
+        let declared = object["metadata"]["namespace"].as_str().filter(|declared| !declared.is_empty());
+        Some((kind, declared.unwrap_or(namespace).to_owned(), text(&object["metadata"]["name"])))
     };
     documents.iter().filter_map(of).collect()
 }
@@ -38,7 +38,7 @@ pub(crate) struct Progress {
     /// Maps the UID of a pod's owner to its workload.
     owners: BTreeMap<String, Key>,
     /// Maps the UID of a pod to the UID of its owner and to its problem.
-    troubles: BTreeMap<String, (String, String)>,
+    problems: BTreeMap<String, (String, String)>,
     /// Number of lines in the last frame, which the next one replaces.
     drawn: usize,
 }
@@ -47,48 +47,48 @@ impl Progress {
     /// Processes a watch event (`ADDED`, `MODIFIED`, `DELETED`) of a workload or pod, and returns
     /// plain lines that report changes. Other kinds are ignored.
     pub(crate) fn observe(&mut self, event: &str, object: &Value) -> Vec<String> {
-        let gone = event == "DELETED";
-        if self.is_one_of_many(object) {
+        let deleted = event == "DELETED";
+        if self.is_healthy_owned_pod(object) {
             return Vec::new();
         }
         let before = self.lines();
-        if let Some(kind) = state::word(object) {
-            self.take(kind, object, gone);
+        if let Some(kind) = state::kind_name(object) {
+            self.record(kind, object, deleted);
         }
         self.lines().into_iter().filter(|line| !before.contains(line)).collect()
     }
 
     /// Returns whether this is a pod of a workload that neither has nor had a problem. Most pods of
     /// a large workload are.
-    fn is_one_of_many(&self, object: &Value) -> bool {
-        let had_trouble = || object["metadata"]["uid"].as_str().is_some_and(|uid| self.troubles.contains_key(uid));
-        object["kind"] == "Pod" && controller(object).is_some() && state::trouble(object).is_none() && !had_trouble()
+    fn is_healthy_owned_pod(&self, object: &Value) -> bool {
+        let had_problem = || object["metadata"]["uid"].as_str().is_some_and(|uid| self.problems.contains_key(uid));
+        object["kind"] == "Pod" && controller(object).is_some() && state::problem(object).is_none() && !had_problem()
     }
 
-    fn take(&mut self, kind: &'static str, object: &Value, gone: bool) {
+    fn record(&mut self, kind: &'static str, object: &Value, deleted: bool) {
         let Some(uid) = object["metadata"]["uid"].as_str() else { return };
         let namespace = text(&object["metadata"]["namespace"]);
-        let own = Key { kind, namespace: namespace.clone(), name: text(&object["metadata"]["name"]) };
+        let key = Key { kind, namespace: namespace.clone(), name: text(&object["metadata"]["name"]) };
         let manager = controller(object);
         if kind == "pod" {
-            let trouble = if gone { None } else { state::trouble(object) };
-            match (trouble, &manager) {
-                (Some(trouble), Some((_, _, owner))) => self.troubles.insert(uid.to_owned(), (owner.clone(), trouble)),
-                _ => self.troubles.remove(uid),
+            let problem = if deleted { None } else { state::problem(object) };
+            match (problem, &manager) {
+                (Some(problem), Some((_, _, owner))) => self.problems.insert(uid.to_owned(), (owner.clone(), problem)),
+                _ => self.problems.remove(uid),
             };
-        } else if gone {
+        } else if deleted {
             self.owners.remove(uid);
         } else {
-            let of = match &manager {
+            let workload = match &manager {
                 Some((kind, name, _)) if kind == "Deployment" => {
                     Key { kind: "deployment", namespace, name: name.clone() }
                 }
-                _ => own.clone(),
+                _ => key.clone(),
             };
-            self.owners.insert(uid.to_owned(), of);
+            self.owners.insert(uid.to_owned(), workload);
         }
         if manager.is_none() {
-            self.put(own, if gone { None } else { state::of(object) });
+            self.put(key, if deleted { None } else { state::of(object) });
         }
     }
 
@@ -110,36 +110,39 @@ impl Progress {
 
     /// Returns whether every workload is ready; true if there are none.
     pub(crate) fn is_ready(&self) -> bool {
-        self.workloads.values().all(|state| state.waits.is_empty())
+        self.workloads.values().all(|state| state.waiting_for.is_empty())
     }
 
     /// Returns the workloads that cannot become ready by themselves, with reasons.
     pub(crate) fn failed(&self) -> Vec<String> {
         let failed = self.workloads.iter().filter(|(_, state)| state.failed);
-        failed.map(|(key, state)| format!("{}: {}", named(key), state.waits)).collect()
+        failed.map(|(key, state)| format!("{}: {}", display_name(key), state.waiting_for)).collect()
     }
 
     /// Returns the problem of a workload's pods.
-    fn trouble_of(&self, key: &Key) -> Option<&str> {
+    fn problem_of(&self, key: &Key) -> Option<&str> {
         let of = |(owner, _): &&(String, String)| self.owners.get(owner) == Some(key);
-        self.troubles.values().find(of).map(|(_, trouble)| trouble.as_str())
+        self.problems.values().find(of).map(|(_, problem)| problem.as_str())
     }
 
     /// Returns a line for each workload, sorted by namespace, kind and name.
     fn lines(&self) -> Vec<String> {
-        self.workloads.iter().map(|(key, state)| format!("{} {}", named(key), self.words(key, state))).collect()
+        self.workloads
+            .iter()
+            .map(|(key, state)| format!("{} {}", display_name(key), self.status_text(key, state)))
+            .collect()
     }
 
-    fn words(&self, key: &Key, state: &State) -> String {
-        let mut words =
-            format!("{}/{} {}", state.ready, state.wanted, if key.kind == "job" { "done" } else { "ready" });
-        if state.updated < state.wanted {
-            words.push_str(&format!(", {} updated", state.updated));
+    fn status_text(&self, key: &Key, state: &State) -> String {
+        let mut status =
+            format!("{}/{} {}", state.ready, state.desired, if key.kind == "job" { "done" } else { "ready" });
+        if state.updated < state.desired {
+            status.push_str(&format!(", {} updated", state.updated));
         }
-        if !state.waits.is_empty() {
-            words.push_str(&format!(": {}", self.trouble_of(key).unwrap_or(&state.waits)));
+        if !state.waiting_for.is_empty() {
+            status.push_str(&format!(": {}", self.problem_of(key).unwrap_or(&state.waiting_for)));
         }
-        words
+        status
     }
 
     /// Returns the text that replaces the last frame on a terminal.
@@ -149,15 +152,15 @@ impl Progress {
             // Moves to the first line of the last frame and clears the rest of the screen.
             text.push_str(&format!("\x1b[{}A\x1b[J", self.drawn));
         }
-        let width = self.workloads.keys().map(|key| named(key).chars().count()).max().unwrap_or(0);
+        let width = self.workloads.keys().map(|key| display_name(key).chars().count()).max().unwrap_or(0);
         // The cursor cannot move above the screen. One line is for the cursor, and one for the
         // number of hidden lines.
-        let most = screen.rows.saturating_sub(2).max(1);
-        for (key, state) in self.workloads.iter().take(most) {
-            let line = format!("{:width$}  {}", named(key), self.words(key, state));
+        let max = screen.rows.saturating_sub(2).max(1);
+        for (key, state) in self.workloads.iter().take(max) {
+            let line = format!("{:width$}  {}", display_name(key), self.status_text(key, state));
             // A wrapped line would make the line count wrong.
             let line: String = out::escaped(&line).chars().take(screen.columns.saturating_sub(1)).collect();
-            let paint = match (state.failed || self.trouble_of(key).is_some(), state.waits.is_empty()) {
+            let paint = match (state.failed || self.problem_of(key).is_some(), state.waiting_for.is_empty()) {
                 (_, true) => Colour::Green,
                 (true, false) => Colour::Red,
                 (false, false) => Colour::Yellow,
@@ -166,9 +169,9 @@ impl Progress {
             text.push('\n');
         }
         let all = self.workloads.len();
-        self.drawn = all.min(most);
-        if all > most {
-            text.push_str(&format!("… and {} more\n", all - most));
+        self.drawn = all.min(max);
+        if all > max {
+            text.push_str(&format!("… and {} more\n", all - max));
             self.drawn += 1;
         }
         text
@@ -189,7 +192,7 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-fn named(key: &Key) -> String {
+fn display_name(key: &Key) -> String {
     let namespace = if key.namespace == "default" { String::new() } else { format!("{}/", key.namespace) };
     format!("{namespace}{}/{}", key.kind, key.name)
 }
@@ -219,11 +222,11 @@ mod tests {
     }
 
     #[test]
-    fn lines_come_only_with_news() {
+    fn only_changes_produce_lines() {
         let mut progress = Progress::default();
         assert!(progress.is_ready());
-        let said = progress.observe("ADDED", &web(0, 0));
-        assert_eq!(said, ["deployment/web 0/2 ready, 0 updated: 0 out of 2 new replicas have been updated"]);
+        let lines = progress.observe("ADDED", &web(0, 0));
+        assert_eq!(lines, ["deployment/web 0/2 ready, 0 updated: 0 out of 2 new replicas have been updated"]);
         assert!(progress.observe("MODIFIED", &web(0, 0)).is_empty());
         assert!(!progress.is_ready());
         assert_eq!(progress.observe("MODIFIED", &web(2, 2)), ["deployment/web 2/2 ready"]);
@@ -233,19 +236,19 @@ mod tests {
     }
 
     #[test]
-    fn the_trouble_of_a_pod_is_its_deployments() {
+    fn a_pod_problem_is_shown_on_its_deployment() {
         let mut progress = Progress::default();
         progress.observe("ADDED", &web(2, 1));
         progress.observe("ADDED", &owned("ReplicaSet", "web-1", ("Deployment", "web"), json!({})));
         let waiting = json!({"containerStatuses": [{"state": {"waiting": {"reason": "CrashLoopBackOff", "message": "again in 10s"}}}]});
-        let said = progress.observe("ADDED", &owned("Pod", "web-1-x", ("ReplicaSet", "web-1"), waiting));
-        assert_eq!(said, ["deployment/web 1/2 ready: web-1-x: CrashLoopBackOff (again in 10s)"]);
-        let said = progress.observe("MODIFIED", &owned("Pod", "web-1-x", ("ReplicaSet", "web-1"), json!({})));
-        assert_eq!(said, ["deployment/web 1/2 ready: 1 of 2 updated replicas are available"]);
+        let lines = progress.observe("ADDED", &owned("Pod", "web-1-x", ("ReplicaSet", "web-1"), waiting));
+        assert_eq!(lines, ["deployment/web 1/2 ready: web-1-x: CrashLoopBackOff (again in 10s)"]);
+        let lines = progress.observe("MODIFIED", &owned("Pod", "web-1-x", ("ReplicaSet", "web-1"), json!({})));
+        assert_eq!(lines, ["deployment/web 1/2 ready: 1 of 2 updated replicas are available"]);
     }
 
     #[test]
-    fn a_pod_of_its_own_is_a_workload() {
+    fn a_bare_pod_is_a_workload() {
         let mut progress = Progress::default();
         let pod = |status: Value| json!({"kind": "Pod", "metadata": {"namespace": "x", "name": "p", "uid": "u"}, "status": status});
         assert_eq!(progress.observe("ADDED", &pod(json!({}))), ["x/pod/p 0/1 ready: it is Pending"]);
@@ -261,7 +264,7 @@ mod tests {
 
     #[test]
     fn other_workloads_are_left_out() {
-        let document = |object: Value| Document { from: String::new(), object };
+        let document = |object: Value| Document { origin: String::new(), object };
         let documents = [document(web(0, 0)), document(json!({"kind": "Service", "metadata": {"name": "web"}}))];
         let only = workloads(&documents, "default");
         assert_eq!(only.len(), 1);

@@ -19,19 +19,19 @@ const PROBLEM_REASONS: [&str; 8] = [
 /// Progress of a workload.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct State {
-    pub(super) wanted: i64,
+    pub(super) desired: i64,
     pub(super) updated: i64,
     /// Ready pods; for a job, succeeded ones.
     pub(super) ready: i64,
     /// Missing condition of the workload; empty if it is ready or complete.
-    pub(super) waits: String,
+    pub(super) waiting_for: String,
     /// True if it cannot become ready by itself.
     pub(super) failed: bool,
 }
 
 /// Returns the display name of a workload kind, or `None` for other objects. A CronJob is ready as
 /// soon as it exists.
-pub(super) fn word(object: &Value) -> Option<&'static str> {
+pub(super) fn kind_name(object: &Value) -> Option<&'static str> {
     Some(match crate::files::object_kind(object).1 {
         "Deployment" => "deployment",
         "StatefulSet" => "statefulset",
@@ -45,7 +45,7 @@ pub(super) fn word(object: &Value) -> Option<&'static str> {
 
 /// Returns the progress of a workload, or `None` for other objects.
 pub(super) fn of(object: &Value) -> Option<State> {
-    Some(match word(object)? {
+    Some(match kind_name(object)? {
         "deployment" => deployment(object),
         "statefulset" => stateful_set(object),
         "daemonset" => daemon_set(object),
@@ -59,8 +59,8 @@ fn count(value: &Value) -> i64 {
     value.as_i64().unwrap_or(0)
 }
 
-fn waits_unless(ready: i64, wanted: i64) -> String {
-    if ready < wanted { format!("{ready} of {wanted} pods are ready") } else { String::new() }
+fn readiness_message(ready: i64, desired: i64) -> String {
+    if ready < desired { format!("{ready} of {desired} pods are ready") } else { String::new() }
 }
 
 /// Returns a message if the controllers have not observed the current specification.
@@ -71,43 +71,43 @@ fn unobserved(object: &Value) -> Option<String> {
 
 fn stateful_set(object: &Value) -> State {
     let (spec, status) = (&object["spec"], &object["status"]);
-    let wanted = spec["replicas"].as_i64().unwrap_or(1);
+    let desired = spec["replicas"].as_i64().unwrap_or(1);
     let on_delete = spec["updateStrategy"]["type"] == "OnDelete";
     let partition = count(&spec["updateStrategy"]["rollingUpdate"]["partition"]);
     // Pods below the partition are not updated, and with OnDelete only after a user deletes them.
-    let to_update = if on_delete { 0 } else { (wanted - partition).max(0) };
-    let settled = status["currentRevision"] == status["updateRevision"];
-    let updated = if settled { wanted } else { count(&status["updatedReplicas"]) };
+    let to_update = if on_delete { 0 } else { (desired - partition).max(0) };
+    let is_current = status["currentRevision"] == status["updateRevision"];
+    let updated = if is_current { desired } else { count(&status["updatedReplicas"]) };
     let ready = count(&status["readyReplicas"]);
-    let waits = unobserved(object).unwrap_or_else(|| {
+    let waiting_for = unobserved(object).unwrap_or_else(|| {
         if updated < to_update {
             return format!("{updated} of {to_update} pods have been updated");
         }
-        waits_unless(ready, wanted)
+        readiness_message(ready, desired)
     });
-    State { wanted, updated: updated.max(wanted - to_update), ready, waits, failed: false }
+    State { desired, updated: updated.max(desired - to_update), ready, waiting_for, failed: false }
 }
 
 fn daemon_set(object: &Value) -> State {
     let status = &object["status"];
-    let wanted = count(&status["desiredNumberScheduled"]);
+    let desired = count(&status["desiredNumberScheduled"]);
     let on_delete = object["spec"]["updateStrategy"]["type"] == "OnDelete";
-    let updated = if on_delete { wanted } else { count(&status["updatedNumberScheduled"]) };
+    let updated = if on_delete { desired } else { count(&status["updatedNumberScheduled"]) };
     let ready = count(&status["numberReady"]);
-    let waits = unobserved(object).unwrap_or_else(|| {
-        if updated < wanted {
-            return format!("{updated} of {wanted} pods have been updated");
+    let waiting_for = unobserved(object).unwrap_or_else(|| {
+        if updated < desired {
+            return format!("{updated} of {desired} pods have been updated");
         }
-        waits_unless(count(&status["numberAvailable"]), wanted)
+        readiness_message(count(&status["numberAvailable"]), desired)
     });
-    State { wanted, updated, ready, waits, failed: false }
+    State { desired, updated, ready, waiting_for, failed: false }
 }
 
 fn replica_set(object: &Value) -> State {
-    let wanted = object["spec"]["replicas"].as_i64().unwrap_or(1);
+    let desired = object["spec"]["replicas"].as_i64().unwrap_or(1);
     let ready = count(&object["status"]["readyReplicas"]);
-    let waits = unobserved(object).unwrap_or_else(|| waits_unless(ready, wanted));
-    State { wanted, updated: wanted, ready, waits, failed: false }
+    let waiting_for = unobserved(object).unwrap_or_else(|| readiness_message(ready, desired));
+    State { desired, updated: desired, ready, waiting_for, failed: false }
 }
 
 /// A job is ready when it is complete; a suspended one waits for nothing.
@@ -117,32 +117,32 @@ fn job(object: &Value) -> State {
         let mut all = status["conditions"].as_array()?.iter();
         all.find(|condition| condition["type"] == kind && condition["status"] == "True")
     };
-    let wanted = spec["completions"].as_i64().or_else(|| spec["parallelism"].as_i64()).unwrap_or(1);
+    let desired = spec["completions"].as_i64().or_else(|| spec["parallelism"].as_i64()).unwrap_or(1);
     let ready = count(&status["succeeded"]);
-    let (waits, failed) = match condition("Failed") {
+    let (waiting_for, failed) = match condition("Failed") {
         Some(failed) => {
             let message = failed["message"].as_str().filter(|message| !message.is_empty());
             (message.or(failed["reason"].as_str()).unwrap_or("it failed").to_owned(), true)
         }
         None if condition("Complete").is_some() || condition("Suspended").is_some() => (String::new(), false),
-        None => (format!("{ready} of {wanted} completions"), false),
+        None => (format!("{ready} of {desired} completions"), false),
     };
-    State { wanted, updated: wanted, ready, waits, failed }
+    State { desired, updated: desired, ready, waiting_for, failed }
 }
 
 fn deployment(object: &Value) -> State {
     let count = |field: &str| count(&object["status"][field]);
-    let (waits, failed) = match crate::rollout::progress(object, 0) {
+    let (waiting_for, failed) = match crate::rollout::progress(object, 0) {
         Rollout::Done(_) => (String::new(), false),
-        Rollout::Fails(why) => (why, true),
-        Rollout::Waits(what) => {
+        Rollout::Failed(reason) => (reason, true),
+        Rollout::Waiting(message) => {
             // Omits the deployment's name, which the line already contains.
-            let short = what.rsplit_once("to finish: ").map_or(what.as_str(), |(_, short)| short);
+            let short = message.rsplit_once("to finish: ").map_or(message.as_str(), |(_, short)| short);
             (short.trim_end_matches("...").to_owned(), false)
         }
     };
-    let wanted = object["spec"]["replicas"].as_i64().unwrap_or(1);
-    State { wanted, updated: count("updatedReplicas"), ready: count("readyReplicas"), waits, failed }
+    let desired = object["spec"]["replicas"].as_i64().unwrap_or(1);
+    State { desired, updated: count("updatedReplicas"), ready: count("readyReplicas"), waiting_for, failed }
 }
 
 fn pod(object: &Value) -> State {
@@ -151,46 +151,46 @@ fn pod(object: &Value) -> State {
     let is = |kind: &str| conditions.iter().any(|c| c["type"] == kind && c["status"] == "True");
     let phase = status["phase"].as_str().unwrap_or("Pending");
     let (ready, failed) = (phase == "Succeeded" || is("Ready"), phase == "Failed");
-    let waits = match (ready, failed) {
+    let waiting_for = match (ready, failed) {
         (true, _) => String::new(),
-        (false, true) => trouble(object).unwrap_or_else(|| "it failed".to_owned()),
-        (false, false) => trouble(object).unwrap_or_else(|| format!("it is {phase}")),
+        (false, true) => problem(object).unwrap_or_else(|| "it failed".to_owned()),
+        (false, false) => problem(object).unwrap_or_else(|| format!("it is {phase}")),
     };
-    State { wanted: 1, updated: 1, ready: i64::from(ready), waits, failed }
+    State { desired: 1, updated: 1, ready: i64::from(ready), waiting_for, failed }
 }
 
 /// Returns the problem of a pod: a container that does not start or keeps exiting, or no suitable
 /// node.
-pub(super) fn trouble(pod: &Value) -> Option<String> {
+pub(super) fn problem(pod: &Value) -> Option<String> {
     let status = &pod["status"];
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-    let say = |what: &str, why: &str| {
-        let why = if why.is_empty() { String::new() } else { format!(" ({})", why.replace('\n', " ")) };
-        Some(format!("{name}: {what}{why}"))
+    let describe = |reason: &str, message: &str| {
+        let message = if message.is_empty() { String::new() } else { format!(" ({})", message.replace('\n', " ")) };
+        Some(format!("{name}: {reason}{message}"))
     };
     for list in ["initContainerStatuses", "containerStatuses"] {
         for container in status[list].as_array().into_iter().flatten() {
             for state in [&container["state"]["waiting"], &container["state"]["terminated"]] {
                 let reason = state["reason"].as_str().unwrap_or_default();
                 if PROBLEM_REASONS.contains(&reason) {
-                    return say(reason, state["message"].as_str().unwrap_or_default());
+                    return describe(reason, state["message"].as_str().unwrap_or_default());
                 }
             }
         }
     }
     if status["phase"] == "Failed" {
         let reason = status["reason"].as_str().unwrap_or("Failed");
-        return say(reason, status["message"].as_str().unwrap_or_default());
+        return describe(reason, status["message"].as_str().unwrap_or_default());
     }
     let conditions = status["conditions"].as_array().into_iter().flatten();
     let unscheduled = conditions
         .into_iter()
         .find(|c| c["type"] == "PodScheduled" && c["status"] == "False" && c["reason"] == "Unschedulable")?;
-    say("Unschedulable", unscheduled["message"].as_str().unwrap_or_default())
+    describe("Unschedulable", unscheduled["message"].as_str().unwrap_or_default())
 }
 
-/// Returns whether [`trouble`] may find a problem, without creating JSON.
-pub(super) fn may_be_in_trouble(pod: &Pod) -> bool {
+/// Returns whether [`problem`] may find a problem, without creating JSON.
+pub(super) fn may_have_problem(pod: &Pod) -> bool {
     let status = &pod.status;
     let mut reasons = status.init_container_statuses.iter().chain(&status.container_statuses).flat_map(|container| {
         let (waiting, terminated) = (&container.state.waiting, &container.state.terminated);
@@ -209,22 +209,22 @@ mod tests {
     use serde_json::json;
 
     #[track_caller]
-    fn waits(object: Value, want: &str) {
-        assert_eq!(of(&object).expect("a workload").waits, want, "{object}");
+    fn assert_waits_for(object: Value, want: &str) {
+        assert_eq!(of(&object).expect("a workload").waiting_for, want, "{object}");
     }
 
     #[test]
     fn stateful_sets_wait_for_the_pods_beyond_their_partition() {
         let set = |spec: Value, status: Value| json!({"kind": "StatefulSet", "spec": spec, "status": status});
         let moving = |updated: i64, ready: i64| json!({"currentRevision": "a", "updateRevision": "b", "updatedReplicas": updated, "readyReplicas": ready});
-        waits(set(json!({"replicas": 3}), moving(1, 3)), "1 of 3 pods have been updated");
-        waits(set(json!({"replicas": 3}), moving(3, 2)), "2 of 3 pods are ready");
+        assert_waits_for(set(json!({"replicas": 3}), moving(1, 3)), "1 of 3 pods have been updated");
+        assert_waits_for(set(json!({"replicas": 3}), moving(3, 2)), "2 of 3 pods are ready");
         let partition = json!({"replicas": 3, "updateStrategy": {"rollingUpdate": {"partition": 2}}});
-        waits(set(partition, moving(1, 3)), "");
-        waits(set(json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}}), moving(0, 3)), "");
+        assert_waits_for(set(partition, moving(1, 3)), "");
+        assert_waits_for(set(json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}}), moving(0, 3)), "");
         let mut unseen = set(json!({"replicas": 0}), json!({}));
         unseen["metadata"]["generation"] = json!(1);
-        waits(unseen, "its spec has not been observed yet");
+        assert_waits_for(unseen, "its spec has not been observed yet");
     }
 
     #[test]
@@ -233,10 +233,10 @@ mod tests {
             json!({"kind": "DaemonSet", "status": {"desiredNumberScheduled": 2, "updatedNumberScheduled": updated,
                 "numberReady": 2, "numberAvailable": available}})
         };
-        waits(daemons(1, 2), "1 of 2 pods have been updated");
-        waits(daemons(2, 1), "1 of 2 pods are ready");
-        waits(daemons(2, 2), "");
-        waits(
+        assert_waits_for(daemons(1, 2), "1 of 2 pods have been updated");
+        assert_waits_for(daemons(2, 1), "1 of 2 pods are ready");
+        assert_waits_for(daemons(2, 2), "");
+        assert_waits_for(
             json!({"kind": "ReplicaSet", "spec": {"replicas": 2}, "status": {"readyReplicas": 1}}),
             "1 of 2 pods are ready",
         );
@@ -249,10 +249,10 @@ mod tests {
             json!({"kind": "Job", "spec": {"completions": 3}, "status": {"succeeded": 1,
                 "conditions": [{"type": kind, "status": "True", "message": "why"}]}})
         };
-        waits(job("Other"), "1 of 3 completions");
-        waits(job("Complete"), "");
-        waits(job("Suspended"), "");
+        assert_waits_for(job("Other"), "1 of 3 completions");
+        assert_waits_for(job("Complete"), "");
+        assert_waits_for(job("Suspended"), "");
         let failed = of(&job("Failed")).expect("a workload");
-        assert_eq!((failed.waits.as_str(), failed.failed, failed.ready, failed.wanted), ("why", true, 1, 3));
+        assert_eq!((failed.waiting_for.as_str(), failed.failed, failed.ready, failed.desired), ("why", true, 1, 3));
     }
 }

@@ -14,13 +14,13 @@ pub(super) fn read(json: &Json) -> anyhow::Result<State> {
     let root = Row::new("the state", json)?;
     if let Some(version) = root.find("version").or_else(|| root.find("apiVersion")) {
         return Err(
-            root.wrong(format!("the state has version {version}, but kclone states have none: save it with kclone"))
+            root.error(format!("the state has version {version}, but kclone states have none: save it with kclone"))
         );
     }
     let each = |name: &str| root.rows(name);
     let state = State {
-        uid_counter: root.whole("uid_counter")?,
-        vip_counter: root.whole("vip_counter")?,
+        uid_counter: root.integer("uid_counter")?,
+        vip_counter: root.integer("vip_counter")?,
         nodes: each("nodes")?.iter().map(node).collect::<Result<_, _>>()?,
         pods: each("pods")?.iter().map(nested_pod).collect::<Result<_, _>>()?,
         services: each("services")?.iter().map(service).collect::<Result<_, _>>()?,
@@ -30,7 +30,7 @@ pub(super) fn read(json: &Json) -> anyhow::Result<State> {
 }
 
 fn size(row: &Row<'_>, cpu: &str, mem: &str) -> anyhow::Result<Size> {
-    Ok(Size { cpu: row.whole(cpu)?, mem: row.whole(mem)? })
+    Ok(Size { cpu: row.integer(cpu)?, mem: row.integer(mem)? })
 }
 
 pub(super) fn node(row: &Row<'_>) -> anyhow::Result<Node> {
@@ -38,7 +38,7 @@ pub(super) fn node(row: &Row<'_>) -> anyhow::Result<Node> {
         None => Vec::new(),
         Some(Json::List(taints)) => taints.clone(),
         Some(Json::Object(taints)) => taints.iter().map(|taint| Json::Object(vec![taint.clone()])).collect(),
-        Some(other) => return Err(row.wrong(format!("taints must be a list, not {other}"))),
+        Some(other) => return Err(row.error(format!("taints must be a list, not {other}"))),
     };
     Ok(Node {
         name: row.name("name")?,
@@ -62,10 +62,11 @@ pub(super) fn template(row: &Row<'_>) -> anyhow::Result<Template> {
 fn nested_pod(row: &Row<'_>) -> anyhow::Result<Pod> {
     let (spec, status) = (row.row("spec")?, row.row("status")?);
     let pod = pod(row, &spec, &status)?;
-    let restarts = status.find("restart_count").map_or(Ok(0), |_| status.whole("restart_count"))?;
+    let restarts = status.find("restart_count").map_or(Ok(0), |_| status.integer("restart_count"))?;
     // The message of a running simulated pod is meaningless.
-    let tells = pod.phase != Phase::Running || !pod.template.command.is_empty();
-    let message = status.find("message").filter(|_| tells).map_or(Ok(String::new()), |_| status.text("message"))?;
+    let has_message = pod.phase != Phase::Running || !pod.template.command.is_empty();
+    let message =
+        status.find("message").filter(|_| has_message).map_or(Ok(String::new()), |_| status.text("message"))?;
     Ok(Pod { restarts, message, start_time: status.find("start_time").cloned().unwrap_or_default(), ..pod })
 }
 
@@ -75,10 +76,10 @@ pub(super) fn pod(row: &Row<'_>, spec: &Row<'_>, status: &Row<'_>) -> anyhow::Re
     let phase = status.text("phase")?;
     let node = status.find("node_name").map(|_| status.text("node_name")).transpose()?;
     Ok(Pod {
-        uid: uid_number(&uid).ok_or_else(|| row.wrong(format!("uid must be pod-NUMBER, not {uid:?}")))?,
+        uid: uid_number(&uid).ok_or_else(|| row.error(format!("uid must be pod-NUMBER, not {uid:?}")))?,
         name: row.name("name")?,
         template: template(spec)?,
-        phase: Phase::parse(&phase).ok_or_else(|| status.wrong(format!("unknown phase {phase:?}")))?,
+        phase: Phase::parse(&phase).ok_or_else(|| status.error(format!("unknown phase {phase:?}")))?,
         node: node.filter(|node| !node.is_empty()),
         message: String::new(),
         restarts: 0,
@@ -89,24 +90,24 @@ pub(super) fn pod(row: &Row<'_>, spec: &Row<'_>, status: &Row<'_>) -> anyhow::Re
 pub(super) fn service(row: &Row<'_>) -> anyhow::Result<Service> {
     let vip = row.text("virtual_ip")?;
     let address = vip.trim().parse::<std::net::Ipv4Addr>().ok().filter(|address| vip_number(*address).is_some());
-    let (port, target_port): (u16, u16) = (row.whole("port")?, row.whole("target_port")?);
-    ensure!(port > 0 && target_port > 0, row.wrong("ports start at 1"));
+    let (port, target_port): (u16, u16) = (row.integer("port")?, row.integer("target_port")?);
+    ensure!(port > 0 && target_port > 0, row.error("ports start at 1"));
     Ok(Service {
         name: row.name("name")?,
         selector: row.labels("selector")?,
         port,
         target_port,
-        vip: address.ok_or_else(|| row.wrong(format!("virtual_ip must be in 10.96.0.0/12, not {vip:?}")))?,
-        turn: row.find("rr_index").map_or(Ok(0), |_| row.whole("rr_index"))?,
+        vip: address.ok_or_else(|| row.error(format!("virtual_ip must be in 10.96.0.0/12, not {vip:?}")))?,
+        rr_index: row.find("rr_index").map_or(Ok(0), |_| row.integer("rr_index"))?,
     })
 }
 
 /// Reads a deployment whose template may be a separate record.
 pub(super) fn deployment(row: &Row<'_>, template_row: &Row<'_>) -> anyhow::Result<Deployment> {
-    let (replicas, selector): (u32, _) = (row.whole("replicas")?, row.labels("selector")?);
+    let (replicas, selector): (u32, _) = (row.integer("replicas")?, row.labels("selector")?);
     ensure!(
         replicas <= super::MAX_REPLICAS,
-        row.wrong(format!("a deployment has at most {} replicas, not {replicas}", super::MAX_REPLICAS))
+        row.error(format!("a deployment has at most {} replicas, not {replicas}", super::MAX_REPLICAS))
     );
     let mut template = template(template_row)?;
     // Otherwise its pods would not match, and each pass would create more.
@@ -200,7 +201,7 @@ fn service_json(service: &Service, endpoints: Json) -> Json {
         ("target_port", u32::from(service.target_port).into()),
         ("virtual_ip", service.vip.to_string().as_str().into()),
         ("endpoints", endpoints),
-        ("rr_index", service.turn.into()),
+        ("rr_index", service.rr_index.into()),
     ])
 }
 

@@ -61,11 +61,11 @@ pub(super) fn crash(crash: &Crash) -> anyhow::Result<ExitCode> {
 /// Allocates memory in steps and writes to each of its pages.
 pub(super) fn eat_memory(eat: &EatMemory) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout().lock();
-    let mut taken: Vec<Vec<u8>> = Vec::new();
+    let mut blocks: Vec<Vec<u8>> = Vec::new();
     let mut left = eat.mb;
     while left > 0 {
         let step = left.min(usize::from(eat.step_mb));
-        taken.push(allocate(step)?);
+        blocks.push(allocate(step)?);
         left -= step;
         writeln!(out, "allocated {} of {} MiB", eat.mb - left, eat.mb)?;
         if left > 0 {
@@ -77,7 +77,7 @@ pub(super) fn eat_memory(eat: &EatMemory) -> anyhow::Result<ExitCode> {
             std::thread::park();
         }
     }
-    black_box(&taken);
+    black_box(&blocks);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -119,11 +119,11 @@ fn spin(end: Option<Instant>) {
 /// Runs until killed and reports every SIGTERM.
 pub(super) fn ignore_sigterm() -> anyhow::Result<ExitCode> {
     super::runtime()?.block_on(async {
-        let mut asked = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+        let mut sigterm = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         let mut out = std::io::stdout();
         writeln!(out, "running; only SIGKILL ends this")?;
         loop {
-            asked.recv().await;
+            sigterm.recv().await;
             writeln!(out, "ignoring SIGTERM")?;
         }
     })

@@ -22,28 +22,28 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 type Lines = Arc<watch::Sender<Vec<String>>>;
 
 /// A cluster of functions.
-pub(super) struct Stage {
+pub(super) struct DemoCluster {
     pub(super) cluster: Cluster,
     lines: Lines,
-    listening: JoinHandle<()>,
+    log_task: JoinHandle<()>,
 }
 
-impl Stage {
+impl DemoCluster {
     pub(super) async fn start() -> anyhow::Result<Self> {
         let functions = Registry::new();
         workers::register(&functions)?;
         let cluster = Cluster::builder().functions(functions).start().await?;
-        out::say("Cluster started")?;
+        out::println("Cluster started")?;
         let lines = Lines::default();
         let pods = cluster.watch::<Pod>(&Query::namespace("default"))?;
-        let listening = tokio::spawn(listen(pods, cluster.api().clone(), lines.clone()));
-        Ok(Stage { cluster, lines, listening })
+        let log_task = tokio::spawn(follow_logs(pods, cluster.api().clone(), lines.clone()));
+        Ok(DemoCluster { cluster, lines, log_task })
     }
 
     pub(super) async fn stop(self) -> anyhow::Result<()> {
         self.cluster.stop().await;
-        self.listening.abort();
-        out::say("Cluster stopped")
+        self.log_task.abort();
+        out::println("Cluster stopped")
     }
 
     /// Applies documents and prints each.
@@ -51,7 +51,7 @@ impl Stage {
         for stored in self.cluster.apply(manifest).await? {
             let object: Value = serde_json::from_slice(&stored.json())?;
             let document = Document::of_object(&object).context("the object does not come from a document")?;
-            out::say(format!("Applied {}: {}", document.kind, document.name))?;
+            out::println(format!("Applied {}: {}", document.kind, document.name))?;
         }
         Ok(())
     }
@@ -73,30 +73,31 @@ impl Stage {
     /// Waits until workers have printed `count` lines that contain `words`.
     pub(super) async fn wait_for_output(&self, words: &str, count: usize) -> anyhow::Result<()> {
         let mut lines = self.lines.subscribe();
-        let heard = lines.wait_for(|lines| lines.iter().filter(|line| line.contains(words)).count() >= count);
-        match tokio::time::timeout(TIMEOUT, heard).await {
+        let printed = lines.wait_for(|lines| lines.iter().filter(|line| line.contains(words)).count() >= count);
+        match tokio::time::timeout(TIMEOUT, printed).await {
             Ok(_) => Ok(()),
             Err(_) => bail!("the workers did not print {words:?} {count} times within {} s", TIMEOUT.as_secs()),
         }
     }
 
     /// Waits until a replica set has exactly `count` containers, all ready. Returns their names.
-    pub(super) async fn replicas(&self, set: &str, count: usize) -> anyhow::Result<Vec<String>> {
-        let is_of = |pod: &Pod| pod.metadata.owner_references.iter().any(|owner| owner.name == set);
-        let what = format!("{set} has {count} replicas");
-        let world = self.cluster.until(&what, TIMEOUT, |world| {
-            let pods: Vec<_> = world.all::<Pod>().filter(|pod| is_of(pod)).collect();
+    pub(super) async fn wait_for_replicas(&self, set: &str, count: usize) -> anyhow::Result<Vec<String>> {
+        let is_owned = |pod: &Pod| pod.metadata.owner_references.iter().any(|owner| owner.name == set);
+        let description = format!("{set} has {count} replicas");
+        let snapshot = self.cluster.until(&description, TIMEOUT, |snapshot| {
+            let pods: Vec<_> = snapshot.all::<Pod>().filter(|pod| is_owned(pod)).collect();
             pods.len() == count && pods.iter().all(|pod| pod.is_ready())
         });
-        let world = world.await?;
-        Ok(world.all::<Pod>().filter(|pod| is_of(pod)).map(|pod| pod.metadata.name.to_string()).collect())
+        let snapshot = snapshot.await?;
+        Ok(snapshot.all::<Pod>().filter(|pod| is_owned(pod)).map(|pod| pod.metadata.name.to_string()).collect())
     }
 
     /// Returns the names of all objects of a kind that come from documents.
     pub(super) async fn names<T: Resource>(&self) -> anyhow::Result<Vec<String>> {
         let all = self.cluster.list::<T>(&Query::namespace("default")).await?;
-        let own = all.iter().map(|object| object.meta()).filter(|meta| meta.annotations.get(ORIGINAL).is_some());
-        Ok(own.map(|meta| meta.name.to_string()).collect())
+        let from_documents =
+            all.iter().map(|object| object.meta()).filter(|meta| meta.annotations.get(ORIGINAL).is_some());
+        Ok(from_documents.map(|meta| meta.name.to_string()).collect())
     }
 
     /// Deletes a container and waits until it is gone.
@@ -116,27 +117,27 @@ impl Stage {
 }
 
 /// Prints the output of every start of every worker.
-async fn listen(mut pods: Watch<Pod>, api: Arc<Api>, lines: Lines) {
-    let (mut heard, mut readers) = (BTreeSet::new(), JoinSet::new());
+async fn follow_logs(mut pods: Watch<Pod>, api: Arc<Api>, lines: Lines) {
+    let (mut seen, mut readers) = (BTreeSet::new(), JoinSet::new());
     while let Ok(event) = pods.next().await {
         let pod = event.object();
         for container in &pod.status.container_statuses {
             let has_started = container.state.running.is_some() || container.state.terminated.is_some();
             let start = (pod.metadata.uid.clone(), container.restart_count.0);
-            if has_started && heard.insert(start) {
-                readers.spawn(read(api.clone(), pod.key(), lines.clone()));
+            if has_started && seen.insert(start) {
+                readers.spawn(follow_log(api.clone(), pod.key(), lines.clone()));
             }
         }
     }
 }
 
-async fn read(api: Arc<Api>, pod: Key, lines: Lines) {
+async fn follow_log(api: Arc<Api>, pod: Key, lines: Lines) {
     let request = LogRequest { follow: true, ..LogRequest::default() };
     let Ok(mut log) = api.logs(&pod, &request).await else { return };
-    while let Ok(Some(piece)) = log.next().await {
-        for line in String::from_utf8_lossy(&piece).lines() {
+    while let Ok(Some(chunk)) = log.next().await {
+        for line in String::from_utf8_lossy(&chunk).lines() {
             // A closed standard output needs no handling; the demonstration ends by itself.
-            let _unread = out::say(format!("  [{}] {}", pod.name, out::escaped(line)));
+            let _printed = out::println(format!("  [{}] {}", pod.name, out::escaped(line)));
             lines.send_modify(|lines| lines.push(line.to_owned()));
         }
     }

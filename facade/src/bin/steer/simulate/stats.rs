@@ -20,7 +20,7 @@ struct ActivePod {
     finite: bool,
     ready: bool,
     /// True if it is terminating. On a failed node this means that it was evicted.
-    ending: bool,
+    terminating: bool,
 }
 
 /// Load of a node.
@@ -30,7 +30,7 @@ pub(super) struct NodeLoad {
     pub(super) used: Resources,
     pub(super) pods: usize,
     /// Terminating pods among them.
-    ending: usize,
+    terminating: usize,
     /// Pods that end by themselves, as long as the node has power.
     finite: usize,
     /// Readiness as seen by the cluster.
@@ -42,7 +42,7 @@ pub(super) struct NodeLoad {
     /// Changes of that share, with their times.
     pub(super) shares: Vec<(Duration, i64)>,
     /// Changes between up and down, with their times.
-    pub(super) works: Vec<(Duration, bool)>,
+    pub(super) transitions: Vec<(Duration, bool)>,
 }
 
 /// Totals of all ready nodes at one time.
@@ -67,20 +67,20 @@ pub(super) struct NodeFailure {
     pub(super) at: Duration,
     pub(super) pods: usize,
     /// Time at which the cluster detected the failure.
-    pub(super) noticed: Option<Duration>,
+    pub(super) detected: Option<Duration>,
     /// Ready pods before the failure, and the minimum since. Pods that end by themselves do not
     /// count.
     pub(super) ready_before: usize,
-    pub(super) ready_least: usize,
+    pub(super) ready_min: usize,
     /// Time at which as many pods were ready again.
     pub(super) recovered: Option<Duration>,
 }
 
 /// Usage over time: its integral in seconds, and its maximum share with the time.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Use {
+pub(super) struct Usage {
     pub(super) used_seconds: f64,
-    pub(super) had_seconds: f64,
+    pub(super) capacity_seconds: f64,
     pub(super) peak: f64,
     pub(super) peak_at: Duration,
 }
@@ -90,18 +90,18 @@ pub(super) struct Counts {
     live: BTreeMap<Key, ActivePod>,
     pub(super) nodes: BTreeMap<Str, NodeLoad>,
     pub(super) samples: Vec<Sample>,
-    pub(super) losses: Vec<NodeFailure>,
-    pub(super) uses: BTreeMap<String, Use>,
+    pub(super) failures: Vec<NodeFailure>,
+    pub(super) usage: BTreeMap<String, Usage>,
     /// Milliseconds from creation to binding.
     pub(super) waits: Vec<u64>,
     pub(super) created: usize,
     pub(super) succeeded: usize,
     pub(super) failed: usize,
     /// Bound pods that were deleted before completion.
-    pub(super) cut_short: usize,
+    pub(super) deleted: usize,
     /// Totals of all ready nodes.
     used: Resources,
-    had: Resources,
+    capacity: Resources,
     waiting: usize,
     ready: usize,
     ready_nodes: usize,
@@ -111,25 +111,26 @@ pub(super) struct Counts {
     pub(super) checksum: u64,
     /// Time of the last change to anything but a node.
     pub(super) last_change: Duration,
-    /// Time up to which `uses` is integrated.
-    summed: Duration,
+    /// Time up to which `usage` is integrated.
+    integrated_until: Duration,
 }
 
 /// Statistics of a simulation. Clones share them.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Tally(Arc<Mutex<Counts>>);
+pub(super) struct Stats(Arc<Mutex<Counts>>);
 
 /// Returns the highest share of any resource, in thousandths.
-fn share(used: &Resources, had: &Resources) -> i64 {
-    let of = |used: i64, had: i64| if had > 0 { used.saturating_mul(1000) / had } else { 0 };
-    let extended = had.extended.iter().map(|(name, had)| of(used.extended.get(name).copied().unwrap_or(0), *had));
-    extended.fold(of(used.cpu_milli, had.cpu_milli).max(of(used.memory_bytes, had.memory_bytes)), i64::max)
+fn share(used: &Resources, capacity: &Resources) -> i64 {
+    let of = |used: i64, capacity: i64| if capacity > 0 { used.saturating_mul(1000) / capacity } else { 0 };
+    let extended =
+        capacity.extended.iter().map(|(name, capacity)| of(used.extended.get(name).copied().unwrap_or(0), *capacity));
+    extended.fold(of(used.cpu_milli, capacity.cpu_milli).max(of(used.memory_bytes, capacity.memory_bytes)), i64::max)
 }
 
 /// Returns amounts by resource name, without pods and storage.
 pub(super) fn amounts(resources: &Resources) -> impl Iterator<Item = (&str, i64)> {
-    let own = [("cpu", resources.cpu_milli), ("memory", resources.memory_bytes)];
-    own.into_iter().chain(resources.extended.iter().map(|(name, amount)| (name.as_str(), *amount)))
+    let builtin = [("cpu", resources.cpu_milli), ("memory", resources.memory_bytes)];
+    builtin.into_iter().chain(resources.extended.iter().map(|(name, amount)| (name.as_str(), *amount)))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "approximate shares and sums for display, exact to 52 bits")]
@@ -137,17 +138,17 @@ fn float(amount: i64) -> f64 {
     amount as f64
 }
 
-fn is_over(pod: &Pod) -> bool {
+fn is_terminal(pod: &Pod) -> bool {
     matches!(pod.status.phase, PodPhase::Succeeded | PodPhase::Failed)
 }
 
-impl Tally {
+impl Stats {
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the change of a revision.
-    pub(super) fn note(&self, at: Duration, change: &Change) {
+    pub(super) fn observe(&self, at: Duration, change: &Change) {
         let key = change.key();
         if !matches!(
             key.kind,
@@ -160,35 +161,41 @@ impl Tally {
             Change::Delete { .. } => None,
         };
         match key.kind {
-            Kind::Pod => self.counts().pod(at, key, after.and_then(|stored| stored.typed::<Pod>()).map(|pod| &**pod)),
+            Kind::Pod => {
+                self.counts().observe_pod(at, key, after.and_then(|stored| stored.typed::<Pod>()).map(|pod| &**pod))
+            }
             Kind::Node => {
-                self.counts().node(at, key, after.and_then(|stored| stored.typed::<Node>()).map(|node| &**node));
+                self.counts().observe_node(
+                    at,
+                    key,
+                    after.and_then(|stored| stored.typed::<Node>()).map(|node| &**node),
+                );
             }
             _ => {}
         }
     }
 
     /// Records the power failure of a node.
-    pub(super) fn lose(&self, at: Duration, node: &str) {
+    pub(super) fn record_failure(&self, at: Duration, node: &str) {
         let mut counts = self.counts();
-        let pods = counts.nodes.get(node).map_or(0, |carried| carried.pods);
-        let (ready_before, ready_least) = (counts.ready, counts.ready);
-        let loss =
-            NodeFailure { node: node.to_owned(), at, pods, noticed: None, ready_before, ready_least, recovered: None };
-        counts.losses.push(loss);
-        counts.power(at, node, false);
+        let pods = counts.nodes.get(node).map_or(0, |load| load.pods);
+        let (ready_before, ready_min) = (counts.ready, counts.ready);
+        let failure =
+            NodeFailure { node: node.to_owned(), at, pods, detected: None, ready_before, ready_min, recovered: None };
+        counts.failures.push(failure);
+        counts.set_power(at, node, false);
     }
 
     /// Records that a node has power again.
-    pub(super) fn restore(&self, at: Duration, node: &str) {
-        self.counts().power(at, node, true);
+    pub(super) fn record_recovery(&self, at: Duration, node: &str) {
+        self.counts().set_power(at, node, true);
     }
 
     /// Returns the number of running pods that end by themselves, and the time of the last change.
     /// Pods on nodes without power do not count, since they can only end if the node returns.
-    pub(super) fn rest(&self) -> (usize, Duration) {
+    pub(super) fn activity(&self) -> (usize, Duration) {
         let counts = self.counts();
-        (counts.finite - counts.on_lost(|carried| carried.finite), counts.last_change)
+        (counts.finite - counts.sum_on_lost_nodes(|load| load.finite), counts.last_change)
     }
 }
 
@@ -205,28 +212,28 @@ impl Counts {
 
     /// Returns the number of active pods on ready nodes.
     pub(super) fn placed(&self) -> usize {
-        self.live.len() - self.waiting - self.on_lost(|carried| carried.pods)
+        self.live.len() - self.waiting - self.sum_on_lost_nodes(|load| load.pods)
     }
 
-    fn on_lost(&self, count: impl Fn(&NodeLoad) -> usize) -> usize {
+    fn sum_on_lost_nodes(&self, count: impl Fn(&NodeLoad) -> usize) -> usize {
         self.lost.iter().filter_map(|node| self.nodes.get(node)).map(count).sum()
     }
 
     /// Returns the number of pods on failed nodes that are not evicted yet.
     pub(super) fn lost(&self) -> usize {
-        self.on_lost(|carried| carried.pods - carried.ending)
+        self.sum_on_lost_nodes(|load| load.pods - load.terminating)
     }
 
     /// Returns the milliseconds that each pending pod has waited.
-    pub(super) fn waits_of_waiting(&self, now: Duration) -> impl Iterator<Item = u64> {
+    pub(super) fn pending_waits(&self, now: Duration) -> impl Iterator<Item = u64> {
         let waiting = self.live.values().filter(|live| live.node.is_none());
         waiting.map(move |live| millis(now.saturating_sub(live.created)))
     }
 
-    fn pod(&mut self, at: Duration, key: &Key, after: Option<&Pod>) {
-        self.sum(at);
-        let Some(pod) = after.filter(|pod| !is_over(pod)) else {
-            self.end(at, key, after);
+    fn observe_pod(&mut self, at: Duration, key: &Key, after: Option<&Pod>) {
+        self.integrate(at);
+        let Some(pod) = after.filter(|pod| !is_terminal(pod)) else {
+            self.remove_pod(at, key, after);
             return self.sample(at);
         };
         if !self.live.contains_key(key) {
@@ -236,16 +243,16 @@ impl Counts {
             let live = ActivePod {
                 created: at,
                 node: None,
-                requests: gpus::requested(pod.requests()),
+                requests: gpus::request_in_milli(pod.requests()),
                 finite,
                 ready: false,
-                ending: false,
+                terminating: false,
             };
             self.live.insert(key.clone(), live);
         }
         self.bind(at, key, pod);
-        self.told_to_end(key, pod);
-        self.readiness(at, key, pod.is_ready());
+        self.mark_terminating(key, pod);
+        self.set_ready(at, key, pod.is_ready());
         self.sample(at);
     }
 
@@ -256,34 +263,34 @@ impl Counts {
         self.waiting -= 1;
         self.finite += usize::from(live.finite);
         self.waits.push(millis(at.saturating_sub(live.created)));
-        let carried = self.nodes.entry(node.clone()).or_default();
-        carried.used.add(&live.requests);
-        if carried.works() {
+        let load = self.nodes.entry(node.clone()).or_default();
+        load.used.add(&live.requests);
+        if load.is_up() {
             self.used.add(&live.requests);
         }
-        carried.pods += 1;
-        carried.finite += usize::from(live.finite);
-        carried.changed(at);
+        load.pods += 1;
+        load.finite += usize::from(live.finite);
+        load.record_share(at);
         let before = format!("{:016x}", self.checksum);
         self.checksum = fnv64(&[&before, &key.namespace, &key.name, node, &millis(at).to_string()]);
     }
 
-    fn told_to_end(&mut self, key: &Key, pod: &Pod) {
-        let live = self.live.get_mut(key).filter(|live| pod.metadata.is_deleting() && !live.ending);
+    fn mark_terminating(&mut self, key: &Key, pod: &Pod) {
+        let live = self.live.get_mut(key).filter(|live| pod.metadata.is_deleting() && !live.terminating);
         let Some((live, node)) = live.and_then(|live| live.node.clone().map(|node| (live, node))) else { return };
-        live.ending = true;
-        if let Some(carried) = self.nodes.get_mut(&node) {
-            carried.ending += 1;
+        live.terminating = true;
+        if let Some(load) = self.nodes.get_mut(&node) {
+            load.terminating += 1;
         }
     }
 
-    fn end(&mut self, at: Duration, key: &Key, last: Option<&Pod>) {
+    fn remove_pod(&mut self, at: Duration, key: &Key, last: Option<&Pod>) {
         let Some(live) = self.live.remove(key) else { return };
-        self.readied(at, live.ready, false);
+        self.update_ready_count(at, live.ready, false);
         match last.map(|pod| pod.status.phase) {
             Some(PodPhase::Succeeded) => self.succeeded += 1,
             Some(_) => self.failed += 1,
-            None if live.node.is_some() => self.cut_short += 1,
+            None if live.node.is_some() => self.deleted += 1,
             None => {}
         }
         let Some(node) = live.node else {
@@ -291,108 +298,108 @@ impl Counts {
             return;
         };
         self.finite -= usize::from(live.finite);
-        if let Some(carried) = self.nodes.get_mut(&node) {
-            if carried.works() {
+        if let Some(load) = self.nodes.get_mut(&node) {
+            if load.is_up() {
                 self.used.subtract(&live.requests);
             }
-            carried.used.subtract(&live.requests);
-            carried.pods -= 1;
-            carried.ending -= usize::from(live.ending);
-            carried.finite -= usize::from(live.finite);
-            carried.changed(at);
+            load.used.subtract(&live.requests);
+            load.pods -= 1;
+            load.terminating -= usize::from(live.terminating);
+            load.finite -= usize::from(live.finite);
+            load.record_share(at);
         }
     }
 
-    fn readiness(&mut self, at: Duration, key: &Key, ready: bool) {
+    fn set_ready(&mut self, at: Duration, key: &Key, ready: bool) {
         // Pods that end by themselves say nothing about the effect of a failure.
         let Some(live) = self.live.get_mut(key).filter(|live| !live.finite) else { return };
         let before = std::mem::replace(&mut live.ready, ready);
-        self.readied(at, before, ready);
+        self.update_ready_count(at, before, ready);
     }
 
-    fn readied(&mut self, at: Duration, before: bool, after: bool) {
+    fn update_ready_count(&mut self, at: Duration, before: bool, after: bool) {
         if before == after {
             return;
         }
         self.ready = if after { self.ready + 1 } else { self.ready - 1 };
-        for loss in self.losses.iter_mut().filter(|loss| loss.recovered.is_none()) {
-            loss.ready_least = loss.ready_least.min(self.ready);
-            if loss.ready_least < loss.ready_before && self.ready >= loss.ready_before {
-                loss.recovered = Some(at);
+        for failure in self.failures.iter_mut().filter(|failure| failure.recovered.is_none()) {
+            failure.ready_min = failure.ready_min.min(self.ready);
+            if failure.ready_min < failure.ready_before && self.ready >= failure.ready_before {
+                failure.recovered = Some(at);
             }
         }
     }
 
-    fn node(&mut self, at: Duration, key: &Key, after: Option<&Node>) {
+    fn observe_node(&mut self, at: Duration, key: &Key, after: Option<&Node>) {
         let ready = after.is_some_and(Node::is_ready);
         let allocatable = after.map(|node| Resources::of_list(&node.status.allocatable)).unwrap_or_default();
-        let allocatable = gpus::offered(allocatable);
+        let allocatable = gpus::capacity_in_milli(allocatable);
         // Heartbeats change nothing here, and the integral must stop at the last change.
         if self.nodes.get(&key.name).is_some_and(|was| was.ready == ready && was.allocatable == allocatable) {
             return;
         }
         if !ready && self.nodes.get(&key.name).is_some_and(|was| was.ready) {
-            let unnoticed = |loss: &&mut NodeFailure| loss.noticed.is_none() && loss.node == key.name;
-            self.losses.iter_mut().filter(unnoticed).for_each(|loss| loss.noticed = Some(at));
+            let undetected = |failure: &&mut NodeFailure| failure.detected.is_none() && failure.node == key.name;
+            self.failures.iter_mut().filter(undetected).for_each(|failure| failure.detected = Some(at));
         }
-        self.change(at, &key.name, |carried| {
-            carried.allocatable = allocatable;
-            carried.ready = ready;
+        self.update_node(at, &key.name, |load| {
+            load.allocatable = allocatable;
+            load.ready = ready;
         });
     }
 
-    fn power(&mut self, at: Duration, node: &str, has: bool) {
+    fn set_power(&mut self, at: Duration, node: &str, has_power: bool) {
         let node = Str::from(node);
-        if has {
+        if has_power {
             self.lost.remove(&node);
         } else {
             self.lost.insert(node.clone());
         }
-        self.change(at, &node, |carried| carried.lost = !has);
+        self.update_node(at, &node, |load| load.lost = !has_power);
     }
 
     /// Changes a node and updates the totals of ready nodes.
-    fn change(&mut self, at: Duration, node: &Str, change: impl FnOnce(&mut NodeLoad)) {
-        self.sum(at);
-        let carried = self.nodes.entry(node.clone()).or_default();
-        let worked = carried.works();
-        if worked {
-            self.had.subtract(&carried.allocatable);
-            self.used.subtract(&carried.used);
+    fn update_node(&mut self, at: Duration, node: &Str, change: impl FnOnce(&mut NodeLoad)) {
+        self.integrate(at);
+        let load = self.nodes.entry(node.clone()).or_default();
+        let was_up = load.is_up();
+        if was_up {
+            self.capacity.subtract(&load.allocatable);
+            self.used.subtract(&load.used);
             self.ready_nodes -= 1;
         }
-        change(carried);
-        if carried.works() {
-            self.had.add(&carried.allocatable);
-            self.used.add(&carried.used);
+        change(load);
+        if load.is_up() {
+            self.capacity.add(&load.allocatable);
+            self.used.add(&load.used);
             self.ready_nodes += 1;
         }
-        if worked != carried.works() {
-            carried.works.push((at, !worked));
-            carried.changed(at);
+        if was_up != load.is_up() {
+            load.transitions.push((at, !was_up));
+            load.record_share(at);
         }
         self.sample(at);
     }
 
     /// Integrates usage up to this time. Called before every change and at the end.
-    pub(super) fn sum(&mut self, at: Duration) {
-        let seconds = at.saturating_sub(self.summed).as_secs_f64();
-        self.summed = at;
+    pub(super) fn integrate(&mut self, at: Duration) {
+        let seconds = at.saturating_sub(self.integrated_until).as_secs_f64();
+        self.integrated_until = at;
         if seconds == 0.0 {
             return;
         }
         let used: BTreeMap<&str, i64> = amounts(&self.used).collect();
-        for (name, had) in amounts(&self.had).filter(|(_, had)| *had > 0) {
+        for (name, capacity) in amounts(&self.capacity).filter(|(_, capacity)| *capacity > 0) {
             let used = float(used.get(name).copied().unwrap_or(0));
-            let had = float(had);
-            if !self.uses.contains_key(name) {
-                self.uses.insert(name.to_owned(), Use::default());
+            let capacity = float(capacity);
+            if !self.usage.contains_key(name) {
+                self.usage.insert(name.to_owned(), Usage::default());
             }
-            let entry = self.uses.get_mut(name).expect("it was just inserted");
+            let entry = self.usage.get_mut(name).expect("it was just inserted");
             entry.used_seconds += used * seconds;
-            entry.had_seconds += had * seconds;
-            if used / had > entry.peak {
-                entry.peak = used / had;
+            entry.capacity_seconds += capacity * seconds;
+            if used / capacity > entry.peak {
+                entry.peak = used / capacity;
                 entry.peak_at = at.saturating_sub(Duration::from_secs_f64(seconds));
             }
         }
@@ -401,8 +408,8 @@ impl Counts {
     fn sample(&mut self, at: Duration) {
         let sample = Sample {
             at,
-            cpu: permille(self.used.cpu_milli, self.had.cpu_milli),
-            memory: permille(self.used.memory_bytes, self.had.memory_bytes),
+            cpu: permille(self.used.cpu_milli, self.capacity.cpu_milli),
+            memory: permille(self.used.memory_bytes, self.capacity.memory_bytes),
             waiting: self.waiting,
             placed: self.placed(),
             lost: self.lost(),
@@ -417,18 +424,18 @@ impl Counts {
 }
 
 /// Returns a share in thousandths.
-fn permille(used: i64, had: i64) -> i64 {
-    if had > 0 { used.saturating_mul(1000) / had } else { 0 }
+fn permille(used: i64, capacity: i64) -> i64 {
+    if capacity > 0 { used.saturating_mul(1000) / capacity } else { 0 }
 }
 
 impl NodeLoad {
     /// Returns whether pods can run on the node.
-    fn works(&self) -> bool {
+    fn is_up(&self) -> bool {
         self.ready && !self.lost
     }
 
-    fn changed(&mut self, at: Duration) {
-        let share = if self.works() { share(&self.used, &self.allocatable) } else { 0 };
+    fn record_share(&mut self, at: Duration) {
+        let share = if self.is_up() { share(&self.used, &self.allocatable) } else { 0 };
         self.peak = self.peak.max(share);
         match self.shares.last_mut() {
             Some(last) if last.0 == at => last.1 = share,

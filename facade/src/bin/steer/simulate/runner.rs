@@ -6,7 +6,7 @@ use super::gpus::{GPU_MILLI, Gpus};
 use super::jobs::Job;
 use super::nodes::Spec;
 use super::progress::Progress;
-use super::tally::Tally;
+use super::stats::Stats;
 use crate::files::Document;
 use anyhow::{Context as _, bail};
 use std::collections::BTreeSet;
@@ -19,9 +19,9 @@ use steersman::simulation::{SimulatedCluster, Simulation};
 const RUNTIMES: [&str; 3] = ["process", "task", "container"];
 /// Time without changes after which the simulation counts as finished. It exceeds the five minutes
 /// for which pods tolerate an unreachable node, and the longest back-off of a pod.
-const SETTLE_PERIOD: Duration = Duration::from_secs(660);
-/// Maximum time after the last scheduled event for a cluster that never settles.
-pub(super) const MAX_UNSETTLED_TIME: Duration = Duration::from_secs(24 * 3600);
+const QUIET_PERIOD: Duration = Duration::from_secs(660);
+/// Maximum time after the last scheduled event for a cluster that never converges.
+pub(super) const CONVERGE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Interval at which the simulation checks whether it is finished.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum simulated time.
@@ -34,7 +34,7 @@ const IDLE_HEARTBEAT: Duration = Duration::from_secs(600);
 
 /// Returns the default heartbeat interval. Frequent heartbeats matter if nodes fail, or if
 /// autoscalers read pod usage, which is part of them.
-pub(super) fn heartbeat(manifests: &[Document], faults: &[Fault]) -> Duration {
+pub(super) fn default_heartbeat(manifests: &[Document], faults: &[Fault]) -> Duration {
     let scales = |document: &Document| document.object["kind"] == "HorizontalPodAutoscaler";
     if faults.is_empty() && !manifests.iter().any(scales) { IDLE_HEARTBEAT } else { HEARTBEAT }
 }
@@ -55,20 +55,20 @@ pub(super) struct Script {
 /// Result of a simulation.
 #[derive(Debug)]
 pub(super) struct SimulationResult {
-    pub(super) tally: Tally,
-    pub(super) world: Snapshot,
+    pub(super) stats: Stats,
+    pub(super) snapshot: Snapshot,
     /// Simulated time since the first manifest.
     pub(super) span: Duration,
     /// Start time by the cluster's clock.
     pub(super) start: Duration,
-    /// True if the simulation was stopped before the cluster settled.
+    /// True if the simulation was stopped before the cluster converged.
     pub(super) unfinished: bool,
 }
 
 /// A scheduled event.
 #[derive(Debug, Clone, Copy)]
 enum Event<'a> {
-    Return(&'a Fault),
+    Recover(&'a Fault),
     Fail(&'a Fault),
     Job(&'a Job),
 }
@@ -77,8 +77,10 @@ impl Script {
     /// Returns the events in order. At equal times, nodes return first, then others fail, then jobs
     /// arrive.
     fn events(&self) -> Vec<(Duration, Event<'_>)> {
-        let returns =
-            self.faults.iter().filter_map(|f| f.lasts.map(|lasts| (f.at.saturating_add(lasts), Event::Return(f))));
+        let returns = self
+            .faults
+            .iter()
+            .filter_map(|f| f.duration.map(|duration| (f.at.saturating_add(duration), Event::Recover(f))));
         let mut events: Vec<_> = returns.collect();
         events.extend(self.faults.iter().map(|fault| (fault.at, Event::Fail(fault))));
         events.extend(self.jobs.iter().map(|job| (job.at, Event::Job(job))));
@@ -108,10 +110,10 @@ impl Script {
 ///
 /// # Errors
 /// When the cluster rejects an object; the error names its source.
-pub(super) fn play(script: &Script) -> anyhow::Result<SimulationResult> {
+pub(super) fn run(script: &Script) -> anyhow::Result<SimulationResult> {
     script.check()?;
-    let tally = Tally::default();
-    let (noting, gpus) = (tally.clone(), script.shares_gpus().then(Gpus::default));
+    let stats = Stats::default();
+    let (recorder, gpus) = (stats.clone(), script.shares_gpus().then(Gpus::default));
     let mut builder = Simulation::builder()
         .seed(script.seed)
         .heartbeat(script.heartbeat)
@@ -123,25 +125,25 @@ pub(super) fn play(script: &Script) -> anyhow::Result<SimulationResult> {
     }
     let progress = Progress::new();
     builder = builder.observe(move |at, change| {
-        noting.note(at, change);
-        progress.print_if_due(at, &noting);
-        gpus.iter().for_each(|gpus| gpus.note(change));
+        recorder.observe(at, change);
+        progress.print_if_due(at, &recorder);
+        gpus.iter().for_each(|gpus| gpus.observe(change));
     });
     for spec in &script.nodes {
         builder = builder.machine(spec.node.clone());
     }
     let mut simulation = builder.start()?;
     let start = simulation.cluster().now();
-    let (end, unfinished) = simulation.run(async |cluster| act(script, cluster, &tally, start).await)??;
-    let world = simulation.cluster().world();
-    tally.counts().sum(end);
-    Ok(SimulationResult { tally, world, span: end.saturating_sub(start), start, unfinished })
+    let (end, unfinished) = simulation.run(async |cluster| run_script(script, cluster, &stats, start).await)??;
+    let snapshot = simulation.cluster().world();
+    stats.counts().integrate(end);
+    Ok(SimulationResult { stats, snapshot, span: end.saturating_sub(start), start, unfinished })
 }
 
-async fn act(
+async fn run_script(
     script: &Script,
     cluster: &SimulatedCluster,
-    tally: &Tally,
+    stats: &Stats,
     start: Duration,
 ) -> anyhow::Result<(Duration, bool)> {
     for spec in script.nodes.iter().filter(|spec| spec.cordoned) {
@@ -149,7 +151,7 @@ async fn act(
     }
     for document in &script.manifests {
         let applied = cluster.apply(&document.object.to_string()).await;
-        applied.with_context(|| format!("in {}", document.from))?;
+        applied.with_context(|| format!("in {}", document.origin))?;
     }
     let last = script.span.map_or(Duration::MAX, |span| start.saturating_add(span));
     for (at, event) in script.events() {
@@ -162,11 +164,11 @@ async fn act(
             Event::Job(job) => drop(cluster.apply(&job.object.to_string()).await?),
             Event::Fail(fault) => {
                 cluster.lose_node(&fault.node)?;
-                tally.lose(cluster.now(), &fault.node);
+                stats.record_failure(cluster.now(), &fault.node);
             }
-            Event::Return(fault) => {
+            Event::Recover(fault) => {
                 cluster.return_node(&fault.node)?;
-                tally.restore(cluster.now(), &fault.node);
+                stats.record_recovery(cluster.now(), &fault.node);
             }
         }
     }
@@ -174,17 +176,17 @@ async fn act(
         cluster.sleep(last.saturating_sub(cluster.now())).await;
         return Ok((cluster.now(), false));
     }
-    let begun = cluster.now();
-    let most = begun.saturating_add(MAX_UNSETTLED_TIME);
+    let wait_start = cluster.now();
+    let deadline = wait_start.saturating_add(CONVERGE_TIMEOUT);
     loop {
         cluster.sleep(POLL_INTERVAL).await;
-        let (running, changed) = tally.rest();
-        let changed = changed.max(begun);
-        if running == 0 && cluster.now().saturating_sub(changed) >= SETTLE_PERIOD {
+        let (running, changed) = stats.activity();
+        let changed = changed.max(wait_start);
+        if running == 0 && cluster.now().saturating_sub(changed) >= QUIET_PERIOD {
             return Ok((changed, false));
         }
         // Pods that run for days are no reason to stop, since they will end.
-        if running == 0 && cluster.now() >= most {
+        if running == 0 && cluster.now() >= deadline {
             return Ok((cluster.now(), true));
         }
     }
