@@ -7,8 +7,8 @@
 
 #[cfg(target_os = "linux")]
 #[allow(dead_code, reason = "shared with the tests, which use all of it")]
-#[path = "../tests/process/world.rs"]
-mod world;
+#[path = "../tests/process/fixture.rs"]
+mod fixture;
 
 fn main() {
     #[cfg(target_os = "linux")]
@@ -19,7 +19,7 @@ fn main() {
 
 #[cfg(target_os = "linux")]
 mod figures {
-    use crate::world::{Pod, World, event, program};
+    use crate::fixture::{Fixture, Pod, event, program};
     use std::net::Ipv4Addr;
     use std::time::{Duration, Instant};
     use steersman_domain::ports::{ContainerSpec, Runtime};
@@ -29,19 +29,19 @@ mod figures {
     const LOG_BYTES: u32 = 400_000_000;
 
     pub(super) async fn print() {
-        let world = World::new().await;
+        let fixture = Fixture::new().await;
         // The detection of the host's capabilities runs once, and is not part of a pod's life.
-        world.runtime().conditions().await;
-        steps(&world).await;
-        let pod = world.pod("figures").await;
+        fixture.runtime().conditions().await;
+        steps(&fixture).await;
+        let pod = fixture.pod("figures").await;
         for (name, ip) in [("to all addresses, rewritten", Ipv4Addr::UNSPECIFIED), ("to the pod's address", pod.ip)] {
             println!("{:<36} {:>9} µs", format!("bind {name}"), bind(&pod, ip).await);
         }
         log(&pod).await;
     }
 
-    async fn steps(world: &World) {
-        let mut events = world.runtime().events().await;
+    async fn steps(fixture: &Fixture) {
+        let mut events = fixture.runtime().events().await;
         let mut times: [Vec<Duration>; 4] = Default::default();
         for number in 0..PODS {
             let mut begun = Instant::now();
@@ -49,7 +49,7 @@ mod figures {
                 times[step].push(begun.elapsed());
                 begun = Instant::now();
             };
-            let pod = world.pod(&format!("figure-{number}")).await;
+            let pod = fixture.pod(&format!("figure-{number}")).await;
             lap(0);
             let pid = pod.start(&pod.spec("exec sleep 60")).await.pid.unwrap();
             lap(1);
@@ -57,7 +57,7 @@ mod figures {
             rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
             event(&mut events, |_| true).await;
             lap(2);
-            world.runtime().remove_sandbox(&pod.uid).await.unwrap();
+            fixture.runtime().remove_sandbox(&pod.uid).await.unwrap();
             lap(3);
         }
         let steps = ["pod made", "container started", "exit reported after a kill", "pod removed"];
@@ -65,9 +65,9 @@ mod figures {
             times.sort_unstable();
             println!("{name:<36} {:>9.2} ms", times[PODS / 2].as_secs_f64() * 1e3);
         }
-        let pod = world.pod("memory").await;
+        let pod = fixture.pod("memory").await;
         pod.start(&pod.spec("exec sleep 60")).await;
-        println!("{}", shim_memory(world.shim_pid(&pod.uid)));
+        println!("{}", shim_memory(fixture.shim_pid(&pod.uid)));
     }
 
     /// Returns the resident memory of a shim with one container, in total and without shared pages.

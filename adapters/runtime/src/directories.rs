@@ -30,19 +30,19 @@ impl Directories {
         Ok(Directories { root: root.canonicalize()? })
     }
 
-    async fn with(
+    async fn run_blocking(
         &self,
         name: &str,
-        act: impl FnOnce(&Path) -> io::Result<bool> + Send + 'static,
+        operation: impl FnOnce(&Path) -> io::Result<bool> + Send + 'static,
     ) -> Result<bool, RuntimeError> {
         if !is_directory_name(name) {
             return Err(RuntimeError::Refused(format!("{name:?} is not a valid directory name for a claim")));
         }
         let path = self.root.join(name);
-        let done = tokio::task::spawn_blocking(move || {
-            act(&path).map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", path.display())))
+        let task = tokio::task::spawn_blocking(move || {
+            operation(&path).map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", path.display())))
         });
-        done.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?
+        task.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?
     }
 }
 
@@ -53,7 +53,7 @@ impl VolumeDirectories for Directories {
     }
 
     async fn exists(&self, name: &str) -> Result<bool, RuntimeError> {
-        self.with(name, |path| Ok(path.is_dir())).await
+        self.run_blocking(name, |path| Ok(path.is_dir())).await
     }
 
     async fn make(&self, name: &str) -> Result<(), RuntimeError> {
@@ -62,7 +62,7 @@ impl VolumeDirectories for Directories {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(false),
             Err(error) => Err(error),
         };
-        self.with(name, make).await.map(drop)
+        self.run_blocking(name, make).await.map(drop)
     }
 
     async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
@@ -72,7 +72,7 @@ impl VolumeDirectories for Directories {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             Err(error) => Err(error),
         };
-        self.with(name, remove).await.map(drop)
+        self.run_blocking(name, remove).await.map(drop)
     }
 }
 
@@ -81,14 +81,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn keeps_the_contract() {
+    async fn conforms() {
         let dir = tempfile::tempdir().unwrap();
         let directories = Directories::open(&dir.path().join("deep/volumes")).unwrap();
         steersman_domain::testing::directories::conformance(&directories).await;
     }
 
     #[tokio::test]
-    async fn what_is_in_it_stays_until_it_is_removed_and_what_links_lead_to_for_ever() {
+    async fn content_stays_until_removal_and_link_targets_survive_it() {
         let dir = tempfile::tempdir().unwrap();
         let (root, outside) = (dir.path().join("volumes"), dir.path().join("outside"));
         fs::create_dir(&outside).unwrap();

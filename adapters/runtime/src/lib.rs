@@ -12,19 +12,19 @@
 mod directories;
 pub mod dns;
 mod health;
-mod own;
 #[cfg(target_os = "linux")]
 pub mod process;
 #[cfg(not(target_os = "linux"))]
 #[path = "process/other.rs"]
 pub mod process;
+mod process_metrics;
 pub mod proxy;
 pub mod task;
 
 pub use directories::{Directories, disk_size};
-pub use own::OwnProcess;
 #[cfg(target_os = "linux")]
 pub use process::{LocalNodes, LocalNodesConfig};
 pub use process::{
     OpenError, ProcessConfig, ProcessRuntime, claimed_addresses, init, serve_as_first_process, shim_main,
 };
+pub use process_metrics::ProcessMetrics;

@@ -36,7 +36,7 @@ use steersman_driver::spawner::Task;
 use steersman_driver::usage_history;
 use steersman_http::auth::pki::Authority;
 use steersman_http::{ApiService, LogRelay, ServiceConfig};
-use steersman_runtime::OwnProcess;
+use steersman_runtime::ProcessMetrics;
 use steersman_store::SingleMemberGroup;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -164,7 +164,7 @@ fn start_backups(
 /// Creates the initial objects, and registers the metrics of this process.
 async fn create_initial_objects(core: &Core, has_data_dir: bool) -> Result<(), StartError> {
     core.meters.add(Arc::new(LeaderMeter(core.consensus.clone())));
-    core.meters.add(Arc::new(OwnProcess::new(env!("CARGO_PKG_VERSION"))));
+    core.meters.add(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION"))));
     core.api.bootstrap().await?;
     if has_data_dir {
         core.api.offer_names().await?;

@@ -117,7 +117,7 @@ impl Functions {
     pub(crate) fn runtime(&self, env: FunctionEnvironment) -> Arc<TaskRuntime> {
         Arc::new(TaskRuntime::new(TaskConfig {
             registry: self.registry.clone(),
-            board: self.board.clone(),
+            switchboard: self.board.clone(),
             clock: env.clock,
             entropy: env.entropy,
             spawner: env.spawner,

@@ -197,7 +197,7 @@ impl Network {
         let condition = match problem {
             None => Condition::new("PortsBound", true, "Listening", "all ports are bound", now.truncated()),
             Some((reason, p)) => {
-                Condition::new("PortsBound", false, reason, format!("{}: {}", p.cause, p.cure), now.truncated())
+                Condition::new("PortsBound", false, reason, format!("{}: {}", p.cause, p.remedy), now.truncated())
             }
         };
         let has_condition = service.status.conditions.iter().any(|c| c.kind == "PortsBound");
@@ -210,7 +210,7 @@ impl Network {
         }
         let mut writes = vec![Write::Update(Object::Service(Arc::new(changed)), Part::Status)];
         if let Some((reason, p)) = problem {
-            writes.push(self.event(service, reason, format!("port {}: {}: {}", p.port, p.cause, p.cure)));
+            writes.push(self.event(service, reason, format!("port {}: {}: {}", p.port, p.cause, p.remedy)));
         }
         let options = WriteOptions { field_manager: "service-proxy".into(), ..WriteOptions::default() };
         for error in self.client.write(writes, &options).await.into_iter().filter_map(Result::err) {

@@ -46,7 +46,7 @@ fn address(node: &Node) -> Option<SocketAddr> {
 impl Tunnel for Peers {
     async fn open(&self, node: &str, target: &Target) -> Result<Box<dyn PodStream>, TunnelError> {
         let address = self.addresses.read().unwrap_or_else(PoisonError::into_inner).get(node).copied();
-        let unreachable = |reason: String| TunnelError::Unreachable { node: node.to_owned(), why: reason };
+        let unreachable = |reason: String| TunnelError::Unreachable { node: node.to_owned(), reason };
         let address = address.ok_or_else(|| unreachable("the node has no endpoint for pod traffic".into()))?;
         let request = TunnelTarget {
             pod: target.pod.to_string(),
@@ -56,7 +56,7 @@ impl Tunnel for Peers {
         match self.client.open(node, address, &request).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(OpenFailure::Unreachable(reason)) => Err(unreachable(reason)),
-            Err(OpenFailure::Refused(reason)) => Err(TunnelError::Refused { node: node.to_owned(), why: reason }),
+            Err(OpenFailure::Refused(reason)) => Err(TunnelError::Refused { node: node.to_owned(), reason }),
         }
     }
 }
@@ -66,7 +66,7 @@ pub(super) async fn accept_tunnel(proxy: Arc<Proxy>, call: Call) {
     let request = call.target();
     let protocol = if request.datagrams { Protocol::Udp } else { Protocol::Tcp };
     let target = Target { pod: PodUid::from(request.pod.as_str()), address: request.address, protocol };
-    match proxy.visit(&target).await {
+    match proxy.accept_inbound(&target).await {
         Ok(visit) => match call.accept() {
             Ok(stream) => visit.relay(stream).await,
             Err(error) => tracing::debug!(%error, "a connection from another node closed before it was accepted"),

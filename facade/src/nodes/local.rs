@@ -83,7 +83,10 @@ impl Mailboxes {
     /// Wraps a runtime so that its pods have mailboxes.
     fn wrap(&self, runtime: ProcessRuntime, directory: PathBuf) -> Arc<dyn Runtime> {
         let Mailboxes { board, remote, open } = self.clone();
-        Arc::new(MailboxRuntime::new(Arc::new(runtime), MailboxConfig { board, beyond: remote, open, directory }))
+        Arc::new(MailboxRuntime::new(
+            Arc::new(runtime),
+            MailboxConfig { switchboard: board, remote, open_names: open, directory },
+        ))
     }
 }
 
@@ -164,7 +167,7 @@ impl NodePorts {
         let mut config = ProcessConfig::new(data_dir.join("nodes").join(share.name.as_str()), subnet, shim);
         config.whole_machine = share.parts == 1 && share.declared.is_none();
         config.cgroup_parent = format!("steersman/{}-{}", addresses.block(), share.name);
-        config.gauge = self.metrics.gauge();
+        config.usage_source = self.metrics.gauge();
         if let Some(dir) = self.program_name.as_ref().and_then(|name| link_program(data_dir, &config.shim, name)) {
             config.path_prefix = Some(dir);
         }

@@ -27,7 +27,7 @@ use steersman_driver::node_agent::Stop;
 use steersman_http::auth::pki::{Identity, PkiError, fingerprint, validity, write_private};
 use steersman_http::tunnel::TunnelKeys;
 use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig, join_cluster, keep_renewed};
-use steersman_runtime::{OpenError, OwnProcess};
+use steersman_runtime::{OpenError, ProcessMetrics};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -163,7 +163,7 @@ impl std::fmt::Debug for JoinedNode {
 fn meters(path: &DataPath, expiries: &CertificateExpiries) -> Meters {
     let meters = Meters::default();
     meters.add(path.proxy().clone());
-    meters.add(Arc::new(OwnProcess::new(env!("CARGO_PKG_VERSION"))));
+    meters.add(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION"))));
     meters.add(Arc::new(expiries.clone()));
     meters
 }

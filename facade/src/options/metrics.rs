@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use steersman_domain::ports::MetricsSource;
 use steersman_driver::node_agent::Unmeasured;
-use steersman_runtime::process::Gauge;
+use steersman_runtime::process::UsageSource;
 
 /// The source of pod usage metrics, for `kubectl top`, autoscalers and rebalancing.
 ///
@@ -57,11 +57,11 @@ impl Metrics {
     }
 
     /// Returns how the process runtime measures usage.
-    pub(crate) fn gauge(&self) -> Gauge {
+    pub(crate) fn gauge(&self) -> UsageSource {
         match self {
-            Metrics::ControlGroups => Gauge::Groups,
-            Metrics::Processes => Gauge::Processes,
-            Metrics::Runtimes | Metrics::Off | Metrics::Source(_) => Gauge::Either,
+            Metrics::ControlGroups => UsageSource::Cgroups,
+            Metrics::Processes => UsageSource::Processes,
+            Metrics::Runtimes | Metrics::Off | Metrics::Source(_) => UsageSource::Auto,
         }
     }
 }

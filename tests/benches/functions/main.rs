@@ -60,7 +60,7 @@ async fn function() -> Address {
     let board = Switchboard::new(clock.clone(), entropy.clone(), spawner.clone());
     let runtime = steersman_runtime::task::TaskRuntime::new(steersman_runtime::task::TaskConfig {
         registry,
-        board: board.clone(),
+        switchboard: board.clone(),
         clock,
         entropy,
         spawner,

@@ -60,7 +60,7 @@ fn functions_are_asked_logged_and_ended() {
                 .ok_or_else(|| format!("{output:?}"))
         });
         let form = refused(k, &["ask", "sums", "nonsense"]);
-        has(&form, "the message is no Sum: ");
+        has(&form, "the message is not a valid Sum: ");
         has(&refused(k, &["ask", "nobody", "x"]), "pods \"nobody\" not found");
         has(&refused(k, &["ask", "deployment/x"]), "write NAME, pod/NAME or service/NAME");
         k.ok(&["delete", "pod", "echo", "--timeout=30s"]);

@@ -1,4 +1,4 @@
-// What people can do. Each action says first what it will do, has the server check it by a dry run, and is done after a yes.
+// User actions. Each describes its effect, is validated by a dry run, and runs after confirmation.
 import {forget, get, Refused, send} from './api.js';
 import {now} from './cluster.js';
 import {h, own, plural} from './dom.js';
@@ -34,8 +34,8 @@ async function former(ns, name) {
 const imageOf = ({spec}) => spec.containers.map(({image, command}) => image || command?.join(' ')).join(', ');
 
 /**
- * What each action does: {title, text, yes, send(dry, value)}. `text` may depend on a number that is asked for (`value`), and `look` is asked
- * first where the server knows more.
+ * The actions: {title, text, yes, send(dry, value)}. `text` may depend on a numeric input (`value`).
+ * `look` runs first, to fetch details from the server.
  */
 const ACTIONS = {
   scale(kind, ns, name, wanted) {
@@ -154,7 +154,7 @@ const ACTIONS = {
   }),
 };
 
-/** Has pods leave, and asks again for those that a disruption budget holds. */
+/** Evicts pods, and retries those that a disruption budget blocks. */
 async function evict(pods, say) {
   const open = new Set(pods);
   const until = Date.now() + 300e3;
@@ -177,7 +177,7 @@ async function evict(pods, say) {
   if (open.size) throw new Refused(429, `Disruption budgets hold ${plural(open.size, 'pod')} for 5 minutes already.`);
 }
 
-/** Opens the dialog of an action, and tells by `said` what was done. */
+/** Opens the dialog of an action, and reports the result through `said`. */
 export async function ask(dialog, [verb, ...about], said) {
   const action = ACTIONS[verb](...about);
   const answer = h('p.answer', {role: 'status'});

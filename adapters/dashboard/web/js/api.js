@@ -1,6 +1,6 @@
-// Requests to the server. The cookie that signs them is the browser's: no script can read it.
+// Requests to the server. Scripts cannot read the session cookie that authenticates them.
 
-/** A refusal by the server, in its words. */
+/** An error response, with the server's message. */
 export class Refused extends Error {
   constructor(code, message) {
     super(message);
@@ -15,7 +15,7 @@ async function checked(response) {
   try {
     message = JSON.parse(text).message ?? text;
   } catch {
-    /* it is no Status of the API */
+    /* the body is not a Status object */
   }
   if (response.status === 401 && !response.url.endsWith('/session')) dispatchEvent(new CustomEvent('signed-out'));
   throw new Refused(response.status, message || response.statusText);
@@ -32,7 +32,7 @@ export async function send(path, {method = 'GET', body, type = 'application/json
 export const get = async (path, options) => (await send(path, options)).json();
 
 /**
- * Yields the lines of a response in the arrays in which they arrive. Each chunk is looked at once, and the page can paint between two.
+ * Yields the lines of a response in batches. Each chunk is scanned once, and the page can paint in between.
  */
 export async function* lines(response) {
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
@@ -65,8 +65,8 @@ export async function* lines(response) {
 const cache = new Map();
 
 /**
- * Returns what a path has, as far as it is known, and redraws when there is more. Screens are functions, so they ask at each redraw; the
- * server is asked again once `age` milliseconds are over.
+ * Returns the cached response for a path, and redraws when a new one arrives. Screens call this at
+ * every redraw; it refetches after `age` milliseconds.
  */
 export function use(path, age = 5000) {
   let entry = cache.get(path);
@@ -89,7 +89,7 @@ export function use(path, age = 5000) {
   return entry;
 }
 
-/** Has everything asked anew: something was changed. */
+/** Invalidates the cache after a write. */
 export const forget = () =>
   cache.forEach(entry => {
     entry.time = Math.min(entry.time, 1);

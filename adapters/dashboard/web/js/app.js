@@ -1,4 +1,4 @@
-// The frame around the screens: address, clock, keys, actions and connection.
+// The application shell: routing, clock, shortcuts, actions and connection.
 import {ask} from './actions.js';
 import {connect, link, now, past as readPast, wake} from './cluster.js';
 import {h, patch, span} from './dom.js';
@@ -18,11 +18,11 @@ const root = document.documentElement;
 const PAGES = {o: '#/', m: '#/map', w: '#/workloads', s: '#/services', e: '#/events', c: '#/create'};
 const KEYS = {...PAGES, n: 'now', t: 'theme', '/': 'find', '[': 'back', ']': 'on'};
 const TABS = {pod: 'workloads', workload: 'workloads', node: 'map', service: 'services'};
-const SETTLE = 150; // ms until a time on which the slider rests is asked for
+const SETTLE = 150; // debounce of the time slider, in ms
 
 let past = null; // the time that is shown, if it is not now
 let then;
-let refused; // the cluster at that time, or why it is not known
+let refused; // the snapshot at that time, or the reason why it is unavailable
 let filter = '';
 let reading;
 let settles;
@@ -91,8 +91,8 @@ function show() {
 }
 
 let next = 0;
-let rest = 0; // until when the page rests after it was drawn
-/** Redraws at once, or after a rest that is as long as drawing took three times: then the page stays quick however large the cluster is. */
+let rest = 0; // time of the earliest next redraw
+/** Redraws, pausing for three times the last render time, so that large clusters stay responsive. */
 function soon() {
   if (next || document.hidden) return;
   next = setTimeout(
@@ -107,7 +107,7 @@ function soon() {
   );
 }
 
-/** Shows another time. The address keeps it, so that it can be sent to others. */
+/** Shows another time, and stores it in the URL for sharing. */
 function go(time) {
   messageUntil = 0;
   past = time && time < Date.now() - 1000 ? time : null;
@@ -188,7 +188,7 @@ const store = (name, value) => {
   try {
     localStorage.setItem(name, value);
   } catch {
-    /* it holds until the page is closed */
+    /* the setting lasts until the page is closed */
   }
 };
 let keys = stored('keys') !== 'off';
@@ -210,7 +210,7 @@ const FRAME = {
   leave: signOut,
 };
 
-/** Does a command: an address, a word of the frame, or an action with what it is about. */
+/** Runs a command: a URL, a built-in command, or an action with its target. */
 function run(command) {
   if (Array.isArray(command)) {
     if (command[0] === 'time') go(command[1] ?? null);

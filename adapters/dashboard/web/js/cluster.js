@@ -1,4 +1,4 @@
-// The cluster as the server tells it: a list of all objects, then their changes, in one stream. A former time is a list alone.
+// Cluster state: one stream lists all objects, then watches them. A past time needs only the list.
 import {get, lines, Refused, send} from './api.js';
 import {build, read, WORKLOADS} from './model.js';
 
@@ -13,10 +13,10 @@ const SOURCES = [
   'scaling',
   'rescaling',
 ];
-const SILENCE = 10e3; // ms without a sign of life, which comes every four seconds
+const SILENCE = 10e3; // heartbeat timeout in ms; the server sends one every four seconds
 const PAUSE = 5e3; // ms in a hidden tab until the stream ends: a browser has few connections for all its tabs
 
-/** Objects by their sources, and up to which revision each source is known. */
+/** Objects by source, with the latest revision of each source. */
 class Objects {
   constructor() {
     this.revisions = {};
@@ -24,7 +24,7 @@ class Objects {
     for (const source of SOURCES) this[source] = new Map();
   }
 
-  /** Takes the frame of a watch, or a list. */
+  /** Applies a watch event or a list. */
   take(source, {type, object, items}) {
     if (items) return items.forEach(item => this[source].set(item.metadata.uid, read(source, item)));
     const {uid, resourceVersion, annotations} = object.metadata;
@@ -41,12 +41,12 @@ let version = 0;
 let built;
 let stream;
 
-/** `heard`: when the server was there last; `lost`: since when it is silent; `ready`: whether all objects are known. */
+/** `heard`: time of the last heartbeat; `lost`: time of the disconnect; `ready`: all objects are listed. */
 export const link = {heard: 0, lost: 0, ready: false, out: false};
 
 const news = () => dispatchEvent(new CustomEvent('news'));
 
-/** Returns the cluster of now. Between two changes it is the same, but for its time. */
+/** Returns the current snapshot. Between two changes, only its time differs. */
 export function now() {
   const time = link.lost || Date.now();
   if (built?.version !== version) built = {version, world: build(objects, time)};
@@ -58,7 +58,7 @@ async function follow(signal) {
   const resumes = link.ready && known.length === SOURCES.length;
   const query = resumes ? known.map(pair => pair.join('=')).join('&') : '';
   const response = await send(`/cluster?${query}`, {signal});
-  // What is shown stays until the new list is whole; the first one is shown as it comes.
+  // The old objects stay until the relist is complete. The first list is shown incrementally.
   const next = resumes || !link.ready ? objects : new Objects();
   if (!resumes && next === objects) objects = next;
   Object.assign(link, {lost: 0, out: false});
@@ -89,7 +89,7 @@ async function follow(signal) {
   }
 }
 
-/** Follows the cluster for good: a stream that ends, or a server that comes back, is taken up where it was. */
+/** Watches the cluster indefinitely, and resumes from the last revision after a disconnect. */
 export async function connect() {
   for (let failures = 0; ; failures++) {
     stream = new AbortController();
@@ -98,7 +98,7 @@ export async function connect() {
       await follow(stream.signal);
       failures = 0;
     } catch (error) {
-      // The past after which the changes were asked for is forgotten.
+      // The revision to resume from is no longer available.
       if (error instanceof Refused && (error.code === 410 || error.code === 400)) objects.revisions = {};
       else if (error instanceof Refused && error.code === 401) link.out = true;
       else if (!document.hidden) link.lost ||= link.heard || began;
@@ -115,7 +115,7 @@ export async function connect() {
   }
 }
 
-/** Goes on at once, where it waits. */
+/** Ends the wait before the next reconnect. */
 export const wake = () => {
   link.out = false;
   dispatchEvent(new CustomEvent('wake'));

@@ -1,4 +1,4 @@
-// <steer-create>: a form and the same as YAML, with what the server's dry run says.
+// <steer-create>: a form, its YAML, and the result of a server-side dry run.
 import {forget, get, send} from './api.js';
 import {link} from './cluster.js';
 import {h, plural} from './dom.js';
@@ -25,13 +25,13 @@ spec:
           resources:
             requests: {cpu: 50m, memory: 32Mi}
 `;
-const PAUSE = 250; // ms without a key until the server is asked
+const PAUSE = 250; // debounce of the dry run, in ms
 
-/** A value in YAML, with or without quotes, up to what ends it. */
+/** A YAML scalar, quoted or not, up to its delimiter. */
 const SCALAR = '("(?:[^"\\\\\\n]|\\\\.)*"|[^,}\\n#]*?)(?=\\s*(?:[,}\\n#]|$))';
 const quoted = text => (/^[\w./:@-]*$/.test(text) ? text : JSON.stringify(text));
 
-/** Finds the first value of a field in YAML: what is before it, and itself. */
+/** Matches the first value of a YAML field. Captures the prefix and the value. */
 const place = name => (name === 'command' ? /(\bcommand: *\[)([^\]\n]*)/ : new RegExp(`(^|[\\s{,-])(${name}: *)${SCALAR}`, 'm'));
 const value = (name, text) => (place(name).exec(text)?.at(-1) ?? '').replace(/^["']|["']$/g, '');
 const words = text =>
@@ -82,7 +82,7 @@ async function collection(text) {
   return `${root}/${found.namespaced ? `namespaces/${encodeURIComponent(ns)}/` : ''}${found.name}`;
 }
 
-/** Sends the objects of a text, and returns what the server made of them. */
+/** Creates the objects in a text, and returns the server's responses. */
 async function create(text, dry) {
   const made = [];
   const parts = documents(text);
@@ -95,7 +95,7 @@ async function create(text, dry) {
   return made;
 }
 
-/** Says in which way an object would be there, and where its pods would run. */
+/** Describes the dry-run result of an object, and where its pods would run. */
 function foreseen({kind, metadata: {name, namespace, annotations}}) {
   const pods = JSON.parse(annotations?.['steersman.io/placement'] ?? '[]');
   const places = Map.groupBy(pods, ({node, why}) => (node ? `go to ${node}` : `wait: ${unplaced(why)}`));
@@ -105,7 +105,7 @@ function foreseen({kind, metadata: {name, namespace, annotations}}) {
   ];
 }
 
-/** One line for each thing that is wrong. */
+/** Splits an error message into one line per cause. */
 const reasons = message =>
   message
     .replace(/^.*? is invalid: /, '')
@@ -132,7 +132,7 @@ customElements.define(
       this.fill();
     }
 
-    /** Has the form say what the YAML does. */
+    /** Updates the form from the YAML. */
     fill() {
       for (const name of Object.keys(FIELDS)) {
         const {
@@ -147,7 +147,7 @@ customElements.define(
       this.look();
     }
 
-    /** Has the YAML say what the form does. */
+    /** Updates the YAML from the form. */
     write(name, value) {
       let text = this.text.value;
       const put = (_, ...groups) =>
@@ -160,7 +160,7 @@ customElements.define(
       this.look();
     }
 
-    /** Asks the server what it would say. */
+    /** Runs a server-side dry run. */
     look() {
       clearTimeout(this.timer);
       this.button.disabled = true;

@@ -1,6 +1,6 @@
-// Helpers that all screens share. What users wrote becomes text nodes, never markup.
+// Helpers that all screens share. User input becomes text nodes, never markup.
 
-// Characters that a reader does not see: controls, and those that turn the direction of text.
+// Invisible characters: control characters and bidirectional overrides.
 const HIDDEN = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/g;
 
 /** Shows hidden characters: a name must not look like another. */
@@ -38,7 +38,7 @@ export function patch(old, fresh) {
       old.style.cssText = value; // the CSP forbids `setAttribute` here
     else if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   }
-  if (old.localName.includes('-')) return; // custom elements see to their own children
+  if (old.localName.includes('-')) return; // custom elements manage their own children
   const before = [...old.childNodes];
   const after = [...fresh.childNodes];
   after.forEach((node, i) => (before[i] ? patch(before[i], node) : old.append(node)));
@@ -50,7 +50,7 @@ export const round = n => +n.toFixed(n < 10 ? (n < 1 ? 2 : 1) : 0);
 const english = new Intl.NumberFormat('en');
 export const count = n => english.format(n);
 export const plural = (n, word) => `${count(n)} ${word}${n === 1 ? '' : 's'}`;
-/** Says of the pods of something what they do: `own(1, 'ends', 'end')`. */
+/** Formats "Its pod …" in singular or plural: `own(1, 'ends', 'end')`. */
 export const own = (n, one, more) => (n === 1 ? `Its pod ${one}` : `Its ${plural(n, 'pod')} ${more}`);
 export const clock = (time, length = 5) => new Date(time).toTimeString().slice(0, length);
 export const span = ms =>

@@ -1,17 +1,17 @@
-// What is wrong, since when, and what helps: first what needs a person.
+// Problems with their start time and remedy. Those that need an operator come first.
 import {own, plural, round, span} from './dom.js';
 
-const SLOW = 60e3; // ms after which a pod that does not get ready is worth a word
+const SLOW = 60e3; // ms after which an unready pod is reported
 const ORDER = {fails: 0, waits: 1, starts: 2, lost: 3};
 
-/** The scheduler's words for a reason, after "8 nodes" or the name of one. */
+/** Rewords a scheduler reason to follow "8 nodes" or a node name. */
 export const reasonOf = text =>
   text
     .replace(/^\w+: /, '')
     .replace(/^node\(s\) /, '')
     .replace(/^Insufficient (\S+)$/, 'without enough $1');
 
-/** Returns the node that lacks least of the CPU that a pod requests, in words. */
+/** Describes the node that comes closest to a pod's CPU request. */
 function closest({nodes}, pod) {
   const fits = nodes.filter(({lost, closed, off, runtimes}) => !lost && !closed && !off && runtimes.includes(pod.runtime));
   const lacks = ({cpu, pods}) => pod.cpu - cpu + pods.reduce((all, {state, cpu}) => all + (state === 'done' ? 0 : cpu), 0);
@@ -19,7 +19,7 @@ function closest({nodes}, pod) {
   return best?.lacks > 0 ? ` ${best.name} is closest: it lacks ${round(best.lacks)} CPU.` : '';
 }
 
-/** Says in words of people why no node takes a pod. */
+/** Explains in plain language why a pod is unschedulable. */
 export function unplaced(message, world, pod) {
   const [, all, rest] = /^0\/(\d+) nodes are available: (.*)$/s.exec(message) ?? [];
   if (!rest) return message || 'The scheduler has not looked at it yet.';
@@ -128,7 +128,7 @@ function ofNode(node, time) {
   };
 }
 
-/** Returns what is wrong in a cluster: {state, title, text, since, href, heals, help}. */
+/** Returns the problems of a cluster: {state, title, text, since, href, heals, help}. */
 export function findings(world) {
   const {time, workloads, nodes, autoscalers} = world;
   const found = workloads.flatMap(workload => ofPods(world, workload));

@@ -1,4 +1,4 @@
-// What people changed, and since when the past is kept. The server has the changes of each object, with who made them.
+// User changes, and the start of the retained history. The server records each change with its author.
 import {get} from './api.js';
 import {now} from './cluster.js';
 import {plain} from './dom.js';
@@ -15,7 +15,7 @@ const RESOURCES = [
   'configmaps',
 ];
 const VERSIONS = {'': '/api/v1', apps: '/apis/apps/v1', batch: '/apis/batch/v1', autoscaling: '/apis/autoscaling/v2'};
-const MOST = 60; // objects whose changes are asked for: the latest
+const MOST = 60; // maximum number of objects whose changes are fetched, latest first
 const PLURALS = {
   Pod: 'pods',
   Node: 'nodes',
@@ -40,7 +40,7 @@ export function pathOf(kind, ns, name) {
 
 const short = value => (value === null ? 'none' : typeof value === 'object' ? '…' : String(value));
 
-/** Returns a change in words. */
+/** Describes a change. */
 export function describe({type, differences = []}) {
   if (type !== 'MODIFIED') return type === 'ADDED' ? 'Created' : 'Deleted';
   const told = differences.filter(({path}) => !/last-applied|^metadata.generation|^status/.test(path));
@@ -55,7 +55,7 @@ export function describe({type, differences = []}) {
   return `${first.path}: ${short(first.from)} → ${short(first.to)}${told.length > 1 ? `, and ${told.length - 1} more` : ''}`;
 }
 
-/** The changes of objects by people. */
+/** User changes by object. */
 const changes = new Map();
 export const history = {oldest: 0, changes: []};
 
@@ -73,14 +73,14 @@ async function changesOf({kind, namespace, name}) {
     .filter(({message}) => message);
 }
 
-const PARTS = /^(controllers|scheduler|node-agent|api)$|^system:/; // of the cluster, which are no people
+const PARTS = /^(controllers|scheduler|node-agent|api)$|^system:/; // cluster components, as opposed to users
 const GONE = /^(Deployment|StatefulSet|DaemonSet|Job|CronJob)$/;
 const keyOf = ({kind, namespace = '', name}) => [kind, namespace, name].join('/');
 
 let asks = false;
 let again = false;
 
-/** Asks for what has changed since it was asked last. */
+/** Fetches the changes since the last refresh. */
 export async function refresh() {
   if (asks) {
     again = true;
@@ -96,7 +96,7 @@ export async function refresh() {
     const rank = ({resource, resourceVersion}) => resourceVersion - (resource === 'nodes' ? 1e15 : 0);
     const latest = items.sort((a, b) => rank(b) - rank(a)).slice(0, MOST);
     const open = latest.filter(({object, resourceVersion}) => changes.get(keyOf(object))?.revision !== resourceVersion);
-    // What was made and deleted in this time makes no difference, and happened all the same.
+    // Objects created and deleted within this period are not in the diff, but belong to the history.
     const there = new Set(items.map(({object}) => keyOf(object)));
     const told = now().events.map(({object}) => object);
     for (const object of [...[...changes.values()].map(({object}) => object), ...told.filter(({kind}) => GONE.test(kind))]) {
@@ -114,7 +114,7 @@ export async function refresh() {
     history.changes = [...changes.values()].flatMap(({list}) => list).sort((a, b) => a.time - b.time);
     dispatchEvent(new CustomEvent('news'));
   } catch {
-    /* it is asked again when something changes */
+    /* retried at the next change */
   }
   asks = false;
   if (again) {
@@ -123,10 +123,10 @@ export async function refresh() {
   }
 }
 
-/** Returns what happened until the time of a cluster: events, and the changes of people. */
+/** Returns the events and user changes up to the time of a snapshot. */
 export function happened({time, events}) {
   const all = [...events.filter(event => event.time <= time), ...history.changes.filter(change => change.time <= time)];
-  // Several parts of the cluster tell of the same.
+  // Several components report the same event.
   return all
     .sort((a, b) => a.time - b.time)
     .filter(({object, message}, i, all) => {
@@ -135,7 +135,7 @@ export function happened({time, events}) {
     });
 }
 
-/** Returns of events that repeat themselves the last alone. */
+/** Keeps only the last of repeated events. */
 export function latest(all) {
   const seen = new Set();
   const isNew = ({object, reason}) => !reason || (!seen.has(object.uid + reason) && seen.add(object.uid + reason));
@@ -143,7 +143,7 @@ export function latest(all) {
 }
 
 let generations = '';
-/** Looks whether anybody may have changed something. */
+/** Checks for possible user changes. */
 export function look() {
   const {workloads, services, autoscalers, nodes} = now();
   const seen = [

@@ -2,9 +2,9 @@
 import {lines, send} from './api.js';
 import {clock, h, plural} from './dom.js';
 
-const COLOURS = /\u001b\[[\d;?]*[A-Za-z]/g; // commands to terminals, which mean nothing here
-const MOST = 500; // lines; five times as many while somebody reads further up
-const LOGS = 20; // as many as the server reads at once
+const COLOURS = /\u001b\[[\d;?]*[A-Za-z]/g; // terminal escape sequences
+const MOST = 500; // maximum number of lines; five times as many while scrolled up
+const LOGS = 20; // the server's limit of concurrent logs
 
 customElements.define(
   'steer-logs',
@@ -28,7 +28,7 @@ customElements.define(
       this.pause();
     }
 
-    /** Reads no more until it is refreshed. */
+    /** Stops reading until the next refresh. */
     pause() {
       this.stream?.abort();
       this.sign = undefined;
@@ -48,7 +48,7 @@ customElements.define(
       for (const line of lines) line.hidden = !line.textContent.toLowerCase().includes(this.filter.value.toLowerCase());
     }
 
-    /** Reads other logs when there are other pods, or another time. */
+    /** Reloads the logs when the pods or the time change. */
     refresh({pods, time, revision}) {
       const of = this.getAttribute('of');
       const own = pods.filter(pod => pod.node && (pod.uid === of || pod.workload.uid === of));
@@ -97,7 +97,7 @@ customElements.define(
       } catch (error) {
         if (!stream.signal.aborted && error.code) this.none.textContent = error.message;
       }
-      // A log that breaks off is read on when the server is there again.
+      // An interrupted log resumes when the server is reachable again.
       if (!stream.signal.aborted && !until) setTimeout(() => stream === this.stream && this.isConnected && this.read(logs), 2000);
     }
 
@@ -105,7 +105,7 @@ customElements.define(
       const space = text.indexOf(' ');
       const stamp = text.slice(0, space);
       const time = Date.parse(stamp);
-      // Read again after a break, a log begins before its end.
+      // After a reconnect, the log repeats lines that are already shown.
       if (stamp <= (this.last[id] ?? '') || (until && time > until)) return null;
       this.last[id] = stamp;
       const said = text.slice(space + 1).replace(COLOURS, '');
@@ -119,7 +119,7 @@ customElements.define(
       return Object.assign(line, {stamp});
     }
 
-    /** Lines of several pods come one log after the other at first: those of a moment are put in order. */
+    /** Sorts each batch by time, since the logs of several pods arrive one after the other at first. */
     add(fresh) {
       this.fresh = [...(this.fresh ?? []), ...fresh];
       this.flush ??= setTimeout(() => {

@@ -2,7 +2,7 @@
 import {h, plain, plural, round} from './dom.js';
 import {address, alive, stateOf} from './parts.js';
 
-const MOVE = 700; // ms that a pod is on its way
+const MOVE = 700; // duration of a pod's move animation, in ms
 
 /** Returns boxes with the given areas, in their order, in as many rows as make them near squares. */
 export function tile(areas, {x, y, w, h}) {
@@ -31,14 +31,14 @@ export function tile(areas, {x, y, w, h}) {
   });
 }
 
-/** Returns as much of a name as there is room for. */
+/** Truncates a name to a width. */
 function fit(pen, text, width) {
   let shown = plain(text);
   while (shown.length > 1 && pen.measureText(shown).width > width) shown = `${shown.slice(0, -2)}…`;
   return shown;
 }
 
-/** Returns how much room a pod takes on a map: one that requests nothing is still there to be seen. */
+/** Returns the area of a pod on the map, with a minimum so that pods without requests are visible. */
 const room = ({cpu}, node) => Math.max(cpu, node.cpu / 100);
 
 customElements.define(
@@ -128,7 +128,7 @@ customElements.define(
       this.draw();
     }
 
-    /** Gives each node and pod its place. A new pod comes from the place that one of its workload has left. */
+    /** Positions nodes and pods. A new pod moves in from where a pod of its workload was removed. */
     lay(nodes, pending) {
       const small = (this.small = this.hasAttribute('small'));
       const named = !small && nodes.length < 50;
@@ -137,7 +137,7 @@ customElements.define(
       const top = pending.length && !small ? 40 : 0;
       const width = this.clientWidth;
       const height = small ? 190 : Math.max(420, innerHeight - 300, 3e5 / width);
-      const most = Math.max(1, ...nodes.map(({cpu}) => cpu)); // a small node is still there to be seen
+      const most = Math.max(1, ...nodes.map(({cpu}) => cpu)); // keeps small nodes visible
       const boxes = tile(
         nodes.map(({cpu}) => Math.max(cpu, most / 6)),
         {x: 0, y: top, w: width + gap, h: height - top},

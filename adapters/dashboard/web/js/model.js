@@ -1,4 +1,4 @@
-// What the pages need of objects of the API. Of a pod little is kept, since there can be thousands.
+// View models of API objects. Pods keep few fields, since there can be thousands.
 
 const UNITS = {
   n: 1e-9,
@@ -16,7 +16,7 @@ const UNITS = {
 };
 const GIB = 2 ** 30;
 
-/** Returns the number that a quantity stands for; 0 for none. */
+/** Parses a quantity. Returns 0 if it is missing. */
 export function amount(quantity) {
   const [, number, unit] = /^([-+]?\d*\.?\d+(?:e[-+]?\d+)?)([numkMGT]?i?)$/i.exec(quantity ?? '') ?? [];
   return number * (UNITS[unit] ?? 1) || 0;
@@ -32,7 +32,7 @@ function requests(containers, read) {
   return (containers ?? []).reduce((total, {resources}) => total + read(resources?.requests ?? resources?.limits), 0);
 }
 
-/** Returns what is wrong with a container, if anything is. */
+/** Returns the problem of a container, if any. */
 function trouble({name, state, lastState, restartCount}) {
   const waiting = state?.waiting;
   const ended = state?.terminated ?? lastState?.terminated;
@@ -155,7 +155,7 @@ const READ = {
           : time(lastTimestamp) || time(metadata.creationTimestamp),
       object: involvedObject ?? regarding ?? {},
       reason,
-      // The kubelet's words name the pod once more, with its uid.
+      // The kubelet's message repeats the pod's name and UID.
       message: (message ?? note ?? '').replace(/ pod=\S+_\S+\([\w-]+\)$/, ''),
       type: type === 'Warning' ? type : '',
       by: reportingComponent || source?.component || '',
@@ -165,7 +165,7 @@ const READ = {
   },
 };
 
-/** Returns a metric of an autoscaler in words: what is measured, and what is wanted. */
+/** Formats an autoscaler metric: the current value and the target. */
 function reading(metric, now) {
   const kind = metric.type[0].toLowerCase() + metric.type.slice(1);
   const of = metric[kind] ?? {};
@@ -177,7 +177,7 @@ function reading(metric, now) {
   return `${of.name ?? of.metric?.name}: ${show(value) ?? 'not measured'}, target ${show(target)}`;
 }
 
-/** The kinds that make pods, by the names of their sources. */
+/** Workload kinds by source name. */
 export const WORKLOADS = {
   deployments: 'Deployment',
   statefulsets: 'StatefulSet',
@@ -223,13 +223,13 @@ function workload(source, {metadata, spec, status = {}}) {
 
 const EVENTS = ['warnings', 'healing', 'scaling', 'rescaling'];
 
-/** Returns what the pages need of an object of a source. */
+/** Converts an object of a source to its view model. */
 export const read = (source, object) =>
   WORKLOADS[source] ? workload(source, object) : READ[EVENTS.includes(source) ? 'events' : source](object);
 
 const hues = new Map();
 
-/** Returns a hue of `sea` that a workload keeps while the page is open. Those that follow each other differ most. */
+/** Returns a workload's hue from `sea`, stable while the page is open. Consecutive hues differ most. */
 function hue(name) {
   if (!hues.has(name)) hues.set(name, 165 + ((hues.size * 44) % 120));
   return hues.get(name);
@@ -245,7 +245,7 @@ function stateOf(pod) {
   return ready ? 'ready' : 'starts';
 }
 
-/** Builds the cluster at a time out of the objects of all sources: every screen is a function of this. */
+/** Builds a cluster snapshot from the objects of all sources. Every screen is a function of it. */
 export function build(objects, time) {
   const list = source => [...(objects[source]?.values() ?? [])];
   const nodes = list('nodes').sort((a, b) => (a.name < b.name ? -1 : 1));
@@ -258,7 +258,7 @@ export function build(objects, time) {
   for (const source of Object.keys(WORKLOADS)) {
     for (const item of list(source)) {
       owners.set(item.uid, item);
-      // A set of pods that a Deployment has replaced is a matter of that Deployment.
+      // A ReplicaSet with an owner is shown as part of its Deployment.
       if (item.owner) continue;
       item.pods = [];
       workloads.set(
@@ -270,7 +270,7 @@ export function build(objects, time) {
   const pods = list('pods');
   for (const pod of pods) {
     pod.node = byName.get(pod.nodeName);
-    // A node that is gone leaves its pods lost until the cluster has dealt with them.
+    // Pods of a deleted node count as lost until the cluster removes them.
     if (!pod.node && pod.nodeName) pod.node = {name: pod.nodeName, lost: true, pods: [], since: pod.since, gone: true};
     let owner = pod.owner && (owners.get(pod.owner.uid) ?? pod.owner);
     while (owner?.owner) owner = owners.get(owner.owner.uid) ?? owner.owner;

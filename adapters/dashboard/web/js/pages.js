@@ -32,7 +32,7 @@ const page = (...children) => h('div.page', children);
 const columns = (left, right) => h('div.columns', h('div', left), h('div', right));
 const exact = ({revision}) => (revision ? `&resourceVersion=${revision}&resourceVersionMatch=Exact` : '');
 
-/** What happened to an object: its events, and its changes by people. */
+/** The history of an object: its events and user changes. */
 function news(world, kind, {ns, name, uid}) {
   const selector = encodeURIComponent(`involvedObject.uid=${uid}`);
   const place = ns ? `/api/v1/namespaces/${ns}/events` : '/api/v1/events';
@@ -291,7 +291,7 @@ export function service(world, [ns, name]) {
 }
 
 const TABS = {'': 'Warnings and changes', healing: 'Healing and scaling', all: 'All events'};
-const MANY = 3000; // pods beyond which all events are too many for a page
+const MANY = 3000; // number of pods above which a page cannot load all events
 
 export function events(world, [tab = ''], filter) {
   const heals = ({labels, reason, people}) => !people && (labels['steersman.io/healing-event'] || reason === 'SuccessfulRescale');
@@ -341,7 +341,7 @@ export const create = () =>
     h('steer-create'),
   );
 
-/** An object that is not there may have been: its last change says what became of it. */
+/** The page of a missing object. Shows its last change, if it ever existed. */
 export function missing(world, kind, ns, name) {
   const known = /^(Pod|Node|Service|Deployment|StatefulSet|DaemonSet|ReplicaSet|Job|CronJob)$/.test(kind);
   const last = known && connection.ready && use(`${pathOf(kind, ns, name)}/history?limit=1`, 10e3).data?.items?.at(-1);
@@ -354,7 +354,7 @@ export function missing(world, kind, ns, name) {
   return page(head(`No ${kind.toLowerCase()} ${name}`, text, [['To the overview', '#/']]));
 }
 
-/** A time that cannot be shown. */
+/** The page for a time that cannot be shown. */
 export const forgotten = (message, oldest) =>
   page(
     head('This is no longer known.', message, [

@@ -1,4 +1,4 @@
-// Parts that several screens are made of.
+// Components that several screens share.
 import {clock, count, h, plural, round, span, sum} from './dom.js';
 import {series, usage} from './usage.js';
 
@@ -23,7 +23,7 @@ export const mark = state => h('i.mark', {'data-state': state});
 export const section = (title, ...children) => h('section', h('h2', title), children);
 export const head = (title, text, actions = []) =>
   h('div.head', h('h1', title), h('p', text), h('div.actions', actions.filter(Boolean).map(action)));
-/** A link, or a button for an action: its name and what it is about. */
+/** A link, or a button for an action with its name and target. */
 export const action = ([text, what]) =>
   typeof what === 'string' ? h('a.button', {href: what}, text) : h('button.button', {'data-do': JSON.stringify(what)}, text);
 
@@ -31,7 +31,7 @@ export const address = (...parts) => `#/${parts.map(encodeURIComponent).join('/'
 export const podLink = ({ns, name}) => h('a', {href: address('pod', ns, name)}, name);
 export const nodeLink = name => h('a', {href: address('node', name)}, name);
 
-/** Where the page of an object is, if it has one. */
+/** Returns the URL of an object's page, if it has one. */
 export function pageOf({kind, namespace, name}) {
   if (kind === 'Pod') return address('pod', namespace, name);
   if (kind === 'Node') return address('node', name);
@@ -51,7 +51,7 @@ export const pips = pods => {
   );
 };
 
-/** What is used, requested and there, in one bar for each resource. */
+/** One bar per resource with usage, requests and capacity. */
 export const capacity = (nodes, time, keys = ['cpu', 'memory']) =>
   keys.map(key => {
     const label = RESOURCES[key];
@@ -72,7 +72,7 @@ export const capacity = (nodes, time, keys = ['cpu', 'memory']) =>
     );
   });
 
-/** What pods used, by the metrics at a path; the dotted line is what they request. */
+/** Usage charts of pods from the metrics at a path. The dotted line shows their requests. */
 export function charts(pods, time, path) {
   const drawn = Object.entries(RESOURCES)
     .map(([key, label]) => {
@@ -118,7 +118,7 @@ export function charts(pods, time, path) {
   );
 }
 
-/** Decisions, events and changes by people in words, the newest first. */
+/** A feed of decisions, events and user changes, newest first. */
 export const feed = (title, happened, most = 12) =>
   section(
     title,
@@ -145,7 +145,7 @@ export const feed = (title, happened, most = 12) =>
       : h('p.empty', 'Nothing happened in the time that is kept.'),
   );
 
-/** Rows under titles. */
+/** A table with column titles. */
 export const rows = (titles, lines) =>
   h(
     'div.scroll',
@@ -171,7 +171,7 @@ export const rows = (titles, lines) =>
     ),
   );
 
-/** Pods as rows, those in trouble first. */
+/** A table of pods, unhealthy ones first. */
 export function table(pods, time) {
   const order = Object.keys(STATES);
   const more = pods.length - 100;

@@ -1,15 +1,15 @@
-// Signing in: by a one-time link, which is in the address and is removed from it at once, or by a token. The page keeps neither.
+// Sign-in by a token, or by a one-time link that is removed from the URL at once. Neither is stored.
 import {get, send} from './api.js';
 import {h} from './dom.js';
 
-/** Who is signed in: {user, canWrite}. */
+/** The signed-in user: {user, canWrite}. */
 export let user = null;
 
 const begin = async body => {
   user = await (await send('/session', {method: 'POST', body})).json();
 };
 
-/** Signs in by the link in the address, if it is one. Returns why that failed, if it did. */
+/** Signs in by the one-time link in the URL, if any. Returns the error message on failure. */
 export async function byLink() {
   const [, key] = /^#\/sign-in\/([\w-]+)$/.exec(location.hash) ?? [];
   if (key) {
@@ -18,7 +18,7 @@ export async function byLink() {
       await begin({link: key});
       return '';
     } catch ({message}) {
-      // Somebody may be signed in already, and open the link once more.
+      // A signed-in user may open the link again.
       return (await who()) ? '' : message;
     }
   }
@@ -41,7 +41,7 @@ export async function signOut() {
   dispatchEvent(new CustomEvent('signed-out'));
 }
 
-/** Returns the page that asks for a token; `done` goes on. */
+/** Returns the token form. Calls `done` after sign-in. */
 export function form(reason, done) {
   const token = h('input', {type: 'password', name: 'token', autocomplete: 'off', required: '', 'aria-describedby': 'refused'});
   const view = h('input', {type: 'checkbox', name: 'view'});

@@ -1,11 +1,11 @@
-// The time slider: the past that the cluster keeps, with what people did and what went wrong.
+// The time slider: the retained history, with markers for user changes and problems.
 import {clock, h, span} from './dom.js';
 
 const HOUR = 36e5;
 const day = new Intl.DateTimeFormat('en', {weekday: 'short'});
 const STEPS = [60e3, 300e3, 900e3, 3600e3, 6 * HOUR, 24 * HOUR];
 
-/** Builds the slider in `root` and returns what redraws it. `go` gets the chosen time, or null for now. */
+/** Builds the slider in `root` and returns its redraw function. `go` gets the chosen time, or null for now. */
 export function slider(root, go) {
   const label = h('b');
   const bars = h('div.bars', {'aria-hidden': 'true'});
@@ -17,7 +17,7 @@ export function slider(root, go) {
   back.addEventListener('click', () => go(null));
 
   return (now, past, oldest, happened) => {
-    // A young cluster has the whole strip, too.
+    // A short history also fills the whole slider.
     length = Math.max(600e3, now - Math.max(oldest, now - 30 * 24 * HOUR));
     const recent = happened.filter(({time}) => time > now - length && time <= now);
     const counts = Array(60).fill(0);

@@ -1,12 +1,12 @@
-// What pods use: measured by their nodes. The server remembers an hour; the page reads every ten seconds what is used now.
+// Pod usage, as measured by the nodes. The server retains an hour; the page polls every ten seconds.
 import {get, use} from './api.js';
 import {link} from './cluster.js';
 import {cores, gib} from './model.js';
 
 const INTERVAL = 10e3;
-const MOST = 300e3; // values that are kept: an hour of some hundred pods, a few minutes of 10,000
+const MOST = 300e3; // maximum number of values: an hour for a few hundred pods, minutes for 10,000
 
-/** Samples, the oldest first: a time, and what each pod used. */
+/** Samples, oldest first: a time and the usage of each pod. */
 const samples = [];
 let kept = 0;
 
@@ -26,7 +26,7 @@ async function measure() {
     while (kept > MOST || samples[0].time < Date.now() - 36e5) kept -= samples.shift().used.size;
     dispatchEvent(new CustomEvent('news'));
   } catch {
-    /* the next one comes in ten seconds */
+    /* retried in ten seconds */
   }
 }
 
@@ -56,7 +56,7 @@ export function usage(pods, key, time) {
 
 const METRICS = '/apis/metrics.k8s.io/v1beta1';
 
-/** Where the metrics of something are: of all nodes, a node, the pods with a selector in a namespace, or a pod. */
+/** Metrics paths: all nodes, one node, pods by namespace and selector, or one pod. */
 export const metricsOf = {
   cluster: () => `${METRICS}/nodes?`,
   node: name => `${METRICS}/nodes?fieldSelector=metadata.name%3D${name}&`,
@@ -65,7 +65,7 @@ export const metricsOf = {
     selector && pods.length < 200 ? `${METRICS}/namespaces/${ns}/pods?labelSelector=${encodeURIComponent(selector)}&` : null,
 };
 
-/** Returns what was used in each minute of the hour that the server remembers, until a time. */
+/** Returns the usage per minute from the server's one-hour history, up to a time. */
 function hour(path, key, time) {
   const {data} = use(`${path}samples=true`, 60e3);
   const minutes = new Map();
@@ -79,7 +79,7 @@ function hour(path, key, time) {
   return [...minutes].sort(([a], [b]) => a - b);
 }
 
-/** Returns what pods used until a time, as pairs of a time and an amount. In its first minutes a server remembers less than the page. */
+/** Returns pod usage up to a time, as [time, amount] pairs. A new server has less history than the page. */
 export function series(pods, key, time, path) {
   const remembered = path ? hour(path, key, time) : [];
   if (remembered.length > 2) return remembered;

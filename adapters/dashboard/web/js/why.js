@@ -1,4 +1,4 @@
-// The answer of `steer why` for people: feasible nodes by score, then why the others are not.
+// Renders `steer why`: feasible nodes by score, then the reasons against the others.
 import {use} from './api.js';
 import {h, plural} from './dom.js';
 import {reasonOf, unplaced} from './findings.js';
@@ -16,7 +16,7 @@ const WORDS = {
   VolumeLocality: 'volumes there',
   MostAllocated: 'packing',
 };
-const MOST = 12; // nodes that are shown: the best
+const MOST = 12; // maximum number of nodes shown, best first
 
 const hue = i => ({'--hue': 195 + ((i * 40) % 160)});
 
@@ -51,7 +51,7 @@ function scores(explained, node) {
   ];
 }
 
-/** Says why a pod is where it is, or waits: now, or as it was then. */
+/** Explains a pod's placement, or why it is pending, at the selected time. */
 export function why(pod, world) {
   const {revision} = world;
   const title = pod.node ? `Why it is on ${pod.node.name}` : 'Why it is pending';

@@ -63,17 +63,17 @@ fn main() -> Outcome<()> {
     for (name, [server, plain, http]) in [("HTTP server (hyper)", HYPER), ("fixed-bytes server", BARE)] {
         println!("## {name}");
         let bare = bare_relay(SocketAddrV4::new(SERVERS, server))?;
-        let ways = [
+        let routes = [
             ("direct", SocketAddrV4::new(SERVERS, server)),
             ("bare relay", bare),
             ("proxied", SocketAddrV4::new(VIRTUAL_IP, plain)),
             ("proxied, http", SocketAddrV4::new(VIRTUAL_IP, http)),
         ];
-        report("latency p50, one connection", "µs", &ways, |way| client.block_on(latency_p50_us(way.into())))?;
+        report("latency p50, one connection", "µs", &routes, |route| client.block_on(latency_p50_us(route.into())))?;
         let title = format!("throughput, {CONNECTIONS} keep-alive connections");
-        report(&title, "requests/s", &ways, |way| client.block_on(throughput(way.into(), true)))?;
+        report(&title, "requests/s", &routes, |route| client.block_on(throughput(route.into(), true)))?;
         let title = format!("throughput, {CONNECTIONS} clients, one connection per request");
-        report(&title, "requests/s", &ways, |way| client.block_on(throughput(way.into(), false)))?;
+        report(&title, "requests/s", &routes, |route| client.block_on(throughput(route.into(), false)))?;
     }
     memory(&proxy)?;
     middle.block_on(proxy.shutdown());
@@ -170,7 +170,8 @@ async fn latency_p50_us(address: SocketAddr) -> Outcome<f64> {
 
 async fn throughput(address: SocketAddr, keep_alive: bool) -> Outcome<f64> {
     let begun = Instant::now();
-    let clients = (0..CONNECTIONS).map(|_| tokio::spawn(ask_for(WINDOW, address, keep_alive))).collect::<Vec<_>>();
+    let clients =
+        (0..CONNECTIONS).map(|_| tokio::spawn(count_requests(WINDOW, address, keep_alive))).collect::<Vec<_>>();
     let mut total = 0_u32;
     for client in clients {
         total += client.await??;
@@ -178,7 +179,7 @@ async fn throughput(address: SocketAddr, keep_alive: bool) -> Outcome<f64> {
     Ok(f64::from(total) / begun.elapsed().as_secs_f64())
 }
 
-async fn ask_for(window: Duration, address: SocketAddr, keep_alive: bool) -> Outcome<u32> {
+async fn count_requests(window: Duration, address: SocketAddr, keep_alive: bool) -> Outcome<u32> {
     let (begun, mut count) = (Instant::now(), 0);
     let mut stream = connect(address).await?;
     while begun.elapsed() < window {
@@ -195,13 +196,13 @@ async fn ask_for(window: Duration, address: SocketAddr, keep_alive: bool) -> Out
 fn report(
     title: &str,
     unit: &str,
-    ways: &[(&str, SocketAddrV4)],
+    routes: &[(&str, SocketAddrV4)],
     measure: impl Fn(SocketAddrV4) -> Outcome<f64>,
 ) -> Outcome<()> {
-    let mut results = vec![Vec::new(); ways.len()];
+    let mut results = vec![Vec::new(); routes.len()];
     for _ in 0..ROUNDS {
-        for (way, results) in ways.iter().zip(&mut results) {
-            results.push(measure(way.1)?);
+        for (route, results) in routes.iter().zip(&mut results) {
+            results.push(measure(route.1)?);
         }
     }
     println!("{title}");
@@ -210,7 +211,7 @@ fn report(
         values[values.len() / 2]
     });
     let mut direct = None;
-    for ((name, _), value) in ways.iter().zip(medians) {
+    for ((name, _), value) in routes.iter().zip(medians) {
         let direct = *direct.get_or_insert(value);
         println!("  {name:<14} {value:>10.1} {unit}  {:>5.2} of direct  {:>+9.1}", value / direct, value - direct);
     }

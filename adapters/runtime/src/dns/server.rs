@@ -1,6 +1,6 @@
 //! The sockets of the DNS server.
 
-use super::answer::{Reply, Transport, answer, error_response};
+use super::response::{Reply, Transport, error_response, respond};
 use super::upstream::{forward_query, read_framed, resolvers, write_framed};
 use super::zone::Zone;
 use dns_wire::base::Message;
@@ -41,7 +41,7 @@ struct Inner {
     zone: Arc<RwLock<Zone>>,
     /// Lists the host's resolvers. Read for every forwarded query, since it may change at any time.
     resolv_conf: PathBuf,
-    waiting: Semaphore,
+    forward_permits: Semaphore,
 }
 
 impl DnsServer {
@@ -54,10 +54,10 @@ impl DnsServer {
         let (datagrams, listener) = bind().await?;
         let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr()?.port());
         let zone = Arc::new(RwLock::new(zone));
-        let waiting = Semaphore::new(MAX_FORWARDED);
-        let inner = Arc::new(Inner { zone: zone.clone(), resolv_conf: resolv_conf.to_owned(), waiting });
+        let forward_permits = Semaphore::new(MAX_FORWARDED);
+        let inner = Arc::new(Inner { zone: zone.clone(), resolv_conf: resolv_conf.to_owned(), forward_permits });
         let loops =
-            [tokio::spawn(by_datagram(inner.clone(), Arc::new(datagrams))), tokio::spawn(by_stream(inner, listener))];
+            [tokio::spawn(serve_udp(inner.clone(), Arc::new(datagrams))), tokio::spawn(serve_tcp(inner, listener))];
         Ok(DnsServer { address, zone, loops })
     }
 
@@ -96,11 +96,11 @@ async fn bind() -> io::Result<(UdpSocket, TcpListener)> {
 
 impl Inner {
     /// Forwards a query to the host's resolvers. Returns an error response if none responds.
-    async fn forward(&self, question: &[u8], carrier: Transport) -> Option<Vec<u8>> {
+    async fn forward(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let resolvers = self.resolvers();
-        match forward_query(&resolvers, question, carrier).await {
-            Some(answer) => Some(answer),
-            None => failure(question),
+        match forward_query(&resolvers, query, transport).await {
+            Some(response) => Some(response),
+            None => servfail(query),
         }
     }
 
@@ -108,35 +108,35 @@ impl Inner {
     fn resolvers(&self) -> Vec<IpAddr> {
         let mut found = resolvers(&self.resolv_conf);
         let zone = self.zone.read();
-        found.retain(|address| !matches!(address, IpAddr::V4(v4) if zone.has(*v4)));
+        found.retain(|address| !matches!(address, IpAddr::V4(v4) if zone.contains(*v4)));
         found
     }
 }
 
-fn failure(question: &[u8]) -> Option<Vec<u8>> {
-    let message = Message::from_octets(question).ok()?;
+fn servfail(query: &[u8]) -> Option<Vec<u8>> {
+    let message = Message::from_octets(query).ok()?;
     match error_response(&message, Rcode::SERVFAIL) {
-        Reply::Answer(answer) => Some(answer),
-        Reply::Forward | Reply::Silence => None,
+        Reply::Response(response) => Some(response),
+        Reply::Forward | Reply::Ignore => None,
     }
 }
 
-async fn by_datagram(inner: Arc<Inner>, socket: Arc<UdpSocket>) {
+async fn serve_udp(inner: Arc<Inner>, socket: Arc<UdpSocket>) {
     let mut scratch = vec![0; MAX_QUERY_SIZE];
     loop {
         // The error belongs to an earlier response, whose client is gone.
         let Ok((length, client)) = socket.recv_from(&mut scratch).await else { continue };
-        let question = &scratch[..length];
-        let reply = answer(question, &inner.zone.read(), Transport::Datagram);
+        let query = &scratch[..length];
+        let reply = respond(query, &inner.zone.read(), Transport::Datagram);
         match reply {
-            Reply::Answer(answer) => drop(socket.send_to(&answer, client).await),
-            Reply::Silence => {}
+            Reply::Response(response) => drop(socket.send_to(&response, client).await),
+            Reply::Ignore => {}
             Reply::Forward => {
-                let (inner, socket, question) = (inner.clone(), socket.clone(), question.to_vec());
+                let (inner, socket, query) = (inner.clone(), socket.clone(), query.to_vec());
                 tokio::spawn(async move {
-                    let Ok(_turn) = inner.waiting.try_acquire() else { return };
-                    if let Some(answer) = inner.forward(&question, Transport::Datagram).await {
-                        drop(socket.send_to(&answer, client).await);
+                    let Ok(_permit) = inner.forward_permits.try_acquire() else { return };
+                    if let Some(response) = inner.forward(&query, Transport::Datagram).await {
+                        drop(socket.send_to(&response, client).await);
                     }
                 });
             }
@@ -144,15 +144,15 @@ async fn by_datagram(inner: Arc<Inner>, socket: Arc<UdpSocket>) {
     }
 }
 
-async fn by_stream(inner: Arc<Inner>, listener: TcpListener) {
-    let room = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+async fn serve_tcp(inner: Arc<Inner>, listener: TcpListener) {
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
-        let Ok(place) = room.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, _)) => {
                 let inner = inner.clone();
                 tokio::spawn(async move {
-                    let _place = place;
+                    let _permit = permit;
                     // The client has disconnected, so the error has no recipient.
                     let _gone = serve_connection(&inner, stream).await;
                 });
@@ -167,16 +167,16 @@ async fn by_stream(inner: Arc<Inner>, listener: TcpListener) {
 }
 
 async fn serve_connection(inner: &Inner, mut stream: TcpStream) -> io::Result<()> {
-    while let Ok(question) = timeout(IDLE_TIMEOUT, read_framed(&mut stream)).await {
-        let question = question?;
-        let reply = answer(&question, &inner.zone.read(), Transport::Stream);
-        let answer = match reply {
-            Reply::Answer(answer) => Some(answer),
-            Reply::Forward => inner.forward(&question, Transport::Stream).await,
-            Reply::Silence => None,
+    while let Ok(query) = timeout(IDLE_TIMEOUT, read_framed(&mut stream)).await {
+        let query = query?;
+        let reply = respond(&query, &inner.zone.read(), Transport::Stream);
+        let response = match reply {
+            Reply::Response(response) => Some(response),
+            Reply::Forward => inner.forward(&query, Transport::Stream).await,
+            Reply::Ignore => None,
         };
-        let Some(answer) = answer else { return Ok(()) };
-        write_framed(&mut stream, &answer).await?;
+        let Some(response) = response else { return Ok(()) };
+        write_framed(&mut stream, &response).await?;
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-use super::answer::{Reply, Transport, addresses, answer, question};
-use super::zone::{Data, QueryType};
+use super::response::{Reply, Transport, addresses, query, respond};
+use super::zone::{QueryType, RecordData};
 use super::{DnsServer, NamedEndpoint, NamedPort, NamedService, Zone};
 use crate::proxy::{Protocol, ServiceKey};
 use dns_wire::base::Message;
@@ -27,19 +27,20 @@ fn zone() -> Zone {
 }
 
 #[test]
-fn names_stand_for_what_the_schema_says() {
+fn names_resolve_as_the_schema_specifies() {
     let zone = zone();
-    let pod = |n: u8| Data::Address(Ipv4Addr::new(127, 72, 0, n));
+    let pod = |n: u8| RecordData::Address(Ipv4Addr::new(127, 72, 0, n));
     let web = Ipv4Addr::new(127, 64, 0, 9);
-    let sql =
-        |n: u8| Data::Service(5432, format!("db-{n}.db.data.svc.cluster.local"), Ipv4Addr::new(127, 72, 0, n + 1));
-    let table: Vec<(&str, QueryType, Option<Vec<Data>>)> = vec![
-        ("web.default.svc.cluster.local", QueryType::Address, Some(vec![Data::Address(web)])),
+    let sql = |n: u8| {
+        RecordData::Service(5432, format!("db-{n}.db.data.svc.cluster.local"), Ipv4Addr::new(127, 72, 0, n + 1))
+    };
+    let table: Vec<(&str, QueryType, Option<Vec<RecordData>>)> = vec![
+        ("web.default.svc.cluster.local", QueryType::Address, Some(vec![RecordData::Address(web)])),
         ("web.default.svc.cluster.local", QueryType::Other, Some(vec![])),
         (
             "_http._tcp.web.default.svc.cluster.local",
             QueryType::Service,
-            Some(vec![Data::Service(80, "web.default.svc.cluster.local".into(), web)]),
+            Some(vec![RecordData::Service(80, "web.default.svc.cluster.local".into(), web)]),
         ),
         ("_http._udp.web.default.svc.cluster.local", QueryType::Service, None),
         ("db.data.svc.cluster.local", QueryType::Address, Some(vec![pod(1), pod(2), pod(3)])),
@@ -50,16 +51,16 @@ fn names_stand_for_what_the_schema_says() {
         ("data.svc.cluster.local", QueryType::Address, Some(vec![])),
         ("none.svc.cluster.local", QueryType::Address, None),
         ("cluster.local", QueryType::Address, Some(vec![])),
-        ("dns-version.cluster.local", QueryType::Text, Some(vec![Data::Text("1.1.0")])),
+        ("dns-version.cluster.local", QueryType::Text, Some(vec![RecordData::Text("1.1.0")])),
         (
             "9.0.64.127.in-addr.arpa",
             QueryType::Pointer,
-            Some(vec![Data::Pointer("web.default.svc.cluster.local".into())]),
+            Some(vec![RecordData::Pointer("web.default.svc.cluster.local".into())]),
         ),
         (
             "2.0.72.127.in-addr.arpa",
             QueryType::Pointer,
-            Some(vec![Data::Pointer("db-1.db.data.svc.cluster.local".into())]),
+            Some(vec![RecordData::Pointer("db-1.db.data.svc.cluster.local".into())]),
         ),
     ];
     for (name, sought, expected) in table {
@@ -71,7 +72,7 @@ fn names_stand_for_what_the_schema_says() {
         ("example.org", false),
         ("1.0.0.127.in-addr.arpa", false),
     ] {
-        assert_eq!(zone.answers(name), own, "{name}");
+        assert_eq!(zone.is_authoritative(name), own, "{name}");
     }
 }
 
@@ -82,7 +83,7 @@ fn addresses_that_moved_keep_their_new_names() {
     let address = Ipv4Addr::new(127, 64, 0, 9);
     zone.put(&new, NamedService::Virtual { address, ports: Vec::new() });
     zone.remove(&old);
-    let heir = Some(vec![Data::Pointer("heir.default.svc.cluster.local".into())]);
+    let heir = Some(vec![RecordData::Pointer("heir.default.svc.cluster.local".into())]);
     assert_eq!(zone.find("9.0.64.127.in-addr.arpa", QueryType::Pointer), heir);
     zone.retain(|key| *key.namespace == *"data");
     assert_eq!(zone.find("9.0.64.127.in-addr.arpa", QueryType::Pointer), None);
@@ -90,7 +91,7 @@ fn addresses_that_moved_keep_their_new_names() {
 }
 
 #[test]
-fn what_does_not_fit_a_datagram_is_asked_for_by_stream() {
+fn large_responses_are_truncated_over_udp_and_complete_over_tcp() {
     let mut zone = Zone::new("cluster.local");
     let endpoint = |n: u8| NamedEndpoint {
         host: format!("p-{n}").into(),
@@ -98,69 +99,71 @@ fn what_does_not_fit_a_datagram_is_asked_for_by_stream() {
         ports: Vec::new(),
     };
     zone.put(&ServiceKey::new("default", "many"), NamedService::Headless((0..200).map(endpoint).collect()));
-    let ask =
-        |payload, carrier| match answer(&question("many.default.svc.cluster.local", Rtype::A, payload), &zone, carrier)
-        {
-            Reply::Answer(answer) => (answer.len(), addresses(&answer)),
-            other => panic!("{other:?}"),
-        };
-    let (length, (_, cut, found)) = ask(None, Transport::Datagram);
+    let resolve = |payload, transport| match respond(
+        &query("many.default.svc.cluster.local", Rtype::A, payload),
+        &zone,
+        transport,
+    ) {
+        Reply::Response(answer) => (answer.len(), addresses(&answer)),
+        other => panic!("{other:?}"),
+    };
+    let (length, (_, cut, found)) = resolve(None, Transport::Datagram);
     assert!(cut && length <= 512 && found.len() > 20, "{length} {}", found.len());
-    let (length, (_, cut, found)) = ask(Some(4096), Transport::Datagram);
+    let (length, (_, cut, found)) = resolve(Some(4096), Transport::Datagram);
     assert!(cut && length <= 1232 && found.len() > 60, "{length} {}", found.len());
-    let (_, (code, cut, found)) = ask(None, Transport::Stream);
+    let (_, (code, cut, found)) = resolve(None, Transport::Stream);
     assert_eq!((code, cut, found.len()), (Rcode::NOERROR, false, 200));
 }
 
 #[test]
-fn odd_questions_are_refused_or_left_alone() {
+fn unsupported_queries_are_rejected_forwarded_or_ignored() {
     let zone = zone();
-    assert_eq!(answer(b"short", &zone, Transport::Datagram), Reply::Silence);
-    assert_eq!(answer(&question("example.org", Rtype::A, None), &zone, Transport::Datagram), Reply::Forward);
-    let mut answered = question("web.default.svc.cluster.local", Rtype::A, None);
+    assert_eq!(respond(b"short", &zone, Transport::Datagram), Reply::Ignore);
+    assert_eq!(respond(&query("example.org", Rtype::A, None), &zone, Transport::Datagram), Reply::Forward);
+    let mut answered = query("web.default.svc.cluster.local", Rtype::A, None);
     answered[2] |= 0x80;
-    assert_eq!(answer(&answered, &zone, Transport::Datagram), Reply::Silence, "an answer is no question");
-    let mut update = question("web.default.svc.cluster.local", Rtype::A, None);
+    assert_eq!(respond(&answered, &zone, Transport::Datagram), Reply::Ignore, "responses are ignored");
+    let mut update = query("web.default.svc.cluster.local", Rtype::A, None);
     update[2] |= 5 << 3;
-    let Reply::Answer(refused) = answer(&update, &zone, Transport::Datagram) else { panic!("it says no") };
+    let Reply::Response(refused) = respond(&update, &zone, Transport::Datagram) else { panic!("an error response") };
     assert_eq!(Message::from_octets(&refused[..]).expect("a message").header().rcode(), Rcode::NOTIMP);
-    let mut none = question("web.default.svc.cluster.local", Rtype::A, None);
+    let mut none = query("web.default.svc.cluster.local", Rtype::A, None);
     none[5] = 0;
     none.truncate(12);
-    let Reply::Answer(refused) = answer(&none, &zone, Transport::Datagram) else { panic!("it says no") };
+    let Reply::Response(refused) = respond(&none, &zone, Transport::Datagram) else { panic!("an error response") };
     assert_eq!(Message::from_octets(&refused[..]).expect("a message").header().rcode(), Rcode::FORMERR);
 }
 
 /// Queries by UDP and by TCP, and waits for both responses.
-async fn ask(server: &DnsServer, question: &[u8]) -> (Vec<u8>, Vec<u8>) {
+async fn resolve(server: &DnsServer, query: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let both = async {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
         socket.connect(server.address()).await.expect("loopback");
-        socket.send(question).await.expect("sent");
+        socket.send(query).await.expect("sent");
         let mut datagram = vec![0; 4096];
-        let length = socket.recv(&mut datagram).await.expect("an answer");
+        let length = socket.recv(&mut datagram).await.expect("a response");
         datagram.truncate(length);
         let mut stream = TcpStream::connect(server.address()).await.expect("it listens");
-        super::upstream::write_framed(&mut stream, question).await.expect("sent");
-        (datagram, super::upstream::read_framed(&mut stream).await.expect("an answer"))
+        super::upstream::write_framed(&mut stream, query).await.expect("sent");
+        (datagram, super::upstream::read_framed(&mut stream).await.expect("a response"))
     };
     tokio::time::timeout(Duration::from_secs(20), both).await.expect("answers within 20 s")
 }
 
 #[tokio::test]
-async fn answers_by_datagram_and_by_stream() {
+async fn responds_over_udp_and_tcp() {
     let dir = tempfile::tempdir().expect("a directory");
     let resolv_conf = dir.path().join("resolv.conf");
     // The only resolver is this server itself, by the address of its Service. It must not query
     // itself.
     std::fs::write(&resolv_conf, "search example.org\nnameserver 127.64.0.9\n").expect("written");
     let server = DnsServer::start(zone(), &resolv_conf).await.expect("a port");
-    let (datagram, stream) = ask(&server, &question("WEB.default.svc.cluster.local", Rtype::A, Some(1400))).await;
+    let (datagram, stream) = resolve(&server, &query("WEB.default.svc.cluster.local", Rtype::A, Some(1400))).await;
     let expected = (Rcode::NOERROR, false, vec![Ipv4Addr::new(127, 64, 0, 9)]);
     assert_eq!((addresses(&datagram), addresses(&stream)), (expected.clone(), expected));
-    let (datagram, stream) = ask(&server, &question("example.org", Rtype::A, None)).await;
+    let (datagram, stream) = resolve(&server, &query("example.org", Rtype::A, None)).await;
     assert_eq!((addresses(&datagram).0, addresses(&stream).0), (Rcode::SERVFAIL, Rcode::SERVFAIL));
     server.zone().write().remove(&ServiceKey::new("default", "web"));
-    let (datagram, _) = ask(&server, &question("web.default.svc.cluster.local", Rtype::A, None)).await;
+    let (datagram, _) = resolve(&server, &query("web.default.svc.cluster.local", Rtype::A, None)).await;
     assert_eq!(addresses(&datagram), (Rcode::NXDOMAIN, false, Vec::new()));
 }

@@ -1,6 +1,6 @@
 //! Queries to the host's own resolvers.
 
-use super::answer::Transport;
+use super::response::Transport;
 use dns_wire::base::Message;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -28,17 +28,17 @@ pub(super) fn resolvers(file: &Path) -> Vec<IpAddr> {
 }
 
 /// Queries one resolver after the other, and returns the first response. `None` if none responded.
-pub(super) async fn forward_query(resolvers: &[IpAddr], question: &[u8], carrier: Transport) -> Option<Vec<u8>> {
+pub(super) async fn forward_query(resolvers: &[IpAddr], query: &[u8], transport: Transport) -> Option<Vec<u8>> {
     for resolver in resolvers {
         let to = SocketAddr::new(*resolver, PORT);
-        let asked = async {
-            match carrier {
-                Transport::Datagram => by_datagram(to, question).await,
-                Transport::Stream => by_stream(to, question).await,
+        let exchange = async {
+            match transport {
+                Transport::Datagram => query_udp(to, query).await,
+                Transport::Stream => query_tcp(to, query).await,
             }
         };
-        match timeout(QUERY_TIMEOUT, asked).await {
-            Ok(Ok(answer)) => return Some(answer),
+        match timeout(QUERY_TIMEOUT, exchange).await {
+            Ok(Ok(response)) => return Some(response),
             Ok(Err(error)) => tracing::debug!(%resolver, %error, "a DNS resolver of the host failed"),
             Err(_) => tracing::debug!(%resolver, "a DNS resolver of the host timed out"),
         }
@@ -47,31 +47,31 @@ pub(super) async fn forward_query(resolvers: &[IpAddr], question: &[u8], carrier
 }
 
 /// Each query has its own socket, so that its port is hard to guess.
-async fn by_datagram(to: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
+async fn query_udp(to: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let any = if to.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { IpAddr::V6(Ipv6Addr::UNSPECIFIED) };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(to).await?;
-    socket.send(question).await?;
-    let mut answer = vec![0; MAX_RESPONSE_SIZE];
+    socket.send(query).await?;
+    let mut response = vec![0; MAX_RESPONSE_SIZE];
     loop {
-        let length = socket.recv(&mut answer).await?;
-        if is_response(&answer[..length], question) {
-            answer.truncate(length);
-            return Ok(answer);
+        let length = socket.recv(&mut response).await?;
+        if is_response(&response[..length], query) {
+            response.truncate(length);
+            return Ok(response);
         }
     }
 }
 
-async fn by_stream(to: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
+async fn query_tcp(to: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(to).await?;
-    write_framed(&mut stream, question).await?;
-    let answer = read_framed(&mut stream).await?;
-    if is_response(&answer, question) { Ok(answer) } else { Err(io::ErrorKind::InvalidData.into()) }
+    write_framed(&mut stream, query).await?;
+    let response = read_framed(&mut stream).await?;
+    if is_response(&response, query) { Ok(response) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
-fn is_response(answer: &[u8], question: &[u8]) -> bool {
-    match (Message::from_octets(answer), Message::from_octets(question)) {
-        (Ok(answer), Ok(question)) => answer.is_answer(&question),
+fn is_response(response: &[u8], query: &[u8]) -> bool {
+    match (Message::from_octets(response), Message::from_octets(query)) {
+        (Ok(response), Ok(query)) => response.is_answer(&query),
         _ => false,
     }
 }

@@ -46,7 +46,7 @@ pub enum NamedService {
 
 /// The data of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Data {
+pub(super) enum RecordData {
     Address(Ipv4Addr),
     /// SRV: the port, the full name of the target, and its address for the additional section.
     Service(u16, String, Ipv4Addr),
@@ -114,16 +114,16 @@ impl Zone {
         }
     }
 
-    /// Removes all Services for which `is_there` returns false.
-    pub fn retain(&mut self, is_there: impl Fn(&ServiceKey) -> bool) {
-        let gone: Vec<ServiceKey> = self.services.keys().filter(|key| !is_there(key)).cloned().collect();
+    /// Removes all Services for which `exists` returns false.
+    pub fn retain(&mut self, exists: impl Fn(&ServiceKey) -> bool) {
+        let gone: Vec<ServiceKey> = self.services.keys().filter(|key| !exists(key)).cloned().collect();
         for key in gone {
             self.remove(&key);
         }
     }
 
     /// Returns whether the cluster uses an address.
-    pub(super) fn has(&self, address: Ipv4Addr) -> bool {
+    pub(super) fn contains(&self, address: Ipv4Addr) -> bool {
         self.addresses.contains_key(&address)
     }
 
@@ -146,56 +146,60 @@ impl Zone {
 
     /// Returns the records of a name, which must be in lower case and without the final dot.
     /// `None`: the name does not exist. Empty: it exists without records of this type.
-    pub(super) fn find(&self, name: &str, sought: QueryType) -> Option<Vec<Data>> {
+    pub(super) fn find(&self, name: &str, qtype: QueryType) -> Option<Vec<RecordData>> {
         let inner = match name.strip_suffix(self.domain.as_str()) {
             Some("") => return Some(Vec::new()),
             Some(inner) => inner.strip_suffix('.')?,
-            None => return self.pointer(name, sought),
+            None => return self.pointer(name, qtype),
         };
         let labels: Vec<&str> = inner.split('.').collect();
         match labels[..] {
-            ["dns-version"] => Some(if wants(sought, QueryType::Text) { vec![Data::Text(SCHEMA)] } else { Vec::new() }),
+            ["dns-version"] => {
+                Some(if matches_type(qtype, QueryType::Text) { vec![RecordData::Text(SCHEMA)] } else { Vec::new() })
+            }
             ["svc"] => Some(Vec::new()),
             [namespace, "svc"] => self.services.keys().any(|key| *key.namespace == *namespace).then(Vec::new),
             [name, namespace, "svc"] => {
                 let key = ServiceKey::new(namespace, name);
-                Some(self.of_service(&key, self.services.get(&key)?, sought))
+                Some(self.service_records(&key, self.services.get(&key)?, qtype))
             }
-            [port, protocol, name, namespace, "svc"] => self.of_port((port, protocol), name, namespace, sought),
+            [port, protocol, name, namespace, "svc"] => self.port_records((port, protocol), name, namespace, qtype),
             [host, name, namespace, "svc"] => {
                 let key = ServiceKey::new(namespace, name);
                 let NamedService::Headless(endpoints) = self.services.get(&key)? else { return None };
                 let found = endpoints.iter().filter(|e| *e.host == *host);
-                let found: Vec<Data> = found.map(|e| Data::Address(e.address)).collect();
-                let is_there = !found.is_empty();
-                is_there.then(|| if wants(sought, QueryType::Address) { found } else { Vec::new() })
+                let found: Vec<RecordData> = found.map(|e| RecordData::Address(e.address)).collect();
+                let exists = !found.is_empty();
+                exists.then(|| if matches_type(qtype, QueryType::Address) { found } else { Vec::new() })
             }
             _ => None,
         }
     }
 
-    fn of_service(&self, key: &ServiceKey, service: &NamedService, sought: QueryType) -> Vec<Data> {
+    fn service_records(&self, key: &ServiceKey, service: &NamedService, qtype: QueryType) -> Vec<RecordData> {
         let mut found = Vec::new();
-        if wants(sought, QueryType::Address) {
+        if matches_type(qtype, QueryType::Address) {
             match service {
-                NamedService::Virtual { address, .. } => found.push(Data::Address(*address)),
-                NamedService::Headless(endpoints) => found.extend(endpoints.iter().map(|e| Data::Address(e.address))),
+                NamedService::Virtual { address, .. } => found.push(RecordData::Address(*address)),
+                NamedService::Headless(endpoints) => {
+                    found.extend(endpoints.iter().map(|e| RecordData::Address(e.address)))
+                }
             }
         }
-        if wants(sought, QueryType::Service) {
+        if matches_type(qtype, QueryType::Service) {
             found.extend(self.ports(key, service, |_| true));
         }
         found
     }
 
     /// Resolves `_http._tcp.web.default.svc`: a named port of a Service.
-    fn of_port(
+    fn port_records(
         &self,
         (port, protocol): (&str, &str),
         name: &str,
         namespace: &str,
-        sought: QueryType,
-    ) -> Option<Vec<Data>> {
+        qtype: QueryType,
+    ) -> Option<Vec<RecordData>> {
         let port = port.strip_prefix('_')?;
         let protocol = match protocol {
             "_tcp" => Protocol::Tcp,
@@ -204,22 +208,22 @@ impl Zone {
         };
         let key = ServiceKey::new(namespace, name);
         let found = self.ports(&key, self.services.get(&key)?, |p| p.protocol == protocol && *p.name == *port);
-        let is_there = !found.is_empty();
-        is_there.then(|| if wants(sought, QueryType::Service) { found } else { Vec::new() })
+        let exists = !found.is_empty();
+        exists.then(|| if matches_type(qtype, QueryType::Service) { found } else { Vec::new() })
     }
 
-    fn ports(&self, key: &ServiceKey, service: &NamedService, which: impl Fn(&NamedPort) -> bool) -> Vec<Data> {
+    fn ports(&self, key: &ServiceKey, service: &NamedService, filter: impl Fn(&NamedPort) -> bool) -> Vec<RecordData> {
         match service {
             NamedService::Virtual { address, ports } => {
-                let ports = ports.iter().filter(|p| which(p));
-                ports.map(|p| Data::Service(p.port, self.service_name(key), *address)).collect()
+                let ports = ports.iter().filter(|p| filter(p));
+                ports.map(|p| RecordData::Service(p.port, self.service_name(key), *address)).collect()
             }
             NamedService::Headless(endpoints) => {
                 let mut found = Vec::new();
                 for endpoint in endpoints {
-                    let ports = endpoint.ports.iter().filter(|p| which(p));
+                    let ports = endpoint.ports.iter().filter(|p| filter(p));
                     let name = self.endpoint_name(key, &endpoint.host);
-                    found.extend(ports.map(|p| Data::Service(p.port, name.clone(), endpoint.address)));
+                    found.extend(ports.map(|p| RecordData::Service(p.port, name.clone(), endpoint.address)));
                 }
                 found
             }
@@ -227,24 +231,25 @@ impl Zone {
     }
 
     /// Resolves `9.34.64.127.in-addr.arpa`: the name of a cluster address.
-    fn pointer(&self, name: &str, sought: QueryType) -> Option<Vec<Data>> {
-        let name = self.addresses.get(&reversed(name)?)?;
-        Some(if wants(sought, QueryType::Pointer) { vec![Data::Pointer(name.clone())] } else { Vec::new() })
+    fn pointer(&self, name: &str, qtype: QueryType) -> Option<Vec<RecordData>> {
+        let name = self.addresses.get(&parse_reverse_name(name)?)?;
+        Some(if matches_type(qtype, QueryType::Pointer) { vec![RecordData::Pointer(name.clone())] } else { Vec::new() })
     }
 
     /// Returns whether this zone is authoritative for a name. Queries for all others are forwarded.
-    pub(super) fn answers(&self, name: &str) -> bool {
-        let own = name.strip_suffix(self.domain.as_str()).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-        own || reversed(name).is_some_and(|address| self.addresses.contains_key(&address))
+    pub(super) fn is_authoritative(&self, name: &str) -> bool {
+        let in_domain =
+            name.strip_suffix(self.domain.as_str()).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+        in_domain || parse_reverse_name(name).is_some_and(|address| self.addresses.contains_key(&address))
     }
 }
 
-fn wants(sought: QueryType, kind: QueryType) -> bool {
-    sought == kind || sought == QueryType::Any
+fn matches_type(qtype: QueryType, kind: QueryType) -> bool {
+    qtype == kind || qtype == QueryType::Any
 }
 
 /// Returns the address in a name below `in-addr.arpa`.
-fn reversed(name: &str) -> Option<Ipv4Addr> {
+fn parse_reverse_name(name: &str) -> Option<Ipv4Addr> {
     let parts: Vec<u8> =
         name.strip_suffix(".in-addr.arpa")?.split('.').map(str::parse).collect::<Result<_, _>>().ok()?;
     let [d, c, b, a] = parts[..] else { return None };

@@ -23,18 +23,18 @@ pub(super) async fn check(stream: TcpStream, service: &str) -> Result<(), String
         .body(Full::new(bytes::Bytes::from(encode_request(service))))
         .map_err(|error| error.to_string())?;
     let call = async {
-        let answer = sender.send_request(request).await.map_err(|error| format!("gRPC request failed: {error}"))?;
-        let (head, body) = answer.into_parts();
+        let response = sender.send_request(request).await.map_err(|error| format!("gRPC request failed: {error}"))?;
+        let (head, body) = response.into_parts();
         if head.status != http::StatusCode::OK {
             return Err(format!("gRPC request failed: HTTP status {}", head.status.as_u16()));
         }
-        failure(&head.headers)?;
+        check_status(&head.headers)?;
         let body = Limited::new(body, MAX_RESPONSE_SIZE)
             .collect()
             .await
             .map_err(|error| format!("gRPC request failed: {error}"))?;
         if let Some(trailers) = body.trailers() {
-            failure(trailers)?;
+            check_status(trailers)?;
         }
         decode_response(&body.to_bytes())
     };
@@ -64,7 +64,7 @@ fn encode_request(service: &str) -> Vec<u8> {
     frame
 }
 
-fn failure(headers: &HeaderMap) -> Result<(), String> {
+fn check_status(headers: &HeaderMap) -> Result<(), String> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     match text("grpc-status") {
         None | Some("0") => Ok(()),
@@ -97,7 +97,7 @@ mod tests {
 
     type Answer = Response<http_body_util::combinators::BoxBody<bytes::Bytes, std::convert::Infallible>>;
 
-    fn answer(frame: &'static [u8], status: &'static str) -> Answer {
+    fn response(frame: &'static [u8], status: &'static str) -> Answer {
         let mut trailers = HeaderMap::new();
         trailers.insert("grpc-status", HeaderValue::from_static(status));
         let body = Full::new(bytes::Bytes::from_static(frame)).with_trailers(async move { Some(Ok(trailers)) });
@@ -105,19 +105,19 @@ mod tests {
     }
 
     /// Runs a server with one healthy service and one unhealthy one.
-    async fn ask(service: &str) -> Result<(), String> {
+    async fn probe(service: &str) -> Result<(), String> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
             let (stream, _) = listener.accept().await.unwrap();
             let serve = service_fn(async |request: Request<Incoming>| {
                 assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
-                let question = request.into_body().collect().await.unwrap().to_bytes();
-                Ok::<_, std::convert::Infallible>(match &question[5..] {
-                    [] => answer(&[0, 0, 0, 0, 2, 8, 1], "0"),
-                    [0x0a, 3, b's', b'i', b'c'] => answer(&[0, 0, 0, 0, 2, 8, 2], "0"),
-                    [0x0a, 3, b'o', b'l', b'd'] => answer(&[], "12"),
-                    _ => answer(&[], "5"),
+                let payload = request.into_body().collect().await.unwrap().to_bytes();
+                Ok::<_, std::convert::Infallible>(match &payload[5..] {
+                    [] => response(&[0, 0, 0, 0, 2, 8, 1], "0"),
+                    [0x0a, 3, b's', b'i', b'c'] => response(&[0, 0, 0, 0, 2, 8, 2], "0"),
+                    [0x0a, 3, b'o', b'l', b'd'] => response(&[], "12"),
+                    _ => response(&[], "5"),
                 })
             });
             let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
@@ -127,15 +127,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_state_of_the_service_decides() {
-        assert_eq!(ask("").await, Ok(()));
-        assert_eq!(ask("sic").await, Err("service unhealthy (responded with \"NOT_SERVING\")".into()));
-        assert_eq!(ask("none").await, Err("gRPC status 5: no message".into()));
-        assert!(ask("old").await.unwrap_err().contains("does not implement the grpc health protocol"));
+    async fn serving_status_decides_the_result() {
+        assert_eq!(probe("").await, Ok(()));
+        assert_eq!(probe("sic").await, Err("service unhealthy (responded with \"NOT_SERVING\")".into()));
+        assert_eq!(probe("none").await, Err("gRPC status 5: no message".into()));
+        assert!(probe("old").await.unwrap_err().contains("does not implement the grpc health protocol"));
     }
 
     #[test]
-    fn long_names_are_written_whole() {
+    fn long_service_names_are_encoded() {
         let frame = encode_request(&"x".repeat(300));
         assert_eq!((&frame[..8], frame.len()), (&[0, 0, 0, 1, 47, 0x0a, 0xac, 2][..], 308));
     }

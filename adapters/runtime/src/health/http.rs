@@ -23,9 +23,9 @@ pub(super) async fn get(
     headers: &[(Str, Str)],
 ) -> Result<(), String> {
     let mut path = path.to_owned();
-    let own = if host.is_empty() { ip.to_string() } else { host.to_owned() };
+    let origin_host = if host.is_empty() { ip.to_string() } else { host.to_owned() };
     for _ in 0..=MAX_REDIRECTS {
-        let (status, location) = ask((ip, host), port, (tls, &path), headers).await?;
+        let (status, location) = send_request((ip, host), port, (tls, &path), headers).await?;
         let Some(to) = location.filter(|_| (300..400).contains(&status)) else {
             return if (200..400).contains(&status) {
                 Ok(())
@@ -33,9 +33,9 @@ pub(super) async fn get(
                 Err(format!("HTTP probe failed with statuscode: {status}"))
             };
         };
-        let to = resolved(&to, (tls, &path));
+        let to = resolve_redirect(&to, (tls, &path));
         let to: Uri = to.parse().map_err(|error| format!("invalid redirect to {to:?}: {error}"))?;
-        if to.host().is_some_and(|other| other != own) {
+        if to.host().is_some_and(|other| other != origin_host) {
             return Ok(());
         }
         if let Some(scheme) = to.scheme_str() {
@@ -49,10 +49,10 @@ pub(super) async fn get(
 
 /// Resolves the target of a redirect against the requested path: either a full URL, or an absolute
 /// path. Source: RFC 3986, section 5.2.
-fn resolved(to: &str, (tls, from): (bool, &str)) -> String {
+fn resolve_redirect(to: &str, (tls, from): (bool, &str)) -> String {
     let to = to.split('#').next().unwrap_or_default();
-    let begins = |with: &str| to.get(..with.len()).is_some_and(|start| start.eq_ignore_ascii_case(with));
-    if begins("http://") || begins("https://") {
+    let has_prefix = |prefix: &str| to.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
+    if has_prefix("http://") || has_prefix("https://") {
         return to.to_owned();
     }
     if to.starts_with("//") {
@@ -63,27 +63,27 @@ fn resolved(to: &str, (tls, from): (bool, &str)) -> String {
         Some((to, query)) => (to, format!("?{query}")),
         None => (to, String::new()),
     };
-    let whole = match to {
+    let merged = match to {
         "" => from.to_owned(),
         to if to.starts_with('/') => to.to_owned(),
-        to => format!("{}/{to}", from.rsplit_once('/').map_or("", |(folder, _)| folder)),
+        to => format!("{}/{to}", from.rsplit_once('/').map_or("", |(dir, _)| dir)),
     };
     let mut parts = Vec::new();
-    for part in whole.split('/').skip(1) {
+    for part in merged.split('/').skip(1) {
         match part {
             "." => {}
             ".." => drop(parts.pop()),
             part => parts.push(part),
         }
     }
-    if whole.ends_with("/.") || whole.ends_with("/..") {
+    if merged.ends_with("/.") || merged.ends_with("/..") {
         parts.push("");
     }
     format!("/{}{query}", parts.join("/"))
 }
 
 /// Returns the status, and the target of a redirect.
-async fn ask(
+async fn send_request(
     (ip, host): (Ipv4Addr, &str),
     port: u16,
     (tls, path): (bool, &str),
@@ -117,13 +117,13 @@ async fn exchange(
 ) -> Result<(u16, Option<String>), String> {
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
-    let mut answer = std::pin::pin!(sender.send_request(request));
+    let mut pending = std::pin::pin!(sender.send_request(request));
     let mut connection = std::pin::pin!(connection);
     let response = tokio::select! {
         biased;
-        response = &mut answer => response,
+        response = &mut pending => response,
         ended = &mut connection => match ended {
-            Ok(()) => answer.await,
+            Ok(()) => pending.await,
             Err(error) => Err(error),
         },
     };
@@ -192,13 +192,13 @@ mod tests {
 
     /// Starts a server that sends the next of these responses on each connection. Returns its port
     /// and the received requests.
-    async fn server(answers: Vec<String>) -> (u16, Arc<Mutex<Vec<String>>>) {
+    async fn server(responses: Vec<String>) -> (u16, Arc<Mutex<Vec<String>>>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let heads = asked.clone();
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let heads = requests.clone();
         tokio::spawn(async move {
-            for answer in answers {
+            for answer in responses {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let mut head = vec![0; 4096];
                 let length = stream.read(&mut head).await.unwrap();
@@ -206,11 +206,11 @@ mod tests {
                 stream.write_all(answer.replace("PORT", &port.to_string()).as_bytes()).await.unwrap();
             }
         });
-        (port, asked)
+        (port, requests)
     }
 
-    async fn asked(answers: &[&str]) -> (Result<(), String>, Vec<String>) {
-        let (port, heads) = server(answers.iter().map(ToString::to_string).collect()).await;
+    async fn probe(responses: &[&str]) -> (Result<(), String>, Vec<String>) {
+        let (port, heads) = server(responses.iter().map(ToString::to_string).collect()).await;
         let headers = [("X-Probe".into(), "yes".into()), ("Host".into(), "web.example".into())];
         let outcome = get((Ipv4Addr::LOCALHOST, ""), port, (false, "/healthz?x=1"), &headers).await;
         let heads = heads.lock().unwrap().clone();
@@ -219,31 +219,31 @@ mod tests {
 
     #[tokio::test]
     async fn the_status_decides() {
-        let (outcome, heads) = asked(&["HTTP/1.1 204 No Content\r\n\r\n"]).await;
+        let (outcome, heads) = probe(&["HTTP/1.1 204 No Content\r\n\r\n"]).await;
         assert_eq!(outcome, Ok(()));
         assert!(heads[0].starts_with("GET /healthz?x=1 HTTP/1.1\r\n"), "{}", heads[0]);
         let lower = heads[0].to_ascii_lowercase();
         assert!(lower.contains("x-probe: yes") && lower.contains("host: web.example"), "{lower}");
-        let (outcome, _) = asked(&["HTTP/1.1 503 Busy\r\nContent-Length: 4\r\n\r\nbody"]).await;
+        let (outcome, _) = probe(&["HTTP/1.1 503 Busy\r\nContent-Length: 4\r\n\r\nbody"]).await;
         assert_eq!(outcome, Err("HTTP probe failed with statuscode: 503".into()));
         let early = "HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
-        assert_eq!(asked(&[early]).await.0, Ok(()));
-        assert!(asked(&["SSH-2.0-x\r\n"]).await.0.unwrap_err().contains("HTTP request failed"));
+        assert_eq!(probe(&[early]).await.0, Ok(()));
+        assert!(probe(&["SSH-2.0-x\r\n"]).await.0.unwrap_err().contains("HTTP request failed"));
     }
 
     #[tokio::test]
-    async fn redirects_are_followed_on_the_same_host_alone() {
+    async fn redirects_are_followed_only_on_the_same_host() {
         let busy = "HTTP/1.1 500 Bad\r\nContent-Length: 0\r\n\r\n";
         for to in ["/other", "other", "http://127.0.0.1:PORT/other"] {
             let moved = format!("HTTP/1.1 302 Found\r\nLocation: {to}\r\nContent-Length: 0\r\n\r\n");
-            let (outcome, heads) = asked(&[&moved, busy]).await;
+            let (outcome, heads) = probe(&[&moved, busy]).await;
             assert_eq!(outcome, Err("HTTP probe failed with statuscode: 500".into()));
             assert!(heads[1].starts_with("GET /other HTTP/1.1\r\n"), "{}", heads[1]);
         }
         let away = "HTTP/1.1 302 Found\r\nLocation: http://169.254.169.254/latest\r\nContent-Length: 0\r\n\r\n";
-        assert_eq!(asked(&[away]).await.0, Ok(()), "not followed");
+        assert_eq!(probe(&[away]).await.0, Ok(()), "not followed");
         let round = "HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n";
-        assert!(asked(&[round; 11]).await.0.unwrap_err().contains("10 redirects"));
+        assert!(probe(&[round; 11]).await.0.unwrap_err().contains("10 redirects"));
     }
 
     #[test]
@@ -261,7 +261,7 @@ mod tests {
             ("HTTPS://elsewhere/x", "HTTPS://elsewhere/x"),
             ("other.example", "/a/other.example"),
         ] {
-            assert_eq!(resolved(to, (false, "/a/b?x=1")), expected, "{to}");
+            assert_eq!(resolve_redirect(to, (false, "/a/b?x=1")), expected, "{to}");
         }
     }
 

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 
 /// Runs one probe over the network. `Exec` probes are not handled here.
 pub(crate) async fn run_probe(check: &HealthCheck) -> Result<(), Unhealthy> {
-    let looked = async {
+    let probe = async {
         match &check.action {
             HealthAction::Exec(_) => Err("the runtime of this pod cannot run commands".to_owned()),
             HealthAction::Http { tls, host, port, path, headers } => {
@@ -22,7 +22,7 @@ pub(crate) async fn run_probe(check: &HealthCheck) -> Result<(), Unhealthy> {
             HealthAction::Grpc { port, service } => grpc::check(connect((check.ip, ""), *port).await?, service).await,
         }
     };
-    match tokio::time::timeout(check.timeout, looked).await {
+    match tokio::time::timeout(check.timeout, probe).await {
         Ok(outcome) => outcome.map_err(Unhealthy),
         Err(_) => Err(Unhealthy(format!("no response within {} s", check.timeout.as_secs_f64()))),
     }
@@ -33,7 +33,7 @@ pub(crate) fn exec_result(exit_code: i32, output: &[u8]) -> Result<(), Unhealthy
     match (exit_code, String::from_utf8_lossy(output).trim()) {
         (0, _) => Ok(()),
         (code, "") => Err(Unhealthy(format!("the command exited with code {code}"))),
-        (code, said) => Err(Unhealthy(format!("the command exited with code {code}: {said}"))),
+        (code, text) => Err(Unhealthy(format!("the command exited with code {code}: {text}"))),
     }
 }
 
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_that_accepts_is_well_and_one_that_does_not_says_so() {
+    async fn tcp_probe_succeeds_only_on_an_open_port() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         assert_eq!(tcp("", port).await, Ok(()));
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn metadata_services_are_never_asked() {
+    async fn metadata_services_are_blocked() {
         for host in ["169.254.169.254", "fe80::1", "100.100.100.200", "::ffff:169.254.0.1", "fd00:ec2::254"] {
             let error = tcp(host, 80).await.unwrap_err();
             assert!(error.contains("which probes must not access"), "{host}: {error}");

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 #[derive(Debug)]
 pub(super) struct AddressPool {
     network: [u8; 3],
-    taken: BTreeSet<u8>,
+    used: BTreeSet<u8>,
     last: u8,
 }
 
@@ -16,14 +16,14 @@ impl AddressPool {
     /// Creates the pool of a /24. `last` is the last octet assigned before a restart, or 0.
     pub(super) fn new(subnet: Ipv4Addr, last: u8) -> Self {
         let [a, b, c, _] = subnet.octets();
-        AddressPool { network: [a, b, c], taken: BTreeSet::new(), last: last.min(254) }
+        AddressPool { network: [a, b, c], used: BTreeSet::new(), last: last.min(254) }
     }
 
     /// Marks the address of an existing pod as used. Ignores addresses of other networks.
-    pub(super) fn take(&mut self, ip: Ipv4Addr) {
+    pub(super) fn reserve(&mut self, ip: Ipv4Addr) {
         let [a, b, c, d] = ip.octets();
         if [a, b, c] == self.network {
-            self.taken.insert(d);
+            self.used.insert(d);
         }
     }
 
@@ -33,9 +33,9 @@ impl AddressPool {
         let [a, b, c] = self.network;
         let after = (self.last..=253).map(|octet| octet + 1);
         let before = 1..=self.last;
-        let is_free = |octet: &u8| !self.taken.contains(octet) && !foreign.contains(&Ipv4Addr::new(a, b, c, *octet));
+        let is_free = |octet: &u8| !self.used.contains(octet) && !foreign.contains(&Ipv4Addr::new(a, b, c, *octet));
         let octet = after.chain(before).find(is_free)?;
-        self.taken.insert(octet);
+        self.used.insert(octet);
         self.last = octet;
         Some(Ipv4Addr::new(a, b, c, octet))
     }
@@ -49,7 +49,7 @@ impl AddressPool {
     pub(super) fn free(&mut self, ip: Ipv4Addr) {
         let [a, b, c, d] = ip.octets();
         if [a, b, c] == self.network {
-            self.taken.remove(&d);
+            self.used.remove(&d);
         }
     }
 }
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_rests_until_all_others_had_their_turn() {
+    fn a_freed_address_is_reused_last() {
         let mut pool = AddressPool::new(Ipv4Addr::new(127, 72, 3, 0), 0);
         let first = pool.allocate(&[]).unwrap();
         assert_eq!(first, Ipv4Addr::new(127, 72, 3, 1));
@@ -73,8 +73,8 @@ mod tests {
     #[test]
     fn addresses_in_use_before_a_restart_are_not_given_out() {
         let mut pool = AddressPool::new(Ipv4Addr::new(127, 72, 3, 9), 254);
-        pool.take(Ipv4Addr::new(127, 72, 3, 1));
-        pool.take(Ipv4Addr::new(127, 99, 3, 2));
+        pool.reserve(Ipv4Addr::new(127, 72, 3, 1));
+        pool.reserve(Ipv4Addr::new(127, 99, 3, 2));
         assert_eq!(pool.allocate(&[]), Some(Ipv4Addr::new(127, 72, 3, 2)));
         let foreign = [Ipv4Addr::new(127, 72, 3, 3)];
         assert_eq!(pool.allocate(&foreign), Some(Ipv4Addr::new(127, 72, 3, 4)));

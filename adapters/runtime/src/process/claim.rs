@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn other_sockets_are_passed_over() {
+    fn other_sockets_are_ignored() {
         let list = "Num       RefCount Protocol Flags    Type St Inode Path\n\
             000000006e635d79: 00000002 00000000 00010000 0001 01 1 @steersman-pod-127.72.0.9\n\
             000000006e635d80: 00000002 00000000 00010000 0001 01 2 @steersman-addresses-0\n\

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 /// The method that measures the usage of processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Gauge {
+pub enum UsageSource {
     /// By their cgroups if those have accounting, else by individual processes.
     #[default]
-    Either,
+    Auto,
     /// Only by their cgroups. Values without accounting are unknown.
-    Groups,
+    Cgroups,
     /// By individual processes.
     Processes,
 }
@@ -33,11 +33,11 @@ pub struct ProcessConfig {
     pub path_prefix: Option<PathBuf>,
     /// Name of the parent cgroup of all pods. May have several components (`steersman/node-0`).
     pub cgroup_parent: String,
-    /// Whether this node has the whole machine, so that the usage of the machine is that of the
+    /// True if this node has the whole machine, so that the usage of the machine is that of the
     /// node.
     pub whole_machine: bool,
     /// The method that measures usage.
-    pub gauge: Gauge,
+    pub usage_source: UsageSource,
     /// Size in bytes at which a log file is rotated.
     pub log_max_bytes: u64,
     /// Number of log files to keep per container attempt.
@@ -59,7 +59,7 @@ impl ProcessConfig {
             path_prefix,
             cgroup_parent: "steersman".to_owned(),
             whole_machine: false,
-            gauge: Gauge::Either,
+            usage_source: UsageSource::Auto,
             log_max_bytes: 10 * 1024 * 1024,
             log_max_files: 5,
         }

@@ -70,60 +70,64 @@ pub(super) struct Credentials {
     pub(super) groups: Option<Vec<u32>>,
     /// Capabilities to keep, as a bit mask.
     pub(super) capabilities: u64,
-    /// Whether to remove all other capabilities from the bounding set.
-    pub(super) bound: bool,
+    /// Removes all other capabilities from the bounding set.
+    #[serde(rename = "bound")]
+    pub(super) reduce_bounding_set: bool,
     pub(super) no_new_privs: bool,
 }
 
 /// Determines the credentials of a container, or rejects the request. `primary_group` looks up the
 /// group of a user ID in the user database.
 pub(super) fn resolve(
-    asked: &Identity,
-    have: &Privileges,
+    requested: &Identity,
+    privileges: &Privileges,
     primary_group: impl Fn(u32) -> Option<u32>,
 ) -> Result<Credentials, RuntimeError> {
-    let user = asked.user.unwrap_or(have.uid);
-    if asked.non_root && user == 0 {
+    let user = requested.user.unwrap_or(privileges.uid);
+    if requested.non_root && user == 0 {
         return refuse("runAsNonRoot is set, but the container would run as user 0: set runAsUser to another user");
     }
-    if user != have.uid && !have.can_set_user() {
+    if user != privileges.uid && !privileges.can_set_user() {
         return refuse(format!(
             "runAsUser {user} needs CAP_SETUID, but steer runs as user {} without it: run steer as root, or remove \
                 runAsUser",
-            have.uid
+            privileges.uid
         ));
     }
-    let group = asked.group.or_else(|| asked.user.filter(|u| *u != have.uid).map(|u| primary_group(u).unwrap_or(u)));
-    let can_set_groups = have.has(CapabilitySet::SETGID);
-    if let Some(group) = group.filter(|g| *g != have.gid)
+    let group = requested
+        .group
+        .or_else(|| requested.user.filter(|u| *u != privileges.uid).map(|u| primary_group(u).unwrap_or(u)));
+    let can_set_groups = privileges.has(CapabilitySet::SETGID);
+    if let Some(group) = group.filter(|g| *g != privileges.gid)
         && !can_set_groups
     {
         return refuse(format!("runAsGroup {group} needs CAP_SETGID: run steer as root, or remove runAsGroup"));
     }
     if !can_set_groups
-        && let Some(missing) = asked.supplemental_groups.iter().find(|g| !have.groups.contains(g) && **g != have.gid)
+        && let Some(missing) =
+            requested.supplemental_groups.iter().find(|g| !privileges.groups.contains(g) && **g != privileges.gid)
     {
         return refuse(format!(
             "supplementalGroups {missing} needs CAP_SETGID: run steer as root, or remove the group"
         ));
     }
-    let capabilities = kept_capabilities(asked, have)?;
-    let no_new_privs = !asked.allow_privilege_escalation && !asked.privileged;
+    let capabilities = capability_mask(requested, privileges)?;
+    let no_new_privs = !requested.allow_privilege_escalation && !requested.privileged;
     // Without CAP_SETPCAP, the bounding set cannot be reduced. Root would regain capabilities by
     // exec, unless no_new_privs is set.
-    let bound = have.has(CapabilitySet::SETPCAP);
-    if !bound && !no_new_privs && user == 0 && capabilities != have.permitted {
+    let reduce_bounding_set = privileges.has(CapabilitySet::SETPCAP);
+    if !reduce_bounding_set && !no_new_privs && user == 0 && capabilities != privileges.permitted {
         return refuse(
             "allowPrivilegeEscalation with dropped capabilities needs CAP_SETPCAP, which steer lacks: remove \
                 allowPrivilegeEscalation",
         );
     }
     Ok(Credentials {
-        user: (user != have.uid).then_some(user),
-        group: group.filter(|g| *g != have.gid),
-        groups: can_set_groups.then(|| asked.supplemental_groups.clone()),
+        user: (user != privileges.uid).then_some(user),
+        group: group.filter(|g| *g != privileges.gid),
+        groups: can_set_groups.then(|| requested.supplemental_groups.clone()),
         capabilities,
-        bound,
+        reduce_bounding_set,
         no_new_privs,
     })
 }
@@ -134,18 +138,18 @@ fn refuse<T>(message: impl Into<String>) -> Result<T, RuntimeError> {
 
 /// Returns the capabilities to keep: none, or all of the host if privileged, plus those added,
 /// minus those dropped. This is the order of container runtimes.
-fn kept_capabilities(asked: &Identity, have: &Privileges) -> Result<u64, RuntimeError> {
-    let available = have.permitted & have.bounding;
-    let mut kept = 0;
-    if asked.privileged {
-        if !have.can_mount() {
+fn capability_mask(requested: &Identity, privileges: &Privileges) -> Result<u64, RuntimeError> {
+    let available = privileges.permitted & privileges.bounding;
+    let mut mask = 0;
+    if requested.privileged {
+        if !privileges.can_mount() {
             return refuse("privileged containers need steer to run as root: run steer as root, or remove privileged");
         }
-        kept = available;
+        mask = available;
     }
-    for name in &asked.add_capabilities {
+    for name in &requested.add_capabilities {
         if name.eq_ignore_ascii_case("all") {
-            kept |= available;
+            mask |= available;
             continue;
         }
         let bit = capability(name)?;
@@ -154,14 +158,14 @@ fn kept_capabilities(asked: &Identity, have: &Privileges) -> Result<u64, Runtime
                 "cannot add capability {name}: steer itself does not have it; run steer with it, or remove it"
             ));
         }
-        kept |= bit;
+        mask |= bit;
     }
-    for name in &asked.drop_capabilities {
+    for name in &requested.drop_capabilities {
         if !name.eq_ignore_ascii_case("all") {
-            kept &= !capability(name)?;
+            mask &= !capability(name)?;
         }
     }
-    Ok(kept)
+    Ok(mask)
 }
 
 /// Returns the bit of a capability name, with or without `CAP_`.
@@ -194,14 +198,14 @@ mod tests {
         Privileges { uid: 1000, gid: 1000, groups: vec![27], permitted: 0, bounding: 0x1ff_ffff_ffff }
     }
 
-    fn check(asked: Identity, have: Privileges) -> Result<Credentials, String> {
-        resolve(&asked, &have, |uid| (uid == 65534).then_some(65533)).map_err(|e| e.to_string())
+    fn check(requested: Identity, privileges: Privileges) -> Result<Credentials, String> {
+        resolve(&requested, &privileges, |uid| (uid == 65534).then_some(65533)).map_err(|e| e.to_string())
     }
 
     #[test]
-    fn root_keeps_no_capability_unless_asked() {
+    fn root_keeps_only_requested_capabilities() {
         let got = check(Identity::default(), root()).unwrap();
-        assert_eq!((got.capabilities, got.no_new_privs, got.bound), (0, true, true));
+        assert_eq!((got.capabilities, got.no_new_privs, got.reduce_bounding_set), (0, true, true));
         assert_eq!(got.groups, Some(vec![]));
         let net = CapabilitySet::NET_BIND_SERVICE.bits();
         let add = |names: &[&str], drop: &[&str]| Identity {
@@ -218,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn users_and_groups_are_taken_or_refused() {
+    fn users_and_groups_are_applied_or_rejected() {
         let nobody = Identity { user: Some(65534), non_root: true, ..Identity::default() };
         let got = check(nobody.clone(), root()).unwrap();
         assert_eq!((got.user, got.group), (Some(65534), Some(65533)));

@@ -22,13 +22,13 @@ pub(super) enum Stream {
 }
 
 /// Appends one entry.
-pub(super) fn push_entry(into: &mut Vec<u8>, time: &[u8; TIME], stream: Stream, whole: bool, text: &[u8]) {
+pub(super) fn push_entry(into: &mut Vec<u8>, time: &[u8; TIME], stream: Stream, ends_line: bool, text: &[u8]) {
     into.extend_from_slice(time);
     into.extend_from_slice(match stream {
         Stream::Out => b" stdout ",
         Stream::Err => b" stderr ",
     });
-    into.extend_from_slice(if whole { b"F " } else { b"P " });
+    into.extend_from_slice(if ends_line { b"F " } else { b"P " });
     into.extend_from_slice(text);
     into.push(b'\n');
 }
@@ -100,12 +100,12 @@ mod tests {
     use steersman_domain::Time;
 
     #[test]
-    fn an_entry_can_be_taken_apart() {
+    fn an_entry_is_parsed() {
         let mut bytes = Vec::new();
         push_entry(&mut bytes, &format_time(1_475_713_029_669_794_202), Stream::Out, true, b"a text");
         assert_eq!(bytes, b"2016-10-06T00:17:09.669794202Z stdout F a text\n");
-        let (time, whole, text) = parse_entry(&bytes[..bytes.len() - 1]).unwrap();
-        assert_eq!((time, whole, text), (&bytes[..TIME], true, &b"a text"[..]));
+        let (time, ends_line, text) = parse_entry(&bytes[..bytes.len() - 1]).unwrap();
+        assert_eq!((time, ends_line, text), (&bytes[..TIME], true, &b"a text"[..]));
         assert_eq!(parse_entry(b"short"), None);
     }
 

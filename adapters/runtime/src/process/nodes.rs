@@ -63,16 +63,16 @@ struct Inner {
     config: LocalNodesConfig,
     agents: Mutex<BTreeMap<Str, Agent>>,
     /// Incremented by every change.
-    turn: watch::Sender<u64>,
+    revision: watch::Sender<u64>,
 }
 
-/// Whether the records and logs of ended pods are kept.
+/// The retention of the records and logs of ended pods.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Records {
     /// Kept: the next agent finds them, and restarts the pods.
-    Stay,
+    Keep,
     /// Removed with the node.
-    Go,
+    Remove,
 }
 
 /// The agent of a node, as stored in its file.
@@ -81,10 +81,10 @@ struct Agent {
     start: u32,
     process: ProcessId,
     #[serde(skip)]
-    ended: Option<Str>,
+    exit_reason: Option<Str>,
     /// The agent exited by itself, after its pods.
     #[serde(skip)]
-    in_order: bool,
+    clean_exit: bool,
 }
 
 impl std::fmt::Debug for LocalNodes {
@@ -93,8 +93,8 @@ impl std::fmt::Debug for LocalNodes {
     }
 }
 
-fn unavailable(what: impl std::fmt::Display) -> impl FnOnce(io::Error) -> ProvisionError {
-    move |error| ProvisionError::Unavailable(format!("{what}: {error}"))
+fn unavailable(context: impl std::fmt::Display) -> impl FnOnce(io::Error) -> ProvisionError {
+    move |error| ProvisionError::Unavailable(format!("{context}: {error}"))
 }
 
 impl LocalNodes {
@@ -112,11 +112,11 @@ impl LocalNodes {
             let Ok(name) = entry.file_name().into_string() else { continue };
             // An unreadable record is ignored. The next start of the node replaces it.
             if let Some(mut agent) = record::read_json::<Agent>(&entry.path().join(AGENT_FILE)).ok().flatten() {
-                agent.ended = (!agent.process.is_alive()).then(|| "exited while unsupervised".into());
+                agent.exit_reason = (!agent.process.is_alive()).then(|| "exited while unsupervised".into());
                 agents.insert(name.into(), agent);
             }
         }
-        Ok(LocalNodes(Arc::new(Inner { config, agents: Mutex::new(agents), turn: watch::Sender::new(0) })))
+        Ok(LocalNodes(Arc::new(Inner { config, agents: Mutex::new(agents), revision: watch::Sender::new(0) })))
     }
 
     /// Stops all agents: each ends its pods within their grace periods, then itself. Returns when
@@ -131,8 +131,8 @@ impl LocalNodes {
             let agent = self.0.agents.lock().get(&name).cloned();
             let Some(agent) = agent else { continue };
             wait_for_exit(&agent.process).await;
-            if !self.0.has_ended_in_order(&name).await
-                && let Err(error) = self.0.end_pods(&name, Records::Stay).await
+            if !self.0.exited_cleanly(&name).await
+                && let Err(error) = self.0.stop_pods(&name, Records::Keep).await
             {
                 tracing::warn!(node = %name, %error, "pods of a node without an agent are still running");
             }
@@ -155,12 +155,12 @@ impl LocalNodes {
     /// # Errors
     /// When the agent does not exit.
     pub async fn crash(&self, name: &str) -> Result<(), ProvisionError> {
-        self.0.end_agent(name).await
+        self.0.kill_agent(name).await
     }
 
     fn signal(&self, signal: Signal) {
-        for (name, agent) in self.0.agents.lock().iter().filter(|(_, agent)| agent.ended.is_none()) {
-            if let Err(error) = send(&agent.process, signal) {
+        for (name, agent) in self.0.agents.lock().iter().filter(|(_, agent)| agent.exit_reason.is_none()) {
+            if let Err(error) = send_signal(&agent.process, signal) {
                 tracing::warn!(node = %name, %error, "cannot signal an agent");
             }
         }
@@ -172,12 +172,12 @@ fn make_private(path: &Path) -> io::Result<()> {
 }
 
 /// Signals exactly this process. Does nothing if it has ended.
-fn send(process: &ProcessId, signal: Signal) -> io::Result<()> {
+fn send_signal(process: &ProcessId, signal: Signal) -> io::Result<()> {
     let Some(pid) = Pid::from_raw(process.pid.cast_signed()) else { return Ok(()) };
     // The process ID may have been reused. A pidfd cannot be, so the identity is checked once it is
     // open.
     match pidfd_open(pid, PidfdFlags::empty()) {
-        Ok(held) if process.is_alive() => Ok(pidfd_send_signal(held, signal)?),
+        Ok(pidfd) if process.is_alive() => Ok(pidfd_send_signal(pidfd, signal)?),
         Ok(_) | Err(rustix::io::Errno::SRCH) => Ok(()),
         Err(error) => Err(error.into()),
     }
@@ -185,10 +185,10 @@ fn send(process: &ProcessId, signal: Signal) -> io::Result<()> {
 
 /// Waits for the end of a process, which need not be a child of this one.
 async fn wait_for_exit(process: &ProcessId) {
-    let mut pause = Duration::from_millis(1);
+    let mut delay = Duration::from_millis(1);
     while process.is_alive() {
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(Duration::from_millis(50));
+        tokio::time::sleep(delay).await;
+        delay = (delay * 2).min(Duration::from_millis(50));
     }
 }
 
@@ -196,7 +196,7 @@ impl Inner {
     fn dir(&self, name: &str) -> Result<PathBuf, ProvisionError> {
         match names::subdomain(name) {
             Ok(()) => Ok(self.config.data_dir.join(name)),
-            Err(why) => Err(ProvisionError::Refused(format!("invalid node name {name:?}: {why}"))),
+            Err(reason) => Err(ProvisionError::Refused(format!("invalid node name {name:?}: {reason}"))),
         }
     }
 
@@ -205,35 +205,35 @@ impl Inner {
         Ok(self.dir(name)?.join("nodes").join(name))
     }
 
-    fn moved(&self) {
-        self.turn.send_modify(|turn| *turn += 1);
+    fn notify_changed(&self) {
+        self.revision.send_modify(|revision| *revision += 1);
     }
 
-    /// Returns whether an agent ended its pods before it exited. Its exit status tells, a moment
+    /// Returns whether an agent ended its pods before it exited. Its exit status arrives a moment
     /// later.
-    async fn has_ended_in_order(&self, name: &str) -> bool {
-        let mut turns = self.turn.subscribe();
-        let known = async {
-            while self.agents.lock().get(name).is_some_and(|agent| agent.ended.is_none()) {
+    async fn exited_cleanly(&self, name: &str) -> bool {
+        let mut revisions = self.revision.subscribe();
+        let exited = async {
+            while self.agents.lock().get(name).is_some_and(|agent| agent.exit_reason.is_none()) {
                 // The sender outlives this borrow.
-                let _moved = turns.changed().await;
+                let _changed = revisions.changed().await;
             }
         };
-        let _known_or_nobody_watches_it = tokio::time::timeout(OUTPUT_TIMEOUT * 2, known).await;
-        self.agents.lock().get(name).is_some_and(|agent| agent.in_order)
+        let _timed_out = tokio::time::timeout(OUTPUT_TIMEOUT * 2, exited).await;
+        self.agents.lock().get(name).is_some_and(|agent| agent.clean_exit)
     }
 
     /// Kills the agent of a node, if it is running.
-    async fn end_agent(&self, name: &str) -> Result<(), ProvisionError> {
+    async fn kill_agent(&self, name: &str) -> Result<(), ProvisionError> {
         let Some(agent) = self.agents.lock().get(name).cloned() else { return Ok(()) };
-        send(&agent.process, Signal::KILL).map_err(unavailable(format!("cannot end the agent of {name}")))?;
+        send_signal(&agent.process, Signal::KILL).map_err(unavailable(format!("cannot end the agent of {name}")))?;
         let gone = tokio::time::timeout(KILL_TIMEOUT, wait_for_exit(&agent.process)).await;
         let pid = agent.process.pid;
         gone.map_err(|_| ProvisionError::Unavailable(format!("the agent of {name} (pid {pid}) does not exit")))
     }
 
     /// Ends all pods of a node without an agent.
-    async fn end_pods(&self, name: &str, records: Records) -> Result<(), ProvisionError> {
+    async fn stop_pods(&self, name: &str, records: Records) -> Result<(), ProvisionError> {
         let dir = self.runtime_dir(name)?;
         let pods = dir.join("pods");
         if !pods.exists() {
@@ -245,7 +245,7 @@ impl Inner {
         let runtime = ProcessRuntime::open(config).await.map_err(|error| failed(&error))?;
         for sandbox in runtime.sandboxes().await.map_err(|error| failed(&error))? {
             let pod = &sandbox.spec.uid;
-            if records == Records::Go {
+            if records == Records::Remove {
                 runtime.remove_sandbox(pod).await.map_err(|error| failed(&error))?;
                 continue;
             }
@@ -254,7 +254,7 @@ impl Inner {
                 stopped.map_err(|error| failed(&error))?;
             }
         }
-        if records == Records::Stay {
+        if records == Records::Keep {
             return Ok(());
         }
         // Pods with unreadable records were skipped, and may be running.
@@ -267,33 +267,34 @@ impl Inner {
     }
 
     /// Starts an agent if there is none.
-    fn start(self: &Arc<Self>, order: &NodeRequest) -> Result<(), ProvisionError> {
-        let (name, dir) = (&order.name, self.dir(&order.name)?);
+    fn start(self: &Arc<Self>, request: &NodeRequest) -> Result<(), ProvisionError> {
+        let (name, dir) = (&request.name, self.dir(&request.name)?);
         make_private(&dir).map_err(unavailable(dir.display()))?;
-        let mut command = self.command(order, &dir)?;
+        let mut command = self.command(request, &dir)?;
         let program = self.config.agent[0].to_string_lossy().into_owned();
         let child = command.spawn().map_err(unavailable(format!("cannot start {program}")))?;
         let process = ProcessId::of(child.id().unwrap_or_default()).map_err(unavailable(&program))?;
-        let agent = Agent { start: order.start, process, ended: None, in_order: false };
+        let agent = Agent { start: request.start, process, exit_reason: None, clean_exit: false };
         // If this fails, the agent is still known in memory, and the next start kills it.
         let written = record::write_json(&dir.join(AGENT_FILE), &agent, false);
         self.agents.lock().insert(name.clone(), agent);
-        self.moved();
-        tokio::spawn(self.clone().watch(name.clone(), order.start, child));
+        self.notify_changed();
+        tokio::spawn(self.clone().watch(name.clone(), request.start, child));
         written.map_err(unavailable(dir.join(AGENT_FILE).display()))
     }
 
-    fn command(&self, order: &NodeRequest, dir: &Path) -> Result<Command, ProvisionError> {
+    fn command(&self, request: &NodeRequest, dir: &Path) -> Result<Command, ProvisionError> {
         let (program, args) =
             self.config.agent.split_first().ok_or_else(|| ProvisionError::Refused("no agent command".into()))?;
         let mut command = Command::new(program);
-        command.args(args).arg("--name").arg(order.name.as_str()).arg("--data-dir").arg(dir);
+        command.args(args).arg("--name").arg(request.name.as_str()).arg("--data-dir").arg(dir);
         // The settings of the server process are not meant for its nodes.
-        let own = std::env::vars_os().map(|(name, _)| name).filter(|n| n.to_string_lossy().starts_with("STEERSMAN_"));
-        for name in own {
+        let inherited =
+            std::env::vars_os().map(|(name, _)| name).filter(|n| n.to_string_lossy().starts_with("STEERSMAN_"));
+        for name in inherited {
             command.env_remove(name);
         }
-        if let Some(invitation) = &order.invitation {
+        if let Some(invitation) = &request.invitation {
             command.arg("--server").arg(invitation.server.as_str());
             if let Some(token) = &invitation.token {
                 command.env(TOKEN_VARIABLE, token.as_str());
@@ -315,33 +316,33 @@ impl Inner {
             ended.notify_one();
             status
         };
-        let hear = async {
-            let mut words = AgentOutput::default();
+        let read_output = async {
+            let mut output = AgentOutput::default();
             let mut lines = stream.map(|stream| BufReader::new(stream).lines());
-            let late = async {
+            let deadline = async {
                 ended.notified().await;
                 // A child of the agent may keep the other end of the pipe open.
                 tokio::time::sleep(OUTPUT_TIMEOUT).await;
             };
-            let mut late = std::pin::pin!(late);
+            let mut deadline = std::pin::pin!(deadline);
             while let Some(lines) = &mut lines {
                 let line = tokio::select! {
                     biased;
                     line = lines.next_line() => line,
-                    () = &mut late => break,
+                    () = &mut deadline => break,
                 };
                 let Ok(Some(line)) = line else { break };
-                words.read_line(&name, line);
+                output.read_line(&name, line);
             }
-            words
+            output
         };
-        let (status, words) = tokio::join!(wait, hear);
-        let in_order = status.as_ref().is_ok_and(ExitStatus::success);
-        let how = words.end(status);
+        let (status, output) = tokio::join!(wait, read_output);
+        let clean_exit = status.as_ref().is_ok_and(ExitStatus::success);
+        let description = output.describe_exit(status);
         if let Some(agent) = self.agents.lock().get_mut(&name).filter(|agent| agent.start == start) {
-            (agent.ended, agent.in_order) = (Some(how.into()), in_order);
+            (agent.exit_reason, agent.clean_exit) = (Some(description.into()), clean_exit);
         }
-        self.moved();
+        self.notify_changed();
     }
 }
 
@@ -349,29 +350,29 @@ impl Inner {
 #[derive(Default)]
 struct AgentOutput {
     /// The last line with a warning or an error.
-    trouble: Option<String>,
+    last_error: Option<String>,
 }
 
 impl AgentOutput {
     fn read_line(&mut self, node: &str, line: String) {
         if ["error: ", " ERROR ", " WARN ", "panicked at"].iter().any(|sign| line.contains(sign)) {
             tracing::warn!(node, "{line}");
-            self.trouble = Some(line);
+            self.last_error = Some(line);
         } else {
             tracing::info!(node, "{line}");
         }
     }
 
     /// Returns the description of the exit, to complete the sentence "its agent …".
-    fn end(self, status: io::Result<ExitStatus>) -> String {
-        let how = match status.map(|status| (status.signal(), status.code())) {
+    fn describe_exit(self, status: io::Result<ExitStatus>) -> String {
+        let description = match status.map(|status| (status.signal(), status.code())) {
             Ok((Some(signal), _)) => return format!("was killed by signal {signal}"),
             Ok((None, Some(code))) => format!("ended with {code}"),
             Ok((None, None)) | Err(_) => "ended".to_owned(),
         };
-        match self.trouble {
-            Some(trouble) => format!("{how} ({})", trouble.trim_start_matches("error: ")),
-            None => how,
+        match self.last_error {
+            Some(last_error) => format!("{description} ({})", last_error.trim_start_matches("error: ")),
+            None => description,
         }
     }
 }
@@ -379,42 +380,42 @@ impl AgentOutput {
 #[async_trait::async_trait]
 impl NodeProvisioner for LocalNodes {
     async fn nodes(&self) -> Result<Fleet, ProvisionError> {
-        let turn = *self.0.turn.borrow();
+        let revision = *self.0.revision.borrow();
         let agents = self.0.agents.lock();
         let node = |(name, agent): (&Str, &Agent)| ProvisionedNode {
             name: name.clone(),
             start: agent.start,
-            ended: agent.ended.clone(),
+            ended: agent.exit_reason.clone(),
         };
-        Ok(Fleet { turn, nodes: agents.iter().map(node).collect() })
+        Ok(Fleet { turn: revision, nodes: agents.iter().map(node).collect() })
     }
 
-    async fn changed(&self, turn: u64) {
-        let mut turns = self.0.turn.subscribe();
+    async fn changed(&self, revision: u64) {
+        let mut revisions = self.0.revision.subscribe();
         // The sender outlives this borrow.
-        let _moved = turns.wait_for(|now| *now != turn).await;
+        let _changed = revisions.wait_for(|now| *now != revision).await;
     }
 
-    async fn provision(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
-        self.remove(&order.name).await?;
-        self.0.start(order)
+    async fn provision(&self, request: &NodeRequest) -> Result<(), ProvisionError> {
+        self.remove(&request.name).await?;
+        self.0.start(request)
     }
 
-    async fn restart(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
-        if !self.0.agents.lock().contains_key(&order.name) {
-            return Err(ProvisionError::NotFound(order.name.clone()));
+    async fn restart(&self, request: &NodeRequest) -> Result<(), ProvisionError> {
+        if !self.0.agents.lock().contains_key(&request.name) {
+            return Err(ProvisionError::NotFound(request.name.clone()));
         }
-        self.0.end_agent(&order.name).await?;
-        self.0.start(order)
+        self.0.kill_agent(&request.name).await?;
+        self.0.start(request)
     }
 
     async fn remove(&self, name: &str) -> Result<(), ProvisionError> {
         let dir = self.0.dir(name)?;
-        self.0.end_agent(name).await?;
-        self.0.end_pods(name, Records::Go).await?;
-        forget(&dir, name).map_err(unavailable(dir.display()))?;
+        self.0.kill_agent(name).await?;
+        self.0.stop_pods(name, Records::Remove).await?;
+        remove_node_dir(&dir, name).map_err(unavailable(dir.display()))?;
         if self.0.agents.lock().remove(name).is_some() {
-            self.0.moved();
+            self.0.notify_changed();
         }
         Ok(())
     }
@@ -422,9 +423,9 @@ impl NodeProvisioner for LocalNodes {
 
 /// Removes the directory of a node, except for non-empty directories of claims, which belong to
 /// their owners.
-fn forget(dir: &Path, name: &str) -> io::Result<()> {
+fn remove_node_dir(dir: &Path, name: &str) -> io::Result<()> {
     let runtime = dir.join("nodes").join(name);
-    for (dir, kept) in [(dir, "nodes"), (&runtime, "volumes")] {
+    for (dir, preserved) in [(dir, "nodes"), (&runtime, "volumes")] {
         let entries = match fs::read_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             entries => entries?,
@@ -432,7 +433,7 @@ fn forget(dir: &Path, name: &str) -> io::Result<()> {
         for entry in entries {
             let path = entry?.path();
             match path.file_name() {
-                Some(name) if name == kept => {}
+                Some(name) if name == preserved => {}
                 _ if path.is_dir() => fs::remove_dir_all(path)?,
                 _ => fs::remove_file(path)?,
             }

@@ -3,7 +3,7 @@
 #[path = "config.rs"]
 mod config;
 
-pub use config::{Gauge, OpenError, ProcessConfig};
+pub use config::{OpenError, ProcessConfig, UsageSource};
 use std::ffi::OsString;
 use std::process::ExitCode;
 

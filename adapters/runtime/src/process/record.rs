@@ -164,7 +164,8 @@ pub(super) fn record_lost(pod: &Path, state: &mut ContainerState, message: &str)
 pub(super) enum VolumeFile {
     /// In the volume's own directory. `files`: only the runtime writes to it. `limit_bytes`:
     /// maximum size on disk; 0 means no limit.
-    Own {
+    #[serde(rename = "Own")]
+    Managed {
         files: bool,
         #[serde(default)]
         limit_bytes: u64,
@@ -210,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_is_told_from_a_later_one_with_its_number() {
+    fn a_reused_pid_is_detected() {
         let me = ProcessId::of(std::process::id()).unwrap();
         assert!(me.is_alive());
         assert!(!ProcessId { start_time: me.start_time + 1, ..me.clone() }.is_alive());

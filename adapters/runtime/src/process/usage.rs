@@ -3,7 +3,7 @@
 //! the kernel's `cgroup-v1/memory`, `cgroup-v1/cpuacct` and `cgroup-v2`, and proc(5).
 
 use super::cgroup::{Cgroups, pod_groups};
-use super::config::Gauge;
+use super::config::UsageSource;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,15 +11,20 @@ use steersman_domain::ports::MachineReading;
 
 /// Returns CPU time in nanoseconds and memory in bytes. `None` if the selected source has no
 /// accounting.
-pub(super) fn measure(cgroups: &Cgroups, (pod, group): (&str, &str), main: u32, gauge: Gauge) -> Option<(u64, u64)> {
+pub(super) fn measure(
+    cgroups: &Cgroups,
+    (pod, group): (&str, &str),
+    main: u32,
+    source: UsageSource,
+) -> Option<(u64, u64)> {
     let dirs: Vec<(PathBuf, bool)> =
         pod_groups(cgroups, pod).into_iter().map(|(dir, unified)| (dir.join(group), unified)).collect();
-    let of_group = |read: fn(&Path, bool) -> Option<u64>| dirs.iter().find_map(|(dir, unified)| read(dir, *unified));
-    let (cpu, memory) = match gauge {
-        Gauge::Either | Gauge::Groups => (of_group(cpu_nanos), of_group(memory_bytes)),
-        Gauge::Processes => (None, None),
+    let from_cgroup = |read: fn(&Path, bool) -> Option<u64>| dirs.iter().find_map(|(dir, unified)| read(dir, *unified));
+    let (cpu, memory) = match source {
+        UsageSource::Auto | UsageSource::Cgroups => (from_cgroup(cpu_nanos), from_cgroup(memory_bytes)),
+        UsageSource::Processes => (None, None),
     };
-    if cpu.is_some() && memory.is_some() || gauge == Gauge::Groups {
+    if cpu.is_some() && memory.is_some() || source == UsageSource::Cgroups {
         return cpu.zip(memory);
     }
     let members = members(&dirs, main);
@@ -126,23 +131,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_that_works_is_seen_to_work() {
+    fn usage_of_a_busy_process_is_measured() {
         let me = std::process::id();
         let began = process_cpu(me).expect("it lives");
         let mut sum = 0_u64;
         while process_cpu(me).expect("it lives") < began + 50_000_000 {
             sum = (0..100_000_u64).fold(sum, |sum, n| std::hint::black_box(sum ^ n));
         }
-        for gauge in [Gauge::Either, Gauge::Processes] {
-            let (cpu, memory) = measure(&Cgroups::default(), ("none", "none"), me, gauge).expect("it is counted");
+        for source in [UsageSource::Auto, UsageSource::Processes] {
+            let (cpu, memory) = measure(&Cgroups::default(), ("none", "none"), me, source).expect("it is counted");
             assert!(cpu >= 50_000_000 && memory > 100_000, "{cpu} ns, {memory} bytes");
         }
-        assert_eq!(measure(&Cgroups::default(), ("none", "none"), me, Gauge::Groups), None, "it has no group");
+        assert_eq!(measure(&Cgroups::default(), ("none", "none"), me, UsageSource::Cgroups), None, "it has no group");
     }
 
     #[test]
     fn the_machine_uses_more_than_this_process() {
-        let machine = machine().expect("every Linux tells");
+        let machine = machine().expect("Linux reports the machine's usage");
         let own = process_memory(std::process::id()).expect("it lives");
         assert!(machine.memory_bytes > own && machine.cpu_nanos > 0, "{machine:?}, {own}");
         assert!(all_cpu().is_some_and(|cpu| cpu > 0) && all_memory().is_some_and(|memory| memory > own));

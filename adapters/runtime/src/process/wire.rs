@@ -46,7 +46,8 @@ pub(super) enum Request {
     },
     /// Ends every container after this time, unless the request is repeated. The grace period is
     /// the last part of it.
-    RunOn {
+    #[serde(rename = "RunOn")]
+    RenewLease {
         within_ms: u64,
         grace_ms: u64,
     },
@@ -90,7 +91,7 @@ impl From<Failure> for RuntimeError {
             Failure::CannotRun { message, exit_code } => {
                 RuntimeError::CannotRun { reason: "ContainerCannotRun", message, exit_code }
             }
-            Failure::NotFound(what) => RuntimeError::NotFound(what),
+            Failure::NotFound(subject) => RuntimeError::NotFound(subject),
             Failure::Unavailable(message) => RuntimeError::Unavailable(message),
         }
     }
@@ -167,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_come_out_as_they_went_in_however_they_are_cut() {
+    fn frames_round_trip_at_any_split() {
         let mut bytes = encode(7, Request::Hello { version: 1 }).unwrap();
         bytes.extend(encode(8, Request::Shutdown).unwrap());
         let mut buffer = Vec::new();

@@ -32,11 +32,11 @@ struct PodState {
     drained: bool,
     down_until: Option<Instant>,
     /// Addresses on this node at which the pod serves Services.
-    listens: BTreeSet<SocketAddrV4>,
+    addresses: BTreeSet<SocketAddrV4>,
 }
 
 impl PodState {
-    fn takes_connections(&self, now: Instant) -> bool {
+    fn accepts_connections(&self, now: Instant) -> bool {
         !self.drained && self.down_until.is_none_or(|until| now >= until)
     }
 }
@@ -59,12 +59,12 @@ impl Pod {
     }
 
     /// Clears the down state, but not a drain.
-    pub(super) fn lift_down(&self) {
+    pub(super) fn clear_down(&self) {
         self.state.lock().down_until = None;
     }
 
     /// Accepts new connections again.
-    pub(super) fn revive(&self) {
+    pub(super) fn set_up(&self) {
         let mut state = self.state.lock();
         (state.drained, state.down_until) = (false, None);
         self.drained.store(false, Ordering::Release);
@@ -74,8 +74,8 @@ impl Pod {
         self.drained.load(Ordering::Acquire)
     }
 
-    pub(super) fn takes_connections(&self, now: Instant) -> bool {
-        self.state.lock().takes_connections(now)
+    pub(super) fn accepts_connections(&self, now: Instant) -> bool {
+        self.state.lock().accepts_connections(now)
     }
 
     /// Returns the number of open and connecting connections.
@@ -98,22 +98,22 @@ impl Pod {
     }
 
     /// Records an address on this node at which the pod listens.
-    pub(super) fn listens_on(&self, address: SocketAddrV4) {
-        self.state.lock().listens.insert(address);
+    pub(super) fn add_address(&self, address: SocketAddrV4) {
+        self.state.lock().addresses.insert(address);
     }
 
     pub(super) fn is_listening_on(&self, address: SocketAddrV4) -> bool {
-        self.state.lock().listens.contains(&address)
+        self.state.lock().addresses.contains(&address)
     }
 
-    fn try_count(&self, now: Instant) -> bool {
+    fn try_acquire(&self, now: Instant) -> bool {
         let mut state = self.state.lock();
-        let takes = state.takes_connections(now);
-        state.active += usize::from(takes);
-        takes
+        let accepts = state.accepts_connections(now);
+        state.active += usize::from(accepts);
+        accepts
     }
 
-    fn uncount(&self) {
+    fn release(&self) {
         let left = {
             let mut state = self.state.lock();
             state.active = state.active.saturating_sub(1);
@@ -154,14 +154,14 @@ impl Backend {
     }
 
     pub(super) fn is_usable(&self, now: Instant) -> bool {
-        !self.retired.load(Ordering::Acquire) && self.pod.takes_connections(now)
+        !self.retired.load(Ordering::Acquire) && self.pod.accepts_connections(now)
     }
 
     pub(super) fn suspect(&self, until: Instant) {
         *self.suspicious_until.lock() = Some(until);
     }
 
-    pub(super) fn trust(&self) {
+    pub(super) fn clear_suspicion(&self) {
         *self.suspicious_until.lock() = None;
     }
 
@@ -174,7 +174,7 @@ impl Backend {
         if self.retired.load(Ordering::Acquire) {
             return None;
         }
-        Counted::on(&self.pod, now).map(|counted| Lease { backend: self.clone(), _counted: counted })
+        ConnectionGuard::acquire(&self.pod, now).map(|guard| Lease { backend: self.clone(), _guard: guard })
     }
 }
 
@@ -182,24 +182,24 @@ impl Backend {
 #[derive(Debug)]
 pub(super) struct Lease {
     pub(super) backend: Arc<Backend>,
-    _counted: Counted,
+    _guard: ConnectionGuard,
 }
 
 /// Counts as a connection of the pod until it is dropped.
 #[derive(Debug)]
-pub(super) struct Counted {
+pub(super) struct ConnectionGuard {
     pod: Arc<Pod>,
 }
 
-impl Counted {
+impl ConnectionGuard {
     /// Counts a connection on the pod. Returns `None` if the pod accepts none.
-    pub(super) fn on(pod: &Arc<Pod>, now: Instant) -> Option<Self> {
-        pod.try_count(now).then(|| Self { pod: pod.clone() })
+    pub(super) fn acquire(pod: &Arc<Pod>, now: Instant) -> Option<Self> {
+        pod.try_acquire(now).then(|| Self { pod: pod.clone() })
     }
 }
 
-impl Drop for Counted {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.pod.uncount();
+        self.pod.release();
     }
 }

@@ -43,11 +43,11 @@ impl Table {
     pub(super) fn update(&mut self, endpoints: &[Endpoint], mut pod_of: impl FnMut(&Endpoint) -> Arc<Pod>) -> bool {
         let mut old: HashMap<_, _> =
             self.backends.drain(..).map(|backend| ((backend.pod.uid.clone(), backend.address), backend)).collect();
-        let mut kept = HashMap::with_capacity(endpoints.len());
+        let mut seen = HashMap::with_capacity(endpoints.len());
         for endpoint in endpoints {
             let id = (endpoint.pod.clone(), endpoint.address);
             let retired = endpoint.state == EndpointState::Draining;
-            if kept.contains_key(&id) {
+            if seen.contains_key(&id) {
                 continue;
             }
             let backend = match old.remove(&id) {
@@ -60,14 +60,14 @@ impl Table {
             if retired {
                 // The list reflects the end of the pod by now, so a later "ready" is new
                 // information.
-                backend.pod.lift_down();
+                backend.pod.clear_down();
             }
             self.backends.push(backend);
-            kept.insert(id, ());
+            seen.insert(id, ());
         }
         for backend in old.values() {
             backend.set_retired(true);
-            backend.pod.lift_down();
+            backend.pod.clear_down();
         }
         !old.is_empty()
     }
@@ -91,8 +91,8 @@ impl Table {
         if let Some(lease) = self.sticky(client, tried, now) {
             return Some(lease);
         }
-        let lease = self.turn(tried, now, false).or_else(|| self.turn(tried, now, true))?;
-        self.remember(client, &lease.backend, now);
+        let lease = self.round_robin(tried, now, false).or_else(|| self.round_robin(tried, now, true))?;
+        self.record_affinity(client, &lease.backend, now);
         Some(lease)
     }
 
@@ -103,7 +103,7 @@ impl Table {
         }
     }
 
-    fn turn(&mut self, tried: &[Arc<Backend>], now: Instant, suspicious: bool) -> Option<Lease> {
+    fn round_robin(&mut self, tried: &[Arc<Backend>], now: Instant, suspicious: bool) -> Option<Lease> {
         let count = self.backends.len();
         for step in 0..count {
             let index = (self.next + step) % count;
@@ -131,7 +131,7 @@ impl Table {
         Some(lease)
     }
 
-    fn remember(&mut self, client: Ipv4Addr, backend: &Arc<Backend>, now: Instant) {
+    fn record_affinity(&mut self, client: Ipv4Addr, backend: &Arc<Backend>, now: Instant) {
         let Some(affinity) = &mut self.affinity else { return };
         if affinity.clients.len() >= self.affinity_limit && !affinity.clients.contains_key(&client) {
             let timeout = affinity.timeout;
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn updates_keep_what_stays_and_retire_what_goes() {
+    fn updates_keep_listed_endpoints_and_retire_the_others() {
         let (mut table, now) = (table(&["a", "b"]), Instant::now());
         let held = table.pick(CLIENT, &[], now).unwrap();
         assert_eq!(name(&held), "a");
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sticky_endpoint_that_failed_or_drains_is_left() {
+    fn affinity_skips_failed_and_draining_endpoints() {
         let (mut table, now) = (table(&["a", "b"]), Instant::now());
         table.set_affinity(SessionAffinity::ClientIp { timeout_s: 10 });
         let first = table.pick(CLIENT, &[], now).unwrap();
@@ -244,7 +244,7 @@ mod tests {
         assert!(table.pick(CLIENT, &[], now).is_none());
         assert!(table.pick(CLIENT, &[], now + Duration::from_secs(5)).is_some());
         pod.set_down(now + Duration::from_secs(5));
-        pod.revive();
+        pod.set_up();
         assert!(table.pick(CLIENT, &[], now).is_some());
     }
 }

@@ -9,7 +9,7 @@ use socket2::{Domain, SockRef, Socket, Type};
 use super::spec::{Protocol, ServiceKey};
 
 /// First unprivileged port on Linux by default.
-const FIRST_FREE_PORT: u16 = 1024;
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// The reason why a port could not be bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub struct PortProblem {
     /// The cause, as a phrase without a full stop.
     pub cause: String,
     /// The remedy, as a phrase without a full stop.
-    pub cure: String,
+    pub remedy: String,
 }
 
 /// The state of a Service port.
@@ -128,46 +128,46 @@ pub(super) struct BindRequest {
 /// Binds the Service port, or, for lack of privilege, the port that is `offset` higher.
 pub(super) fn bind_port(
     binder: &Arc<dyn Binder>,
-    wanted: &BindRequest,
+    request: &BindRequest,
     backlog: i32,
     offset: u16,
 ) -> Result<(BoundSocket, PortState), PortProblem> {
-    let address = SocketAddrV4::new(wanted.virtual_ip, wanted.port);
-    let error = match binder.bind(wanted.protocol, address, backlog) {
+    let address = SocketAddrV4::new(request.virtual_ip, request.port);
+    let error = match binder.bind(request.protocol, address, backlog) {
         Ok(bound) => return Ok((bound, PortState::Listening { address })),
         Err(error) => error,
     };
-    let Some(mapped) = mapped_port(wanted.port, &error, offset) else {
-        return Err(problem(wanted, address, &error));
+    let Some(mapped) = mapped_port(request.port, &error, offset) else {
+        return Err(problem(request, address, &error));
     };
-    let mapped = SocketAddrV4::new(wanted.virtual_ip, mapped);
-    match binder.bind(wanted.protocol, mapped, backlog) {
+    let mapped = SocketAddrV4::new(request.virtual_ip, mapped);
+    match binder.bind(request.protocol, mapped, backlog) {
         Ok(bound) => {
-            let mut problem = problem(wanted, address, &error);
-            problem.cause = format!("{}; {mapped} answers instead", problem.cause);
+            let mut problem = problem(request, address, &error);
+            problem.cause = format!("{}; listening on {mapped} instead", problem.cause);
             Ok((bound, PortState::Remapped { address: mapped, problem }))
         }
-        Err(error) => Err(problem(wanted, mapped, &error)),
+        Err(error) => Err(problem(request, mapped, &error)),
     }
 }
 
 /// Returns the problem of a Service without a file descriptor for its listener.
-pub(super) fn out_of_descriptors(wanted: &BindRequest) -> PortProblem {
-    let address = SocketAddrV4::new(wanted.virtual_ip, wanted.port);
-    problem(wanted, address, &io::Error::from_raw_os_error(libc::EMFILE))
+pub(super) fn out_of_descriptors(request: &BindRequest) -> PortProblem {
+    let address = SocketAddrV4::new(request.virtual_ip, request.port);
+    problem(request, address, &io::Error::from_raw_os_error(libc::EMFILE))
 }
 
 fn mapped_port(port: u16, error: &io::Error, offset: u16) -> Option<u16> {
-    let privilege = port < FIRST_FREE_PORT && error.kind() == io::ErrorKind::PermissionDenied;
+    let privilege = port < FIRST_UNPRIVILEGED_PORT && error.kind() == io::ErrorKind::PermissionDenied;
     if privilege { port.checked_add(offset) } else { None }
 }
 
-fn problem(wanted: &BindRequest, address: SocketAddrV4, error: &io::Error) -> PortProblem {
-    let protocol = wanted.protocol;
-    let (kind, cause, cure) = match (error.kind(), error.raw_os_error()) {
+fn problem(request: &BindRequest, address: SocketAddrV4, error: &io::Error) -> PortProblem {
+    let protocol = request.protocol;
+    let (kind, cause, remedy) = match (error.kind(), error.raw_os_error()) {
         (io::ErrorKind::AddrInUse, _) => (
             ProblemKind::InUse,
-            format!("cannot bind {protocol} {address}: {}", holder(protocol, address)),
+            format!("cannot bind {protocol} {address}: {}", describe_conflict(protocol, address)),
             format!(
                 "stop the program that uses port {port}, let it listen on a single address such as 127.0.0.1, or \
                     change the Service port (`ss -lnp 'sport = :{port}'` shows the program)",
@@ -190,17 +190,17 @@ fn problem(wanted: &BindRequest, address: SocketAddrV4, error: &io::Error) -> Po
             "fix the reported error; the bind is retried automatically".into(),
         ),
     };
-    PortProblem { service: wanted.service.clone(), protocol, port: wanted.port, kind, cause, cure }
+    PortProblem { service: request.service.clone(), protocol, port: request.port, kind, cause, remedy }
 }
 
 /// Describes the conflicting socket, as far as the system's socket tables show it.
-fn holder(protocol: Protocol, address: SocketAddrV4) -> String {
+fn describe_conflict(protocol: Protocol, address: SocketAddrV4) -> String {
     let table = if protocol == Protocol::Tcp { "tcp" } else { "udp" };
     // The state column: 0A is a listening TCP socket, 07 is an unconnected UDP socket.
     let state = if protocol == Protocol::Tcp { "0A" } else { "07" };
     let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
     let (v4, v6) = (read(format!("/proc/net/{table}")), read(format!("/proc/net/{table}6")));
-    let held = |text: &str, local: &str| {
+    let is_bound = |text: &str, local: &str| {
         let local = format!("{local}:{:04X}", address.port());
         text.lines().any(|line| {
             let mut fields = line.split_ascii_whitespace().skip(1);
@@ -209,11 +209,11 @@ fn holder(protocol: Protocol, address: SocketAddrV4) -> String {
     };
     // The tables have addresses as hexadecimal words in native byte order.
     let exact = format!("{:08X}", u32::from_ne_bytes(address.ip().octets()));
-    if held(&v4, "00000000") {
+    if is_bound(&v4, "00000000") {
         format!("a program listens on all addresses ({}:{})", Ipv4Addr::UNSPECIFIED, address.port())
-    } else if held(&v6, &"0".repeat(32)) {
+    } else if is_bound(&v6, &"0".repeat(32)) {
         format!("a program listens on all addresses ([{}]:{})", Ipv6Addr::UNSPECIFIED, address.port())
-    } else if held(&v4, &exact) {
+    } else if is_bound(&v4, &exact) {
         "another socket listens on the same address".into()
     } else {
         "the address is already in use".into()
@@ -224,7 +224,7 @@ fn holder(protocol: Protocol, address: SocketAddrV4) -> String {
 mod tests {
     use super::*;
 
-    fn wanted(port: u16) -> BindRequest {
+    fn request(port: u16) -> BindRequest {
         let service = ServiceKey::new("default", "shop");
         BindRequest { service, protocol: Protocol::Tcp, port, virtual_ip: Ipv4Addr::new(127, 90, 1, 1) }
     }
@@ -234,7 +234,7 @@ mod tests {
 
     impl Binder for Unprivileged {
         fn bind(&self, protocol: Protocol, address: SocketAddrV4, backlog: i32) -> io::Result<BoundSocket> {
-            if address.port() < FIRST_FREE_PORT {
+            if address.port() < FIRST_UNPRIVILEGED_PORT {
                 return Err(io::Error::from_raw_os_error(libc::EACCES));
             }
             SystemBinder.bind(protocol, address, backlog)
@@ -242,14 +242,14 @@ mod tests {
     }
 
     #[test]
-    fn a_low_port_without_privilege_answers_higher() {
+    fn a_low_port_is_remapped_without_privilege() {
         let binder: Arc<dyn Binder> = Arc::new(Unprivileged);
-        let (_bound, state) = bind_port(&binder, &wanted(80), 16, 10_000).unwrap();
+        let (_bound, state) = bind_port(&binder, &request(80), 16, 10_000).unwrap();
         let PortState::Remapped { address, problem } = state else { panic!("{state:?}") };
         assert_eq!(address.to_string(), "127.90.1.1:10080");
         assert_eq!(problem.kind, ProblemKind::Privilege);
         assert!(problem.cause.contains("cannot bind TCP 127.90.1.1:80") && problem.cause.contains("10080 answers"));
-        let (_bound, state) = bind_port(&binder, &wanted(8080), 16, 10_000).unwrap();
+        let (_bound, state) = bind_port(&binder, &request(8080), 16, 10_000).unwrap();
         assert!(matches!(state, PortState::Listening { .. }));
     }
 
@@ -264,15 +264,15 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_of_a_port_is_told() {
+    fn the_conflicting_socket_is_reported() {
         let all = TcpListener::bind("0.0.0.0:0").unwrap();
         let port = all.local_addr().unwrap().port();
         let binder: Arc<dyn Binder> = Arc::new(SystemBinder);
-        let problem = bind_port(&binder, &wanted(port), 16, 10_000).unwrap_err();
+        let problem = bind_port(&binder, &request(port), 16, 10_000).unwrap_err();
         assert_eq!(problem.kind, ProblemKind::InUse);
         assert!(problem.cause.contains("listens on all addresses (0.0.0.0"), "{}", problem.cause);
         let one = TcpListener::bind("127.90.1.1:0").unwrap();
-        let problem = bind_port(&binder, &wanted(one.local_addr().unwrap().port()), 16, 10_000).unwrap_err();
+        let problem = bind_port(&binder, &request(one.local_addr().unwrap().port()), 16, 10_000).unwrap_err();
         assert!(problem.cause.contains("another socket listens on the same address"), "{}", problem.cause);
     }
 }

@@ -9,7 +9,7 @@ pub struct ProxyConfig {
     /// backlog.
     pub dial_timeout: Duration,
     /// Time after a connect failure during which an endpoint is used only if no other is left.
-    pub suspicion: Duration,
+    pub suspicion_period: Duration,
     /// Time after which an endpoint that was reported down is used again without a report that it
     /// is up.
     pub down_hold: Duration,
@@ -38,7 +38,7 @@ impl Default for ProxyConfig {
     fn default() -> Self {
         Self {
             dial_timeout: Duration::from_secs(3),
-            suspicion: Duration::from_secs(1),
+            suspicion_period: Duration::from_secs(1),
             down_hold: Duration::from_secs(10),
             backlog: 4096,
             low_port_offset: 10_000,

@@ -39,20 +39,20 @@ pub(super) async fn serve(mut client: TcpStream, from: Ipv4Addr, port: Arc<Port>
     }
     // An HTTP client speaks first. The endpoint is chosen only then, so that connections without a
     // request are not assigned to endpoints.
-    let mut spoke = matches!(client.peek(&mut [0]).await, Ok(1..));
-    while spoke {
+    let mut has_request = matches!(client.peek(&mut [0]).await, Ok(1..));
+    while has_request {
         let (lease, mut endpoint) = match dial(&port, from).await {
             Ok(connected) => connected,
             Err(tried) => return reject(client, &port, tried, true).await,
         };
-        match relay_http::copy(&mut client, &mut endpoint, &lease.backend, &port.counters.moved).await {
+        match relay_http::copy(&mut client, &mut endpoint, &lease.backend, &port.counters.relayed).await {
             Ok(relay_http::End::Closed) => break,
-            Ok(relay_http::End::Between) => {}
+            Ok(relay_http::End::BetweenRequests) => {}
             Err(_) => return reset(&client, &endpoint),
         }
         drop((endpoint, lease));
         // The client's next request goes to another endpoint.
-        spoke = matches!(timeout(IDLE_TIMEOUT, client.peek(&mut [0])).await, Ok(Ok(1..)));
+        has_request = matches!(timeout(IDLE_TIMEOUT, client.peek(&mut [0])).await, Ok(Ok(1..)));
     }
     linger(client).await;
 }
@@ -62,7 +62,7 @@ async fn serve_bytes(mut client: TcpStream, from: Ipv4Addr, port: &Port) {
         Ok(connected) => connected,
         Err(tried) => return reject(client, port, tried, false).await,
     };
-    if relay::copy(&mut client, &mut endpoint, &port.counters.moved).await.is_err() {
+    if relay::copy(&mut client, &mut endpoint, &port.counters.relayed).await.is_err() {
         reset(&client, &endpoint);
     }
 }
@@ -81,12 +81,12 @@ async fn dial(port: &Port, from: Ipv4Addr) -> Result<(Lease, Upstream), usize> {
         if !tried.is_empty() || local_failures > 0 {
             port.counters.retry();
         }
-        match timeout(port.shared.config.dial_timeout, reach(port, &lease.backend)).await {
+        match timeout(port.shared.config.dial_timeout, connect_backend(port, &lease.backend)).await {
             Ok(Ok(endpoint)) => {
-                lease.backend.trust();
+                lease.backend.clear_suspicion();
                 return Ok((lease, endpoint));
             }
-            Ok(Err(error)) if is_local(&error) && local_failures < MAX_LOCAL_FAILURES => {
+            Ok(Err(error)) if is_local_exhaustion(&error) && local_failures < MAX_LOCAL_FAILURES => {
                 drop(lease);
                 tokio::time::sleep(Duration::from_millis(10) * 2_u32.pow(local_failures)).await;
                 local_failures += 1;
@@ -110,19 +110,19 @@ pub(super) async fn connect(address: SocketAddrV4) -> io::Result<TcpStream> {
 }
 
 /// Connects to an endpoint on this or another node.
-async fn reach(port: &Port, backend: &Backend) -> io::Result<Upstream> {
-    let Some(node) = &backend.node else { return connect(backend.address).await.map(Upstream::Here) };
+async fn connect_backend(port: &Port, backend: &Backend) -> io::Result<Upstream> {
+    let Some(node) = &backend.node else { return connect(backend.address).await.map(Upstream::Local) };
     let tunnel = port.shared.tunnel.as_ref().ok_or(io::ErrorKind::NetworkUnreachable)?;
-    let target = Target { pod: backend.pod.uid.clone(), address: backend.address, protocol: port.wanted.protocol };
-    tunnel.open(node, &target).await.map(Upstream::There).map_err(|error| {
-        tracing::debug!(service = %port.wanted.service, %error, "cannot reach a pod on another node");
+    let target = Target { pod: backend.pod.uid.clone(), address: backend.address, protocol: port.binding.protocol };
+    tunnel.open(node, &target).await.map(Upstream::Remote).map_err(|error| {
+        tracing::debug!(service = %port.binding.service, %error, "cannot reach a pod on another node");
         io::Error::other(error)
     })
 }
 
 /// Returns whether this host lacks sockets, memory or source ports, so that the endpoint is not at
 /// fault.
-pub(super) fn is_local(error: &io::Error) -> bool {
+pub(super) fn is_local_exhaustion(error: &io::Error) -> bool {
     let codes = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM, libc::EADDRNOTAVAIL];
     error.raw_os_error().is_some_and(|code| codes.contains(&code))
 }
@@ -134,19 +134,19 @@ async fn reject(mut client: TcpStream, port: &Port, tried: usize, http: bool) {
         let _ = client.set_zero_linger();
         return;
     }
-    let (service, number) = (&port.wanted.service, port.wanted.port);
+    let (service, number) = (&port.binding.service, port.binding.port);
     let body = match tried {
         0 => format!("service {service} has no ready endpoints for port {number}\n"),
         tried => {
             format!("service {service}: none of {tried} ready endpoints accepted a connection for port {number}\n")
         }
     };
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {}\r\n\
          Connection: close\r\n\r\n{body}",
         body.len()
     );
-    if client.write_all(answer.as_bytes()).await.is_ok() {
+    if client.write_all(response.as_bytes()).await.is_ok() {
         linger(client).await;
     }
 }
@@ -155,9 +155,9 @@ async fn reject(mut client: TcpStream, port: &Port, tried: usize, http: bool) {
 async fn linger(mut client: TcpStream) {
     let discard = async {
         client.shutdown().await?;
-        let (mut scrap, mut left) = ([0; 512], MAX_LINGER_BYTES);
+        let (mut buffer, mut left) = ([0; 512], MAX_LINGER_BYTES);
         while left > 0 {
-            match client.read(&mut scrap).await? {
+            match client.read(&mut buffer).await? {
                 0 => break,
                 count => left = left.saturating_sub(count),
             }

@@ -21,7 +21,7 @@ where
 {
     let (mut from, mut to) = tokio::io::split(stream);
     let last = parking_lot::Mutex::new(Instant::now());
-    let inward = async {
+    let inbound = async {
         let mut datagram = Vec::new();
         loop {
             let length = match from.read_u16().await {
@@ -35,7 +35,7 @@ where
             socket.send(&datagram).await?;
         }
     };
-    let outward = async {
+    let outbound = async {
         let mut frame = vec![0; MAX_FRAME];
         loop {
             let length = socket.recv(&mut frame[2..]).await?;
@@ -45,7 +45,7 @@ where
             to.write_all(&frame[..2 + length]).await?;
         }
     };
-    let silence = async {
+    let idle_timeout = async {
         loop {
             let until = *last.lock() + idle;
             if Instant::now() >= until {
@@ -57,9 +57,9 @@ where
     };
     tokio::select! {
         biased;
-        ended = inward => ended,
-        ended = outward => ended,
-        () = silence => Ok(()),
+        ended = inbound => ended,
+        ended = outbound => ended,
+        () = idle_timeout => Ok(()),
     }
 }
 
@@ -69,14 +69,14 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[tokio::test]
-    async fn datagrams_keep_their_edges_and_silence_ends_it() {
+    async fn bridge_preserves_datagram_boundaries_and_ends_when_idle() {
         let (a, b) = (UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)), UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
         let (a, b) = (a.await.expect("a port"), b.await.expect("a port"));
         a.connect(b.local_addr().expect("bound")).await.expect("connected");
         b.connect(a.local_addr().expect("bound")).await.expect("connected");
         let (mut near, mut far) = tokio::io::duplex(1024);
         let talk = async {
-            far.write_all(b"\x00\x03one\x00\x00\x00\x05three").await.expect("room");
+            far.write_all(b"\x00\x03one\x00\x00\x00\x05three").await.expect("written");
             let mut read = [0; 16];
             for expected in [&b"one"[..], b"", b"three"] {
                 let length = b.recv(&mut read).await.expect("a datagram");
@@ -87,6 +87,6 @@ mod tests {
             assert_eq!(&read[..8], b"\x00\x06answer");
         };
         let (ended, ()) = tokio::join!(bridge(&a, &mut near, Duration::from_millis(50)), talk);
-        ended.expect("ends by silence");
+        ended.expect("ends when idle");
     }
 }

@@ -20,7 +20,7 @@ const MAX_PIPELINED: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Exchange {
     /// Pending requests, oldest first.
-    unanswered: VecDeque<PendingRequest>,
+    pending: VecDeque<PendingRequest>,
     request: Option<Body>,
     response: Option<Body>,
     opaque: bool,
@@ -42,7 +42,7 @@ struct PendingRequest {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Scan {
     /// Number of parsed bytes. The rest is an incomplete head.
-    pub(super) taken: usize,
+    pub(super) consumed: usize,
     /// Send this instead of the parsed bytes.
     pub(super) edited: Option<Vec<u8>>,
 }
@@ -53,7 +53,7 @@ struct Opaque;
 impl Exchange {
     /// Returns whether no request is pending and all responses are complete.
     pub(super) fn is_idle(&self) -> bool {
-        !self.opaque && self.unanswered.is_empty() && self.request.is_none() && self.response.is_none()
+        !self.opaque && self.pending.is_empty() && self.request.is_none() && self.response.is_none()
     }
 
     /// Returns whether the exchange is no longer tracked.
@@ -61,7 +61,7 @@ impl Exchange {
         self.opaque
     }
 
-    /// Returns whether the client was told that the connection closes. No further request is
+    /// Returns whether the client was sent `Connection: close`. No further request is
     /// accepted from it.
     pub(super) fn is_closing(&self) -> bool {
         self.closing && self.request.is_none()
@@ -69,7 +69,7 @@ impl Exchange {
 
     /// Returns whether the client expects to reuse the connection: all responses are complete, and
     /// neither side announced the end.
-    pub(super) fn keeps_client(&self) -> bool {
+    pub(super) fn is_reusable(&self) -> bool {
         self.is_idle() && !self.closing && !self.last
     }
 
@@ -83,7 +83,7 @@ impl Exchange {
             };
             match step {
                 Ok(0) => return at,
-                Ok(taken) => at += taken,
+                Ok(consumed) => at += consumed,
                 Err(Opaque) => self.opaque = true,
             }
         }
@@ -97,20 +97,20 @@ impl Exchange {
         while at < data.len() && !self.opaque {
             let rest = &data[at..];
             let step = match self.response.take() {
-                Some(body) => self.response_body(body, rest).map(|taken| (taken, None)),
+                Some(body) => self.response_body(body, rest).map(|consumed| (consumed, None)),
                 None => self.response_head(rest, draining),
             };
             match step {
-                Ok((0, _)) => return Scan { taken: at, edited },
-                Ok((taken, None)) => {
+                Ok((0, _)) => return Scan { consumed: at, edited },
+                Ok((consumed, None)) => {
                     if let Some(out) = &mut edited {
-                        out.extend_from_slice(&rest[..taken]);
+                        out.extend_from_slice(&rest[..consumed]);
                     }
-                    at += taken;
+                    at += consumed;
                 }
-                Ok((taken, Some(head))) => {
+                Ok((consumed, Some(head))) => {
                     edited.get_or_insert_with(|| data[..at].to_vec()).extend_from_slice(&head);
-                    at += taken;
+                    at += consumed;
                 }
                 Err(Opaque) => self.opaque = true,
             }
@@ -118,19 +118,19 @@ impl Exchange {
         if let Some(out) = &mut edited {
             out.extend_from_slice(&data[at..]);
         }
-        Scan { taken: data.len(), edited }
+        Scan { consumed: data.len(), edited }
     }
 
     fn request_body(&mut self, mut body: Body, data: &[u8]) -> Result<usize, Opaque> {
-        let taken = body.advance(data).ok_or(Opaque)?;
+        let consumed = body.advance(data).ok_or(Opaque)?;
         self.request = (!body.is_done()).then_some(body);
-        Ok(taken)
+        Ok(consumed)
     }
 
     fn response_body(&mut self, mut body: Body, data: &[u8]) -> Result<usize, Opaque> {
-        let taken = body.advance(data).ok_or(Opaque)?;
+        let consumed = body.advance(data).ok_or(Opaque)?;
         self.response = (!body.is_done()).then_some(body);
-        Ok(taken)
+        Ok(consumed)
     }
 
     fn request_head(&mut self, data: &[u8]) -> Result<usize, Opaque> {
@@ -138,7 +138,7 @@ impl Exchange {
         let mut request = httparse::Request::new(&mut headers);
         let Some(length) = head_length(request.parse(data), data)? else { return Ok(0) };
         let method = request.method.ok_or(Opaque)?;
-        if method == "CONNECT" || self.unanswered.len() >= MAX_PIPELINED {
+        if method == "CONNECT" || self.pending.len() >= MAX_PIPELINED {
             return Err(Opaque);
         }
         self.request = match framing(request.headers)? {
@@ -149,7 +149,7 @@ impl Exchange {
             Framing::OtherCoding => return Err(Opaque),
         };
         let last = ends_connection(request.version, request.headers);
-        self.unanswered.push_back(PendingRequest { head_only: method == "HEAD", last });
+        self.pending.push_back(PendingRequest { head_only: method == "HEAD", last });
         Ok(length)
     }
 
@@ -158,7 +158,7 @@ impl Exchange {
         let mut response = httparse::Response::new(&mut headers);
         // There is no pending request, so this is not a response but, for example, a greeting or a
         // timeout notice.
-        let asked = *self.unanswered.front().ok_or(Opaque)?;
+        let request = *self.pending.front().ok_or(Opaque)?;
         let Some(length) = head_length(response.parse(data), data)? else { return Ok((0, None)) };
         let status = response.code.ok_or(Opaque)?;
         if status == 101 {
@@ -168,9 +168,9 @@ impl Exchange {
             return Ok((length, None));
         }
         let framing = framing(response.headers)?;
-        self.unanswered.pop_front();
-        self.last |= asked.last || ends_connection(response.version, response.headers);
-        self.response = if asked.head_only || status == 204 || status == 304 {
+        self.pending.pop_front();
+        self.last |= request.last || ends_connection(response.version, response.headers);
+        self.response = if request.head_only || status == 204 || status == 304 {
             None
         } else {
             match framing {
@@ -180,7 +180,7 @@ impl Exchange {
             }
         };
         // Pipelined requests still get their responses, so only the last one closes the connection.
-        if !draining || !self.unanswered.is_empty() {
+        if !draining || !self.pending.is_empty() {
             return Ok((length, None));
         }
         self.closing = true;
@@ -199,8 +199,8 @@ fn head_length(parsed: httparse::Result<usize>, data: &[u8]) -> Result<Option<us
 /// Returns whether a message is the sender's last on this connection (RFC 9112, 9.3). With HTTP/1.0
 /// it is, unless the headers say otherwise.
 fn ends_connection(version: Option<u8>, headers: &[httparse::Header<'_>]) -> bool {
-    let says = |wanted: &[u8]| connection_options(headers).any(|option| option.eq_ignore_ascii_case(wanted));
-    says(b"close") || (version == Some(0) && !says(b"keep-alive"))
+    let has_option = |wanted: &[u8]| connection_options(headers).any(|option| option.eq_ignore_ascii_case(wanted));
+    has_option(b"close") || (version == Some(0) && !has_option(b"keep-alive"))
 }
 
 enum Framing {

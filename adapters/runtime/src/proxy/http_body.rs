@@ -57,18 +57,18 @@ impl Body {
             at += match &mut self.0 {
                 State::UntilClose => left,
                 State::Length(rest) => {
-                    let taken = take(rest, left);
+                    let consumed = take(rest, left);
                     if *rest == 0 {
                         self.0 = State::Done;
                     }
-                    taken
+                    consumed
                 }
                 State::Data(rest) => {
-                    let taken = take(rest, left);
+                    let consumed = take(rest, left);
                     if *rest == 0 {
                         self.0 = State::DataCr;
                     }
-                    taken
+                    consumed
                 }
                 syntax => {
                     *syntax = syntax.on_byte(data[at])?;
@@ -81,9 +81,9 @@ impl Body {
 }
 
 fn take(rest: &mut u64, available: usize) -> usize {
-    let taken = usize::try_from(*rest).unwrap_or(usize::MAX).min(available);
-    *rest -= taken as u64;
-    taken
+    let consumed = usize::try_from(*rest).unwrap_or(usize::MAX).min(available);
+    *rest -= consumed as u64;
+    consumed
 }
 
 impl State {

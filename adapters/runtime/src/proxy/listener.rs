@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::bind::{BoundSocket, PortProblem, PortState, bind_port, out_of_descriptors};
 use super::budget::PER_LISTENER;
-use super::connection::{is_local, serve};
+use super::connection::{is_local_exhaustion, serve};
 use super::port::Port;
 use super::shared::halted;
 use super::udp;
@@ -40,8 +40,9 @@ pub(super) fn try_listen(port: &Port) -> Option<BoundListener> {
 
 fn attempt(port: &Port) -> Result<(BoundListener, PortState), PortProblem> {
     let shared = &port.shared;
-    let permit = shared.budget.try_take(PER_LISTENER).ok_or_else(|| out_of_descriptors(&port.wanted))?;
-    let (bound, state) = bind_port(&shared.binder, &port.wanted, shared.config.backlog, shared.config.low_port_offset)?;
+    let permit = shared.budget.try_take(PER_LISTENER).ok_or_else(|| out_of_descriptors(&port.binding))?;
+    let (bound, state) =
+        bind_port(&shared.binder, &port.binding, shared.config.backlog, shared.config.low_port_offset)?;
     Ok((BoundListener { bound, permit }, state))
 }
 
@@ -66,20 +67,20 @@ pub(super) async fn run(port: Arc<Port>, first: Option<BoundListener>, mut stop:
         BoundSocket::Udp(socket) => udp::run(&port, socket, stop, halt).await,
     };
     if let Err(error) = outcome {
-        tracing::error!(service = %port.wanted.service, port = port.wanted.port, %error, "a Service port stopped");
+        tracing::error!(service = %port.binding.service, port = port.binding.port, %error, "a Service port stopped");
     }
 }
 
 /// Returns the socket as soon as it is bound.
 async fn listen(port: &Port, first: Option<BoundListener>) -> BoundListener {
-    let (mut pause, longest) = (port.shared.config.bind_retry_min, port.shared.config.bind_retry_max);
+    let (mut delay, max_delay) = (port.shared.config.bind_retry_min, port.shared.config.bind_retry_max);
     let mut listening = first;
     loop {
         if let Some(listening) = listening {
             return listening;
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(longest);
+        tokio::time::sleep(delay).await;
+        delay = (delay * 2).min(max_delay);
         listening = try_listen(port);
     }
 }
@@ -93,7 +94,7 @@ async fn accept(
 ) {
     let mut connections = JoinSet::new();
     let mut next = None;
-    let mut pause = ACCEPT_RETRY_MIN;
+    let mut delay = ACCEPT_RETRY_MIN;
     loop {
         tokio::select! {
             biased;
@@ -103,18 +104,18 @@ async fn accept(
             // At the limit, one client waits here and all others in the backlog.
             permit = port.shared.budget.connection(), if next.is_some() => {
                 if let (Some(permit), Some((client, from))) = (permit, next.take()) {
-                    connections.spawn(hold(permit, serve(client, from, port.clone())));
+                    connections.spawn(with_permit(permit, serve(client, from, port.clone())));
                 }
             }
             accepted = listener.accept(), if next.is_none() => match accepted {
                 Ok((client, from)) => {
-                    pause = ACCEPT_RETRY_MIN;
+                    delay = ACCEPT_RETRY_MIN;
                     next = Some((client, v4(from)));
                 }
-                Err(error) if is_local(&error) => {
-                    tracing::warn!(service = %port.wanted.service, %error, "accepting pauses");
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(ACCEPT_RETRY_MAX);
+                Err(error) if is_local_exhaustion(&error) => {
+                    tracing::warn!(service = %port.binding.service, %error, "accept failed; retrying");
+                    tokio::time::sleep(delay).await;
+                    delay = (delay * 2).min(ACCEPT_RETRY_MAX);
                 }
                 // The client disconnected before the accept, or a firewall interfered. Other
                 // clients are not affected.
@@ -132,7 +133,7 @@ async fn accept(
     }
 }
 
-async fn hold(permit: OwnedSemaphorePermit, serving: impl Future<Output = ()>) {
+async fn with_permit(permit: OwnedSemaphorePermit, serving: impl Future<Output = ()>) {
     serving.await;
     drop(permit);
 }

@@ -44,19 +44,19 @@ pub struct ServiceMetrics {
 /// Relayed bytes by direction.
 #[derive(Debug, Default)]
 pub(super) struct RelayedBytes {
-    inward: AtomicU64,
-    outward: AtomicU64,
+    bytes_in: AtomicU64,
+    bytes_out: AtomicU64,
 }
 
 impl RelayedBytes {
     /// Counts bytes from a client to its endpoint.
-    pub(super) fn inward(&self, bytes: usize) {
-        self.inward.fetch_add(bytes as u64, Ordering::Relaxed);
+    pub(super) fn add_in(&self, bytes: usize) {
+        self.bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// Counts bytes from an endpoint to its client.
-    pub(super) fn outward(&self, bytes: usize) {
-        self.outward.fetch_add(bytes as u64, Ordering::Relaxed);
+    pub(super) fn add_out(&self, bytes: usize) {
+        self.bytes_out.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Counters {
     active: AtomicU64,
     retries: AtomicU64,
     refused: AtomicU64,
-    pub(super) moved: RelayedBytes,
+    pub(super) relayed: RelayedBytes,
 }
 
 impl Counters {
@@ -91,8 +91,8 @@ impl Counters {
             active: self.active.load(Ordering::Relaxed),
             retries: self.retries.load(Ordering::Relaxed),
             refused: self.refused.load(Ordering::Relaxed),
-            bytes_in: self.moved.inward.load(Ordering::Relaxed),
-            bytes_out: self.moved.outward.load(Ordering::Relaxed),
+            bytes_in: self.relayed.bytes_in.load(Ordering::Relaxed),
+            bytes_out: self.relayed.bytes_out.load(Ordering::Relaxed),
         }
     }
 }

@@ -8,7 +8,7 @@
 //! - **Draining:** a connection is counted on its endpoint before the connect starts, so a
 //!   [`Drain`] misses none. On HTTP ports, a draining endpoint closes keep-alive connections after
 //!   a complete response.
-//! - **Other nodes:** their pods are reached through a [`Tunnel`], and [`Proxy::visit`] accepts
+//! - **Other nodes:** their pods are reached through a [`Tunnel`], and [`Proxy::accept_inbound`] accepts
 //!   connections from their proxies.
 //!
 //! The proxy does not terminate TLS, and inspects only ports that are declared as HTTP. It does not
@@ -25,6 +25,7 @@ mod datagrams;
 mod drain;
 mod http;
 mod http_body;
+mod inbound;
 mod listener;
 mod metrics;
 mod pods;
@@ -36,7 +37,6 @@ mod shared;
 mod spec;
 mod tunnel;
 mod udp;
-mod visit;
 
 #[cfg(test)]
 mod tests;
@@ -44,6 +44,7 @@ mod tests;
 pub use bind::{PortProblem, PortReport, PortState, ProblemKind};
 pub use config::ProxyConfig;
 pub use drain::{Drain, StillActive};
+pub use inbound::{InboundConnection, InboundError};
 pub use metrics::ServiceMetrics;
 pub use server::Proxy;
 pub use spec::{
@@ -51,4 +52,3 @@ pub use spec::{
     SessionAffinity,
 };
 pub use tunnel::{PodStream, Target, Tunnel, TunnelError};
-pub use visit::{Refusal, Visit};

@@ -14,50 +14,50 @@ const MAX_DRAINED_PODS: usize = 16_384;
 /// All pods that a port lists, and the drained ones.
 #[derive(Default)]
 pub(super) struct Pods {
-    known: HashMap<PodUid, Arc<Pod>>,
+    by_uid: HashMap<PodUid, Arc<Pod>>,
     drained: VecDeque<PodUid>,
 }
 
 impl Pods {
-    fn get(&mut self, uid: &PodUid) -> Arc<Pod> {
-        self.known.entry(uid.clone()).or_insert_with(|| Arc::new(Pod::new(uid.clone()))).clone()
+    fn get_or_insert(&mut self, uid: &PodUid) -> Arc<Pod> {
+        self.by_uid.entry(uid.clone()).or_insert_with(|| Arc::new(Pod::new(uid.clone()))).clone()
     }
 
     /// Returns the pod of an endpoint.
-    pub(super) fn of(&mut self, endpoint: &Endpoint) -> Arc<Pod> {
-        let pod = self.get(&endpoint.pod);
+    pub(super) fn for_endpoint(&mut self, endpoint: &Endpoint) -> Arc<Pod> {
+        let pod = self.get_or_insert(&endpoint.pod);
         if endpoint.node.is_none() {
-            pod.listens_on(endpoint.address);
+            pod.add_address(endpoint.address);
         }
         pod
     }
 
     pub(super) fn drain(&mut self, uid: &PodUid) -> Arc<Pod> {
-        let pod = self.get(uid);
+        let pod = self.get_or_insert(uid);
         if !pod.is_drained() {
             self.drained.push_back(uid.clone());
         }
         pod.drain();
         if self.drained.len() > MAX_DRAINED_PODS {
-            self.drained.pop_front().and_then(|oldest| self.known.remove(&oldest));
+            self.drained.pop_front().and_then(|oldest| self.by_uid.remove(&oldest));
         }
         pod
     }
 
-    pub(super) fn revive(&mut self, uid: &PodUid) {
-        if let Some(pod) = self.known.get(uid) {
-            pod.revive();
+    pub(super) fn set_up(&mut self, uid: &PodUid) {
+        if let Some(pod) = self.by_uid.get(uid) {
+            pod.set_up();
             self.drained.retain(|drained| drained != uid);
         }
     }
 
     /// Returns a pod that a port lists.
-    pub(super) fn known(&self, uid: &PodUid) -> Option<&Arc<Pod>> {
-        self.known.get(uid)
+    pub(super) fn find(&self, uid: &PodUid) -> Option<&Arc<Pod>> {
+        self.by_uid.get(uid)
     }
 
     /// Removes pods without ports and connections.
     pub(super) fn prune(&mut self) {
-        self.known.retain(|_, pod| Arc::strong_count(pod) > 1 || pod.is_drained());
+        self.by_uid.retain(|_, pod| Arc::strong_count(pod) > 1 || pod.is_drained());
     }
 }

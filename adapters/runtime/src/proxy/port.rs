@@ -15,7 +15,7 @@ use super::shared::Shared;
 
 /// One Service port on one virtual IP.
 pub(super) struct Port {
-    pub(super) wanted: BindRequest,
+    pub(super) binding: BindRequest,
     pub(super) counters: Arc<Counters>,
     pub(super) shared: Arc<Shared>,
     pub(super) table: Mutex<Table>,
@@ -24,9 +24,9 @@ pub(super) struct Port {
 }
 
 impl Port {
-    pub(super) fn new(wanted: BindRequest, counters: Arc<Counters>, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(binding: BindRequest, counters: Arc<Counters>, shared: Arc<Shared>) -> Self {
         let table = Mutex::new(Table::new(shared.config.affinity_clients_per_port));
-        Self { wanted, counters, shared, table, http: AtomicBool::new(false), state: Mutex::new(None) }
+        Self { binding, counters, shared, table, http: AtomicBool::new(false), state: Mutex::new(None) }
     }
 
     pub(super) fn is_http(&self) -> bool {
@@ -44,7 +44,7 @@ impl Port {
 
     /// Moves an endpoint to the end of the order for a while, after a failed connect.
     pub(super) fn suspect(&self, backend: &Backend) {
-        backend.suspect(Instant::now() + self.shared.config.suspicion);
+        backend.suspect(Instant::now() + self.shared.config.suspicion_period);
     }
 
     pub(super) fn state(&self) -> Option<PortState> {
@@ -54,14 +54,14 @@ impl Port {
     /// Stores the state, and reports it if it has changed. A full channel drops the report; the
     /// state remains readable.
     pub(super) fn set_state(&self, state: PortState) {
-        let BindRequest { service, protocol, port, .. } = self.wanted.clone();
+        let BindRequest { service, protocol, port, .. } = self.binding.clone();
         let mut current = self.state.lock();
         if current.as_ref() == Some(&state) {
             return;
         }
         *current = Some(state.clone());
         if self.shared.reports.try_send(PortReport { service, protocol, port, state }).is_err() {
-            tracing::debug!(service = %self.wanted.service, port, "dropped a port report: the channel is full or \
+            tracing::debug!(service = %self.binding.service, port, "dropped a port report: the channel is full or \
                 closed");
         }
     }

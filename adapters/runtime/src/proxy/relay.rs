@@ -31,7 +31,7 @@ pub(super) struct Flow {
     unsent: Vec<u8>,
     sent: usize,
     pub(super) ended: bool,
-    shut: bool,
+    shut_down: bool,
 }
 
 impl Flow {
@@ -81,16 +81,16 @@ impl Flow {
     }
 
     /// Shuts down the destination after the end of the stream. Ready when that is done.
-    pub(super) fn poll_shut(
+    pub(super) fn poll_shutdown(
         &mut self,
         cx: &mut Context<'_>,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Poll<io::Result<()>> {
-        if !self.shut {
+        if !self.shut_down {
             match ready!(Pin::new(to).poll_shutdown(cx)) {
                 // The peer has already disconnected.
                 Err(error) if error.kind() != io::ErrorKind::NotConnected => return Poll::Ready(Err(error)),
-                Ok(()) | Err(_) => self.shut = true,
+                Ok(()) | Err(_) => self.shut_down = true,
             }
         }
         Poll::Ready(Ok(()))
@@ -102,18 +102,18 @@ impl Flow {
         &mut self,
         cx: &mut Context<'_>,
         (from, to): (&mut (impl AsyncRead + Unpin), &mut (impl AsyncWrite + Unpin)),
-        moved: impl Fn(usize),
+        on_bytes: impl Fn(usize),
     ) -> Poll<io::Result<()>> {
         loop {
             ready!(self.poll_flush(cx, to))?;
             if self.ended {
-                return self.poll_shut(cx, to);
+                return self.poll_shutdown(cx, to);
             }
             ready!(with_scratch(|scratch| {
                 let mut buffer = ReadBuf::new(scratch);
                 ready!(Pin::new(&mut *from).poll_read(cx, &mut buffer))?;
                 self.ended = buffer.filled().is_empty();
-                moved(buffer.filled().len());
+                on_bytes(buffer.filled().len());
                 Poll::Ready(self.send(cx, to, buffer.filled()))
             }))?;
         }
@@ -124,15 +124,15 @@ impl Flow {
 ///
 /// # Errors
 /// The first error of either side. The connection is unusable then.
-pub(super) async fn copy<C, E>(client: &mut C, endpoint: &mut E, moved: &RelayedBytes) -> io::Result<()>
+pub(super) async fn copy<C, E>(client: &mut C, endpoint: &mut E, relayed: &RelayedBytes) -> io::Result<()>
 where
     C: AsyncRead + AsyncWrite + Unpin,
     E: AsyncRead + AsyncWrite + Unpin,
 {
     let (mut up, mut down) = (Flow::default(), Flow::default());
     poll_fn(|cx| {
-        let up = up.poll_copy(cx, (client, endpoint), |bytes| moved.inward(bytes))?;
-        let down = down.poll_copy(cx, (endpoint, client), |bytes| moved.outward(bytes))?;
+        let up = up.poll_copy(cx, (client, endpoint), |bytes| relayed.add_in(bytes))?;
+        let down = down.poll_copy(cx, (endpoint, client), |bytes| relayed.add_out(bytes))?;
         if up.is_ready() && down.is_ready() { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
     .await

@@ -35,28 +35,28 @@ impl Side {
         &mut self,
         cx: &mut Context<'_>,
         (from, to): (&mut (impl AsyncRead + Unpin), &mut (impl AsyncWrite + Unpin)),
-        moved: impl Fn(usize),
+        relayed: impl Fn(usize),
         scan: impl FnOnce(&[u8]) -> Scan,
     ) -> Poll<io::Result<()>> {
         with_scratch(|scratch| {
-            let held = self.partial.len();
-            scratch[..held].copy_from_slice(&self.partial);
+            let buffered = self.partial.len();
+            scratch[..buffered].copy_from_slice(&self.partial);
             let mut buffer = ReadBuf::new(scratch);
-            buffer.set_filled(held);
+            buffer.set_filled(buffered);
             ready!(Pin::new(from).poll_read(cx, &mut buffer))?;
             let data = buffer.filled();
-            moved(data.len() - held);
-            if data.len() == held {
+            relayed(data.len() - buffered);
+            if data.len() == buffered {
                 // At the end of the stream, an incomplete head is forwarded unchanged.
                 self.flow.ended = true;
                 self.partial = Vec::new();
                 return Poll::Ready(self.flow.send(cx, to, data));
             }
             let scan = scan(data);
-            if held > 0 || scan.taken < data.len() {
-                self.partial = data[scan.taken..].to_vec();
+            if buffered > 0 || scan.consumed < data.len() {
+                self.partial = data[scan.consumed..].to_vec();
             }
-            Poll::Ready(self.flow.send(cx, to, scan.edited.as_deref().unwrap_or(&data[..scan.taken])))
+            Poll::Ready(self.flow.send(cx, to, scan.edited.as_deref().unwrap_or(&data[..scan.consumed])))
         })
     }
 }
@@ -66,7 +66,7 @@ struct Relay<'a> {
     exchange: Exchange,
     up: Side,
     down: Side,
-    moved: &'a RelayedBytes,
+    relayed: &'a RelayedBytes,
 }
 
 impl Relay<'_> {
@@ -79,16 +79,16 @@ impl Relay<'_> {
         loop {
             ready!(self.up.flow.poll_flush(cx, to))?;
             if self.up.flow.ended {
-                return self.up.flow.poll_shut(cx, to);
+                return self.up.flow.poll_shutdown(cx, to);
             }
             if self.exchange.is_closing() {
                 return Poll::Pending;
             }
-            let (exchange, moved) = (&mut self.exchange, |bytes| self.moved.inward(bytes));
-            ready!(
-                self.up
-                    .poll_step(cx, (from, to), moved, |data| Scan { taken: exchange.on_request(data), edited: None })
-            )?;
+            let (exchange, relayed) = (&mut self.exchange, |bytes| self.relayed.add_in(bytes));
+            ready!(self.up.poll_step(cx, (from, to), relayed, |data| Scan {
+                consumed: exchange.on_request(data),
+                edited: None
+            }))?;
         }
     }
 
@@ -102,11 +102,11 @@ impl Relay<'_> {
         loop {
             ready!(self.down.flow.poll_flush(cx, to))?;
             if self.down.flow.ended {
-                return self.down.flow.poll_shut(cx, to);
+                return self.down.flow.poll_shutdown(cx, to);
             }
-            let (exchange, moved) = (&mut self.exchange, |bytes| self.moved.outward(bytes));
+            let (exchange, relayed) = (&mut self.exchange, |bytes| self.relayed.add_out(bytes));
             ready!(
-                self.down.poll_step(cx, (from, to), moved, |data| exchange.on_response(data, backend.is_draining()))
+                self.down.poll_step(cx, (from, to), relayed, |data| exchange.on_response(data, backend.is_draining()))
             )?;
         }
     }
@@ -124,7 +124,7 @@ pub(super) enum End {
     Closed,
     /// The endpoint is draining, and no request is pending. The client does not know. Closing its
     /// connection now could lose a request in flight, so the next request goes to another endpoint.
-    Between,
+    BetweenRequests,
 }
 
 /// Copies in both directions until the endpoint closes the connection, or is draining without a
@@ -136,9 +136,9 @@ pub(super) async fn copy(
     client: &mut TcpStream,
     endpoint: &mut Upstream,
     backend: &Backend,
-    moved: &RelayedBytes,
+    relayed: &RelayedBytes,
 ) -> io::Result<End> {
-    let mut relay = Relay { exchange: Exchange::default(), up: Side::default(), down: Side::default(), moved };
+    let mut relay = Relay { exchange: Exchange::default(), up: Side::default(), down: Side::default(), relayed };
     let mut changed = pin!(backend.pod.changed.notified());
     poll_fn(|cx| {
         // Registered before the draining flag is read, so that no change is missed.
@@ -153,7 +153,7 @@ pub(super) async fn copy(
             Poll::Pending if !relay.is_idle() => None,
             Poll::Pending if relay.exchange.is_closing() => Some(End::Closed),
             Poll::Pending if !backend.is_draining() => None,
-            Poll::Pending if up.is_pending() && relay.exchange.keeps_client() => Some(End::Between),
+            Poll::Pending if up.is_pending() && relay.exchange.is_reusable() => Some(End::BetweenRequests),
             Poll::Pending => (!has_bytes(client)).then_some(End::Closed),
         };
         end.map_or(Poll::Pending, |end| Poll::Ready(Ok(end)))

@@ -47,13 +47,13 @@ struct State {
     pods: Pods,
     tasks: JoinSet<()>,
     is_listening: bool,
-    is_shut: bool,
+    is_shut_down: bool,
 }
 
 struct Service {
     virtual_ip: Ipv4Addr,
     counters: Arc<Counters>,
-    ports: BTreeMap<PortId, Running>,
+    ports: BTreeMap<PortId, PortHandle>,
 }
 
 /// Protocol, port number, and whether it is a node port instead of one of the virtual IP.
@@ -62,19 +62,19 @@ type PortId = (Protocol, u16, bool);
 /// Returns the ports that a spec requires, each with its part of the spec.
 fn required_ports(spec: &ServiceSpec) -> impl Iterator<Item = (PortId, &PortSpec)> {
     spec.ports.iter().flat_map(|port| {
-        let of_host = port.node_port.map(|number| ((port.protocol, number, true), port));
-        std::iter::once(((port.protocol, port.port, false), port)).chain(of_host)
+        let node_port = port.node_port.map(|number| ((port.protocol, number, true), port));
+        std::iter::once(((port.protocol, port.port, false), port)).chain(node_port)
     })
 }
 
 /// A port and the guard of its task, if started. Dropping it closes the listener and retires the
 /// endpoints.
-struct Running {
+struct PortHandle {
     port: Arc<Port>,
     stop: Option<oneshot::Sender<()>>,
 }
 
-impl Drop for Running {
+impl Drop for PortHandle {
     fn drop(&mut self) {
         self.port.table.lock().retire_all();
     }
@@ -87,7 +87,7 @@ impl Proxy {
     /// # Panics
     /// Outside of a Tokio runtime.
     pub fn start(config: ProxyConfig) -> (Self, mpsc::Receiver<PortReport>) {
-        let (proxy, reports) = Self::with(config, Arc::new(SystemBinder), None);
+        let (proxy, reports) = Self::new(config, Arc::new(SystemBinder), None);
         proxy.listen();
         (proxy, reports)
     }
@@ -101,17 +101,17 @@ impl Proxy {
     /// # Panics
     /// Outside of a Tokio runtime.
     pub fn standby(config: ProxyConfig, tunnel: Arc<dyn Tunnel>) -> (Self, mpsc::Receiver<PortReport>) {
-        Self::with(config, Arc::new(SystemBinder), Some(tunnel))
+        Self::new(config, Arc::new(SystemBinder), Some(tunnel))
     }
 
     #[cfg(test)]
     pub(super) fn with_binder(config: ProxyConfig, binder: Arc<dyn Binder>) -> (Self, mpsc::Receiver<PortReport>) {
-        let (proxy, reports) = Self::with(config, binder, None);
+        let (proxy, reports) = Self::new(config, binder, None);
         proxy.listen();
         (proxy, reports)
     }
 
-    fn with(
+    fn new(
         config: ProxyConfig,
         binder: Arc<dyn Binder>,
         tunnel: Option<Arc<dyn Tunnel>>,
@@ -148,7 +148,7 @@ impl Proxy {
         spec.validate()?;
         let mut state = self.state.lock();
         let state = &mut *state;
-        if state.is_shut {
+        if state.is_shut_down {
             return Err(ApplyError::ShutDown { service: spec.key.clone() });
         }
         while state.tasks.try_join_next().is_some() {}
@@ -159,22 +159,22 @@ impl Proxy {
         });
         let ports_before = service.ports.len();
         if service.virtual_ip != spec.virtual_ip {
-            service.ports.retain(|(.., of_host), _| *of_host);
+            service.ports.retain(|(.., node_port), _| *node_port);
             service.virtual_ip = spec.virtual_ip;
         }
-        service.ports.retain(|id, _| required_ports(spec).any(|(wanted, _)| wanted == *id));
-        let mut pods_left = service.ports.len() < ports_before;
-        for (id, wanted) in required_ports(spec) {
+        service.ports.retain(|id, _| required_ports(spec).any(|(required, _)| required == *id));
+        let mut pods_removed = service.ports.len() < ports_before;
+        for (id, required) in required_ports(spec) {
             if let Some(running) = service.ports.get(&id) {
-                pods_left |= configure(&running.port, wanted, spec, &mut state.pods);
+                pods_removed |= configure(&running.port, required, spec, &mut state.pods);
             } else {
                 let port = self.port(spec, id, &service.counters);
-                configure(&port, wanted, spec, &mut state.pods);
+                configure(&port, required, spec, &mut state.pods);
                 let stop = state.is_listening.then(|| self.launch(&port, &mut state.tasks));
-                service.ports.insert(id, Running { port, stop });
+                service.ports.insert(id, PortHandle { port, stop });
             }
         }
-        if pods_left {
+        if pods_removed {
             state.pods.prune();
         }
         self.changed.notify_waiters();
@@ -186,7 +186,7 @@ impl Proxy {
     pub fn admit(&self, key: &ServiceKey, endpoints: &[Endpoint]) {
         let mut state = self.state.lock();
         let state = &mut *state;
-        let pods: Vec<Arc<Pod>> = endpoints.iter().map(|endpoint| state.pods.of(endpoint)).collect();
+        let pods: Vec<Arc<Pod>> = endpoints.iter().map(|endpoint| state.pods.for_endpoint(endpoint)).collect();
         if pods.is_empty() {
             state.admitted.remove(key);
         } else {
@@ -199,7 +199,7 @@ impl Proxy {
     /// Returns the pod that a Service lists at this address on this node.
     pub(super) fn pod_at(&self, uid: &PodUid, address: SocketAddrV4) -> Option<Arc<Pod>> {
         let state = self.state.lock();
-        state.pods.known(uid).filter(|pod| pod.is_listening_on(address)).cloned()
+        state.pods.find(uid).filter(|pod| pod.is_listening_on(address)).cloned()
     }
 
     /// Removes a Service. Its listeners close now, and its connections finish by themselves.
@@ -222,14 +222,14 @@ impl Proxy {
     /// Removes a dead pod from all Services. It returns by [`Proxy::endpoint_up`], by a spec that
     /// lists it as ready after one that did not, or after `down_hold`.
     pub fn endpoint_down(&self, pod: &PodUid) {
-        if let Some(pod) = self.state.lock().pods.known(pod) {
+        if let Some(pod) = self.state.lock().pods.find(pod) {
             pod.set_down(Instant::now() + self.shared.config.down_hold);
         }
     }
 
     /// Lets a down or drained pod accept connections again, wherever a spec lists it as ready.
     pub fn endpoint_up(&self, pod: &PodUid) {
-        self.state.lock().pods.revive(pod);
+        self.state.lock().pods.set_up(pod);
     }
 
     /// Returns the state of a Service's ports. Empty if the Service is unknown.
@@ -238,7 +238,7 @@ impl Proxy {
         let ports = state.services.get(key).into_iter().flat_map(|service| service.ports.values());
         ports
             .filter_map(|running| {
-                let BindRequest { service, protocol, port, .. } = running.port.wanted.clone();
+                let BindRequest { service, protocol, port, .. } = running.port.binding.clone();
                 running.port.state().map(|state| PortReport { service, protocol, port, state })
             })
             .collect()
@@ -255,7 +255,7 @@ impl Proxy {
     pub async fn shutdown(&self) {
         let mut tasks = {
             let mut state = self.state.lock();
-            state.is_shut = true;
+            state.is_shut_down = true;
             self.shared.halt.send_replace(true);
             state.services.clear();
             state.admitted.clear();
@@ -264,10 +264,10 @@ impl Proxy {
         while tasks.join_next().await.is_some() {}
     }
 
-    fn port(&self, spec: &ServiceSpec, (protocol, port, of_host): PortId, counters: &Arc<Counters>) -> Arc<Port> {
-        let virtual_ip = if of_host { Ipv4Addr::UNSPECIFIED } else { spec.virtual_ip };
-        let wanted = BindRequest { service: spec.key.clone(), protocol, port, virtual_ip };
-        Arc::new(Port::new(wanted, counters.clone(), self.shared.clone()))
+    fn port(&self, spec: &ServiceSpec, (protocol, port, node_port): PortId, counters: &Arc<Counters>) -> Arc<Port> {
+        let virtual_ip = if node_port { Ipv4Addr::UNSPECIFIED } else { spec.virtual_ip };
+        let binding = BindRequest { service: spec.key.clone(), protocol, port, virtual_ip };
+        Arc::new(Port::new(binding, counters.clone(), self.shared.clone()))
     }
 
     /// Starts the port's task. Dropping the returned sender ends it.
@@ -280,11 +280,11 @@ impl Proxy {
 }
 
 /// Updates a port's table from the spec. Returns whether an endpoint was removed.
-fn configure(port: &Port, wanted: &PortSpec, spec: &ServiceSpec, pods: &mut Pods) -> bool {
-    port.set_http(wanted.app_protocol == Some(AppProtocol::Http));
+fn configure(port: &Port, port_spec: &PortSpec, spec: &ServiceSpec, pods: &mut Pods) -> bool {
+    port.set_http(port_spec.app_protocol == Some(AppProtocol::Http));
     let mut table = port.table.lock();
     table.set_affinity(spec.session_affinity);
-    table.update(&wanted.endpoints, |endpoint| pods.of(endpoint))
+    table.update(&port_spec.endpoints, |endpoint| pods.for_endpoint(endpoint))
 }
 
 impl Meter for Proxy {

@@ -69,7 +69,7 @@ pub enum AppProtocol {
     Http,
 }
 
-/// Whether an endpoint accepts new connections.
+/// The readiness of an endpoint for new connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndpointState {
     /// Accepts new connections.
@@ -87,7 +87,7 @@ pub struct Endpoint {
     pub address: SocketAddrV4,
     /// The node that relays the connection. `None`: the pod is reachable from here.
     pub node: Option<Arc<str>>,
-    /// Whether the endpoint accepts new connections.
+    /// The readiness for new connections.
     pub state: EndpointState,
 }
 
@@ -108,7 +108,7 @@ pub struct PortSpec {
     pub endpoints: Vec<Endpoint>,
 }
 
-/// Whether all connections of a client go to the same endpoint.
+/// The affinity of a client's connections to one endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionAffinity {
     /// Each connection is balanced separately.

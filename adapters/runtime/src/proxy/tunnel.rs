@@ -34,21 +34,21 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> PodStream for T {}
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TunnelError {
     /// The other node is unreachable.
-    #[error("node {node} is unreachable: {why}")]
+    #[error("node {node} is unreachable: {reason}")]
     Unreachable {
         /// Name of the other node.
         node: String,
         /// The error.
-        why: String,
+        reason: String,
     },
     /// The other node rejected the connection: the pod is terminating, does not exist, or does not
     /// listen.
-    #[error("node {node} refused: {why}")]
+    #[error("node {node} refused: {reason}")]
     Refused {
         /// Name of the other node.
         node: String,
         /// The reason that it returned.
-        why: String,
+        reason: String,
     },
 }
 
@@ -62,20 +62,20 @@ pub trait Tunnel: Send + Sync + 'static {
 /// The endpoint's side of a connection.
 pub(super) enum Upstream {
     /// A pod on this node.
-    Here(TcpStream),
+    Local(TcpStream),
     /// A pod on another node.
-    There(Box<dyn PodStream>),
+    Remote(Box<dyn PodStream>),
 }
 
 impl Upstream {
     /// Makes the connection end with a reset when it is dropped.
     pub(super) fn reset(&self) {
         match self {
-            Self::Here(socket) => {
+            Self::Local(socket) => {
                 // If the option is rejected, the socket closes normally.
                 let _ = socket.set_zero_linger();
             }
-            Self::There(_) => {}
+            Self::Remote(_) => {}
         }
     }
 }
@@ -83,8 +83,8 @@ impl Upstream {
 impl AsyncRead for Upstream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::Here(socket) => Pin::new(socket).poll_read(cx, buffer),
-            Self::There(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Self::Local(socket) => Pin::new(socket).poll_read(cx, buffer),
+            Self::Remote(stream) => Pin::new(stream).poll_read(cx, buffer),
         }
     }
 }
@@ -92,22 +92,22 @@ impl AsyncRead for Upstream {
 impl AsyncWrite for Upstream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::Here(socket) => Pin::new(socket).poll_write(cx, data),
-            Self::There(stream) => Pin::new(stream).poll_write(cx, data),
+            Self::Local(socket) => Pin::new(socket).poll_write(cx, data),
+            Self::Remote(stream) => Pin::new(stream).poll_write(cx, data),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::Here(socket) => Pin::new(socket).poll_flush(cx),
-            Self::There(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Local(socket) => Pin::new(socket).poll_flush(cx),
+            Self::Remote(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::Here(socket) => Pin::new(socket).poll_shutdown(cx),
-            Self::There(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Local(socket) => Pin::new(socket).poll_shutdown(cx),
+            Self::Remote(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
 }

@@ -46,12 +46,12 @@ impl Drop for Bridge {
 
 struct ClientEntry {
     session: Arc<Session>,
-    answers: AbortHandle,
+    relay: AbortHandle,
 }
 
 impl Drop for ClientEntry {
     fn drop(&mut self) {
-        self.answers.abort();
+        self.relay.abort();
     }
 }
 
@@ -69,15 +69,15 @@ pub(super) async fn run(
     let socket = Arc::new(UdpSocket::from_std(socket)?);
     let mut clients: HashMap<SocketAddrV4, ClientEntry> = HashMap::new();
     // Dropped with this future, which ends all clients.
-    let mut answers: JoinSet<(SocketAddrV4, Arc<Session>)> = JoinSet::new();
+    let mut relays: JoinSet<(SocketAddrV4, Arc<Session>)> = JoinSet::new();
     loop {
         tokio::select! {
             biased;
             () = halted(&mut halt) => return Ok(()),
             _ = &mut stop => return Ok(()),
-            Some(ended) = answers.join_next() => {
+            Some(ended) = relays.join_next() => {
                 if let Ok((client, session)) = ended
-                    && clients.get(&client).is_some_and(|known| Arc::ptr_eq(&known.session, &session))
+                    && clients.get(&client).is_some_and(|entry| Arc::ptr_eq(&entry.session, &session))
                 {
                     clients.remove(&client);
                 }
@@ -86,7 +86,7 @@ pub(super) async fn run(
                 ready?;
                 let received = with_scratch(|scratch| receive(&socket, scratch));
                 if let Some((client, datagram)) = received {
-                    forward(port, &socket, (&mut clients, &mut answers), (client, &datagram)).await;
+                    forward(port, &socket, (&mut clients, &mut relays), (client, &datagram)).await;
                 }
             }
         }
@@ -108,31 +108,31 @@ type Clients<'a> = (&'a mut HashMap<SocketAddrV4, ClientEntry>, &'a mut JoinSet<
 async fn forward(
     port: &Arc<Port>,
     socket: &Arc<UdpSocket>,
-    (clients, answers): Clients<'_>,
+    (clients, relays): Clients<'_>,
     (client, datagram): (SocketAddrV4, &[u8]),
 ) {
     let mut tried = Vec::new();
     while tried.len() < MAX_ATTEMPTS {
         let now = Instant::now();
-        if clients.get(&client).is_some_and(|known| !known.session.backend.is_usable(now)) {
+        if clients.get(&client).is_some_and(|entry| !entry.session.backend.is_usable(now)) {
             clients.remove(&client);
         }
         if !clients.contains_key(&client) {
-            make_room(clients, port.shared.config.udp_clients_per_port);
+            evict_oldest(clients, port.shared.config.udp_clients_per_port);
             let Some(session) = open(port, *client.ip(), &tried).await else { break };
             let session = Arc::new(session);
-            let handle = answers.spawn(answer(port.clone(), socket.clone(), client, session.clone()));
-            clients.insert(client, ClientEntry { session, answers: handle });
+            let handle = relays.spawn(relay_responses(port.clone(), socket.clone(), client, session.clone()));
+            clients.insert(client, ClientEntry { session, relay: handle });
         }
-        let Some(known) = clients.get(&client) else { break };
-        *known.session.last_seen.lock() = now;
+        let Some(entry) = clients.get(&client) else { break };
+        *entry.session.last_seen.lock() = now;
         // A missing endpoint responds by ICMP, which the kernel reports at the next call.
-        match known.session.socket.send(datagram).await {
-            Ok(sent) => return port.counters.moved.inward(sent),
+        match entry.session.socket.send(datagram).await {
+            Ok(sent) => return port.counters.relayed.add_in(sent),
             Err(error) => {
-                tracing::debug!(service = %port.wanted.service, %error, "sending a datagram to another endpoint");
-                port.suspect(&known.session.backend);
-                tried.push(known.session.backend.clone());
+                tracing::debug!(service = %port.binding.service, %error, "sending a datagram to another endpoint");
+                port.suspect(&entry.session.backend);
+                tried.push(entry.session.backend.clone());
                 port.counters.retry();
                 clients.remove(&client);
             }
@@ -142,9 +142,9 @@ async fn forward(
 }
 
 /// Removes the client that was idle for longest if the table is full.
-fn make_room(clients: &mut HashMap<SocketAddrV4, ClientEntry>, limit: usize) {
+fn evict_oldest(clients: &mut HashMap<SocketAddrV4, ClientEntry>, limit: usize) {
     while clients.len() >= limit.max(1) {
-        let oldest = clients.iter().min_by_key(|(_, known)| *known.session.last_seen.lock()).map(|(client, _)| *client);
+        let oldest = clients.iter().min_by_key(|(_, entry)| *entry.session.last_seen.lock()).map(|(client, _)| *client);
         let Some(oldest) = oldest else { return };
         clients.remove(&oldest);
     }
@@ -175,21 +175,21 @@ async fn bridge(port: &Port, (node, backend): (&str, &Backend), socket: &UdpSock
     let mut stream = match opened {
         Ok(stream) => stream,
         Err(error) => {
-            tracing::debug!(service = %port.wanted.service, %error, "cannot reach a pod on another node");
+            tracing::debug!(service = %port.binding.service, %error, "cannot reach a pod on another node");
             port.suspect(backend);
             return None;
         }
     };
-    let far = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.ok()?;
-    far.connect(socket.local_addr().ok()?).await.ok()?;
-    socket.connect(far.local_addr().ok()?).await.ok()?;
+    let peer = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.ok()?;
+    peer.connect(socket.local_addr().ok()?).await.ok()?;
+    socket.connect(peer.local_addr().ok()?).await.ok()?;
     let idle = port.shared.config.udp_idle;
-    let carrying = tokio::spawn(async move { drop(datagrams::bridge(&far, &mut stream, idle).await) });
-    Some(Bridge(carrying.abort_handle()))
+    let task = tokio::spawn(async move { drop(datagrams::bridge(&peer, &mut stream, idle).await) });
+    Some(Bridge(task.abort_handle()))
 }
 
 /// Relays responses until the idle timeout, or until the endpoint turns out to be missing.
-async fn answer(
+async fn relay_responses(
     port: Arc<Port>,
     socket: Arc<UdpSocket>,
     client: SocketAddrV4,
@@ -208,7 +208,7 @@ async fn answer(
         match received {
             Ok(datagram) => {
                 *session.last_seen.lock() = Instant::now();
-                port.counters.moved.outward(datagram.len());
+                port.counters.relayed.add_out(datagram.len());
                 // The response to a client that is gone is lost, as in any network.
                 let _ = socket.send_to(&datagram, SocketAddr::V4(client)).await;
             }

@@ -1,7 +1,7 @@
 //! Addresses of pods and Services, and how messages get into their mailboxes.
 
-use super::exchange::{Answer, PendingRequest};
-use super::message::{Message, read};
+use super::exchange::{PendingRequest, Response};
+use super::message::{Message, deserialize};
 use super::routes::{Balance, Route, Routes};
 use super::slot::{RejectedMessage, Slot};
 use serde::Serialize;
@@ -15,7 +15,7 @@ use steersman_domain::ports::{MessageError, Recipient};
 use tokio::sync::mpsc;
 
 /// Default timeout of messages and requests.
-pub const WITHIN: Duration = Duration::from_secs(30);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A pod or a Service.
 pub(super) enum Target {
@@ -36,7 +36,7 @@ struct Destination {
 /// It stays valid when pods restart or are replaced. Clones are cheap.
 #[derive(Clone)]
 pub struct Address {
-    way: Arc<Destination>,
+    destination: Arc<Destination>,
     within: Duration,
 }
 
@@ -49,12 +49,12 @@ impl fmt::Debug for Address {
 impl Address {
     /// Creates an address, for a sending pod if `from` is set.
     pub(super) fn new(routes: Arc<Routes>, target: Target, from: Option<Arc<Slot>>) -> Self {
-        Address { way: Arc::new(Destination { routes, target, from }), within: WITHIN }
+        Address { destination: Arc::new(Destination { routes, target, from }), within: DEFAULT_TIMEOUT }
     }
 
     /// Returns the recipient.
     pub fn recipient(&self) -> &Recipient {
-        match &self.way.target {
+        match &self.destination.target {
             Target::Pod(slot) => &slot.recipient,
             Target::Service(route) => &route.recipient,
         }
@@ -70,7 +70,7 @@ impl Address {
 
     /// Returns whether the recipient would accept a message now, as far as is known.
     pub fn is_ready(&self) -> bool {
-        match &self.way.target {
+        match &self.destination.target {
             Target::Pod(slot) => slot.load().is_some(),
             Target::Service(route) => {
                 let endpoints = route.endpoints.read();
@@ -86,22 +86,22 @@ impl Address {
     /// The reason after the timeout: [`MessageError::NotFound`], [`MessageError::NotReady`] or
     /// [`MessageError::NoEndpoint`].
     pub async fn ready(&self, within: Duration) -> Result<(), MessageError> {
-        let clock = &self.way.routes.clock;
+        let clock = &self.destination.routes.clock;
         let end = clock.monotonic().saturating_add(within);
-        let mut pause = Duration::from_millis(1);
+        let mut delay = Duration::from_millis(1);
         while !self.is_ready() {
             let left = end.saturating_sub(clock.monotonic());
             if left.is_zero() {
-                return Err(match &self.way.target {
-                    Target::Pod(slot) => slot.not_taken(),
+                return Err(match &self.destination.target {
+                    Target::Pod(slot) => slot.closed_error(),
                     Target::Service(route) if route.endpoints.read().is_none() => {
                         MessageError::NotFound(route.recipient.clone())
                     }
                     Target::Service(route) => MessageError::NoEndpoint(route.recipient.clone()),
                 });
             }
-            clock.sleep(pause.min(left)).await;
-            pause = (pause * 2).min(Duration::from_millis(50));
+            clock.sleep(delay.min(left)).await;
+            delay = (delay * 2).min(Duration::from_millis(50));
         }
         Ok(())
     }
@@ -115,11 +115,11 @@ impl Address {
     /// # Errors
     /// See [`MessageError`].
     pub async fn send(&self, value: impl Serialize + Any + Send) -> Result<(), MessageError> {
-        self.post(Message::sent(value)).await.map(drop).inspect_err(|error| self.count(error))
+        self.deliver(Message::one_way(value)).await.map(drop).inspect_err(|error| self.count_failure(error))
     }
 
-    fn count(&self, error: &MessageError) {
-        self.way.routes.failures.count(error);
+    fn count_failure(&self, error: &MessageError) {
+        self.destination.routes.failures.count(error);
     }
 
     /// Sends a request and returns the response.
@@ -137,33 +137,35 @@ impl Address {
         &self,
         value: impl Serialize + Any + Send,
     ) -> Result<R, MessageError> {
-        let asking = PendingRequest::<_, R>::here(value).await;
-        let left = self.post(Message::asked(asking.asked())).await.inspect_err(|error| self.count(error))?;
-        let deadline = (left != Duration::MAX).then(|| self.way.routes.deadlines.enter(left, asking.asked()));
-        let answer = asking.await;
+        let pending = PendingRequest::<_, R>::for_current_task(value).await;
+        let left =
+            self.deliver(Message::request(pending.responder())).await.inspect_err(|error| self.count_failure(error))?;
+        let deadline =
+            (left != Duration::MAX).then(|| self.destination.routes.deadlines.insert(left, pending.responder()));
+        let response = pending.await;
         drop(deadline);
-        let answer = match answer {
-            Answer::Same(value) => return Ok(value),
-            Answer::Json(value) => read(value, "the answer"),
-            Answer::Error(error) => Err(error),
-            Answer::Late => Err(self.late()),
+        let response = match response {
+            Response::Typed(value) => return Ok(value),
+            Response::Json(value) => deserialize(value, "the response"),
+            Response::Error(error) => Err(error),
+            Response::TimedOut => Err(self.timeout_error()),
         };
-        answer.inspect_err(|error| self.count(error))
+        response.inspect_err(|error| self.count_failure(error))
     }
 
-    fn late(&self) -> MessageError {
+    fn timeout_error(&self) -> MessageError {
         MessageError::Deadline { to: self.recipient().clone(), waited: self.within }
     }
 
     /// Delivers a message. Returns the remaining time.
-    async fn post(&self, message: Message) -> Result<Duration, MessageError> {
-        let offered = match &self.way.target {
-            Target::Pod(slot) if self.is_own(slot) && message.wants_answer() => {
+    async fn deliver(&self, message: Message) -> Result<Duration, MessageError> {
+        let offered = match &self.destination.target {
+            Target::Pod(slot) if self.is_sender(slot) && message.wants_answer() => {
                 return Err(MessageError::ToItself(self.recipient().clone()));
             }
             Target::Pod(slot) => match slot.offer(message) {
                 Ok(()) => Ok(()),
-                Err(RejectedMessage::Closed(_)) => return Err(slot.not_taken()),
+                Err(RejectedMessage::Closed(_)) => return Err(slot.closed_error()),
                 Err(RejectedMessage::Full(message, sender)) => Err((message, sender)),
             },
             Target::Service(route) => self.offer_any(route, message)?,
@@ -171,12 +173,12 @@ impl Address {
         match offered {
             Ok(()) => Ok(self.within),
             // Boxed, because it is rare and would otherwise enlarge the future of every call.
-            Err((message, sender)) => Box::pin(self.wait_for_room(message, sender)).await,
+            Err((message, sender)) => Box::pin(self.wait_for_capacity(message, sender)).await,
         }
     }
 
-    fn is_own(&self, slot: &Arc<Slot>) -> bool {
-        self.way.from.as_ref().is_some_and(|own| Arc::ptr_eq(own, slot))
+    fn is_sender(&self, slot: &Arc<Slot>) -> bool {
+        self.destination.from.as_ref().is_some_and(|from| Arc::ptr_eq(from, slot))
     }
 
     /// Offers the message to the endpoints in order, starting with the chosen one. If all are full,
@@ -193,41 +195,41 @@ impl Address {
         if count == 0 {
             return Err(MessageError::NoEndpoint(route.recipient.clone()));
         }
-        let turn = route.next.fetch_add(1, Ordering::Relaxed) % count;
+        let first = route.next.fetch_add(1, Ordering::Relaxed) % count;
         let start = match balance {
-            Balance::RoundRobin => turn,
-            Balance::Random => usize::try_from(self.way.routes.entropy.random() % count as u64).unwrap_or(0),
+            Balance::RoundRobin => first,
+            Balance::Random => usize::try_from(self.destination.routes.entropy.random() % count as u64).unwrap_or(0),
             Balance::LeastLoaded => {
-                let by_turn = (0..count).map(|step| (turn + step) % count);
-                by_turn.min_by_key(|&at| endpoints[at].load().unwrap_or(usize::MAX)).unwrap_or(turn)
+                let rotated = (0..count).map(|step| (first + step) % count);
+                rotated.min_by_key(|&at| endpoints[at].load().unwrap_or(usize::MAX)).unwrap_or(first)
             }
         };
-        let (mut full, mut own) = (None, false);
-        message = message.through(route.number);
+        let (mut full, mut skipped_self) = (None, false);
+        message = message.via_service(route.number);
         for slot in (0..count).map(|step| &endpoints[(start + step) % count]) {
-            if self.is_own(slot) {
-                own = true;
+            if self.is_sender(slot) {
+                skipped_self = true;
                 continue;
             }
             match slot.offer(message) {
                 Ok(()) => return Ok(Ok(())),
-                Err(RejectedMessage::Closed(back)) => message = back,
-                Err(RejectedMessage::Full(back, sender)) => {
+                Err(RejectedMessage::Closed(rejected)) => message = rejected,
+                Err(RejectedMessage::Full(rejected, sender)) => {
                     full.get_or_insert(sender);
-                    message = back;
+                    message = rejected;
                 }
             }
         }
         match full {
             Some(sender) => Ok(Err((message, sender))),
-            None if own => Err(MessageError::ToItself(route.recipient.clone())),
+            None if skipped_self => Err(MessageError::ToItself(route.recipient.clone())),
             None => Err(MessageError::NoEndpoint(route.recipient.clone())),
         }
     }
 
     /// Waits for space in a mailbox. If the mailbox closes, tries the other endpoints of its
     /// Service.
-    async fn wait_for_room(
+    async fn wait_for_capacity(
         &self,
         mut message: Message,
         mut sender: mpsc::Sender<Message>,
@@ -236,11 +238,11 @@ impl Address {
         if self.within.is_zero() {
             return Err(full());
         }
-        let clock = &self.way.routes.clock;
-        let began = clock.monotonic();
+        let clock = &self.destination.routes.clock;
+        let started = clock.monotonic();
         let left = || match self.within {
             Duration::MAX => Duration::MAX,
-            within => within.saturating_sub(clock.monotonic().saturating_sub(began)),
+            within => within.saturating_sub(clock.monotonic().saturating_sub(started)),
         };
         loop {
             let reserving = sender.reserve_owned();
@@ -257,10 +259,10 @@ impl Address {
                 drop(permit.send(message));
                 return Ok(left());
             }
-            let Target::Service(route) = &self.way.target else { return Err(MessageError::Ended) };
+            let Target::Service(route) = &self.destination.target else { return Err(MessageError::Ended) };
             match self.offer_any(route, message)? {
                 Ok(()) => return Ok(left()),
-                Err((back, next)) => (message, sender) = (back, next),
+                Err((rejected, next)) => (message, sender) = (rejected, next),
             }
         }
     }

@@ -1,8 +1,8 @@
 //! The arguments of a function: its mailbox and its identity. [`Context`] belongs to the function
 //! alone; [`Worker`] can be cloned into spawned tasks.
 
+use super::activity::Activity;
 use super::address::Address;
-use super::gauge::Gauge;
 use super::log::Log;
 use super::message::Message;
 use super::slot::Slot;
@@ -50,10 +50,10 @@ pub(super) struct Run {
     pub(super) env: Vec<(String, String)>,
     pub(super) log: Arc<Log>,
     pub(super) stop: watch::Sender<bool>,
-    pub(super) gauge: Arc<Gauge>,
+    pub(super) activity: Arc<Activity>,
     pub(super) slot: Arc<Slot>,
     pub(super) volumes: Volumes,
-    pub(super) board: Switchboard,
+    pub(super) switchboard: Switchboard,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) host: Arc<dyn Any + Send + Sync>,
@@ -107,7 +107,7 @@ impl Worker {
     /// Reports progress to the watchdog. Taking a message does so, too. It is only needed when work
     /// on one message, or without messages, takes longer than the pod's `steersman.io/hang-after`.
     pub fn progress(&self) {
-        self.0.gauge.progress();
+        self.0.activity.progress();
     }
 
     /// Returns whether the function should end.
@@ -125,7 +125,7 @@ impl Worker {
     /// Waits by the host's clock. Returns `true` after the full duration, and `false` as soon as
     /// the function should end. The watchdog ignores this time.
     pub async fn sleep(&self, duration: Duration) -> bool {
-        let _rest = self.0.gauge.wait();
+        let _waiting = self.0.activity.wait();
         tokio::select! {
             biased;
             () = self.stopping() => false,
@@ -163,7 +163,7 @@ impl Worker {
     /// As [`Worker::address`].
     pub fn address_in(&self, namespace: &str, to: &str) -> Result<Address, MessageError> {
         let recipient = Recipient::parse(to, namespace).map_err(MessageError::Form)?;
-        Ok(self.0.board.address_from(&recipient, Some(Arc::clone(&self.0.slot))))
+        Ok(self.0.switchboard.address_from(&recipient, Some(Arc::clone(&self.0.slot))))
     }
 
     /// Sends a message to a pod or Service in the function's own namespace; see [`Address::send`].
@@ -208,11 +208,11 @@ impl Context {
     /// Returns the next message. Returns `None` once the function should end and its mailbox is
     /// empty. Cancel safe.
     pub async fn next(&mut self) -> Option<Message> {
-        let _rest = self.worker.0.gauge.receive();
+        let _waiting = self.worker.0.activity.receive();
         loop {
             if let Some(message) = self.mailbox.recv().await?.unless_ping() {
-                self.worker.0.gauge.took();
-                return Some(message.taken());
+                self.worker.0.activity.record_message();
+                return Some(message.mark_taken());
             }
         }
     }
@@ -222,11 +222,11 @@ impl Context {
     /// # Panics
     /// Within async code.
     pub fn next_blocking(&mut self) -> Option<Message> {
-        let _rest = self.worker.0.gauge.receive();
+        let _waiting = self.worker.0.activity.receive();
         loop {
             if let Some(message) = self.mailbox.blocking_recv()?.unless_ping() {
-                self.worker.0.gauge.took();
-                return Some(message.taken());
+                self.worker.0.activity.record_message();
+                return Some(message.mark_taken());
             }
         }
     }
@@ -261,7 +261,7 @@ impl Context {
                 }
             };
             match handle(value).await {
-                Ok(answer) => reply.answer(answer),
+                Ok(response) => reply.answer(response),
                 Err(error) => {
                     self.log(&error);
                     reply.refuse(error);
@@ -277,7 +277,7 @@ impl Drop for Context {
     fn drop(&mut self) {
         self.mailbox.close();
         while let Ok(message) = self.mailbox.try_recv() {
-            self.worker.0.board.forward_to_service(message);
+            self.worker.0.switchboard.forward_to_service(message);
         }
     }
 }

@@ -22,7 +22,7 @@ const NEVER: u64 = u64::MAX;
 struct Entry {
     due: u64,
     /// `None` once the timeout was reported.
-    asked: Option<Arc<dyn Responder>>,
+    responder: Option<Arc<dyn Responder>>,
 }
 
 /// The pending timeouts. Times are nanoseconds of the monotonic clock.
@@ -31,9 +31,9 @@ pub(super) struct Deadlines {
     spawner: Arc<dyn Spawner>,
     tables: [Mutex<Slab<Entry>>; TABLES],
     /// Next wakeup of the task. Changed only under the task's lock.
-    looks_at: AtomicU64,
+    next_wakeup: AtomicU64,
     task: Mutex<Option<SpawnHandle>>,
-    earlier: Arc<Notify>,
+    rescheduled: Arc<Notify>,
 }
 
 fn nanos(time: Duration) -> u64 {
@@ -46,54 +46,54 @@ impl Deadlines {
             clock,
             spawner,
             tables: Default::default(),
-            looks_at: AtomicU64::new(NEVER),
+            next_wakeup: AtomicU64::new(NEVER),
             task: Mutex::default(),
-            earlier: Arc::default(),
+            rescheduled: Arc::default(),
         })
     }
 
     /// Adds a timeout to a request. Dropping the guard removes it.
-    pub(super) fn enter(self: &Arc<Self>, within: Duration, asked: Arc<dyn Responder>) -> TimeoutGuard<'_> {
-        let due = nanos(self.clock.monotonic().saturating_add(within));
+    pub(super) fn insert(self: &Arc<Self>, timeout: Duration, responder: Arc<dyn Responder>) -> TimeoutGuard<'_> {
+        let due = nanos(self.clock.monotonic().saturating_add(timeout));
         // Concurrent requests are separate allocations, whose addresses differ at least by their
         // size.
-        let table = &self.tables[(Arc::as_ptr(&asked).cast::<()>().addr() >> 6) % TABLES];
-        let key = table.lock().insert(Entry { due, asked: Some(asked) });
-        if due < self.looks_at.load(Ordering::Relaxed) {
-            self.look_by(due);
+        let table = &self.tables[(Arc::as_ptr(&responder).cast::<()>().addr() >> 6) % TABLES];
+        let key = table.lock().insert(Entry { due, responder: Some(responder) });
+        if due < self.next_wakeup.load(Ordering::Relaxed) {
+            self.schedule_wakeup(due);
         }
         TimeoutGuard { table, key }
     }
 
     #[cold]
-    fn look_by(self: &Arc<Self>, due: u64) {
+    fn schedule_wakeup(self: &Arc<Self>, due: u64) {
         let mut task = self.task.lock();
-        if self.looks_at.load(Ordering::Relaxed) <= due {
+        if self.next_wakeup.load(Ordering::Relaxed) <= due {
             return;
         }
-        self.looks_at.store(due, Ordering::Relaxed);
+        self.next_wakeup.store(due, Ordering::Relaxed);
         match &*task {
-            Some(_) => self.earlier.notify_one(),
+            Some(_) => self.rescheduled.notify_one(),
             None => {
-                let work = look(Arc::downgrade(self), self.clock.clone(), self.earlier.clone());
+                let work = timer_task(Arc::downgrade(self), self.clock.clone(), self.rescheduled.clone());
                 *task = Some(self.spawner.spawn("function-deadlines", work));
             }
         }
     }
 
     /// Removes the expired entries. Also returns the time until the next one, if any.
-    fn due(&self) -> (Vec<Arc<dyn Responder>>, Option<Duration>) {
+    fn take_expired(&self) -> (Vec<Arc<dyn Responder>>, Option<Duration>) {
         let now = nanos(self.clock.monotonic());
         let mut task = self.task.lock();
         // Callers whose entry this scan has missed see the new value, and wake the task once the
         // lock is free.
-        self.looks_at.store(NEVER, Ordering::Relaxed);
+        self.next_wakeup.store(NEVER, Ordering::Relaxed);
         let (mut due, mut next, mut count) = (Vec::new(), NEVER, 0);
         for table in &self.tables {
             for (_, entry) in &mut *table.lock() {
                 count += 1;
-                match &entry.asked {
-                    Some(_) if entry.due <= now => due.extend(entry.asked.take()),
+                match &entry.responder {
+                    Some(_) if entry.due <= now => due.extend(entry.responder.take()),
                     Some(_) => next = next.min(entry.due),
                     None => {}
                 }
@@ -107,25 +107,25 @@ impl Deadlines {
             return (due, None);
         }
         let next = next.max(now.saturating_add(SCAN_DELAY_NANOS * count));
-        self.looks_at.store(next, Ordering::Relaxed);
+        self.next_wakeup.store(next, Ordering::Relaxed);
         (due, Some(Duration::from_nanos(next - now)))
     }
 }
 
-fn look(deadlines: Weak<Deadlines>, clock: Arc<dyn Clock>, earlier: Arc<Notify>) -> Task {
+fn timer_task(deadlines: Weak<Deadlines>, clock: Arc<dyn Clock>, rescheduled: Arc<Notify>) -> Task {
     Box::pin(async move {
         loop {
             let Some(this) = deadlines.upgrade() else { return };
-            let (due, pause) = this.due();
+            let (due, delay) = this.take_expired();
             drop(this);
-            for asked in due {
-                asked.expire();
+            for responder in due {
+                responder.expire();
             }
-            let Some(pause) = pause else { return };
+            let Some(delay) = delay else { return };
             tokio::select! {
                 biased;
-                () = earlier.notified() => {}
-                () = clock.sleep(pause) => {}
+                () = rescheduled.notified() => {}
+                () = clock.sleep(delay) => {}
             }
         }
     })

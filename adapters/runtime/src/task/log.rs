@@ -22,7 +22,7 @@ const MAX_READ: usize = 64 * 1024;
 struct Lines {
     /// Number of the first retained line.
     first: u64,
-    kept: VecDeque<(Time, Box<str>)>,
+    retained: VecDeque<(Time, Box<str>)>,
     bytes: usize,
 }
 
@@ -31,7 +31,7 @@ struct Lines {
 const CLOCK_STEP: Duration = Duration::from_secs(1);
 
 /// Returns the timestamp of a line at `now`, given that of the previous line.
-fn after(last: Time, now: Time) -> Time {
+fn next_timestamp(last: Time, now: Time) -> Time {
     if last >= now && last.since(now) < CLOCK_STEP { last.after(Duration::from_micros(1)) } else { now }
 }
 
@@ -61,13 +61,13 @@ impl Log {
             let mut lines = self.lines.lock();
             let mut at = now;
             for line in text.trim_end_matches('\n').split('\n') {
-                at = lines.kept.back().map_or(at, |(last, _)| after(*last, at));
+                at = lines.retained.back().map_or(at, |(last, _)| next_timestamp(*last, at));
                 let end = (0..=line.len().min(MAX_LINE)).rev().find(|at| line.is_char_boundary(*at)).unwrap_or(0);
                 lines.bytes += end + LINE_COST;
-                lines.kept.push_back((at, line[..end].into()));
+                lines.retained.push_back((at, line[..end].into()));
             }
             while lines.bytes > self.limit
-                && let Some((_, line)) = lines.kept.pop_front()
+                && let Some((_, line)) = lines.retained.pop_front()
             {
                 lines.bytes -= line.len() + LINE_COST;
                 lines.first += 1;
@@ -84,9 +84,9 @@ impl Log {
     pub(crate) fn read(self: &Arc<Self>, query: &LogQuery) -> Box<dyn LogStream> {
         let next = {
             let lines = self.lines.lock();
-            let kept = lines.kept.len();
-            let tail = query.tail.map_or(kept, |n| usize::try_from(n).unwrap_or(usize::MAX).min(kept));
-            lines.first + u64::try_from(kept - tail).unwrap_or(u64::MAX)
+            let retained = lines.retained.len();
+            let tail = query.tail.map_or(retained, |n| usize::try_from(n).unwrap_or(usize::MAX).min(retained));
+            lines.first + u64::try_from(retained - tail).unwrap_or(u64::MAX)
         };
         Box::new(Reader {
             changed: self.changed.subscribe(),
@@ -95,7 +95,7 @@ impl Log {
             follow: query.follow,
             since: query.since,
             timestamps: query.timestamps,
-            left: query.limit_bytes.map_or(usize::MAX, |n| usize::try_from(n).unwrap_or(usize::MAX)),
+            remaining: query.limit_bytes.map_or(usize::MAX, |n| usize::try_from(n).unwrap_or(usize::MAX)),
         })
     }
 }
@@ -108,11 +108,11 @@ struct Reader {
     follow: bool,
     since: Option<Time>,
     timestamps: bool,
-    left: usize,
+    remaining: usize,
 }
 
 impl Reader {
-    fn piece(&mut self) -> Vec<u8> {
+    fn next_chunk(&mut self) -> Vec<u8> {
         let mut text = Vec::new();
         let lines = self.log.lines.lock();
         if self.next < lines.first {
@@ -121,7 +121,7 @@ impl Reader {
             self.next = lines.first;
         }
         let skip = usize::try_from(self.next - lines.first).unwrap_or(usize::MAX);
-        for (at, line) in lines.kept.iter().skip(skip) {
+        for (at, line) in lines.retained.iter().skip(skip) {
             if text.len() > MAX_READ {
                 break;
             }
@@ -136,8 +136,8 @@ impl Reader {
             text.push(b'\n');
         }
         drop(lines);
-        text.truncate(self.left);
-        self.left -= text.len();
+        text.truncate(self.remaining);
+        self.remaining -= text.len();
         text
     }
 }
@@ -146,13 +146,13 @@ impl Reader {
 impl LogStream for Reader {
     async fn next(&mut self) -> Result<Option<Bytes>, RuntimeError> {
         loop {
-            if self.left == 0 {
+            if self.remaining == 0 {
                 return Ok(None);
             }
             // Read before the lines, so that a line in between is found in the next round.
-            let over = *self.changed.borrow_and_update();
+            let closed = *self.changed.borrow_and_update();
             let before = self.next;
-            let text = self.piece();
+            let text = self.next_chunk();
             if !text.is_empty() {
                 return Ok(Some(text.into()));
             }
@@ -160,7 +160,7 @@ impl LogStream for Reader {
                 continue;
             }
             // A dropped sender means that the pod was removed.
-            if over || !self.follow || self.changed.changed().await.is_err() {
+            if closed || !self.follow || self.changed.changed().await.is_err() {
                 return Ok(None);
             }
         }
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_come_together_have_rising_times() {
+    fn lines_of_one_write_have_increasing_timestamps() {
         let log = Arc::new(Log::new(1 << 10));
         log.write(Time::from_secs(1), "a\nb");
         log.write(Time::from_secs(1), "c");
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_sees_what_comes_and_what_it_missed() {
+    fn a_follower_gets_new_lines_and_a_count_of_dropped_ones() {
         let log = Arc::new(Log::new(3 * (LINE_COST + 1)));
         let mut reader = log.read(&LogQuery { follow: true, ..LogQuery::default() });
         assert_eq!(poll(&mut *reader), Poll::Pending);

@@ -22,22 +22,22 @@ impl<T: Serialize + Any + Send> Payload for T {
     }
 }
 
-/// Moves a value out of `place` if it has this type.
-pub(super) fn moved<T: Any>(place: &mut dyn Any) -> Option<T> {
-    place.downcast_mut::<Option<T>>().and_then(Option::take)
+/// Moves a value out of `slot` if it has this type.
+pub(super) fn take_as<T: Any>(slot: &mut dyn Any) -> Option<T> {
+    slot.downcast_mut::<Option<T>>().and_then(Option::take)
 }
 
-/// Deserialises a value. `what` names it in the error.
-pub(super) fn read<T: DeserializeOwned>(value: Value, what: &str) -> Result<T, MessageError> {
-    serde_path_to_error::deserialize(value).map_err(|error| no::<T>(what, &error))
+/// Deserialises a value. `subject` names it in the error.
+pub(super) fn deserialize<T: DeserializeOwned>(value: Value, subject: &str) -> Result<T, MessageError> {
+    serde_path_to_error::deserialize(value).map_err(|error| type_error::<T>(subject, &error))
 }
 
-fn no<T>(what: &str, error: &dyn fmt::Display) -> MessageError {
-    MessageError::Form(format!("{what} is no {}: {error}", short::<T>()))
+fn type_error<T>(subject: &str, error: &dyn fmt::Display) -> MessageError {
+    MessageError::Form(format!("{subject} is not a valid {}: {error}", short_type_name::<T>()))
 }
 
 /// Returns the name of a type without its path.
-pub(crate) fn short<T>() -> &'static str {
+pub(crate) fn short_type_name<T>() -> &'static str {
     let name = type_name::<T>();
     let path = name.split('<').next().unwrap_or(name);
     path.rfind("::").map_or(name, |at| &name[at + 2..])
@@ -45,9 +45,9 @@ pub(crate) fn short<T>() -> &'static str {
 
 enum Body {
     /// A one-way message, which owns its value.
-    Sent(Box<dyn Payload>),
+    OneWay(Box<dyn Payload>),
     /// A request, whose value is stored with the response slot.
-    Asked,
+    Request,
     /// A liveness check without a value.
     Ping,
 }
@@ -61,23 +61,23 @@ pub struct Message {
 }
 
 impl Message {
-    pub(super) fn sent<T: Serialize + Any + Send>(value: T) -> Self {
-        Message { body: Body::Sent(Box::new(value)), reply: Reply { asked: None, taken: false, service: 0 } }
+    pub(super) fn one_way<T: Serialize + Any + Send>(value: T) -> Self {
+        Message { body: Body::OneWay(Box::new(value)), reply: Reply { responder: None, taken: false, service: 0 } }
     }
 
-    pub(super) fn asked(asked: Arc<dyn Responder>) -> Self {
-        Message { body: Body::Asked, reply: Reply { asked: Some(asked), taken: false, service: 0 } }
+    pub(super) fn request(responder: Arc<dyn Responder>) -> Self {
+        Message { body: Body::Request, reply: Reply { responder: Some(responder), taken: false, service: 0 } }
     }
 
     /// Creates a request that completes when a function takes it from its mailbox.
-    pub(super) fn ping(asked: Arc<dyn Responder>) -> Self {
-        Message { body: Body::Ping, reply: Reply { asked: Some(asked), taken: false, service: 0 } }
+    pub(super) fn ping(responder: Arc<dyn Responder>) -> Self {
+        Message { body: Body::Ping, reply: Reply { responder: Some(responder), taken: false, service: 0 } }
     }
 
     /// Responds if this is a ping, else returns the message.
     pub(super) fn unless_ping(self) -> Option<Self> {
         match self.body {
-            Body::Sent(_) | Body::Asked => Some(self),
+            Body::OneWay(_) | Body::Request => Some(self),
             Body::Ping => {
                 self.reply.answer(());
                 None
@@ -86,7 +86,7 @@ impl Message {
     }
 
     /// Records the number of the Service that the message was sent to.
-    pub(super) fn through(mut self, service: u32) -> Self {
+    pub(super) fn via_service(mut self, service: u32) -> Self {
         self.reply.service = service;
         self
     }
@@ -97,7 +97,7 @@ impl Message {
         Some(self.reply.service).filter(|service| *service != 0)
     }
 
-    pub(crate) fn taken(mut self) -> Self {
+    pub(crate) fn mark_taken(mut self) -> Self {
         self.reply.taken = true;
         self
     }
@@ -115,15 +115,15 @@ impl Message {
     /// requester gets the same error.
     pub fn open<T: DeserializeOwned + Any>(self) -> Result<(T, Reply), MessageError> {
         let Message { body, mut reply } = self;
-        let value = match (body, &reply.asked) {
-            (Body::Sent(payload), _) => open(payload),
-            (Body::Asked, Some(asked)) => open_question(&**asked),
-            (Body::Asked | Body::Ping, _) => Err(MessageError::Ended),
+        let value = match (body, &reply.responder) {
+            (Body::OneWay(payload), _) => open(payload),
+            (Body::Request, Some(responder)) => open_request(&**responder),
+            (Body::Request | Body::Ping, _) => Err(MessageError::Ended),
         };
         match value {
             Ok(value) => Ok((value, reply)),
             Err(error) => {
-                reply.refuse_with(error.clone());
+                reply.fail(error.clone());
                 Err(error)
             }
         }
@@ -135,10 +135,10 @@ impl Message {
     /// [`MessageError::Form`] if the value cannot be serialised, such as a map whose keys are not
     /// strings.
     pub fn json(&self) -> Result<Value, MessageError> {
-        let json = match (&self.body, &self.reply.asked) {
-            (Body::Sent(payload), _) => payload.json(),
-            (Body::Asked, Some(asked)) => asked.json(),
-            (Body::Asked | Body::Ping, _) => Ok(Value::Null),
+        let json = match (&self.body, &self.reply.responder) {
+            (Body::OneWay(payload), _) => payload.json(),
+            (Body::Request, Some(responder)) => responder.json(),
+            (Body::Request | Body::Ping, _) => Ok(Value::Null),
         };
         json.map_err(|error| MessageError::Form(format!("cannot serialize the message as JSON: {error}")))
     }
@@ -149,28 +149,28 @@ const MESSAGE: &str = "the message";
 fn open<T: DeserializeOwned + Any>(payload: Box<dyn Payload>) -> Result<T, MessageError> {
     let any: &dyn Any = &*payload;
     if !any.is::<T>() && !any.is::<Value>() {
-        return read(payload.json().map_err(|error| no::<T>(MESSAGE, &error))?, MESSAGE);
+        return deserialize(payload.json().map_err(|error| type_error::<T>(MESSAGE, &error))?, MESSAGE);
     }
     let any: Box<dyn Any> = payload;
     match any.downcast::<T>() {
         Ok(value) => Ok(*value),
-        Err(any) => read(*any.downcast::<Value>().expect("the value has one of the two types"), MESSAGE),
+        Err(any) => deserialize(*any.downcast::<Value>().expect("the value has one of the two types"), MESSAGE),
     }
 }
 
-fn open_question<T: DeserializeOwned + Any>(asked: &dyn Responder) -> Result<T, MessageError> {
+fn open_request<T: DeserializeOwned + Any>(responder: &dyn Responder) -> Result<T, MessageError> {
     let mut same = None::<T>;
-    if asked.question(&mut same)
+    if responder.take_request(&mut same)
         && let Some(value) = same
     {
         return Ok(value);
     }
     let mut json = None::<Value>;
-    let value = match asked.question(&mut json) {
+    let value = match responder.take_request(&mut json) {
         true => json.unwrap_or(Value::Null),
-        false => asked.json().map_err(|error| no::<T>(MESSAGE, &error))?,
+        false => responder.json().map_err(|error| type_error::<T>(MESSAGE, &error))?,
     };
-    read(value, MESSAGE)
+    deserialize(value, MESSAGE)
 }
 
 impl fmt::Debug for Message {
@@ -182,7 +182,7 @@ impl fmt::Debug for Message {
 /// A handle to respond to a request. If it is dropped unused, the requester gets an error.
 pub struct Reply {
     /// `None` for one-way messages, and after the response.
-    asked: Option<Arc<dyn Responder>>,
+    responder: Option<Arc<dyn Responder>>,
     /// A function has taken the message from its mailbox.
     taken: bool,
     /// Number of the Service that the message was sent to, or 0.
@@ -192,50 +192,50 @@ pub struct Reply {
 impl Reply {
     /// Returns whether the requester still waits.
     pub fn is_wanted(&self) -> bool {
-        self.asked.as_ref().is_some_and(|asked| asked.is_wanted())
+        self.responder.as_ref().is_some_and(|responder| responder.is_awaited())
     }
 
     /// Sends the response. It is discarded if the requester no longer waits.
     pub fn answer<T: Serialize + Any + Send>(mut self, value: T) {
-        let Some(asked) = self.asked.take() else { return };
+        let Some(responder) = self.responder.take() else { return };
         let mut value = Some(value);
-        if asked.answer(&mut value) {
+        if responder.respond(&mut value) {
             return;
         }
-        match moved::<Value>(&mut value) {
-            Some(json) => asked.answer_json(json),
+        match take_as::<Value>(&mut value) {
+            Some(json) => responder.respond_json(json),
             None => match value.json() {
-                Ok(json) => asked.answer_json(json),
+                Ok(json) => responder.respond_json(json),
                 Err(error) => {
-                    asked.refuse(MessageError::Form(format!("cannot serialize the response as JSON: {error}")));
+                    responder.fail(MessageError::Form(format!("cannot serialize the response as JSON: {error}")));
                 }
             },
         }
     }
 
     /// Responds with an error, which the requester gets as [`MessageError::Refused`].
-    pub fn refuse(mut self, why: impl fmt::Display) {
-        if self.asked.is_some() {
-            self.refuse_with(MessageError::Refused(why.to_string()));
+    pub fn refuse(mut self, reason: impl fmt::Display) {
+        if self.responder.is_some() {
+            self.fail(MessageError::Refused(reason.to_string()));
         }
     }
 
-    fn refuse_with(&mut self, error: MessageError) {
-        if let Some(asked) = self.asked.take() {
-            asked.refuse(error);
+    fn fail(&mut self, error: MessageError) {
+        if let Some(responder) = self.responder.take() {
+            responder.fail(error);
         }
     }
 }
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        if self.asked.is_some() {
+        if self.responder.is_some() {
             let error = match (std::thread::panicking(), self.taken) {
                 (true, true) => MessageError::Panicked,
                 (false, true) => MessageError::Unanswered,
                 (_, false) => MessageError::Ended,
             };
-            self.refuse_with(error);
+            self.fail(error);
         }
     }
 }
@@ -249,7 +249,7 @@ impl fmt::Debug for Reply {
 #[cfg(test)]
 mod tests {
     use super::super::context::block_on;
-    use super::super::exchange::{Answer, PendingRequest};
+    use super::super::exchange::{PendingRequest, Response};
     use super::*;
     use serde::Deserialize;
 
@@ -264,126 +264,126 @@ mod tests {
         operands: Vec<f64>,
     }
 
-    fn sent<T: DeserializeOwned + Any>(value: impl Serialize + Any + Send) -> Result<T, MessageError> {
-        Message::sent(value).open().map(|(value, _)| value)
+    fn one_way<T: DeserializeOwned + Any>(value: impl Serialize + Any + Send) -> Result<T, MessageError> {
+        Message::one_way(value).open().map(|(value, _)| value)
     }
 
     /// Sends a request of one type, opens it as `T`, and responds through `with`.
-    fn asked<T, R>(question: impl Serialize + Any + Send, with: impl FnOnce(T, Reply)) -> Answer<R>
+    fn request<T, R>(payload: impl Serialize + Any + Send, with: impl FnOnce(T, Reply)) -> Response<R>
     where
         T: DeserializeOwned + Any,
         R: DeserializeOwned + Any + Send,
     {
-        let asking = PendingRequest::<_, R>::new(question);
-        let (value, reply) = Message::asked(asking.asked()).taken().open().expect("the form");
+        let pending = PendingRequest::<_, R>::new(payload);
+        let (value, reply) = Message::request(pending.responder()).mark_taken().open().expect("the type matches");
         with(value, reply);
-        block_on(asking)
+        block_on(pending)
     }
 
     #[test]
-    fn the_same_type_is_handed_over_and_others_go_by_json() {
+    fn the_same_type_is_moved_and_others_convert_through_json() {
         let sum = Sum { operands: vec![1.0, 2.0] };
         let address = sum.operands.as_ptr();
-        let same: Sum = sent(sum).expect("the same type");
+        let same: Sum = one_way(sum).expect("the same type");
         assert_eq!(same.operands.as_ptr(), address, "nothing was copied");
-        let other: Other = sent(same).expect("the same form");
-        let json: Value = sent(other).expect("JSON");
-        assert_eq!(sent::<Sum>(json).expect("the form").operands, [1.0, 2.0]);
+        let other: Other = one_way(same).expect("the same form");
+        let json: Value = one_way(other).expect("JSON");
+        assert_eq!(one_way::<Sum>(json).expect("the type matches").operands, [1.0, 2.0]);
     }
 
     #[test]
-    fn questions_and_answers_are_handed_over_and_others_go_by_json() {
+    fn requests_and_responses_are_moved_or_convert_through_json() {
         let sum = || Sum { operands: vec![1.0, 2.0] };
-        let (question, address) = (sum(), std::cell::Cell::new(std::ptr::null()));
-        address.set(question.operands.as_ptr());
+        let (payload, address) = (sum(), std::cell::Cell::new(std::ptr::null()));
+        address.set(payload.operands.as_ptr());
         let echo = |sum: Sum, reply: Reply| {
             assert_eq!(sum.operands.as_ptr(), address.get(), "nothing was copied");
             reply.answer(sum);
         };
-        let Answer::Same(same) = asked::<Sum, Sum>(question, echo) else { panic!("the same type") };
+        let Response::Typed(same) = request::<Sum, Sum>(payload, echo) else { panic!("the same type") };
         assert_eq!(same.operands.as_ptr(), address.get(), "nothing was copied");
         let json = serde_json::json!({"operands": [1.0, 2.0]});
         let echo = |value: Value, reply: Reply| reply.answer(value);
-        let Answer::Json(value) = asked::<Value, Sum>(sum(), echo) else { panic!("JSON") };
+        let Response::Json(value) = request::<Value, Sum>(sum(), echo) else { panic!("JSON") };
         assert_eq!(value, json);
-        let Answer::Json(value) = asked::<Sum, Value>(json.clone(), |sum, reply| reply.answer(sum)) else {
+        let Response::Json(value) = request::<Sum, Value>(json.clone(), |sum, reply| reply.answer(sum)) else {
             panic!("JSON")
         };
         assert_eq!(value, json);
-        let Answer::Json(value) = asked::<Other, Sum>(sum(), |other, reply| reply.answer(other)) else {
+        let Response::Json(value) = request::<Other, Sum>(sum(), |other, reply| reply.answer(other)) else {
             panic!("JSON")
         };
-        assert_eq!(read::<Sum>(value, "it").expect("the form"), sum());
+        assert_eq!(deserialize::<Sum>(value, "it").expect("the type matches"), sum());
     }
 
     #[test]
-    fn a_wrong_form_names_the_field_and_answers_the_asker() {
-        let asking = PendingRequest::<_, Value>::new(serde_json::json!({"operands": [1, "two"]}));
-        let error = Message::asked(asking.asked()).taken().open::<Sum>().expect_err("no number");
+    fn a_type_error_names_the_field_and_reaches_the_requester() {
+        let pending = PendingRequest::<_, Value>::new(serde_json::json!({"operands": [1, "two"]}));
+        let error = Message::request(pending.responder()).mark_taken().open::<Sum>().expect_err("no number");
         assert!(error.to_string().contains("operands[1]") && error.to_string().contains("Sum"), "{error}");
-        assert_eq!(refused(asking), error);
+        assert_eq!(refused(pending), error);
     }
 
-    fn refused<Q: Serialize + Any + Send>(asking: PendingRequest<Q, Value>) -> MessageError {
-        match block_on(asking) {
-            Answer::Error(error) => error,
+    fn refused<Q: Serialize + Any + Send>(pending: PendingRequest<Q, Value>) -> MessageError {
+        match block_on(pending) {
+            Response::Error(error) => error,
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn an_answer_that_cannot_be_written_is_an_error() {
+    fn an_unserializable_response_is_an_error() {
         let table = std::collections::BTreeMap::from([((1, 2), 3)]);
-        let asking = PendingRequest::<_, Value>::new(1);
-        let (_, reply) = Message::asked(asking.asked()).open::<i32>().expect("a number");
+        let pending = PendingRequest::<_, Value>::new(1);
+        let (_, reply) = Message::request(pending.responder()).open::<i32>().expect("a number");
         reply.answer(table);
-        assert!(matches!(refused(asking), MessageError::Form(text) if text.contains("JSON")));
+        assert!(matches!(refused(pending), MessageError::Form(text) if text.contains("JSON")));
     }
 
     #[test]
-    fn what_is_let_go_is_answered_with_an_error() {
-        let asked = || {
-            let asking = PendingRequest::<_, Value>::new(1);
-            (Message::asked(asking.asked()), asking)
+    fn a_dropped_request_gets_an_error() {
+        let new_request = || {
+            let pending = PendingRequest::<_, Value>::new(1);
+            (Message::request(pending.responder()), pending)
         };
-        let (message, asking) = asked();
+        let (message, pending) = new_request();
         drop(message);
-        assert_eq!(refused(asking), MessageError::Ended);
-        let (message, asking) = asked();
-        drop(message.taken());
-        assert_eq!(refused(asking), MessageError::Unanswered);
-        let (message, asking) = asked();
-        let message = message.taken();
+        assert_eq!(refused(pending), MessageError::Ended);
+        let (message, pending) = new_request();
+        drop(message.mark_taken());
+        assert_eq!(refused(pending), MessageError::Unanswered);
+        let (message, pending) = new_request();
+        let message = message.mark_taken();
         let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(move || {
             let _held = message;
             std::panic::resume_unwind(Box::new("boom"));
         }));
         assert!(panicked.is_err());
-        assert_eq!(refused(asking), MessageError::Panicked);
+        assert_eq!(refused(pending), MessageError::Panicked);
     }
 
     #[test]
     #[allow(clippy::async_yields_async, reason = "where it is awaited is what is tested")]
-    fn an_answer_may_come_before_anyone_looks_for_it() {
+    fn a_response_may_arrive_before_the_first_poll() {
         let answered = async || {
-            let asking = PendingRequest::<_, i32>::here(1).await;
-            let (value, reply) = Message::asked(asking.asked()).taken().open::<i32>().expect("a number");
+            let pending = PendingRequest::<_, i32>::for_current_task(1).await;
+            let (value, reply) = Message::request(pending.responder()).mark_taken().open::<i32>().expect("a number");
             reply.answer(value + 1);
-            asking
+            pending
         };
         let same_task = block_on(async { answered().await.await });
-        assert!(matches!(same_task, Answer::Same(2)), "{same_task:?}");
-        let asking = block_on(answered());
-        let other_task = block_on(asking);
-        assert!(matches!(other_task, Answer::Same(2)), "{other_task:?}");
+        assert!(matches!(same_task, Response::Typed(2)), "{same_task:?}");
+        let pending = block_on(answered());
+        let other_task = block_on(pending);
+        assert!(matches!(other_task, Response::Typed(2)), "{other_task:?}");
     }
 
     #[test]
-    fn who_gives_up_wants_no_answer() {
-        let asking = PendingRequest::<_, Value>::new(1);
-        let message = Message::asked(asking.asked());
+    fn a_cancelled_request_expects_no_response() {
+        let pending = PendingRequest::<_, Value>::new(1);
+        let message = Message::request(pending.responder());
         assert!(message.wants_answer());
-        drop(asking);
+        drop(pending);
         assert!(!message.wants_answer());
         let (value, reply) = message.open::<i32>().expect("it is still there");
         assert_eq!(value, 1);
@@ -392,7 +392,10 @@ mod tests {
 
     #[test]
     fn types_are_named_without_their_paths() {
-        assert_eq!((short::<Sum>(), short::<String>(), short::<u32>()), ("Sum", "String", "u32"));
-        assert!(short::<Vec<std::string::String>>().starts_with("Vec<"));
+        assert_eq!(
+            (short_type_name::<Sum>(), short_type_name::<String>(), short_type_name::<u32>()),
+            ("Sum", "String", "u32")
+        );
+        assert!(short_type_name::<Vec<std::string::String>>().starts_with("Vec<"));
     }
 }

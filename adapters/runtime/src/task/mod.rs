@@ -2,12 +2,12 @@
 //! runtime `task` run them, each with a mailbox. A pod's `image` is the name of the function. Its
 //! single optional argument is a JSON document with the parameters.
 
+mod activity;
 mod address;
 mod context;
 mod deadlines;
 mod exchange;
 mod failures;
-mod gauge;
 mod log;
 pub mod mailbox;
 mod message;
@@ -23,7 +23,7 @@ mod switchboard;
 mod tests;
 mod volumes;
 
-pub use address::{Address, WITHIN};
+pub use address::{Address, DEFAULT_TIMEOUT};
 pub use context::{Context, PodIdentity, Worker, block_on};
 pub use message::{Message, Reply};
 pub use registry::{BoxError, Outcome, RegisterError, Registry};

@@ -2,7 +2,7 @@
 //! can have different functions.
 
 use super::context::Context;
-use super::message::short;
+use super::message::short_type_name;
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -60,16 +60,16 @@ impl<E: Into<BoxError>> Outcome for Result<(), E> {
 }
 
 /// The future of a running function.
-pub(crate) type Running = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+pub(crate) type FunctionFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 /// Starts an async function.
-pub(crate) type BeginAsync = Box<dyn FnOnce(Context) -> Running + Send>;
+pub(crate) type StartAsync = Box<dyn FnOnce(Context) -> FunctionFuture + Send>;
 /// Runs a blocking function.
-pub(crate) type BeginBlocking = Box<dyn FnOnce(Context) -> Result<(), String> + Send>;
+pub(crate) type StartBlocking = Box<dyn FnOnce(Context) -> Result<(), String> + Send>;
 
 /// A function with parsed parameters, ready to start.
 pub(crate) enum Prepared {
-    Async(BeginAsync),
-    Blocking(BeginBlocking),
+    Async(StartAsync),
+    Blocking(StartBlocking),
 }
 
 impl fmt::Debug for Prepared {
@@ -201,7 +201,8 @@ fn parameters<P: DeserializeOwned>(document: Option<&str>) -> Result<P, String> 
     match document {
         Some(text) => read(text),
         None => read("{}").or_else(|error: String| {
-            read("null").map_err(|_| format!("{} needs parameters, and there are none: {error}", short::<P>()))
+            read("null")
+                .map_err(|_| format!("{} needs parameters, and there are none: {error}", short_type_name::<P>()))
         }),
     }
 }
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_taken_once_and_has_a_form() {
+    fn names_must_be_unique_and_valid() {
         let registry = Registry::new();
         registry.register("workers/a", |_, (): ()| async {}).expect("free");
         let again = registry.register_blocking("workers/a", |_, (): ()| {});
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_tell_their_causes() {
+    fn errors_include_their_causes() {
         let cause = std::io::Error::other("the disk is full");
         let error = std::io::Error::other(format!("cannot write: {cause}"));
         assert_eq!(Err::<(), _>(error).outcome(), Err("cannot write: the disk is full".to_owned()));

@@ -60,7 +60,7 @@ pub(super) struct Routes {
     pods: RwLock<ByName<Slot>>,
     services: RwLock<ByName<Route>>,
     /// The last assigned Service number.
-    numbers: AtomicU32,
+    last_number: AtomicU32,
     pub(super) failures: Failures,
 }
 
@@ -90,8 +90,8 @@ impl Routes {
     pub(super) fn new(clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>, spawner: Arc<dyn Spawner>) -> Self {
         let deadlines = Deadlines::new(clock.clone(), spawner);
         let (pods, services) = (RwLock::default(), RwLock::default());
-        let (numbers, failures) = (AtomicU32::new(0), Failures::default());
-        Routes { clock, entropy, deadlines, pods, services, numbers, failures }
+        let (last_number, failures) = (AtomicU32::new(0), Failures::default());
+        Routes { clock, entropy, deadlines, pods, services, last_number, failures }
     }
 
     /// Returns the mailbox of a pod name, and adds the name if it is unknown.
@@ -100,7 +100,7 @@ impl Routes {
     }
 
     /// Returns the mailbox of a known pod name.
-    pub(super) fn known_slot(&self, recipient: &Recipient) -> Option<Arc<Slot>> {
+    pub(super) fn find_slot(&self, recipient: &Recipient) -> Option<Arc<Slot>> {
         find(&self.pods.read(), recipient)
     }
 
@@ -108,7 +108,7 @@ impl Routes {
     pub(super) fn route(&self, recipient: &Recipient) -> Arc<Route> {
         let new = || Route {
             recipient: recipient.clone(),
-            number: self.numbers.fetch_add(1, Ordering::Relaxed).wrapping_add(1),
+            number: self.last_number.fetch_add(1, Ordering::Relaxed).wrapping_add(1),
             endpoints: RwLock::default(),
             next: AtomicUsize::new(0),
         };
@@ -116,12 +116,12 @@ impl Routes {
     }
 
     /// Returns a Service by its known name.
-    pub(super) fn known_route(&self, recipient: &Recipient) -> Option<Arc<Route>> {
+    pub(super) fn find_route(&self, recipient: &Recipient) -> Option<Arc<Route>> {
         find(&self.services.read(), recipient)
     }
 
     /// Returns a Service by its number.
-    pub(super) fn numbered_route(&self, number: u32) -> Option<Arc<Route>> {
+    pub(super) fn route_by_number(&self, number: u32) -> Option<Arc<Route>> {
         let services = self.services.read();
         services.values().flat_map(HashMap::values).find(|route| route.number == number).cloned()
     }

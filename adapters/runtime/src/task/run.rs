@@ -1,8 +1,8 @@
 //! One run of a function to its end: as a future with measured polls, or blocking. Panics are caught.
 
+use super::activity::Activity;
 use super::context::Context;
-use super::gauge::Gauge;
-use super::registry::{BeginAsync, BeginBlocking, Running};
+use super::registry::{FunctionFuture, StartAsync, StartBlocking};
 use std::any::Any;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -33,7 +33,7 @@ impl RunResult {
         match outcome {
             Ok(Ok(())) => RunResult { code: 0, message: String::new() },
             Ok(Err(message)) => RunResult::failed(message),
-            Err(panic) => RunResult { code: PANICKED, message: format!("panicked: {}", text(&*panic)) },
+            Err(panic) => RunResult { code: PANICKED, message: format!("panicked: {}", panic_message(&*panic)) },
         }
     }
 }
@@ -41,29 +41,34 @@ impl RunResult {
 /// The return value of a function, or its panic.
 type FunctionOutcome = Result<Result<(), String>, Box<dyn Any + Send>>;
 
-fn text(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }
 
 /// Runs an async function to its end, and returns the result. `measured` is false in virtual time,
 /// in which polls take no time.
-pub(super) async fn asynchronous(begin: BeginAsync, context: Context, gauge: Arc<Gauge>, measured: bool) -> RunResult {
-    RunResult::new(match catch_unwind(AssertUnwindSafe(|| begin(context))) {
-        Ok(future) => MeasuredFuture { future: Some(future), gauge, measured }.await,
+pub(super) async fn asynchronous(
+    start: StartAsync,
+    context: Context,
+    activity: Arc<Activity>,
+    measured: bool,
+) -> RunResult {
+    RunResult::new(match catch_unwind(AssertUnwindSafe(|| start(context))) {
+        Ok(future) => MeasuredFuture { future: Some(future), activity, measured }.await,
         Err(panic) => Err(panic),
     })
 }
 
 /// Runs a blocking function on this thread, and returns the result.
-pub(super) fn blocking(begin: BeginBlocking, context: Context) -> RunResult {
-    RunResult::new(catch_unwind(AssertUnwindSafe(|| begin(context))))
+pub(super) fn blocking(start: StartBlocking, context: Context) -> RunResult {
+    RunResult::new(catch_unwind(AssertUnwindSafe(|| start(context))))
 }
 
 /// A future that catches panics and measures polls.
 struct MeasuredFuture {
-    future: Option<Running>,
-    gauge: Arc<Gauge>,
+    future: Option<FunctionFuture>,
+    activity: Arc<Activity>,
     measured: bool,
 }
 
@@ -81,16 +86,16 @@ impl Future for MeasuredFuture {
     fn poll(mut self: Pin<&mut Self>, context: &mut TaskContext<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         let Some(future) = &mut this.future else { return Poll::Pending };
-        this.gauge.turn();
-        let began = this.measured.then(coarse_nanos);
+        this.activity.record_poll_edge();
+        let started = this.measured.then(coarse_nanos);
         // After a panic, the future is dropped at once and never polled again.
         let polled = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context)));
-        if let Some(began) = began {
-            this.gauge.held(coarse_nanos().saturating_sub(began));
+        if let Some(started) = started {
+            this.activity.add_busy(coarse_nanos().saturating_sub(started));
         }
         let outcome = match polled {
             Ok(Poll::Pending) => {
-                this.gauge.turn();
+                this.activity.record_poll_edge();
                 return Poll::Pending;
             }
             Ok(Poll::Ready(outcome)) => Ok(outcome),
@@ -99,7 +104,7 @@ impl Future for MeasuredFuture {
         // Its destructors may panic, too.
         let rest = this.future.take();
         let dropped = catch_unwind(AssertUnwindSafe(move || drop(rest)));
-        this.gauge.turn();
+        this.activity.record_poll_edge();
         Poll::Ready(outcome.and_then(|outcome| dropped.map(|()| outcome)))
     }
 }

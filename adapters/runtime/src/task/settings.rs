@@ -14,11 +14,11 @@ const DEFAULT_CAPACITY: usize = 1024;
 const MAX_CAPACITY: usize = 1 << 20;
 
 /// Parses an annotation with a number.
-fn number(annotations: &Map<Str>, key: &str, most: usize) -> Result<Option<usize>, RuntimeError> {
+fn number(annotations: &Map<Str>, key: &str, max: usize) -> Result<Option<usize>, RuntimeError> {
     let Some(text) = annotations.get(key) else { return Ok(None) };
-    let number = text.parse().ok().filter(|number| (1..=most).contains(number));
+    let number = text.parse().ok().filter(|number| (1..=max).contains(number));
     number.map(Some).ok_or_else(|| {
-        RuntimeError::Refused(format!("annotation {key} is {text:?}: it must be an integer from 1 to {most}"))
+        RuntimeError::Refused(format!("annotation {key} is {text:?}: it must be an integer from 1 to {max}"))
     })
 }
 
@@ -27,7 +27,7 @@ pub(super) fn hang_after(annotations: &Map<Str>) -> Result<Option<Duration>, Run
     Ok(secs.map(|secs| Duration::from_secs(u64::try_from(secs).unwrap_or(u64::MAX))))
 }
 
-pub(super) fn room(annotations: &Map<Str>) -> Result<usize, RuntimeError> {
+pub(super) fn mailbox_capacity(annotations: &Map<Str>) -> Result<usize, RuntimeError> {
     Ok(number(annotations, MAILBOX, MAX_CAPACITY)?.unwrap_or(DEFAULT_CAPACITY))
 }
 

@@ -1,6 +1,6 @@
 //! The mailbox of a pod name.
 
-use super::gauge::Gauge;
+use super::activity::Activity;
 use super::message::Message;
 use parking_lot::RwLock;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ struct Inbox {
     /// Pod and attempt of the owner.
     owner: (Uid, u32),
     sender: mpsc::Sender<Message>,
-    gauge: Arc<Gauge>,
+    activity: Arc<Activity>,
 }
 
 /// The entry of a pod name, which replacement pods share.
@@ -36,11 +36,11 @@ impl Slot {
         Slot { recipient, inbox: RwLock::default(), sandboxes: AtomicUsize::new(0) }
     }
 
-    pub(super) fn appears(&self) {
+    pub(super) fn add_sandbox(&self) {
         self.sandboxes.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn disappears(&self) {
+    pub(super) fn remove_sandbox(&self) {
         self.sandboxes.fetch_sub(1, Ordering::Relaxed);
     }
 
@@ -50,8 +50,8 @@ impl Slot {
     }
 
     /// Opens the mailbox of a run.
-    pub(super) fn open(&self, owner: (Uid, u32), sender: mpsc::Sender<Message>, gauge: Arc<Gauge>) {
-        *self.inbox.write() = Some(Inbox { owner, sender, gauge });
+    pub(super) fn open(&self, owner: (Uid, u32), sender: mpsc::Sender<Message>, activity: Arc<Activity>) {
+        *self.inbox.write() = Some(Inbox { owner, sender, activity });
     }
 
     /// Rejects new messages for a run. Those in its mailbox stay there.
@@ -96,7 +96,7 @@ impl Slot {
         let inbox = self.inbox.read();
         let inbox = inbox.as_ref()?;
         let queued = inbox.sender.max_capacity() - inbox.sender.capacity();
-        Some(queued + usize::from(!inbox.gauge.is_waiting()))
+        Some(queued + usize::from(!inbox.activity.is_waiting()))
     }
 
     /// Returns the number of messages in the mailbox.
@@ -106,7 +106,7 @@ impl Slot {
     }
 
     /// Returns the reason why the mailbox is closed.
-    pub(super) fn not_taken(&self) -> MessageError {
+    pub(super) fn closed_error(&self) -> MessageError {
         match self.has_sandbox() {
             false => MessageError::NotFound(self.recipient.clone()),
             true => MessageError::NotReady(self.recipient.clone()),

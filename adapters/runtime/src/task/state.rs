@@ -1,6 +1,6 @@
 //! The state of a function runtime: its pods, runs, addresses and subscribers.
 
-use super::gauge::Gauge;
+use super::activity::Activity;
 use super::log::Log;
 use super::slot::Slot;
 use super::volumes::Volumes;
@@ -19,7 +19,7 @@ pub(super) struct Container {
     pub(super) record: ContainerRecord,
     /// Name of the function.
     pub(super) function: Str,
-    pub(super) gauge: Arc<Gauge>,
+    pub(super) activity: Arc<Activity>,
     pub(super) stop: watch::Sender<bool>,
     pub(super) ended: watch::Sender<bool>,
     /// Maximum time without progress. `None`: no limit.
@@ -51,11 +51,11 @@ impl Sandbox {
     pub(super) fn put(&mut self, mut new: Container) {
         match self.find(&new.record.name) {
             None => self.containers.push(new),
-            Some(place) => {
-                new.logs.splice(0..0, std::mem::take(&mut place.logs));
+            Some(existing) => {
+                new.logs.splice(0..0, std::mem::take(&mut existing.logs));
                 let surplus = new.logs.len().saturating_sub(MAX_LOGS);
                 new.logs.drain(..surplus);
-                *place = new;
+                *existing = new;
             }
         }
     }
@@ -65,14 +65,14 @@ impl Sandbox {
 pub(super) struct State {
     pub(super) sandboxes: BTreeMap<Uid, Sandbox>,
     /// Addresses in use, as offsets from the first.
-    pub(super) taken: BTreeSet<u32>,
-    pub(super) next: u32,
+    pub(super) used_addresses: BTreeSet<u32>,
+    pub(super) next_address: u32,
     /// Unbounded, since every event must be delivered. There is one event per container exit, and
     /// each container runs once at a time.
     pub(super) subscribers: Vec<mpsc::UnboundedSender<RuntimeEvent>>,
     pub(super) watchdog: Option<SpawnHandle>,
     /// Totals of the ended runs, by function.
-    pub(super) past: BTreeMap<Str, RunTotals>,
+    pub(super) ended_totals: BTreeMap<Str, RunTotals>,
 }
 
 /// Totals of a function's runs.
@@ -83,21 +83,23 @@ pub(super) struct RunTotals {
 }
 
 impl RunTotals {
-    pub(super) fn add(&mut self, gauge: &Gauge) {
-        self.messages += gauge.taken();
-        self.busy_nanos += gauge.busy();
+    pub(super) fn add(&mut self, activity: &Activity) {
+        self.messages += activity.taken();
+        self.busy_nanos += activity.busy();
     }
 }
 
 impl State {
-    pub(super) fn tell(&mut self, event: RuntimeEvent) {
+    pub(super) fn publish(&mut self, event: RuntimeEvent) {
         self.subscribers.retain(|s| s.send(event.clone()).is_ok());
     }
 
-    pub(super) fn take_address(&mut self, (first, count): (Ipv4Addr, u32)) -> Option<Ipv4Addr> {
-        let free = (0..count).map(|step| (self.next + step) % count.max(1)).find(|at| !self.taken.contains(at))?;
-        self.taken.insert(free);
-        self.next = free + 1;
+    pub(super) fn allocate_address(&mut self, (first, count): (Ipv4Addr, u32)) -> Option<Ipv4Addr> {
+        let free = (0..count)
+            .map(|step| (self.next_address + step) % count.max(1))
+            .find(|at| !self.used_addresses.contains(at))?;
+        self.used_addresses.insert(free);
+        self.next_address = free + 1;
         Some(Ipv4Addr::from(u32::from(first) + free))
     }
 }

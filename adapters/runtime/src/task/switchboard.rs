@@ -54,7 +54,7 @@ impl Switchboard {
     /// Removes a Service. Its addresses stay valid, and work again if a Service with the same name
     /// is created.
     pub fn remove_service(&self, namespace: &str, name: &str) {
-        if let Some(route) = self.0.known_route(&Recipient::service(namespace, name)) {
+        if let Some(route) = self.0.find_route(&Recipient::service(namespace, name)) {
             *route.endpoints.write() = None;
         }
     }
@@ -63,7 +63,7 @@ impl Switchboard {
     /// message to a pod is dropped, which notifies the requester.
     pub(super) fn forward_to_service(&self, message: Message) {
         let Some(number) = message.service() else { return };
-        let Some(route) = self.0.numbered_route(number) else { return };
+        let Some(route) = self.0.route_by_number(number) else { return };
         let address = Address::new(self.0.clone(), Target::Service(route.clone()), None);
         // If all others are full, the message is lost, since this function must not wait.
         let _lost = address.offer_any(&route, message);
@@ -85,10 +85,10 @@ impl Switchboard {
 
     /// Returns the address of a known name. Unlike [`Switchboard::address`], does not add unknown
     /// ones.
-    fn known(&self, to: &Recipient) -> Option<Address> {
+    fn find_address(&self, to: &Recipient) -> Option<Address> {
         let target = match to.kind {
-            RecipientKind::Pod => Target::Pod(self.0.known_slot(to)?),
-            RecipientKind::Service => Target::Service(self.0.known_route(to)?),
+            RecipientKind::Pod => Target::Pod(self.0.find_slot(to)?),
+            RecipientKind::Service => Target::Service(self.0.find_route(to)?),
         };
         Some(Address::new(self.0.clone(), target, None))
     }
@@ -97,12 +97,12 @@ impl Switchboard {
 #[async_trait::async_trait]
 impl Messenger for Switchboard {
     async fn ask(&self, to: &Recipient, value: Value, within: Duration) -> Result<Value, MessageError> {
-        let address = self.known(to).ok_or_else(|| MessageError::NotFound(to.clone()))?;
+        let address = self.find_address(to).ok_or_else(|| MessageError::NotFound(to.clone()))?;
         address.within(within).ask(value).await
     }
 
     async fn send(&self, to: &Recipient, value: Value, within: Duration) -> Result<(), MessageError> {
-        let address = self.known(to).ok_or_else(|| MessageError::NotFound(to.clone()))?;
+        let address = self.find_address(to).ok_or_else(|| MessageError::NotFound(to.clone()))?;
         address.within(within).send(value).await
     }
 }

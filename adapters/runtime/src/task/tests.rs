@@ -15,10 +15,10 @@ use steersman_domain::ports::{
 use steersman_domain::testing::SeededEntropy;
 use steersman_domain::{Time, Uid};
 
-pub(super) struct Real(pub(super) Instant);
+pub(super) struct RealClock(pub(super) Instant);
 
 #[async_trait::async_trait]
-impl Clock for Real {
+impl Clock for RealClock {
     fn now(&self) -> Time {
         Time::from_micros(i64::try_from(self.0.elapsed().as_micros()).expect("a short test"))
     }
@@ -30,41 +30,41 @@ impl Clock for Real {
     }
 }
 
-pub(super) struct Tokio;
+pub(super) struct TokioSpawner;
 
-impl Spawner for Tokio {
+impl Spawner for TokioSpawner {
     fn spawn(&self, _: &'static str, task: Task) -> SpawnHandle {
         let handle = tokio::spawn(task).abort_handle();
         SpawnHandle::new(move || handle.abort())
     }
 }
 
-struct World {
+struct Fixture {
     registry: Registry,
     board: Switchboard,
     runtime: TaskRuntime,
     events: Box<dyn RuntimeEvents>,
 }
 
-impl World {
+impl Fixture {
     async fn new() -> Self {
-        let clock: Arc<dyn Clock> = Arc::new(Real(Instant::now()));
+        let clock: Arc<dyn Clock> = Arc::new(RealClock(Instant::now()));
         let entropy = Arc::new(SeededEntropy::new(1));
         let registry = Registry::new();
-        let board = Switchboard::new(clock.clone(), entropy.clone(), Arc::new(Tokio));
+        let board = Switchboard::new(clock.clone(), entropy.clone(), Arc::new(TokioSpawner));
         let runtime = TaskRuntime::new(TaskConfig {
             registry: registry.clone(),
-            board: board.clone(),
+            switchboard: board.clone(),
             clock,
             entropy,
-            spawner: Arc::new(Tokio),
+            spawner: Arc::new(TokioSpawner),
             host: Arc::new(7_u32),
             addresses: (Ipv4Addr::new(127, 80, 0, 1), 3),
             scratch: None,
             live: true,
         });
         let events = runtime.events().await;
-        World { registry, board, runtime, events }
+        Fixture { registry, board, runtime, events }
     }
 
     async fn sandbox(&self, name: &str, annotations: &[(&'static str, &str)]) -> Result<Ipv4Addr, RuntimeError> {
@@ -145,138 +145,140 @@ fn to(pod: &str) -> Recipient {
 }
 
 #[tokio::test]
-async fn a_function_knows_who_it_is_and_ends_as_it_says() {
-    let mut world = World::new().await;
-    let tell = async |ctx: Context, end: String| {
+async fn a_function_gets_its_identity_and_its_result_sets_the_exit_code() {
+    let mut fixture = Fixture::new().await;
+    let report = async |ctx: Context, end: String| {
         let (pod, host) = (ctx.pod().clone(), ctx.host::<u32>().copied());
         ctx.log(format!("{}/{} {} {:?} {:?}", pod.namespace, pod.name, pod.ip, ctx.env("COLOUR"), host));
         match end.as_str() {
             "well" => Ok(()),
-            "panic" => panic!("as told"),
+            "panic" => panic!("on request"),
             other => Err(format!("it is {other}")),
         }
     };
-    world.registry.register("test/tell", tell).expect("free");
-    for (pod, end, wanted) in
-        [("a", "\"well\"", (0, "")), ("b", "\"bad\"", (1, "it is bad")), ("c", "\"panic\"", (101, "panicked: as told"))]
-    {
-        world.start(pod, "test/tell", Some(end)).await.expect("starts");
-        assert_eq!(world.exit().await, (wanted.0, wanted.1.to_owned()));
-        let log = world.log(pod).await;
+    fixture.registry.register("test/report", report).expect("free");
+    for (pod, end, expected) in [
+        ("a", "\"well\"", (0, "")),
+        ("b", "\"bad\"", (1, "it is bad")),
+        ("c", "\"panic\"", (101, "panicked: on request")),
+    ] {
+        fixture.start(pod, "test/report", Some(end)).await.expect("starts");
+        assert_eq!(fixture.exit().await, (expected.0, expected.1.to_owned()));
+        let log = fixture.log(pod).await;
         assert!(log.starts_with(&format!("d/{pod} 127.80.0.")) && log.contains("Some(\"red\") Some(7)"), "{log}");
-        assert!(log.trim_end().ends_with(wanted.1), "{log}");
+        assert!(log.trim_end().ends_with(expected.1), "{log}");
     }
 }
 
 #[tokio::test]
-async fn what_cannot_start_says_why_and_how_to_mend_it() {
-    let world = World::new().await;
-    world.sandbox("p", &[]).await.expect("a sandbox");
-    let refused = async |spec: &ContainerSpec| world.runtime.start_container(spec).await.expect_err("refused");
+async fn start_errors_name_the_cause_and_the_remedy() {
+    let fixture = Fixture::new().await;
+    fixture.sandbox("p", &[]).await.expect("a sandbox");
+    let refused = async |spec: &ContainerSpec| fixture.runtime.start_container(spec).await.expect_err("refused");
     let cannot = |error: RuntimeError| match error {
         RuntimeError::CannotRun { reason, message, exit_code } => (reason, message, exit_code),
         other => panic!("{other:?}"),
     };
     let none = "unknown function \"workers/echo\": this program has no functions";
     assert_eq!(cannot(refused(&spec("p", "workers/echo", None)).await), ("UnknownFunction", none.into(), 127));
-    world.registry.register("workers/echo_worker", async |_: Context, _: u8| {}).expect("free");
+    fixture.registry.register("workers/echo_worker", async |_: Context, _: u8| {}).expect("free");
     let near = "unknown function \"workers/echo_wroker\": did you mean \"workers/echo_worker\"?";
     assert_eq!(cannot(refused(&spec("p", "workers/echo_wroker", None)).await).1, near);
     let far = "unknown function \"sum\": the registered functions are workers/echo_worker";
     assert_eq!(cannot(refused(&spec("p", "sum", None)).await).1, far);
     let parameters = cannot(refused(&spec("p", "workers/echo_worker", Some("300"))).await);
     assert_eq!((parameters.0, parameters.2), ("InvalidParameters", 126));
-    let wanted = "the parameters of workers/echo_worker cannot be read: invalid value: integer `300`, expected u8";
-    assert!(parameters.1.starts_with(wanted), "{}", parameters.1);
+    let expected = "the parameters of workers/echo_worker cannot be read: invalid value: integer `300`, expected u8";
+    assert!(parameters.1.starts_with(expected), "{}", parameters.1);
     let mut two = spec("p", "workers/echo_worker", Some("1"));
     two.command.push("2".into());
     assert!(refused(&two).await.to_string().contains("at most one argument, a JSON document"));
     let mut user = spec("p", "workers/echo_worker", Some("1"));
     user.identity.user = Some(7);
     assert!(refused(&user).await.to_string().contains("remove runAsUser"));
-    world.sandbox("q", &[(MAILBOX, "none")]).await.expect("a sandbox");
+    fixture.sandbox("q", &[(MAILBOX, "none")]).await.expect("a sandbox");
     let mailbox = refused(&spec("q", "workers/echo_worker", Some("1"))).await.to_string();
     assert!(mailbox.contains("steersman.io/mailbox is \"none\": it must be an integer from 1 to"), "{mailbox}");
-    assert_eq!(world.runtime.sandboxes().await.expect("known").len(), 2);
+    assert_eq!(fixture.runtime.sandboxes().await.expect("known").len(), 2);
 }
 
 #[tokio::test]
 async fn messages_are_answered_and_errors_come_back() {
-    let world = World::new().await;
+    let fixture = Fixture::new().await;
     let double = async |mut ctx: Context, (): ()| {
         ctx.answer_each(|value: i64| async move { value.checked_mul(2).ok_or("too large") }).await;
     };
-    world.registry.register("test/double", double).expect("free");
-    world.start("p", "test/double", None).await.expect("starts");
-    let ask = async |value: serde_json::Value| world.board.ask(&to("p"), value, within()).await;
+    fixture.registry.register("test/double", double).expect("free");
+    fixture.start("p", "test/double", None).await.expect("starts");
+    let ask = async |value: serde_json::Value| fixture.board.ask(&to("p"), value, within()).await;
     assert_eq!(ask(21.into()).await, Ok(42.into()));
     assert_eq!(ask(i64::MAX.into()).await, Err(MessageError::Refused("too large".into())));
     let form = ask("x".into()).await.expect_err("no number").to_string();
-    assert!(form.starts_with("the message is no i64: "), "{form}");
-    assert_eq!(world.board.ask(&to("q"), 1.into(), within()).await, Err(MessageError::NotFound(to("q"))));
+    assert!(form.starts_with("the message is not a valid i64: "), "{form}");
+    assert_eq!(fixture.board.ask(&to("q"), 1.into(), within()).await, Err(MessageError::NotFound(to("q"))));
     // Between equal types, values are not converted to JSON.
-    let address = world.board.address(&to("p"));
+    let address = fixture.board.address(&to("p"));
     assert_eq!(address.ask::<i64>(4_i64).await, Ok(8));
-    let exit = world.runtime.stop_container(&"p".into(), "main", within()).await.expect("ends");
-    assert_eq!(exit.exit_code, 0, "it ends by itself when nothing comes any more");
+    let exit = fixture.runtime.stop_container(&"p".into(), "main", within()).await.expect("ends");
+    assert_eq!(exit.exit_code, 0, "it ends when its mailbox closes");
     assert_eq!(ask(1.into()).await, Err(MessageError::NotReady(to("p"))));
 }
 
 #[tokio::test]
-async fn a_panic_answers_the_one_who_waits() {
-    let mut world = World::new().await;
+async fn a_panic_fails_the_pending_request() {
+    let mut fixture = Fixture::new().await;
     let fragile = async |mut ctx: Context, (): ()| {
         let message = ctx.next().await.expect("a message");
         let (value, reply) = message.open::<String>().expect("a text");
         assert_eq!(value, "sun", "cannot bear it");
         reply.answer(value);
     };
-    world.registry.register("test/fragile", fragile).expect("free");
-    world.start("p", "test/fragile", None).await.expect("starts");
-    let answer = world.board.ask(&to("p"), "rain".into(), within()).await;
+    fixture.registry.register("test/fragile", fragile).expect("free");
+    fixture.start("p", "test/fragile", None).await.expect("starts");
+    let answer = fixture.board.ask(&to("p"), "rain".into(), within()).await;
     assert_eq!(answer, Err(MessageError::Panicked));
-    let (code, message) = world.exit().await;
+    let (code, message) = fixture.exit().await;
     assert!(code == 101 && message.contains("cannot bear it"), "{code} {message}");
 }
 
 #[tokio::test]
-async fn a_full_mailbox_holds_back_and_then_refuses() {
-    let world = World::new().await;
-    world.registry.register("test/deaf", async |ctx: Context, (): ()| ctx.stopping().await).expect("free");
-    world.sandbox("p", &[(MAILBOX, "100")]).await.expect("a sandbox");
-    world.runtime.start_container(&spec("p", "test/deaf", None)).await.expect("starts");
+async fn sending_to_a_full_mailbox_waits_and_then_fails() {
+    let fixture = Fixture::new().await;
+    fixture.registry.register("test/deaf", async |ctx: Context, (): ()| ctx.stopping().await).expect("free");
+    fixture.sandbox("p", &[(MAILBOX, "100")]).await.expect("a sandbox");
+    fixture.runtime.start_container(&spec("p", "test/deaf", None)).await.expect("starts");
     let (mut taken, mut full) = (0, 0);
     // Sends a hundred thousand messages: those that fit are accepted, all others are rejected, and
     // memory stays bounded.
     for _ in 0..100_000 {
-        match world.board.address(&to("p")).within(Duration::ZERO).send(1).await {
+        match fixture.board.address(&to("p")).within(Duration::ZERO).send(1).await {
             Ok(()) => taken += 1,
             Err(MessageError::Full { .. }) => full += 1,
             Err(other) => panic!("{other}"),
         }
     }
     assert_eq!((taken, full), (100, 99_900));
-    let waited = world.board.send(&to("p"), 1.into(), Duration::from_millis(5)).await.expect_err("full").to_string();
+    let waited = fixture.board.send(&to("p"), 1.into(), Duration::from_millis(5)).await.expect_err("full").to_string();
     assert_eq!(waited, "the mailbox of pod d/p was full for 5 ms: the worker is too slow or stuck");
 }
 
 #[tokio::test]
-async fn one_that_does_not_end_is_killed_when_its_grace_is_over() {
-    let world = World::new().await;
-    world
+async fn a_function_is_killed_after_its_grace_period() {
+    let fixture = Fixture::new().await;
+    fixture
         .registry
         .register("test/stubborn", async |_: Context, (): ()| std::future::pending::<()>().await)
         .expect("free");
-    world.start("p", "test/stubborn", None).await.expect("starts");
-    let exit = world.runtime.stop_container(&"p".into(), "main", Duration::from_millis(10)).await.expect("is killed");
+    fixture.start("p", "test/stubborn", None).await.expect("starts");
+    let exit = fixture.runtime.stop_container(&"p".into(), "main", Duration::from_millis(10)).await.expect("is killed");
     assert_eq!((exit.exit_code, exit.signal), (137, 9));
-    world.runtime.remove_sandbox(&"p".into()).await.expect("goes");
-    assert!(world.runtime.sandboxes().await.expect("known").is_empty());
+    fixture.runtime.remove_sandbox(&"p".into()).await.expect("goes");
+    assert!(fixture.runtime.sandboxes().await.expect("known").is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_function_that_holds_its_thread_is_told_of_and_others_go_on() {
-    let mut world = World::new().await;
+async fn a_function_that_blocks_its_thread_is_reported_and_others_continue() {
+    let mut fixture = Fixture::new().await;
     let greedy = async |mut ctx: Context, (): ()| {
         if let Some(message) = ctx.next().await {
             let (_, reply) = message.open::<()>().expect("nothing");
@@ -284,72 +286,78 @@ async fn a_function_that_holds_its_thread_is_told_of_and_others_go_on() {
             reply.answer(());
         }
     };
-    world.registry.register("test/greedy", greedy).expect("free");
-    world
+    fixture.registry.register("test/greedy", greedy).expect("free");
+    fixture
         .registry
         .register("test/quick", async |mut ctx: Context, (): ()| {
             ctx.answer_each(|n: u8| async move { Ok::<u8, String>(n) }).await;
         })
         .expect("free");
-    world.start("greedy", "test/greedy", None).await.expect("starts");
-    world.start("quick", "test/quick", None).await.expect("starts");
-    world.board.send(&to("greedy"), serde_json::Value::Null, within()).await.expect("taken");
-    assert_eq!(world.board.ask(&to("quick"), 5.into(), within()).await, Ok(5.into()), "others go on");
-    let (reason, message) = world.warning().await;
+    fixture.start("greedy", "test/greedy", None).await.expect("starts");
+    fixture.start("quick", "test/quick", None).await.expect("starts");
+    fixture.board.send(&to("greedy"), serde_json::Value::Null, within()).await.expect("taken");
+    assert_eq!(fixture.board.ask(&to("quick"), 5.into(), within()).await, Ok(5.into()), "others go on");
+    let (reason, message) = fixture.warning().await;
     assert_eq!(reason, "BlocksRuntime");
     assert!(message.contains("register_blocking"), "{message}");
 }
 
 #[tokio::test]
-async fn one_that_hangs_is_killed_and_one_that_waits_is_not() {
-    let mut world = World::new().await;
-    world.registry.register("test/hangs", async |_: Context, (): ()| std::future::pending::<()>().await).expect("free");
-    world
+async fn a_hung_function_is_killed_and_a_waiting_one_is_not() {
+    let mut fixture = Fixture::new().await;
+    fixture
+        .registry
+        .register("test/hangs", async |_: Context, (): ()| std::future::pending::<()>().await)
+        .expect("free");
+    fixture
         .registry
         .register("test/waits", async |mut ctx: Context, (): ()| while ctx.next().await.is_some() {})
         .expect("free");
     for (pod, function) in [("w", "test/waits"), ("h", "test/hangs")] {
-        world.sandbox(pod, &[(HANG_AFTER, "1")]).await.expect("a sandbox");
-        world.runtime.start_container(&spec(pod, function, None)).await.expect("starts");
+        fixture.sandbox(pod, &[(HANG_AFTER, "1")]).await.expect("a sandbox");
+        fixture.runtime.start_container(&spec(pod, function, None)).await.expect("starts");
     }
-    assert_eq!(world.exit().await, (137, "killed: no progress for 1 s (steersman.io/hang-after)".into()));
-    assert_eq!(world.board.send(&to("w"), 1.into(), within()).await, Ok(()), "the other one waits for messages");
+    assert_eq!(fixture.exit().await, (137, "killed: no progress for 1 s (steersman.io/hang-after)".into()));
+    assert_eq!(fixture.board.send(&to("w"), 1.into(), within()).await, Ok(()), "the other one waits for messages");
 }
 
 #[tokio::test]
 async fn a_probe_goes_through_the_mailbox_and_back() {
-    let world = World::new().await;
+    let fixture = Fixture::new().await;
     let seen = async |mut ctx: Context, (): ()| {
         while let Some(message) = ctx.next().await {
             message.open::<u32>().expect("a number").1.answer(1);
         }
     };
-    world.registry.register("test/seen", seen).expect("free");
-    world.registry.register("test/deaf", async |_: Context, (): ()| std::future::pending::<()>().await).expect("free");
-    world.start("a", "test/seen", None).await.expect("starts");
-    world.sandbox("b", &[(MAILBOX, "1")]).await.expect("room");
-    world.runtime.start_container(&spec("b", "test/deaf", None)).await.expect("starts");
-    let look = async |pod: &str, container: &str, command: &str| {
+    fixture.registry.register("test/seen", seen).expect("free");
+    fixture
+        .registry
+        .register("test/deaf", async |_: Context, (): ()| std::future::pending::<()>().await)
+        .expect("free");
+    fixture.start("a", "test/seen", None).await.expect("starts");
+    fixture.sandbox("b", &[(MAILBOX, "1")]).await.expect("a free address");
+    fixture.runtime.start_container(&spec("b", "test/deaf", None)).await.expect("starts");
+    let probe = async |pod: &str, container: &str, command: &str| {
         let (action, timeout) = (HealthAction::Exec(vec![command.into()]), Duration::from_millis(100));
         let check =
             HealthCheck { pod: pod.into(), container: container.into(), ip: Ipv4Addr::LOCALHOST, action, timeout };
-        world.runtime.check(&check).await.map_err(|error| error.0)
+        fixture.runtime.check(&check).await.map_err(|error| error.0)
     };
-    assert_eq!(look("a", "main", "mailbox").await, Ok(()));
-    assert_eq!(world.board.address(&to("a")).ask::<u32>(7_u32).await, Ok(1), "no ping shows");
-    let why =
-        async |pod: &str, container: &str, command: &str| look(pod, container, command).await.expect_err("unwell");
-    assert!(why("b", "main", "mailbox").await.contains("did not check its mailbox within 0.1 s"));
-    assert!(why("b", "main", "mailbox").await.contains("its mailbox is full with 1 messages"));
-    assert!(why("a", "main", "cat").await.contains("use exec with the command [\"mailbox\"]"));
-    assert!(why("a", "side", "mailbox").await.contains("only container main of this pod has a mailbox"));
-    assert!(why("c", "main", "mailbox").await.contains("not found in the runtime"));
+    assert_eq!(probe("a", "main", "mailbox").await, Ok(()));
+    assert_eq!(fixture.board.address(&to("a")).ask::<u32>(7_u32).await, Ok(1), "no ping shows");
+    let reason =
+        async |pod: &str, container: &str, command: &str| probe(pod, container, command).await.expect_err("unhealthy");
+    assert!(reason("b", "main", "mailbox").await.contains("did not check its mailbox within 0.1 s"));
+    assert!(reason("b", "main", "mailbox").await.contains("its mailbox is full with 1 messages"));
+    assert!(reason("a", "main", "cat").await.contains("use exec with the command [\"mailbox\"]"));
+    assert!(reason("a", "side", "mailbox").await.contains("only container main of this pod has a mailbox"));
+    assert!(reason("c", "main", "mailbox").await.contains("not found in the runtime"));
 }
 
 #[tokio::test]
 async fn blocking_functions_have_a_thread_of_their_own() {
-    let mut world = World::new().await;
-    world
+    let mut fixture = Fixture::new().await;
+    fixture
         .registry
         .register_blocking("test/sum", |mut ctx: Context, start: u64| {
             let mut sum = start;
@@ -360,32 +368,32 @@ async fn blocking_functions_have_a_thread_of_their_own() {
             }
         })
         .expect("free");
-    world.start("p", "test/sum", Some("100")).await.expect("starts");
+    fixture.start("p", "test/sum", Some("100")).await.expect("starts");
     for (value, sum) in [(1, 101), (2, 103)] {
-        assert_eq!(world.board.ask(&to("p"), value.into(), within()).await, Ok(sum.into()));
+        assert_eq!(fixture.board.ask(&to("p"), value.into(), within()).await, Ok(sum.into()));
     }
-    let exit = world.runtime.stop_container(&"p".into(), "main", within()).await.expect("ends");
+    let exit = fixture.runtime.stop_container(&"p".into(), "main", within()).await.expect("ends");
     assert_eq!(exit.exit_code, 0);
     // A thread that ignores the stop signal is abandoned, with a warning.
     let (release, held) = std::sync::mpsc::channel::<()>();
     let held = std::sync::Mutex::new(held);
-    world
+    fixture
         .registry
         .register_blocking("test/deaf", move |_: Context, (): ()| {
             let _ = held.lock().expect("one run").recv();
         })
         .expect("free");
-    world.start("q", "test/deaf", None).await.expect("starts");
-    let exit = world.runtime.stop_container(&"q".into(), "main", Duration::ZERO).await.expect("is given up");
+    fixture.start("q", "test/deaf", None).await.expect("starts");
+    let exit = fixture.runtime.stop_container(&"q".into(), "main", Duration::ZERO).await.expect("is given up");
     assert_eq!(exit.exit_code, 137);
-    assert_eq!(world.warning().await.0, "ThreadAbandoned");
+    assert_eq!(fixture.warning().await.0, "ThreadAbandoned");
     drop(release);
 }
 
 #[tokio::test]
-async fn volumes_are_asked_for_by_name() {
+async fn volumes_are_accessed_by_name() {
     use steersman_domain::ports::VolumeContent;
-    let world = World::new().await;
+    let fixture = Fixture::new().await;
     let shows = async |ctx: Context, (): ()| -> Result<(), String> {
         let directory = ctx.directory("data").ok_or("no directory")?;
         std::fs::write(directory.join("seen"), ctx.file("settings", "colour").ok_or("no file")?)
@@ -393,26 +401,26 @@ async fn volumes_are_asked_for_by_name() {
         let odd = (ctx.directory("settings"), ctx.file("data", "seen"), ctx.file("settings", "size"));
         if odd == (None, None, None) { Ok(()) } else { Err(format!("{odd:?}")) }
     };
-    world.registry.register("shows", shows).expect("free");
+    fixture.registry.register("shows", shows).expect("free");
     let (pod, dir) = (Uid::from("p"), tempfile::tempdir().expect("a directory"));
     let files =
         |colour: &str| VolumeContent::Files { files: vec![("colour".into(), colour.into(), 0o644)], secret: false };
     let data = VolumeContent::Persistent { path: dir.path().to_owned() };
-    assert!(matches!(world.runtime.prepare_volume(&pod, "data", &data).await, Err(RuntimeError::NotFound(_))));
-    world.sandbox("p", &[]).await.expect("made");
+    assert!(matches!(fixture.runtime.prepare_volume(&pod, "data", &data).await, Err(RuntimeError::NotFound(_))));
+    fixture.sandbox("p", &[]).await.expect("made");
     for (name, content) in [("data", data), ("settings", files("red")), ("settings", files("blue"))] {
-        world.runtime.prepare_volume(&pod, name, &content).await.expect("prepared");
+        fixture.runtime.prepare_volume(&pod, name, &content).await.expect("prepared");
     }
-    let mut world = world;
-    world.start("p", "shows", None).await.expect("started");
-    assert_eq!(world.exit().await, (0, String::new()));
+    let mut fixture = fixture;
+    fixture.start("p", "shows", None).await.expect("started");
+    assert_eq!(fixture.exit().await, (0, String::new()));
     assert_eq!(std::fs::read_to_string(dir.path().join("seen")).expect("written"), "blue");
     for (content, words) in [
         (VolumeContent::Empty { limit_bytes: 0, memory: false }, "an emptyDir needs a cluster with a data directory"),
         (VolumeContent::Empty { limit_bytes: 0, memory: true }, "remove the medium of the emptyDir"),
         (VolumeContent::Persistent { path: dir.path().join("gone") }, "is not a directory on this node"),
     ] {
-        let error = world.runtime.prepare_volume(&pod, "v", &content).await.expect_err(words);
+        let error = fixture.runtime.prepare_volume(&pod, "v", &content).await.expect_err(words);
         assert!(error.to_string().contains(words), "{error}");
     }
 }

@@ -42,7 +42,7 @@ impl Volumes {
         content: &VolumeContent,
         (scratch, live): (Option<PathBuf>, bool),
     ) -> Result<(), RuntimeError> {
-        let refused = |why: &str| Err(RuntimeError::Refused(format!("volume {name}: {why}")));
+        let refused = |reason: &str| Err(RuntimeError::Refused(format!("volume {name}: {reason}")));
         let volume = match content {
             VolumeContent::Files { files, .. } => {
                 let files = files.iter().map(|(path, bytes, _)| (path.clone(), Arc::from(&bytes[..])));
@@ -54,20 +54,20 @@ impl Volumes {
             }
             VolumeContent::Empty { .. } => match scratch {
                 Some(_) if !is_directory_name(name) => return refused("not a valid directory name"),
-                Some(scratch) => Volume::Directory(there(scratch.join(name), true)?),
+                Some(scratch) => Volume::Directory(ensure_dir(scratch.join(name), true)?),
                 None => {
                     return refused("an emptyDir needs a cluster with a data directory: set one, or use a hostPath");
                 }
             },
-            VolumeContent::Persistent { path } => Volume::Directory(there(path.clone(), false)?),
-            VolumeContent::Host { path, create } => Volume::Directory(there(path.clone(), *create)?),
+            VolumeContent::Persistent { path } => Volume::Directory(ensure_dir(path.clone(), false)?),
+            VolumeContent::Host { path, create } => Volume::Directory(ensure_dir(path.clone(), *create)?),
         };
         self.0.lock().insert(name.into(), volume);
         Ok(())
     }
 }
 
-fn there(path: PathBuf, create: bool) -> Result<PathBuf, RuntimeError> {
+fn ensure_dir(path: PathBuf, create: bool) -> Result<PathBuf, RuntimeError> {
     let shown = path.display();
     if create {
         fs::create_dir_all(&path).map_err(|error| RuntimeError::Unavailable(format!("{shown}: {error}")))?;

@@ -1,17 +1,17 @@
 //! The conformance suite of runtimes, for processes.
 
-use crate::world::World;
+use crate::fixture::Fixture;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use steersman_domain::Time;
 use steersman_domain::ports::{Clock, ContainerSpec, Identity, Limits, Runtime};
 use steersman_domain::testing::runtime::{Programs, conformance};
-use steersman_runtime::process::Gauge;
+use steersman_runtime::process::UsageSource;
 
-struct Real(Instant);
+struct RealClock(Instant);
 
 #[async_trait::async_trait]
-impl Clock for Real {
+impl Clock for RealClock {
     fn now(&self) -> Time {
         Time::from_micros(i64::try_from(self.0.elapsed().as_micros()).unwrap())
     }
@@ -41,15 +41,15 @@ fn program(script: &str) -> ContainerSpec {
 
 #[tokio::test]
 async fn the_runtime_of_processes_conforms_however_it_measures() {
-    for gauge in [Gauge::Either, Gauge::Processes] {
+    for source in [UsageSource::Auto, UsageSource::Processes] {
         let worlds = Mutex::new(Vec::new());
         let open = async || -> Arc<dyn Runtime> {
-            let world = World::with(|config| config.gauge = gauge).await;
-            let runtime: Arc<dyn Runtime> = Arc::new(world.runtime().clone());
-            worlds.lock().unwrap().push(world);
+            let fixture = Fixture::with(|config| config.usage_source = source).await;
+            let runtime: Arc<dyn Runtime> = Arc::new(fixture.runtime().clone());
+            worlds.lock().unwrap().push(fixture);
             runtime
         };
         let programs = Programs { stays: program("exec sleep 100"), ends: program("exit 3"), code: 3 };
-        conformance(open, &Real(Instant::now()), &programs).await;
+        conformance(open, &RealClock(Instant::now()), &programs).await;
     }
 }

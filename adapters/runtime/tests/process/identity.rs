@@ -1,13 +1,13 @@
 //! Environment, file descriptors, users and capabilities.
 
-use crate::world::{Pod, World, sandbox, shim};
+use crate::fixture::{Fixture, Pod, sandbox, shim};
 use steersman_domain::Uid;
 use steersman_domain::ports::{ContainerSpec, Identity, Mount, Runtime as _, SandboxSpec, VolumeContent};
 
 #[tokio::test]
 async fn the_environment_is_exactly_what_the_spec_says() {
-    let world = World::new().await;
-    let pod = world.pod("env").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("env").await;
     let mut spec = pod.spec("");
     spec.command = vec!["env".into()];
     spec.env = vec![("PATH".into(), "/usr/bin:/bin".into()), ("A".into(), "1 =\n2".into())];
@@ -15,9 +15,9 @@ async fn the_environment_is_exactly_what_the_spec_says() {
 }
 
 #[tokio::test]
-async fn a_path_is_given_to_those_without() {
-    let world = World::new().await;
-    let pod = world.pod("path").await;
+async fn path_has_a_default() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("path").await;
     let mut spec = pod.spec("");
     (spec.command, spec.env) = (vec!["env".into()], vec![]);
     let shim = shim();
@@ -28,8 +28,8 @@ async fn a_path_is_given_to_those_without() {
 
 #[tokio::test]
 async fn processes_start_clean() {
-    let world = World::new().await;
-    let pod = world.pod("clean").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("clean").await;
     let script = "ls /proc/self/fd | sort -n | tr '\\n' ' '; readlink /proc/self/fd/0; umask; ulimit -c; \
                   grep -E '^(NoNewPrivs|SigBlk|SigIgn|CapEff|CapPrm|CapAmb)' /proc/self/status | tr '\\t\\n' '  '; \
                   echo; ps -o pid=,sid= -p $$; ls; pwd";
@@ -49,13 +49,13 @@ async fn processes_start_clean() {
 }
 
 #[tokio::test]
-async fn what_the_host_leaves_open_is_closed() {
-    let world = World::new().await;
-    let path = world.dir.path().join("leak");
+async fn inherited_descriptors_are_closed() {
+    let fixture = Fixture::new().await;
+    let path = fixture.dir.path().join("leak");
     let file = std::fs::File::create(&path).unwrap();
     rustix::io::fcntl_setfd(&file, rustix::io::FdFlags::empty()).unwrap();
-    let pod = world.pod("leak").await;
-    let shim = world.shim_pid(&pod.uid);
+    let pod = fixture.pod("leak").await;
+    let shim = fixture.shim_pid(&pod.uid);
     let open: Vec<_> = std::fs::read_dir(format!("/proc/{shim}/fd"))
         .unwrap()
         .filter_map(|entry| std::fs::read_link(entry.unwrap().path()).ok())
@@ -66,17 +66,17 @@ async fn what_the_host_leaves_open_is_closed() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_root_user_has_no_capability_left_to_gain() {
-    let world = World::new().await;
-    let pod = world.pod("bounded").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("bounded").await;
     let text = pod.output(&pod.spec("id -u; grep CapBnd /proc/self/status | cut -f2")).await;
     assert_eq!(text, "0\n0000000000000000\n");
 }
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn users_groups_and_capabilities_are_as_asked() {
-    let world = World::new().await;
-    let pod = world.pod("user").await;
+async fn users_groups_and_capabilities_match_the_spec() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("user").await;
     let script =
         "id -u; id -g; id -G; grep CapEff /proc/self/status | cut -f2; touch here.$$ && echo wrote > /dev/stdout";
     let run = async |attempt: u32, identity: Identity| {
@@ -94,9 +94,9 @@ async fn users_groups_and_capabilities_are_as_asked() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_honoured_is_refused() {
-    let world = World::new().await;
-    let pod = world.pod("refuse").await;
+async fn unsupported_settings_are_rejected() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("refuse").await;
     let with = |identity: Identity| ContainerSpec { identity, ..pod.spec("true") };
     let bad = with(Identity { add_capabilities: vec!["FLY".into()], ..Identity::default() });
     assert!(pod.refused(&bad).await.contains("unknown capability FLY"));
@@ -107,9 +107,9 @@ async fn what_cannot_be_honoured_is_refused() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn root_is_refused_where_no_root_is_asked() {
-    let world = World::new().await;
-    let pod = world.pod("root").await;
+async fn run_as_non_root_rejects_root() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("root").await;
     let identity = Identity { non_root: true, ..Identity::default() };
     let message = pod.refused(&ContainerSpec { identity, ..pod.spec("true") }).await;
     assert!(message.contains("runAsNonRoot"), "{message}");
@@ -117,16 +117,16 @@ async fn root_is_refused_where_no_root_is_asked() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn the_host_is_called_as_the_pod_and_volumes_belong_to_its_group() {
-    let world = World::new().await;
+async fn hostname_and_fs_group_are_applied() {
+    let fixture = Fixture::new().await;
     let uid = Uid::from("grouped");
     let spec = SandboxSpec { hostname: "my-pod".into(), fs_group: Some(4321), ..sandbox(&uid, "grouped") };
-    let ip = world.runtime().run_sandbox(&spec).await.unwrap();
-    let pod = Pod { world: &world, uid: uid.clone(), ip };
+    let ip = fixture.runtime().run_sandbox(&spec).await.unwrap();
+    let pod = Pod { fixture: &fixture, uid: uid.clone(), ip };
     let empty = VolumeContent::Empty { limit_bytes: 0, memory: false };
     let files = VolumeContent::Files { files: vec![("d/f".into(), b"words".to_vec(), 0o400)], secret: true };
     for (name, content) in [("room", &empty), ("shelf", &files)] {
-        world.runtime().prepare_volume(&uid, name, content).await.unwrap();
+        fixture.runtime().prepare_volume(&uid, name, content).await.unwrap();
     }
     let mount = |volume: &str| Mount {
         volume: volume.into(),

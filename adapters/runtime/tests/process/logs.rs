@@ -1,24 +1,24 @@
 //! Logs of real containers.
 
-use crate::world::{TIMEOUT, World};
+use crate::fixture::{Fixture, TIMEOUT};
 use std::time::Duration;
 use steersman_domain::Time;
 use steersman_domain::ports::{ContainerSpec, LogQuery, Runtime, RuntimeError};
 
 #[tokio::test]
-async fn a_log_turns_over_and_is_read_over_its_files() {
-    let world = World::with(|config| (config.log_max_bytes, config.log_max_files) = (4096, 3)).await;
-    let pod = world.pod("loud").await;
+async fn a_rotated_log_is_read_across_its_files() {
+    let fixture = Fixture::with(|config| (config.log_max_bytes, config.log_max_files) = (4096, 3)).await;
+    let pod = fixture.pod("loud").await;
     pod.run(&pod.spec("i=0; while [ $i -lt 1000 ]; do echo line $i; i=$((i+1)); done; printf end")).await;
     let text = pod.log(LogQuery::default()).await.unwrap();
     assert!(text.ends_with("line 998\nline 999\nend"), "{text:.200}");
-    assert!(!text.contains("line 5\n"), "old files go");
+    assert!(!text.contains("line 5\n"), "old files are deleted");
     let tail = pod.log(LogQuery { tail: Some(150), ..LogQuery::default() }).await.unwrap();
     assert_eq!(tail.lines().count(), 150);
     assert!(text.ends_with(&tail) && tail.starts_with("line 851\n"), "{tail:.100}");
     let some = pod.log(LogQuery { tail: Some(2), limit_bytes: Some(6), ..LogQuery::default() }).await.unwrap();
     assert_eq!(some, "line 9");
-    let size: u64 = std::fs::read_dir(world.pod_dir(&pod.uid).join("containers/app/0"))
+    let size: u64 = std::fs::read_dir(fixture.pod_dir(&pod.uid).join("containers/app/0"))
         .unwrap()
         .map(|e| e.unwrap().metadata().unwrap().len())
         .sum();
@@ -26,9 +26,9 @@ async fn a_log_turns_over_and_is_read_over_its_files() {
 }
 
 #[tokio::test]
-async fn times_are_shown_and_asked_for() {
-    let world = World::new().await;
-    let pod = world.pod("times").await;
+async fn timestamps_and_since_are_supported() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("times").await;
     pod.run(&pod.spec("echo early; echo err >&2")).await;
     let text = pod.log(LogQuery { timestamps: true, ..LogQuery::default() }).await.unwrap();
     let line = text.lines().find(|l| l.ends_with(" early")).unwrap();
@@ -40,19 +40,19 @@ async fn times_are_shown_and_asked_for() {
 
 #[tokio::test]
 async fn a_followed_log_ends_when_its_container_has_ended() {
-    let world = World::with(|config| (config.log_max_bytes, config.log_max_files) = (2048, 20)).await;
-    let pod = world.pod("follow").await;
+    let fixture = Fixture::with(|config| (config.log_max_bytes, config.log_max_files) = (2048, 20)).await;
+    let pod = fixture.pod("follow").await;
     pod.start(&pod.spec("echo first; while [ ! -e go ]; do sleep 0.01; done; seq 1 300; echo last")).await;
     let query = LogQuery { pod: pod.uid.clone(), container: "app".into(), follow: true, ..LogQuery::default() };
-    let mut log = world.runtime().logs(query).await.unwrap();
+    let mut log = fixture.runtime().logs(query).await.unwrap();
     let mut text = Vec::new();
     let read = async {
-        let mut told = false;
+        let mut signalled = false;
         while let Some(more) = log.next().await.unwrap() {
             text.extend_from_slice(&more);
-            if !told && text.starts_with(b"first\n") {
-                told = true;
-                std::fs::write(world.pod_dir(&pod.uid).join("work/app/go"), "").unwrap();
+            if !signalled && text.starts_with(b"first\n") {
+                signalled = true;
+                std::fs::write(fixture.pod_dir(&pod.uid).join("work/app/go"), "").unwrap();
             }
         }
     };
@@ -62,9 +62,9 @@ async fn a_followed_log_ends_when_its_container_has_ended() {
 }
 
 #[tokio::test]
-async fn the_log_before_is_kept_and_older_ones_go() {
-    let world = World::new().await;
-    let pod = world.pod("previous").await;
+async fn the_previous_log_is_retained_and_older_ones_are_deleted() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("previous").await;
     for attempt in 0..3 {
         pod.run(&ContainerSpec { attempt, ..pod.spec(&format!("echo start {attempt}")) }).await;
     }
@@ -72,6 +72,6 @@ async fn the_log_before_is_kept_and_older_ones_go() {
     assert_eq!(log(None).await.unwrap(), "start 2\n");
     assert_eq!(log(Some(1)).await.unwrap(), "start 1\n");
     assert!(matches!(log(Some(0)).await, Err(RuntimeError::NotFound(_))));
-    let nobody = pod.log(LogQuery { container: "other".into(), ..LogQuery::default() }).await;
-    assert!(matches!(nobody, Err(RuntimeError::NotFound(_))), "{nobody:?}");
+    let missing = pod.log(LogQuery { container: "other".into(), ..LogQuery::default() }).await;
+    assert!(matches!(missing, Err(RuntimeError::NotFound(_))), "{missing:?}");
 }

@@ -8,11 +8,11 @@
 
 mod adoption;
 mod conformance;
+mod fixture;
 mod identity;
-mod life;
+mod lifecycle;
 mod limits;
 mod logs;
 mod ports;
 mod unprivileged;
 mod volumes;
-mod world;

@@ -1,6 +1,6 @@
 //! Wildcard binds are rewritten to the pod's address.
 
-use crate::world::{Pod, Shared, TIMEOUT, World, program, until};
+use crate::fixture::{Fixture, Pod, SharedDir, TIMEOUT, program, until};
 use rustix::io::Errno;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,18 +13,22 @@ pub(crate) const LOW_PORT: u16 = 97;
 
 /// The output of a program that bound a socket.
 #[derive(Debug)]
-pub(crate) struct Bound {
+pub(crate) struct BindResult {
     pub(crate) address: Result<SocketAddr, Errno>,
     /// Start of listening, in nanoseconds since 1970.
     at_nanos: u128,
 }
 
-impl Bound {
+impl BindResult {
     fn parse(line: &str) -> Self {
         let words: Vec<_> = line.split_whitespace().collect();
         match words[..] {
-            ["bound", address, at] => Bound { address: Ok(address.parse().unwrap()), at_nanos: at.parse().unwrap() },
-            ["failed", errno] => Bound { address: Err(Errno::from_raw_os_error(errno.parse().unwrap())), at_nanos: 0 },
+            ["bound", address, at] => {
+                BindResult { address: Ok(address.parse().unwrap()), at_nanos: at.parse().unwrap() }
+            }
+            ["failed", errno] => {
+                BindResult { address: Err(Errno::from_raw_os_error(errno.parse().unwrap())), at_nanos: 0 }
+            }
             _ => panic!("neither bound nor failed: {line}"),
         }
     }
@@ -32,9 +36,9 @@ impl Bound {
 
 /// Returns a container that binds a stream socket. `way` is `bind`, `serve`, `serve-ipv6-only` or
 /// `serve-each-family`. Servers send the pod's UID to each client.
-pub(crate) fn bind(pod: &Pod<'_>, way: &str, address: impl Into<SocketAddr>) -> ContainerSpec {
+pub(crate) fn bind(pod: &Pod<'_>, mode: &str, address: impl Into<SocketAddr>) -> ContainerSpec {
     let program = program().into_os_string().into_string().unwrap();
-    let command = vec![program, way.to_owned(), address.into().to_string(), pod.uid.to_string()];
+    let command = vec![program, mode.to_owned(), address.into().to_string(), pod.uid.to_string()];
     ContainerSpec { command, ..pod.spec("") }
 }
 
@@ -45,8 +49,8 @@ pub(crate) async fn greeting(address: SocketAddr) -> String {
 }
 
 /// Waits for the first line of a container's output.
-pub(crate) async fn bound(pod: &Pod<'_>) -> Bound {
-    Bound::parse(pod.logged("\n").await.lines().next().unwrap())
+pub(crate) async fn bound(pod: &Pod<'_>) -> BindResult {
+    BindResult::parse(pod.logged("\n").await.lines().next().unwrap())
 }
 
 pub(crate) async fn free_port() -> u16 {
@@ -54,41 +58,41 @@ pub(crate) async fn free_port() -> u16 {
 }
 
 /// Returns whether a port is privileged on this system.
-pub(crate) fn is_kept(port: u16) -> bool {
+pub(crate) fn is_privileged(port: u16) -> bool {
     let first = std::fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap();
     port < first.trim().parse().unwrap()
 }
 
 #[tokio::test]
 async fn this_host_can_rewrite_binds() {
-    let world = World::new().await;
-    let conditions = world.runtime().conditions().await;
+    let fixture = Fixture::new().await;
+    let conditions = fixture.runtime().conditions().await;
     let rewriting = conditions.iter().find(|c| c.kind == "PortRewriting").unwrap();
     assert_eq!(rewriting.status, "True", "{}", rewriting.message);
 }
 
 #[tokio::test]
 async fn pods_share_a_port_each_at_its_own_address() {
-    let world = World::new().await;
+    let fixture = Fixture::new().await;
     let port = free_port().await;
-    let (one, two) = (world.pod("one").await, world.pod("two").await);
+    let (one, two) = (fixture.pod("one").await, fixture.pod("two").await);
     for pod in [&one, &two] {
         pod.start(&bind(pod, "serve", (Ipv4Addr::UNSPECIFIED, port))).await;
-        tokio::time::timeout(TIMEOUT, world.runtime().ports_open(&pod.uid, &[port])).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, fixture.runtime().ports_open(&pod.uid, &[port])).await.unwrap().unwrap();
         let address = SocketAddr::from((pod.ip, port));
         assert_eq!(bound(pod).await.address, Ok(address));
         assert_eq!(greeting(address).await, pod.uid.as_str());
     }
     // The port is in use within the same pod.
     let again = ContainerSpec { name: "again".into(), ..bind(&one, "bind", (Ipv4Addr::UNSPECIFIED, port)) };
-    assert_eq!(Bound::parse(&one.output(&again).await).address, Err(Errno::ADDRINUSE));
+    assert_eq!(BindResult::parse(&one.output(&again).await).address, Err(Errno::ADDRINUSE));
 }
 
 #[tokio::test]
-async fn dual_stack_sockets_answer_at_the_pods_address() {
-    let world = World::new().await;
+async fn dual_stack_sockets_listen_on_the_pod_address() {
+    let fixture = Fixture::new().await;
     let port = free_port().await;
-    let (one, two) = (world.pod("one").await, world.pod("two").await);
+    let (one, two) = (fixture.pod("one").await, fixture.pod("two").await);
     for pod in [&one, &two] {
         pod.start(&bind(pod, "serve", (Ipv6Addr::UNSPECIFIED, port))).await;
         assert_eq!(bound(pod).await.address, Ok(SocketAddr::from((pod.ip.to_ipv6_mapped(), port))));
@@ -97,10 +101,10 @@ async fn dual_stack_sockets_answer_at_the_pods_address() {
 }
 
 #[tokio::test]
-async fn a_socket_for_ipv6_alone_answers_at_the_pods_address() {
-    let world = World::new().await;
+async fn an_ipv6_only_socket_listens_on_the_pod_address() {
+    let fixture = Fixture::new().await;
     let port = free_port().await;
-    let pod = world.pod("ipv6-only").await;
+    let pod = fixture.pod("ipv6-only").await;
     pod.start(&bind(&pod, "serve-ipv6-only", (Ipv6Addr::UNSPECIFIED, port))).await;
     assert_eq!(bound(&pod).await.address, Ok(SocketAddr::from((pod.ip.to_ipv6_mapped(), port))));
     assert_eq!(greeting(SocketAddr::from((pod.ip, port))).await, pod.uid.as_str());
@@ -108,12 +112,12 @@ async fn a_socket_for_ipv6_alone_answers_at_the_pods_address() {
 
 #[tokio::test]
 async fn programs_with_a_socket_for_each_family_share_a_port_and_leave_the_host_alone() {
-    let world = World::new().await;
+    let fixture = Fixture::new().await;
     for first in [IpAddr::from(Ipv4Addr::UNSPECIFIED), IpAddr::from(Ipv6Addr::UNSPECIFIED)] {
         let port = free_port().await;
         let name = if first.is_ipv4() { "four-first" } else { "six-first" };
         for replica in ["a", "b"] {
-            let pod = world.pod(&format!("{name}-{replica}")).await;
+            let pod = fixture.pod(&format!("{name}-{replica}")).await;
             pod.start(&bind(&pod, "serve-each-family", (first, port))).await;
             let both = until("two sockets", || async {
                 let text = pod.log(LogQuery::default()).await.unwrap_or_default();
@@ -121,7 +125,7 @@ async fn programs_with_a_socket_for_each_family_share_a_port_and_leave_the_host_
             })
             .await;
             for line in both.lines() {
-                let address = Bound::parse(line).address.expect("both are bound");
+                let address = BindResult::parse(line).address.expect("both are bound");
                 assert_eq!(address.ip().to_canonical(), IpAddr::from(pod.ip), "{name} {replica}: {both}");
             }
             assert_eq!(greeting(SocketAddr::from((pod.ip, port))).await, pod.uid.as_str());
@@ -131,23 +135,23 @@ async fn programs_with_a_socket_for_each_family_share_a_port_and_leave_the_host_
 
 #[tokio::test]
 async fn explicit_addresses_are_left_alone() {
-    let world = World::new().await;
+    let fixture = Fixture::new().await;
     let port = free_port().await;
-    for (name, way, ip) in [
+    for (name, mode, ip) in [
         ("explicit", "bind", IpAddr::from(Ipv4Addr::LOCALHOST)),
         ("explicit-ipv6", "bind", IpAddr::from(Ipv4Addr::LOCALHOST.to_ipv6_mapped())),
     ] {
-        let pod = world.pod(name).await;
-        pod.start(&bind(&pod, way, (ip, port))).await;
+        let pod = fixture.pod(name).await;
+        pod.start(&bind(&pod, mode, (ip, port))).await;
         assert_eq!(bound(&pod).await.address, Ok(SocketAddr::from((ip, port))), "{name}");
     }
 }
 
 #[tokio::test]
 async fn port_zero_is_left_alone() {
-    let world = World::new().await;
+    let fixture = Fixture::new().await;
     for (name, ip) in [("four", IpAddr::from(Ipv4Addr::UNSPECIFIED)), ("six", IpAddr::from(Ipv6Addr::UNSPECIFIED))] {
-        let pod = world.pod(name).await;
+        let pod = fixture.pod(name).await;
         pod.start(&bind(&pod, "bind", (ip, 0))).await;
         let address = bound(&pod).await.address.unwrap();
         assert!(address.ip() == ip && address.port() != 0, "{address}");
@@ -157,57 +161,57 @@ async fn port_zero_is_left_alone() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn another_user_and_commands_are_rewritten_too() {
-    let world = World::new().await;
-    let pod = world.pod("nobody").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("nobody").await;
     let identity = Identity { user: Some(65534), ..Identity::default() };
-    let shared = Shared::new();
+    let shared = SharedDir::new();
     let program = shared.copy(&program()).into_os_string().into_string().unwrap();
     let mut spec = ContainerSpec { identity, ..bind(&pod, "serve", (Ipv4Addr::UNSPECIFIED, free_port().await)) };
     spec.command[0].clone_from(&program);
     pod.start(&spec).await;
     assert_eq!(bound(&pod).await.address.unwrap().ip(), pod.ip);
     let command = [program, "bind".to_owned(), format!("0.0.0.0:{}", free_port().await)];
-    let told = world.runtime().exec(&pod.uid, "app", &command, TIMEOUT).await.unwrap();
-    let told = Bound::parse(&String::from_utf8(told.output).unwrap());
-    assert_eq!(told.address.unwrap().ip(), pod.ip);
+    let result = fixture.runtime().exec(&pod.uid, "app", &command, TIMEOUT).await.unwrap();
+    let result = BindResult::parse(&String::from_utf8(result.output).unwrap());
+    assert_eq!(result.address.unwrap().ip(), pod.ip);
 }
 
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_pod_owns_the_low_ports_of_its_address_and_no_others() {
-    let world = World::new().await;
-    let pod = world.pod("low").await;
-    let shared = Shared::new();
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("low").await;
+    let shared = SharedDir::new();
     let program = shared.copy(&program()).into_os_string().into_string().unwrap();
     let run = async |attempt: u32, ip: Ipv4Addr| {
         let identity = Identity { user: Some(65534), ..Identity::default() };
         let mut spec = ContainerSpec { identity, attempt, ..bind(&pod, "bind", (ip, LOW_PORT)) };
         spec.command[0].clone_from(&program);
-        Bound::parse(&pod.output(&spec).await).address
+        BindResult::parse(&pod.output(&spec).await).address
     };
     assert_eq!(run(0, Ipv4Addr::UNSPECIFIED).await, Ok(SocketAddr::from((pod.ip, LOW_PORT))));
     let elsewhere = SocketAddr::from((Ipv4Addr::LOCALHOST, LOW_PORT));
-    let wanted = if is_kept(LOW_PORT) { Err(Errno::ACCESS) } else { Ok(elsewhere) };
-    assert_eq!(run(1, Ipv4Addr::LOCALHOST).await, wanted);
+    let expected = if is_privileged(LOW_PORT) { Err(Errno::ACCESS) } else { Ok(elsewhere) };
+    assert_eq!(run(1, Ipv4Addr::LOCALHOST).await, expected);
 }
 
 #[tokio::test]
 async fn many_binds_and_dying_callers_do_not_stop_the_shim() {
-    let world = World::new().await;
-    let pod = world.pod("many").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("many").await;
     let address = SocketAddr::from((pod.ip, 19999));
     let spec = bind(&pod, "bind-after-deaths", (Ipv4Addr::UNSPECIFIED, address.port()));
-    assert_eq!(Bound::parse(&pod.output(&spec).await).address, Ok(address));
+    assert_eq!(BindResult::parse(&pod.output(&spec).await).address, Ok(address));
 }
 
 #[tokio::test]
 async fn open_ports_are_noticed_promptly() {
-    let world = World::new().await;
+    let fixture = Fixture::new().await;
     let port = free_port().await;
-    let pod = world.pod("prompt").await;
+    let pod = fixture.pod("prompt").await;
     let ports = [port];
     let noticed = async {
-        world.runtime().ports_open(&pod.uid, &ports).await.unwrap();
+        fixture.runtime().ports_open(&pod.uid, &ports).await.unwrap();
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos()
     };
     let mut noticed = std::pin::pin!(noticed);
@@ -221,9 +225,9 @@ async fn open_ports_are_noticed_promptly() {
 }
 
 #[tokio::test]
-async fn hooks_and_probes_ask_the_pod_by_http() {
-    let world = World::new().await;
-    let pod = world.pod("http").await;
+async fn hooks_and_probes_reach_the_pod_over_http() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("http").await;
     let listener = TcpListener::bind((pod.ip, 0)).await.unwrap();
     let SocketAddr::V4(address) = listener.local_addr().unwrap() else { panic!("not IPv4") };
     tokio::spawn(async move {
@@ -234,7 +238,7 @@ async fn hooks_and_probes_ask_the_pod_by_http() {
         let answer: &[u8] = if fits { b"HTTP/1.1 201 Made\r\n\r\n" } else { b"HTTP/1.1 400 No\r\n\r\n" };
         stream.write_all(answer).await.unwrap();
     });
-    let look = async |port: u16| {
+    let probe = async |port: u16| {
         let action = HealthAction::Http {
             tls: false,
             host: Default::default(),
@@ -244,8 +248,8 @@ async fn hooks_and_probes_ask_the_pod_by_http() {
         };
         let (ip, timeout) = (pod.ip, TIMEOUT);
         let check = HealthCheck { pod: pod.uid.clone(), container: "app".into(), ip, action, timeout };
-        world.runtime().check(&check).await
+        fixture.runtime().check(&check).await
     };
-    assert_eq!(look(address.port()).await, Ok(()));
-    assert!(look(1).await.unwrap_err().0.contains("cannot connect to"), "nobody listens");
+    assert_eq!(probe(address.port()).await, Ok(()));
+    assert!(probe(1).await.unwrap_err().0.contains("cannot connect to"), "the port is closed");
 }

@@ -22,15 +22,15 @@ const ORPHANS: usize = 12;
 const COST_ROUNDS: u16 = 4000;
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    if words.first().is_some_and(|way| way == "orphans")
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    if args.first().is_some_and(|mode| mode == "orphans")
         && let Err(error) = steersman_runtime::serve_as_first_process()
     {
         let _closed = writeln!(io::stderr(), "{error}");
         return ExitCode::FAILURE;
     }
     // Not in the main thread, since servers in many languages bind from another one.
-    let outcome = std::thread::spawn(move || run(&words)).join();
+    let outcome = std::thread::spawn(move || run(&args)).join();
     match outcome {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(error)) => {
@@ -41,9 +41,9 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(words: &[String]) -> io::Result<()> {
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    match words[..] {
+fn run(args: &[String]) -> io::Result<()> {
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    match args[..] {
         // Tests always pass a text, which only servers use.
         ["bind", address] | ["bind", address, _] => listen(parse(address)?, false).map(|_| ()),
         ["serve", address, text] => serve(listen(parse(address)?, false)?, text),
@@ -51,10 +51,10 @@ fn run(words: &[String]) -> io::Result<()> {
         ["serve-ipv6-only", address, text] => serve(listen(parse(address)?, true)?, text),
         ["bind-after-deaths", address, _] => {
             for death in 0..DEATHS {
-                let mut child = again()?;
+                let mut child = spawn_self()?;
                 // A varying number of binds, so that each child is killed at another point.
                 let mut binds = vec![0; 1 + death % 7];
-                let read = child.stdout.as_mut().map_or(Ok(()), |told| told.read_exact(&mut binds));
+                let read = child.stdout.as_mut().map_or(Ok(()), |stdout| stdout.read_exact(&mut binds));
                 child.kill()?;
                 child.wait()?;
                 read?;
@@ -88,13 +88,13 @@ fn listen(address: SocketAddr, only_v6: bool) -> io::Result<Option<Socket>> {
     let socket = socket(address.ip(), only_v6)?;
     if let Err(error) = socket.bind(&address.into()) {
         let errno = error.raw_os_error().ok_or(error)?;
-        tell(&format!("failed {errno}\n"))?;
+        print(&format!("failed {errno}\n"))?;
         return Ok(None);
     }
     socket.listen(16)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let address = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
-    tell(&format!("bound {address} {now}\n"))?;
+    print(&format!("bound {address} {now}\n"))?;
     Ok(Some(socket))
 }
 
@@ -118,14 +118,14 @@ fn serve(socket: Option<Socket>, text: &str) -> io::Result<()> {
     }
 }
 
-fn tell(text: &str) -> io::Result<()> {
+fn print(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes())?;
     out.flush()
 }
 
 /// Starts this program as a child that binds until it is killed.
-fn again() -> io::Result<Child> {
+fn spawn_self() -> io::Result<Child> {
     Command::new(std::env::current_exe()?).arg("bind-forever").stdout(Stdio::piped()).spawn()
 }
 
@@ -135,7 +135,7 @@ fn bind_forever() -> io::Result<()> {
     loop {
         let ip = IpAddr::from([0, 0, 0, 0]);
         let _taken = socket(ip, false)?.bind(&SocketAddr::from((ip, port)).into());
-        tell(".")?;
+        print(".")?;
     }
 }
 
@@ -153,7 +153,7 @@ fn orphans() -> io::Result<()> {
     while others()? > 0 {
         std::thread::sleep(Duration::from_millis(5));
     }
-    tell("none is left\n")
+    print("none is left\n")
 }
 
 /// Prints the average duration of a bind to this address, in microseconds.
@@ -166,5 +166,5 @@ fn cost(ip: IpAddr) -> io::Result<()> {
         socket.bind(&address)?;
         total += begun.elapsed();
     }
-    tell(&format!("{:.1}", total.as_secs_f64() * 1e6 / f64::from(COST_ROUNDS)))
+    print(&format!("{:.1}", total.as_secs_f64() * 1e6 / f64::from(COST_ROUNDS)))
 }

@@ -1,8 +1,8 @@
 //! Behaviour without root: supported and rejected features. As root, each test reruns itself as
 //! another user.
 
-use crate::ports::{LOW_PORT, bind, bound, free_port, greeting, is_kept};
-use crate::world::{Shared, World, program, runs, shim, until};
+use crate::fixture::{Fixture, SharedDir, is_running, program, shim, until};
+use crate::ports::{LOW_PORT, bind, bound, free_port, greeting, is_privileged};
 use rustix::io::Errno;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
@@ -19,7 +19,7 @@ fn as_an_ordinary_user(name: &str, test: impl Future<Output = ()>) {
     if !rustix::process::geteuid().is_root() {
         return tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test);
     }
-    let shared = Shared::new();
+    let shared = SharedDir::new();
     let output = Command::new(shared.copy(&std::env::current_exe().unwrap()))
         .args(["--exact", &format!("unprivileged::{name}")])
         .current_dir("/")
@@ -35,31 +35,31 @@ fn as_an_ordinary_user(name: &str, test: impl Future<Output = ()>) {
 }
 
 #[test]
-fn processes_run_and_end_without_groups_to_kill_them_by() {
-    as_an_ordinary_user("processes_run_and_end_without_groups_to_kill_them_by", async {
-        let world = World::new().await;
-        let pod = world.pod("plain").await;
+fn processes_run_and_end_without_cgroups() {
+    as_an_ordinary_user("processes_run_and_end_without_cgroups", async {
+        let fixture = Fixture::new().await;
+        let pod = fixture.pod("plain").await;
         let script = "trap '' TERM; (setsid sh -c 'trap \"\" TERM; echo daemon $$; while :; do sleep 1; done' &) ; \
                       while :; do sleep 0.05; done";
         pod.start(&pod.spec(script)).await;
         let text = pod.logged("daemon ").await;
         let daemon: u32 = text.trim().rsplit(' ').next().unwrap().parse().unwrap();
-        let exit = world.runtime().stop_container(&pod.uid, "app", Duration::from_millis(50)).await.unwrap();
+        let exit = fixture.runtime().stop_container(&pod.uid, "app", Duration::from_millis(50)).await.unwrap();
         assert_eq!((exit.exit_code, exit.signal), (137, 9));
-        assert!(!runs(daemon), "something is left");
+        assert!(!is_running(daemon), "something is left");
     });
 }
 
 #[test]
 fn limits_are_not_enforced_but_never_silently() {
     as_an_ordinary_user("limits_are_not_enforced_but_never_silently", async {
-        let world = World::new().await;
-        let conditions = world.runtime().conditions().await;
+        let fixture = Fixture::new().await;
+        let conditions = fixture.runtime().conditions().await;
         let of = |kind: &str| conditions.iter().find(|c| c.kind == kind).unwrap();
         assert_eq!(of("ResourceLimits").status, "False");
         assert!(of("ResourceLimits").message.contains("memory: "), "{}", of("ResourceLimits").message);
         assert_eq!(of("VolumeMounts").status, "False");
-        let pod = world.pod("limited").await;
+        let pod = fixture.pod("limited").await;
         let limits = Limits { memory_limit_bytes: 64 << 20, pids_limit: 100, ..Limits::default() };
         assert_eq!(pod.run(&ContainerSpec { limits, ..pod.spec("exit 0") }).await.exit_code, 0);
     });
@@ -68,11 +68,11 @@ fn limits_are_not_enforced_but_never_silently() {
 #[test]
 fn binds_are_rewritten_without_any_privilege() {
     as_an_ordinary_user("binds_are_rewritten_without_any_privilege", async {
-        let world = World::new().await;
-        let conditions = world.runtime().conditions().await;
+        let fixture = Fixture::new().await;
+        let conditions = fixture.runtime().conditions().await;
         let rewriting = conditions.iter().find(|c| c.kind == "PortRewriting").unwrap();
         assert_eq!(rewriting.status, "True", "{}", rewriting.message);
-        let pod = world.pod("plain").await;
+        let pod = fixture.pod("plain").await;
         let port = free_port().await;
         let address = SocketAddr::from((pod.ip, port));
         pod.start(&bind(&pod, "serve", (Ipv4Addr::UNSPECIFIED, port))).await;
@@ -82,28 +82,32 @@ fn binds_are_rewritten_without_any_privilege() {
 }
 
 #[test]
-fn ports_kept_from_ordinary_users_stay_kept() {
-    as_an_ordinary_user("ports_kept_from_ordinary_users_stay_kept", async {
-        let world = World::new().await;
-        let pod = world.pod("low").await;
+fn privileged_ports_stay_privileged() {
+    as_an_ordinary_user("privileged_ports_stay_privileged", async {
+        let fixture = Fixture::new().await;
+        let pod = fixture.pod("low").await;
         pod.run(&bind(&pod, "bind", (Ipv4Addr::UNSPECIFIED, LOW_PORT))).await;
         let address = SocketAddr::from((pod.ip, LOW_PORT));
-        let wanted = if is_kept(LOW_PORT) { Err(Errno::ACCESS) } else { Ok(address) };
-        assert_eq!(bound(&pod).await.address, wanted);
+        let expected = if is_privileged(LOW_PORT) { Err(Errno::ACCESS) } else { Ok(address) };
+        assert_eq!(bound(&pod).await.address, expected);
     });
 }
 
 #[test]
 fn volumes_are_links_below_the_working_directory() {
     as_an_ordinary_user("volumes_are_links_below_the_working_directory", async {
-        let world = World::new().await;
-        let pod = world.pod("links").await;
-        let work = world.dir.path().join("work");
+        let fixture = Fixture::new().await;
+        let pod = fixture.pod("links").await;
+        let work = fixture.dir.path().join("work");
         std::fs::create_dir(&work).unwrap();
         let files = vec![("key".into(), b"value".to_vec(), 0o400)];
-        world.runtime().prepare_volume(&pod.uid, "conf", &VolumeContent::Files { files, secret: true }).await.unwrap();
+        fixture
+            .runtime()
+            .prepare_volume(&pod.uid, "conf", &VolumeContent::Files { files, secret: true })
+            .await
+            .unwrap();
         let empty = VolumeContent::Empty { limit_bytes: 0, memory: true };
-        world.runtime().prepare_volume(&pod.uid, "scratch", &empty).await.unwrap();
+        fixture.runtime().prepare_volume(&pod.uid, "scratch", &empty).await.unwrap();
         let mount = |volume: &str, path: &Path, read_only| Mount {
             volume: volume.into(),
             path: path.into(),
@@ -122,17 +126,17 @@ fn volumes_are_links_below_the_working_directory() {
         assert!(message.contains("below the container's workingDir"), "{message}");
         let message = pod.refused(&refused(vec![mount("scratch", &work.join("s2"), true)])).await;
         assert!(message.contains("readOnly needs"), "{message}");
-        world.runtime().remove_sandbox(&pod.uid).await.unwrap();
+        fixture.runtime().remove_sandbox(&pod.uid).await.unwrap();
         assert!(std::fs::symlink_metadata(work.join("scratch")).is_err(), "the links go with the pod");
     });
 }
 
 #[test]
-fn what_needs_root_is_refused() {
-    as_an_ordinary_user("what_needs_root_is_refused", async {
-        let world = World::new().await;
-        let pod = world.pod("refused").await;
-        for (identity, wanted) in [
+fn settings_that_need_root_are_rejected() {
+    as_an_ordinary_user("settings_that_need_root_are_rejected", async {
+        let fixture = Fixture::new().await;
+        let pod = fixture.pod("refused").await;
+        for (identity, expected) in [
             (Identity { user: Some(0), ..Identity::default() }, "CAP_SETUID"),
             (Identity { group: Some(5), ..Identity::default() }, "CAP_SETGID"),
             (Identity { supplemental_groups: vec![5], ..Identity::default() }, "CAP_SETGID"),
@@ -142,7 +146,7 @@ fn what_needs_root_is_refused() {
             (Identity { add_capabilities: vec!["SYS_TIME".into()], ..Identity::default() }, "does not have it"),
         ] {
             let message = pod.refused(&ContainerSpec { identity, ..pod.spec("true") }).await;
-            assert!(message.contains(wanted), "{message}");
+            assert!(message.contains(expected), "{message}");
         }
         let me = rustix::process::geteuid().as_raw();
         let identity = Identity { user: Some(me), non_root: true, ..Identity::default() };

@@ -1,6 +1,6 @@
 //! Volumes in real containers.
 
-use crate::world::{Pod, World};
+use crate::fixture::{Fixture, Pod};
 use std::path::{Path, PathBuf};
 use steersman_domain::ports::{ContainerSpec, Identity, Mount, Runtime, VolumeContent};
 
@@ -14,16 +14,16 @@ fn files(list: &[(&str, &str, u32)]) -> VolumeContent {
 }
 
 async fn volume(pod: &Pod<'_>, name: &str, content: &VolumeContent) {
-    pod.world.runtime().prepare_volume(&pod.uid, name, content).await.unwrap();
+    pod.fixture.runtime().prepare_volume(&pod.uid, name, content).await.unwrap();
 }
 
 const EMPTY: VolumeContent = VolumeContent::Empty { limit_bytes: 0, memory: false };
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn files_appear_where_the_host_has_nothing_and_change_while_it_runs() {
-    let world = World::new().await;
-    let pod = world.pod("files").await;
+async fn files_are_mounted_at_new_paths_and_updated_while_running() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("files").await;
     volume(&pod, "conf", &files(&[("a.txt", "one", 0o640), ("deep/b", "two", 0o444)])).await;
     volume(&pod, "scratch", &EMPTY).await;
     let mounts = vec![
@@ -44,15 +44,15 @@ async fn files_appear_where_the_host_has_nothing_and_change_while_it_runs() {
     for path in ["/steersman-test", "/etc/steersman-test", "/var/steersman-test"] {
         assert!(!Path::new(path).exists(), "{path} was made on the host");
     }
-    let data = world.pod_dir(&pod.uid).join("volumes/scratch/data");
+    let data = fixture.pod_dir(&pod.uid).join("volumes/scratch/data");
     assert_eq!(std::fs::read_to_string(data.join("file")).unwrap(), "x\n");
 }
 
 #[tokio::test]
 #[ignore = "needs root"]
 async fn other_users_see_their_volumes_and_commands_see_them_too() {
-    let world = World::new().await;
-    let pod = world.pod("users").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("users").await;
     volume(&pod, "conf", &files(&[("key", "secret", 0o444)])).await;
     volume(&pod, "scratch", &EMPTY).await;
     let mounts = vec![
@@ -64,16 +64,16 @@ async fn other_users_see_their_volumes_and_commands_see_them_too() {
     pod.start(&ContainerSpec { mounts, identity, ..pod.spec(script) }).await;
     assert_eq!(pod.logged("wrote").await, "secretwrote\n");
     let command = ["sh", "-c", "id -u; cat /run/steersman-test/scratch/f"].map(str::to_owned);
-    let got = world.runtime().exec(&pod.uid, "app", &command, crate::world::TIMEOUT).await.unwrap();
+    let got = fixture.runtime().exec(&pod.uid, "app", &command, crate::fixture::TIMEOUT).await.unwrap();
     assert_eq!(String::from_utf8(got.output).unwrap(), "65534\nw\n");
 }
 
 #[tokio::test]
 #[ignore = "needs root"]
 async fn read_only_is_read_only() {
-    let world = World::new().await;
-    let pod = world.pod("readonly").await;
-    let host = world.dir.path().join("host");
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("readonly").await;
+    let host = fixture.dir.path().join("host");
     std::fs::create_dir(&host).unwrap();
     std::fs::write(host.join("file"), "from the host\n").unwrap();
     volume(&pod, "host", &VolumeContent::Host { path: host.clone(), create: false }).await;
@@ -94,10 +94,10 @@ async fn read_only_is_read_only() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_sub_path_stays_inside_its_volume() {
-    let world = World::new().await;
-    let pod = world.pod("confined").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("confined").await;
     volume(&pod, "scratch", &EMPTY).await;
-    let data = world.pod_dir(&pod.uid).join("volumes/scratch/data");
+    let data = fixture.pod_dir(&pod.uid).join("volumes/scratch/data");
     std::os::unix::fs::symlink("/etc", data.join("escape")).unwrap();
     for sub in ["escape", "../..", "/etc", "escape/deeper"] {
         let mounts = vec![Mount { sub_path: sub.into(), ..mount("scratch", "/mnt/steersman-test") }];
@@ -112,8 +112,8 @@ async fn a_sub_path_stays_inside_its_volume() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn memory_volumes_are_limited_and_go_with_the_pod() {
-    let world = World::new().await;
-    let pod = world.pod("tmpfs").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("tmpfs").await;
     volume(&pod, "fast", &VolumeContent::Empty { limit_bytes: 1 << 20, memory: true }).await;
     volume(&pod, "fast", &VolumeContent::Empty { limit_bytes: 1 << 20, memory: true }).await;
     let mounts = vec![mount("fast", "/mnt/steersman-fast")];
@@ -121,21 +121,21 @@ async fn memory_volumes_are_limited_and_go_with_the_pod() {
                   head -c 2000000 /dev/zero > /mnt/steersman-fast/b || echo full";
     let text = pod.output(&ContainerSpec { mounts, ..pod.spec(script) }).await;
     assert!(text.contains("fits\n") && text.contains("full\n"), "{text}");
-    let data = world.pod_dir(&pod.uid).join("volumes/fast/data");
+    let data = fixture.pod_dir(&pod.uid).join("volumes/fast/data");
     let mounted = || std::fs::read_to_string("/proc/self/mounts").unwrap().contains(data.to_str().unwrap());
     assert!(mounted());
-    world.runtime().remove_sandbox(&pod.uid).await.unwrap();
+    fixture.runtime().remove_sandbox(&pod.uid).await.unwrap();
     assert!(!mounted());
 }
 
 #[tokio::test]
-async fn a_volume_that_was_not_prepared_is_told() {
-    let world = World::new().await;
-    let pod = world.pod("unknown").await;
+async fn an_unprepared_volume_is_an_error() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("unknown").await;
     let spec = ContainerSpec { mounts: vec![mount("nothing", "/mnt/x")], ..pod.spec("true") };
-    let error = world.runtime().start_container(&spec).await.unwrap_err();
+    let error = fixture.runtime().start_container(&spec).await.unwrap_err();
     assert!(error.to_string().contains("volume nothing has not been prepared"), "{error}");
     let missing = VolumeContent::Host { path: "/no/such/host/dir".into(), create: false };
-    let error = world.runtime().prepare_volume(&pod.uid, "host", &missing).await.unwrap_err();
+    let error = fixture.runtime().prepare_volume(&pod.uid, "host", &missing).await.unwrap_err();
     assert!(error.to_string().contains("DirectoryOrCreate"), "{error}");
 }

@@ -41,10 +41,10 @@ impl Inner {
         let collide = "pods that bind the same port on all addresses conflict";
         let remedy = "Programs should listen on $POD_IP:$PORT";
         match self.rewriting().await {
-            Err(why) => condition("PortRewriting", false, format!("{collide}: {why}. {remedy}")),
+            Err(reason) => condition("PortRewriting", false, format!("{collide}: {reason}. {remedy}")),
             Ok(()) if self.privileges.can_set_user() && !self.privileges.can_trace_others() => {
-                let why = "steer lacks CAP_SYS_PTRACE";
-                condition("PortRewriting", false, format!("with runAsUser {collide}: {why}. {remedy}"))
+                let reason = "steer lacks CAP_SYS_PTRACE";
+                condition("PortRewriting", false, format!("with runAsUser {collide}: {reason}. {remedy}"))
             }
             Ok(()) => condition(
                 "PortRewriting",
@@ -59,7 +59,7 @@ impl Inner {
         let message = if missing.is_empty() {
             "limits of CPU, memory and processes are enforced by cgroups".to_owned()
         } else {
-            let list: Vec<_> = missing.iter().map(|(controller, why)| format!("{controller}: {why}")).collect();
+            let list: Vec<_> = missing.iter().map(|(controller, reason)| format!("{controller}: {reason}")).collect();
             format!("limits are not enforced for {}", list.join("; "))
         };
         condition("ResourceLimits", missing.is_empty(), message)

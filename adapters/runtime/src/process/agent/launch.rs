@@ -65,8 +65,8 @@ pub(super) fn prepare(
         // Controllers are mostly missing for the same reason. The node's condition lists them all.
         let missing = &inner.detected.missing;
         let names: Vec<String> = missing.iter().map(|(controller, _)| controller.to_string()).collect();
-        let why = missing.first().map_or("", |(_, why)| why.as_str());
-        tracing::warn!("limits of {} are not enforced on this node: {why}", names.join(", "));
+        let reason = missing.first().map_or("", |(_, reason)| reason.as_str());
+        tracing::warn!("limits of {} are not enforced on this node: {reason}", names.join(", "));
     }
     let mut env: Vec<(String, String)> = Vec::with_capacity(spec.env.len() + 1);
     for (name, value) in &spec.env {
@@ -98,10 +98,10 @@ pub(super) fn prepare(
 
 /// Without mounts, a container has no file for its termination message. The end of its log can
 /// still replace it.
-fn termination(inner: &Inner, spec: &ContainerSpec, wanted: &TerminationMessage) -> TerminationMessage {
-    let taken = spec.mounts.iter().any(|mount| mount.path == wanted.path);
-    let path = if inner.privileges.can_mount() && !taken { wanted.path.clone() } else { PathBuf::new() };
-    TerminationMessage { path, ..wanted.clone() }
+fn termination(inner: &Inner, spec: &ContainerSpec, config: &TerminationMessage) -> TerminationMessage {
+    let mounted = spec.mounts.iter().any(|mount| mount.path == config.path);
+    let path = if inner.privileges.can_mount() && !mounted { config.path.clone() } else { PathBuf::new() };
+    TerminationMessage { path, ..config.clone() }
 }
 
 fn default_path(prefix: Option<&Path>) -> String {
@@ -123,7 +123,7 @@ fn missing_controllers(inner: &Inner, spec: &ContainerSpec) -> Vec<Controller> {
         Controller::Memory => limits.memory_limit_bytes > 0,
         Controller::Pids => limits.pids_limit > 0,
     };
-    Controller::ALL.into_iter().filter(needs).filter(|c| !inner.detected.cgroups.limits(*c)).collect()
+    Controller::ALL.into_iter().filter(needs).filter(|c| !inner.detected.cgroups.can_limit(*c)).collect()
 }
 
 /// As root, volumes are mounted in the container's mount namespace. Otherwise they are symbolic
@@ -148,14 +148,14 @@ fn mounts(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<MountPoi
         }
     }
     if inner.privileges.can_mount() {
-        found.extend(lookup_files(pod, spec));
+        found.extend(resolver_mounts(pod, spec));
     }
     Ok(found)
 }
 
 /// Returns the mounts of the pod's `/etc/hosts` and `/etc/resolv.conf`, unless the pod mounts its
 /// own or the host has no such file.
-fn lookup_files(pod: &Pod, spec: &ContainerSpec) -> Vec<MountPoint> {
+fn resolver_mounts(pod: &Pod, spec: &ContainerSpec) -> Vec<MountPoint> {
     let mut found = Vec::new();
     for (name, path) in lookup::FILES {
         let path = Path::new(path);
@@ -185,7 +185,7 @@ fn link(
         ));
     }
     // Only the runtime writes to volumes of files. All others need enforcement.
-    if mount.read_only && !matches!(kind, VolumeFile::Own { files: true, .. }) {
+    if mount.read_only && !matches!(kind, VolumeFile::Managed { files: true, .. }) {
         return refuse(format!(
             "mountPath {shown}: readOnly needs steer to run as root: run steer as root, or remove it"
         ));

@@ -28,7 +28,7 @@ pub(super) enum Step {
     /// The end of the log was reached.
     CaughtUp,
     /// The byte limit was reached.
-    Full,
+    LimitReached,
 }
 
 #[derive(Debug)]
@@ -38,22 +38,29 @@ pub(super) struct LogReader {
     file: Option<File>,
     /// A partial entry.
     rest: Vec<u8>,
-    show: LineFormat,
-    left: Option<u64>,
+    format: LineFormat,
+    remaining_bytes: Option<u64>,
     /// The next entry starts a line.
-    fresh: bool,
+    at_line_start: bool,
 }
 
 impl LogReader {
     /// Opens the log at the position of the query: the start of the oldest file, or the first of
     /// the last N lines.
-    pub(super) fn open(dir: &Path, show: LineFormat) -> io::Result<Self> {
+    pub(super) fn open(dir: &Path, format: LineFormat) -> io::Result<Self> {
         let sequences = log_format::sequences(dir)?;
         let first = sequences.first().copied().unwrap_or(0);
-        let left = show.limit_bytes;
-        let mut reader =
-            LogReader { dir: dir.to_owned(), sequence: first, file: None, rest: Vec::new(), show, left, fresh: true };
-        match reader.show.tail {
+        let remaining_bytes = format.limit_bytes;
+        let mut reader = LogReader {
+            dir: dir.to_owned(),
+            sequence: first,
+            file: None,
+            rest: Vec::new(),
+            format,
+            remaining_bytes,
+            at_line_start: true,
+        };
+        match reader.format.tail {
             None => reader.file = reader.open_file(first)?,
             Some(lines) => {
                 let (sequence, offset) = find_tail(dir, &sequences, lines)?;
@@ -78,10 +85,10 @@ impl LogReader {
     /// Reads the next chunk.
     pub(super) fn step(&mut self) -> io::Result<Step> {
         loop {
-            if self.left == Some(0) {
-                return Ok(Step::Full);
+            if self.remaining_bytes == Some(0) {
+                return Ok(Step::LimitReached);
             }
-            let mut shown = Vec::new();
+            let mut output = Vec::new();
             if self.read_chunk()? == 0 {
                 // The writer starts a new file only after the last byte of the old one, so one more
                 // read is enough.
@@ -91,17 +98,17 @@ impl LogReader {
                     continue;
                 }
             }
-            self.take_entries(&mut shown);
-            return Ok(Step::Text(shown));
+            self.take_entries(&mut output);
+            return Ok(Step::Text(output));
         }
     }
 
     fn read_chunk(&mut self) -> io::Result<usize> {
         let Some(file) = &mut self.file else { return Ok(0) };
-        let have = self.rest.len();
-        self.rest.resize(have + CHUNK, 0);
-        let read = file.read(&mut self.rest[have..]);
-        self.rest.truncate(have + read.as_ref().map_or(0, |n| *n));
+        let buffered = self.rest.len();
+        self.rest.resize(buffered + CHUNK, 0);
+        let read = file.read(&mut self.rest[buffered..]);
+        self.rest.truncate(buffered + read.as_ref().map_or(0, |n| *n));
         read
     }
 
@@ -109,28 +116,28 @@ impl LogReader {
         Ok(log_format::sequences(&self.dir)?.into_iter().find(|s| *s > self.sequence || self.file.is_none()))
     }
 
-    fn take_entries(&mut self, shown: &mut Vec<u8>) {
+    fn take_entries(&mut self, output: &mut Vec<u8>) {
         let rest = std::mem::take(&mut self.rest);
-        let whole = rest.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
-        for line in rest[..whole].split_inclusive(|b| *b == b'\n') {
+        let complete_len = rest.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
+        for line in rest[..complete_len].split_inclusive(|b| *b == b'\n') {
             let Some((time, ends, text)) = log_format::parse_entry(&line[..line.len() - 1]) else { continue };
-            if self.show.since.as_ref().is_some_and(|since| time < &since[..]) {
+            if self.format.since.as_ref().is_some_and(|since| time < &since[..]) {
                 continue;
             }
-            if self.show.timestamps && self.fresh {
-                shown.extend_from_slice(time);
-                shown.push(b' ');
+            if self.format.timestamps && self.at_line_start {
+                output.extend_from_slice(time);
+                output.push(b' ');
             }
-            shown.extend_from_slice(text);
+            output.extend_from_slice(text);
             if ends {
-                shown.push(b'\n');
+                output.push(b'\n');
             }
-            self.fresh = ends;
+            self.at_line_start = ends;
         }
-        self.rest = rest[whole..].to_vec();
-        if let Some(left) = &mut self.left {
-            shown.truncate(usize::try_from(*left).unwrap_or(usize::MAX));
-            *left -= shown.len() as u64;
+        self.rest = rest[complete_len..].to_vec();
+        if let Some(remaining_bytes) = &mut self.remaining_bytes {
+            output.truncate(usize::try_from(*remaining_bytes).unwrap_or(usize::MAX));
+            *remaining_bytes -= output.len() as u64;
         }
     }
 }
@@ -216,15 +223,15 @@ mod tests {
 
     fn write(dir: &Path, sequence: u64, entries: &[(i64, bool, &str)]) {
         let mut bytes = Vec::new();
-        for (secs, whole, text) in entries {
+        for (secs, complete_len, text) in entries {
             let time = log_format::format_time(i128::from(*secs) * 1_000_000_000);
-            log_format::push_entry(&mut bytes, &time, Stream::Out, *whole, text.as_bytes());
+            log_format::push_entry(&mut bytes, &time, Stream::Out, *complete_len, text.as_bytes());
         }
         std::fs::write(log_format::file(dir, sequence), bytes).unwrap();
     }
 
-    fn all(dir: &Path, show: LineFormat) -> String {
-        let mut reader = LogReader::open(dir, show).unwrap();
+    fn all(dir: &Path, format: LineFormat) -> String {
+        let mut reader = LogReader::open(dir, format).unwrap();
         let mut text = Vec::new();
         while let Step::Text(more) = reader.step().unwrap() {
             text.extend(more);
@@ -240,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_in_order_and_lines_made_whole() {
+    fn files_are_read_in_order_and_partial_lines_are_joined() {
         assert_eq!(all(sample().path(), LineFormat::default()), "one\ntwo\nthree\nfour\nfi");
     }
 
@@ -248,7 +255,7 @@ mod tests {
     fn the_tail_counts_lines_over_files() {
         let dir = sample();
         let tail = |n| all(dir.path(), LineFormat { tail: Some(n), ..LineFormat::default() });
-        let shown: Vec<_> = (0..7).map(tail).collect();
+        let output: Vec<_> = (0..7).map(tail).collect();
         let expected = [
             "",
             "fi",
@@ -258,7 +265,7 @@ mod tests {
             "one\ntwo\nthree\nfour\nfi",
             "one\ntwo\nthree\nfour\nfi",
         ];
-        assert_eq!(shown, expected);
+        assert_eq!(output, expected);
     }
 
     #[test]
@@ -279,16 +286,16 @@ mod tests {
         let dir = sample();
         let since = Some(log_format::format_time(5_000_000_000));
         assert_eq!(all(dir.path(), LineFormat { since, ..LineFormat::default() }), "four\nfi");
-        let shown = all(dir.path(), LineFormat { timestamps: true, tail: Some(3), ..LineFormat::default() });
+        let output = all(dir.path(), LineFormat { timestamps: true, tail: Some(3), ..LineFormat::default() });
         assert_eq!(
-            shown,
+            output,
             "1970-01-01T00:00:03.000000000Z three\n1970-01-01T00:00:05.000000000Z four\n1970-01-01T00:00:06.000000000Z fi"
         );
         assert_eq!(all(dir.path(), LineFormat { limit_bytes: Some(6), ..LineFormat::default() }), "one\ntw");
     }
 
     #[test]
-    fn a_reader_that_waits_goes_on_into_the_next_file() {
+    fn a_following_reader_continues_in_the_next_file() {
         let dir = tempfile::tempdir().unwrap();
         write(dir.path(), 0, &[(1, true, "one")]);
         let mut reader = LogReader::open(dir.path(), LineFormat::default()).unwrap();

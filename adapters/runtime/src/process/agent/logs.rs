@@ -39,13 +39,13 @@ pub(super) fn open(pod: &Path, query: &LogQuery) -> Result<Log, RuntimeError> {
     let dir = layout::attempt_dir(pod, &query.container, attempt);
     // The watch starts before the first read, so that no change is missed.
     let watch = if query.follow { Some(Watch::new(&dir)) } else { None };
-    let show = LineFormat {
+    let format = LineFormat {
         tail: query.tail,
         since: query.since.map(|t| log_format::format_time(i128::from(t.micros()) * 1000)),
         timestamps: query.timestamps,
         limit_bytes: query.limit_bytes,
     };
-    let reader = LogReader::open(&dir, show).map_err(|e| unavailable(&e))?;
+    let reader = LogReader::open(&dir, format).map_err(|e| unavailable(&e))?;
     Ok(Log { reader: Some(reader), watch, dir })
 }
 
@@ -71,7 +71,7 @@ impl LogStream for Log {
                 // Filtered text may be long. Let other tasks run in between.
                 Ok(Step::Text(text)) if text.is_empty() => tokio::task::yield_now().await,
                 Ok(Step::Text(text)) => return Ok(Some(text.into())),
-                Ok(Step::Full) => self.reader = None,
+                Ok(Step::LimitReached) => self.reader = None,
                 Ok(Step::CaughtUp) if ended => self.reader = None,
                 Ok(Step::CaughtUp) => {
                     if let Some(watch) = &self.watch {

@@ -39,7 +39,7 @@ fn hosts(spec: &SandboxSpec, ip: Ipv4Addr, host: &str) -> String {
 
 fn resolv_conf(spec: &SandboxSpec, host: &str) -> String {
     let lookup = &spec.lookup;
-    let mut host = read(host);
+    let mut host = parse_resolv_conf(host);
     match lookup.host {
         HostDnsSettings::All => {}
         HostDnsSettings::Searches => host = Resolver { searches: host.searches, ..Resolver::default() },
@@ -47,10 +47,10 @@ fn resolv_conf(spec: &SandboxSpec, host: &str) -> String {
     }
     let parts = [&lookup.first, &host, &lookup.last];
     let mut text = String::new();
-    for server in once(parts.iter().flat_map(|p| &p.nameservers)).into_iter().take(MAX_NAMESERVERS) {
+    for server in unique(parts.iter().flat_map(|p| &p.nameservers)).into_iter().take(MAX_NAMESERVERS) {
         let _ = writeln!(text, "nameserver {server}");
     }
-    let searches = once(parts.iter().flat_map(|p| &p.searches));
+    let searches = unique(parts.iter().flat_map(|p| &p.searches));
     if !searches.is_empty() {
         let _ = writeln!(text, "search {}", searches.join(" "));
     }
@@ -67,7 +67,7 @@ fn resolv_conf(spec: &SandboxSpec, host: &str) -> String {
 }
 
 /// Removes duplicates, and keeps the first occurrence.
-fn once<'a>(texts: impl Iterator<Item = &'a Str>) -> Vec<&'a str> {
+fn unique<'a>(texts: impl Iterator<Item = &'a Str>) -> Vec<&'a str> {
     let mut found: Vec<&str> = Vec::new();
     for text in texts {
         if !found.contains(&text.as_str()) {
@@ -78,7 +78,7 @@ fn once<'a>(texts: impl Iterator<Item = &'a Str>) -> Vec<&'a str> {
 }
 
 /// Parses a `resolv.conf`. The last `search` line wins, as in the C library.
-fn read(text: &str) -> Resolver {
+fn parse_resolv_conf(text: &str) -> Resolver {
     let mut found = Resolver::default();
     for line in text.lines() {
         let mut words = line.split_ascii_whitespace();

@@ -2,8 +2,8 @@
 //! shims.
 
 mod conditions;
+mod connection;
 mod launch;
-mod link;
 mod log_reader;
 mod logs;
 mod lookup;
@@ -54,11 +54,11 @@ struct Inner {
     pods: Mutex<BTreeMap<Uid, Arc<Pod>>>,
     addresses: Mutex<AddressPool>,
     subscribers: Mutex<Vec<mpsc::UnboundedSender<RuntimeEvent>>>,
-    /// Whether binds can be rewritten. Probed once.
+    /// `Ok` if binds can be rewritten. Probed once.
     rewriting: OnceCell<Result<(), String>>,
     /// The running check of volume sizes, which reads directories of any size.
-    volumes: Mutex<Option<JoinHandle<Vec<FullVolume>>>>,
-    /// Whether the missing enforcement of limits was logged: once per node, not per container.
+    volume_check: Mutex<Option<JoinHandle<Vec<FullVolume>>>>,
+    /// True if the missing enforcement of limits was logged: once per node, not per container.
     warned: AtomicBool,
 }
 
@@ -86,7 +86,7 @@ impl ProcessRuntime {
             pods: Mutex::default(),
             subscribers: Mutex::default(),
             rewriting: OnceCell::new(),
-            volumes: Mutex::default(),
+            volume_check: Mutex::default(),
             warned: AtomicBool::new(false),
             pods_dir,
             config,

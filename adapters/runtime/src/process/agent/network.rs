@@ -12,7 +12,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Returns when every port accepts connections. Has no timeout.
 pub(super) async fn ports_open(pod: &Pod, ports: &[u16]) {
     for port in ports {
-        let mut pause = MIN_POLL_INTERVAL;
+        let mut delay = MIN_POLL_INTERVAL;
         loop {
             // Registered before the attempt, so that no call between the attempt and the wait is
             // missed.
@@ -26,10 +26,10 @@ pub(super) async fn ports_open(pod: &Pod, ports: &[u16]) {
                 biased;
                 () = listening => {
                     // The event arrives before the kernel performs the call.
-                    pause = MIN_POLL_INTERVAL;
+                    delay = MIN_POLL_INTERVAL;
                     tokio::time::sleep(MIN_POLL_INTERVAL).await;
                 }
-                () = tokio::time::sleep(pause) => pause = (pause * 2).min(MAX_POLL_INTERVAL),
+                () = tokio::time::sleep(delay) => delay = (delay * 2).min(MAX_POLL_INTERVAL),
             }
         }
     }

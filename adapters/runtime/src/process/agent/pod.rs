@@ -1,9 +1,9 @@
 //! The state of one pod in the agent.
 
 use super::Inner;
-use super::link::Link;
+use super::connection::ShimConnection;
 use crate::process::cgroup;
-use crate::process::config::Gauge;
+use crate::process::config::UsageSource;
 use crate::process::layout;
 use crate::process::record::{self, ContainerState, ProcessId, SandboxFile};
 use crate::process::usage;
@@ -24,7 +24,7 @@ pub(super) struct Pod {
     pub(super) dir: PathBuf,
     containers: Mutex<Vec<ContainerState>>,
     /// The connection to the shim. Locked while connecting, so that there is only one.
-    link: tokio::sync::Mutex<Option<Arc<Link>>>,
+    connection: tokio::sync::Mutex<Option<Arc<ShimConnection>>>,
     /// Locked while the shim starts or ends and while the directory is cleared. File operations
     /// continue after their caller was dropped, so they hold the lock themselves.
     pub(super) starting: Arc<tokio::sync::Mutex<()>>,
@@ -50,7 +50,7 @@ impl Pod {
             released,
             dir,
             containers: Mutex::new(containers),
-            link: tokio::sync::Mutex::default(),
+            connection: tokio::sync::Mutex::default(),
             starting: Arc::default(),
             removing: AtomicBool::new(false),
             volumes: Mutex::default(),
@@ -73,13 +73,13 @@ impl Pod {
     }
 
     /// Returns the usage of its running containers, as far as it is known.
-    pub(super) fn usage(&self, gauge: Gauge) -> Vec<ContainerReading> {
+    pub(super) fn usage(&self, gauge: UsageSource) -> Vec<ContainerReading> {
         let running: Vec<ContainerState> =
             self.containers.lock().iter().filter(|c| c.exit.is_none()).cloned().collect();
         let reading = |container: ContainerState| {
             let group = format!("{}-{}", container.name, container.attempt);
-            let place = (self.uid().as_str(), group.as_str());
-            let (cpu_nanos, memory) = usage::measure(&self.sandbox.cgroups, place, container.pid, gauge)?;
+            let cgroup_id = (self.uid().as_str(), group.as_str());
+            let (cpu_nanos, memory) = usage::measure(&self.sandbox.cgroups, cgroup_id, container.pid, gauge)?;
             let memory_bytes = Some(memory);
             Some(ContainerReading { name: container.name, attempt: container.attempt, cpu_nanos, memory_bytes })
         };
@@ -120,40 +120,40 @@ impl Pod {
 
     /// Returns the connection to the shim, and connects if necessary. `Unavailable` if the shim is
     /// not running.
-    pub(super) async fn link(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<Arc<Link>, RuntimeError> {
-        let mut slot = self.link.lock().await;
-        if let Some(link) = slot.as_ref().filter(|link| link.is_open()) {
-            return Ok(link.clone());
+    pub(super) async fn connection(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<Arc<ShimConnection>, RuntimeError> {
+        let mut slot = self.connection.lock().await;
+        if let Some(connection) = slot.as_ref().filter(|connection| connection.is_open()) {
+            return Ok(connection.clone());
         }
-        let link = self.connect(inner).await?;
-        *slot = Some(link.clone());
-        Ok(link)
+        let connection = self.connect(inner).await?;
+        *slot = Some(connection.clone());
+        Ok(connection)
     }
 
-    async fn connect(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<Arc<Link>, RuntimeError> {
+    async fn connect(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<Arc<ShimConnection>, RuntimeError> {
         let unavailable =
             |e: io::Error| RuntimeError::Unavailable(format!("pod {}: its shim does not respond: {e}", self.uid()));
         if !self.shim().is_some_and(|shim| shim.is_alive()) {
             return Err(RuntimeError::Unavailable(format!("pod {}: its shim is not running", self.uid())));
         }
-        let (pod, hub) = (Arc::downgrade(self), Arc::downgrade(inner));
+        let (pod, runtime) = (Arc::downgrade(self), Arc::downgrade(inner));
         let on_event = move |reply| {
-            let (Some(pod), Some(inner)) = (pod.upgrade(), hub.upgrade()) else { return };
+            let (Some(pod), Some(inner)) = (pod.upgrade(), runtime.upgrade()) else { return };
             match reply {
                 Reply::Exited(state) => pod.record_state(&inner, state),
                 Reply::Listening => pod.listening.notify_waiters(),
                 _ => {}
             }
         };
-        let (pod, hub) = (Arc::downgrade(self), Arc::downgrade(inner));
+        let (pod, runtime) = (Arc::downgrade(self), Arc::downgrade(inner));
         let on_close = move || {
-            if let (Some(pod), Some(inner)) = (pod.upgrade(), hub.upgrade()) {
-                after_close(pod, inner);
+            if let (Some(pod), Some(inner)) = (pod.upgrade(), runtime.upgrade()) {
+                spawn_close_handler(pod, inner);
             }
         };
-        let link = Link::connect(&self.dir, on_event, on_close).await.map_err(unavailable)?;
+        let connection = ShimConnection::connect(&self.dir, on_event, on_close).await.map_err(unavailable)?;
         let hello = Request::Hello { version: VERSION };
-        match link.request(hello).await? {
+        match connection.request(hello).await? {
             Reply::Hello { version, .. } if version != VERSION => {
                 return Err(RuntimeError::Unavailable(format!(
                     "pod {}: its shim uses version {version} of the protocol, and this agent {VERSION}: remove the \
@@ -165,13 +165,13 @@ impl Pod {
             Reply::Hello { containers, .. } => containers.into_iter().for_each(|state| self.record_state(inner, state)),
             other => return Err(unexpected(&other)),
         }
-        Ok(link)
+        Ok(connection)
     }
 
     /// Sends a request to the shim. If the connection breaks, the outcome is unknown and the error
     /// is `Unavailable`.
-    pub(super) async fn ask(self: &Arc<Self>, inner: &Arc<Inner>, request: Request) -> Result<Reply, RuntimeError> {
-        match self.link(inner).await?.request(request).await? {
+    pub(super) async fn request(self: &Arc<Self>, inner: &Arc<Inner>, request: Request) -> Result<Reply, RuntimeError> {
+        match self.connection(inner).await?.request(request).await? {
             Reply::Failed(failure) => Err(failure.into()),
             reply => Ok(reply),
         }
@@ -179,8 +179,8 @@ impl Pod {
 
     /// Handles a connection that the shim has closed, either after its shutdown or because it was
     /// killed.
-    async fn link_closed(self: &Arc<Self>, inner: &Arc<Inner>) {
-        if self.removing.load(Ordering::Acquire) || self.link(inner).await.is_ok() {
+    async fn connection_closed(self: &Arc<Self>, inner: &Arc<Inner>) {
+        if self.removing.load(Ordering::Acquire) || self.connection(inner).await.is_ok() {
             return;
         }
         self.shim_lost(inner, "its shim was killed");
@@ -190,7 +190,7 @@ impl Pod {
 
     /// Handles the loss of a shim: kills the remaining processes of its containers, and writes the
     /// missing exit records.
-    pub(super) fn shim_lost(&self, inner: &Inner, why: &str) {
+    pub(super) fn shim_lost(&self, inner: &Inner, reason: &str) {
         let known = self.containers.lock().clone();
         let shim = self.shim();
         for mut state in known.into_iter().filter(|c| c.exit.is_none()) {
@@ -202,7 +202,7 @@ impl Pod {
                 continue;
             }
             kill_session(shim.as_ref(), &state);
-            let message = format!("the exit status of the container is unknown: {why}");
+            let message = format!("the exit status of the container is unknown: {reason}");
             if let Err(error) = record::record_lost(&self.dir, &mut state, &message) {
                 tracing::warn!(pod = %self.uid(), container = %state.name, %error, "cannot write an exit record");
             }
@@ -212,24 +212,24 @@ impl Pod {
     }
 
     /// Sends the pod's run limit to the shim, if it has one.
-    pub(super) async fn run_on(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<(), RuntimeError> {
+    pub(super) async fn renew_lease(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<(), RuntimeError> {
         let Some((until, grace)) = *self.lease.lock() else { return Ok(()) };
         let within_ms = millis(until.saturating_duration_since(Instant::now()));
-        match self.ask(inner, Request::RunOn { within_ms, grace_ms: millis(grace) }).await? {
+        match self.request(inner, Request::RenewLease { within_ms, grace_ms: millis(grace) }).await? {
             Reply::Done => Ok(()),
             other => Err(unexpected(&other)),
         }
     }
 
-    pub(super) async fn drop_link(&self) {
-        self.link.lock().await.take();
+    pub(super) async fn disconnect(&self) {
+        self.connection.lock().await.take();
     }
 }
 
 /// Handles a closed connection. A separate function, because its future contains the one that
 /// connects.
-fn after_close(pod: Arc<Pod>, inner: Arc<Inner>) {
-    tokio::spawn(async move { pod.link_closed(&inner).await });
+fn spawn_close_handler(pod: Arc<Pod>, inner: Arc<Inner>) {
+    tokio::spawn(async move { pod.connection_closed(&inner).await });
 }
 
 /// Returns the error for a response of the wrong type, which means that agent and shim are

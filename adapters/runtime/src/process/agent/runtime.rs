@@ -21,7 +21,7 @@ impl HealthMonitor for ProcessRuntime {
     async fn check(&self, check: &HealthCheck) -> Result<(), Unhealthy> {
         let HealthAction::Exec(command) = &check.action else { return crate::health::run_probe(check).await };
         match self.exec(&check.pod, &check.container, command, check.timeout).await {
-            Ok(ran) => crate::health::exec_result(ran.exit_code, &ran.output),
+            Ok(result) => crate::health::exec_result(result.exit_code, &result.output),
             Err(error) => Err(Unhealthy(error.to_string())),
         }
     }
@@ -31,7 +31,7 @@ impl HealthMonitor for ProcessRuntime {
 impl MetricsSource for ProcessRuntime {
     async fn usage(&self) -> Vec<PodReading> {
         let pods: Vec<_> = self.inner.pods.lock().values().cloned().collect();
-        let gauge = self.inner.config.gauge;
+        let gauge = self.inner.config.usage_source;
         let measured = tokio::task::spawn_blocking(move || {
             let readings = pods.iter().map(|pod| PodReading { pod: pod.uid().clone(), containers: pod.usage(gauge) });
             readings.filter(|reading| !reading.containers.is_empty()).collect()
@@ -70,7 +70,7 @@ impl Runtime for ProcessRuntime {
         let (inner, name, content) = (self.inner.clone(), name.to_owned(), content.clone());
         let prepared = tokio::task::spawn_blocking(move || {
             // Two concurrent updates of one volume would remove each other's files.
-            let _turn = pod.volumes.lock();
+            let _guard = pod.volumes.lock();
             volumes::prepare(&inner, &pod, &name, &content)
         });
         prepared.await.map_err(|e| RuntimeError::Unavailable(e.to_string()))?
@@ -92,7 +92,7 @@ impl Runtime for ProcessRuntime {
         let rewrite = self.inner.rewriting().await.is_ok();
         let launch = launch::prepare(&self.inner, &pod, (spec, options), rewrite)?;
         self.inner.ensure_shim(&pod).await?;
-        match pod.ask(&self.inner, Request::Start(Box::new(launch))).await? {
+        match pod.request(&self.inner, Request::Start(Box::new(launch))).await? {
             Reply::Started(state) => {
                 pod.record_state(&self.inner, state.clone());
                 // The container may have ended already, and its exit may be recorded before this
@@ -106,15 +106,15 @@ impl Runtime for ProcessRuntime {
 
     async fn full_volumes(&self) -> Vec<FullVolume> {
         let finished = {
-            let mut under_way = self.inner.volumes.lock();
-            if under_way.as_ref().is_some_and(|look| !look.is_finished()) {
+            let mut running = self.inner.volume_check.lock();
+            if running.as_ref().is_some_and(|task| !task.is_finished()) {
                 return Vec::new();
             }
             let pods: Vec<_> = self.inner.pods.lock().values().cloned().collect();
-            under_way.replace(tokio::task::spawn_blocking(move || full_volumes(&pods)))
+            running.replace(tokio::task::spawn_blocking(move || full_volumes(&pods)))
         };
         match finished {
-            Some(look) => look.await.unwrap_or_default(),
+            Some(task) => task.await.unwrap_or_default(),
             None => Vec::new(),
         }
     }
@@ -126,7 +126,7 @@ impl Runtime for ProcessRuntime {
             return Ok(exit);
         }
         let request = Request::Stop { name: name.into(), grace_ms: millis(grace) };
-        match pod.ask(&self.inner, request).await {
+        match pod.request(&self.inner, request).await {
             Ok(Reply::Stopped(exit)) => {
                 pod.record_exit(&self.inner, known, exit.clone());
                 Ok(exit)
@@ -141,7 +141,7 @@ impl Runtime for ProcessRuntime {
         let pod = self.inner.pod(pod)?;
         *pod.lease.lock() = Some((Instant::now() + within, grace));
         // Without a running shim, the next one gets the limit before it starts anything.
-        if pod.shim().is_some_and(|shim| shim.is_alive()) { pod.run_on(&self.inner).await } else { Ok(()) }
+        if pod.shim().is_some_and(|shim| shim.is_alive()) { pod.renew_lease(&self.inner).await } else { Ok(()) }
     }
 
     async fn exec(
@@ -156,7 +156,7 @@ impl Runtime for ProcessRuntime {
             return Err(RuntimeError::Refused("the command is empty".to_owned()));
         }
         let request = Request::Exec { name: name.into(), command: command.to_vec(), timeout_ms: millis(timeout) };
-        match pod.ask(&self.inner, request).await? {
+        match pod.request(&self.inner, request).await? {
             Reply::Executed { exit_code, output } => Ok(ExecOutput { exit_code, output }),
             other => Err(unexpected(&other)),
         }
@@ -190,7 +190,7 @@ impl Runtime for ProcessRuntime {
 fn full_volumes(pods: &[Arc<Pod>]) -> Vec<FullVolume> {
     let of_pod = |pod: &Arc<Pod>| {
         let uid = pod.uid().clone();
-        let full = volumes::full(&pod.dir).into_iter();
+        let full = volumes::over_limit(&pod.dir).into_iter();
         full.map(move |(volume, used_bytes)| FullVolume { pod: uid.clone(), volume: volume.into(), used_bytes })
     };
     pods.iter().flat_map(of_pod).collect()

@@ -45,7 +45,7 @@ impl Inner {
             };
             let released = sandbox.released;
             if !released {
-                self.addresses.lock().take(sandbox.ip);
+                self.addresses.lock().reserve(sandbox.ip);
             }
             let pod = Arc::new(Pod::new(sandbox, dir));
             self.pods.lock().insert(pod.uid().clone(), pod.clone());
@@ -57,7 +57,7 @@ impl Inner {
     }
 
     async fn adopt(self: &Arc<Self>, pod: &Arc<Pod>) {
-        match pod.link(self).await {
+        match pod.connection(self).await {
             Ok(_) => {}
             Err(error) if pod.shim().is_some_and(|shim| shim.is_alive()) => {
                 tracing::warn!(pod = %pod.uid(), %error, "a shim is running but does not respond yet");
@@ -94,7 +94,7 @@ impl Inner {
             released: false,
         };
         if let Err(error) = write_pod(dir, &sandbox) {
-            let _stays = fs::remove_dir_all(dir);
+            let _ignored = fs::remove_dir_all(dir);
             self.addresses.lock().free(ip);
             return Err(RuntimeError::Unavailable(format!("pod directory {}: {error}", dir.display())));
         }
@@ -124,7 +124,7 @@ impl Inner {
     /// Connects to the pod's shim, and starts one if there is none.
     pub(super) async fn ensure_shim(self: &Arc<Self>, pod: &Arc<Pod>) -> Result<(), RuntimeError> {
         // Two concurrent callers must not both start one.
-        let _turn = pod.starting.lock().await;
+        let _guard = pod.starting.lock().await;
         if pod.removing.load(Ordering::Acquire) {
             return Err(RuntimeError::Unavailable(format!("pod {} is being removed", pod.uid())));
         }
@@ -132,7 +132,7 @@ impl Inner {
             return Err(RuntimeError::Refused(format!("pod {} has ended: nothing can start in it", pod.uid())));
         }
         if pod.shim().is_some_and(|shim| shim.is_alive()) {
-            return pod.link(self).await.map(|_| ());
+            return pod.connection(self).await.map(|_| ());
         }
         pod.shim_lost(self, "its shim was lost");
         let mut command = self.shim_command().map_err(RuntimeError::Unavailable)?;
@@ -143,22 +143,22 @@ impl Inner {
             let text = String::from_utf8_lossy(&output.stderr);
             return Err(RuntimeError::Unavailable(format!("the shim {program} did not start: {}", text.trim())));
         }
-        pod.link(self).await?;
-        pod.run_on(self).await
+        pod.connection(self).await?;
+        pod.renew_lease(self).await
     }
 
     /// Ends and removes a pod. Idempotent: retry after any failure.
     pub(super) async fn remove_sandbox(self: &Arc<Self>, uid: &Uid) -> Result<(), RuntimeError> {
         let Some(pod) = self.pods.lock().get(uid).cloned() else { return Ok(()) };
-        let turn = pod.starting.clone().lock_owned().await;
+        let guard = pod.starting.clone().lock_owned().await;
         // A concurrent call may have removed it, and its address may belong to another pod.
         if !self.pods.lock().contains_key(uid) {
             return Ok(());
         }
-        self.end_pod(&pod, "the pod was removed").await?;
+        self.stop_pod(&pod, "the pod was removed").await?;
         let pod_ = pod.clone();
         let removed = tokio::task::spawn_blocking(move || {
-            let (_turn, _volumes, dir) = (turn, pod_.volumes.lock(), &pod_.dir);
+            let (_guard, _volumes, dir) = (guard, pod_.volumes.lock(), &pod_.dir);
             volumes::remove_links(dir);
             volumes::unmount_all(dir);
             // The record is deleted first. Directories without one are cleaned up at the next
@@ -183,38 +183,38 @@ impl Inner {
 
     /// Ends the shim of a pod and all of its processes; the directories stay. Idempotent: retry
     /// after any failure.
-    async fn end_pod(self: &Arc<Self>, pod: &Arc<Pod>, why: &str) -> Result<(), RuntimeError> {
+    async fn stop_pod(self: &Arc<Self>, pod: &Arc<Pod>, reason: &str) -> Result<(), RuntimeError> {
         let uid = pod.uid();
         pod.removing.store(true, Ordering::Release);
         let deadline = Instant::now() + REMOVE_TIMEOUT;
-        let late = |what: &str| RuntimeError::Unavailable(format!("pod {uid}: {what} is still running"));
+        let timed_out = |subject: &str| RuntimeError::Unavailable(format!("pod {uid}: {subject} is still running"));
         if let Some(shim) = pod.shim().filter(|shim| shim.is_alive()) {
-            match tokio::time::timeout_at(deadline, pod.ask(self, Request::Shutdown)).await {
+            match tokio::time::timeout_at(deadline, pod.request(self, Request::Shutdown)).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => tracing::debug!(pod = %uid, %error, "a shim did not respond to the shutdown request"),
-                Err(_) => return Err(late("one of its processes")),
+                Err(_) => return Err(timed_out("one of its processes")),
             }
-            wait_until(deadline, || !shim.is_alive()).await.map_err(|()| late("its shim"))?;
+            wait_until(deadline, || !shim.is_alive()).await.map_err(|()| timed_out("its shim"))?;
         }
-        pod.drop_link().await;
-        pod.shim_lost(self, why);
+        pod.disconnect().await;
+        pod.shim_lost(self, reason);
         let groups = || cgroup::remove_groups(&pod.sandbox.cgroups, uid.as_str());
-        wait_until(deadline, groups).await.map_err(|()| late("one of its cgroups"))
+        wait_until(deadline, groups).await.map_err(|()| timed_out("one of its cgroups"))
     }
 
     /// Releases the address and other resources of a pod that has ended; its records and logs stay.
     /// Idempotent: retry after any failure.
     pub(super) async fn release_sandbox(self: &Arc<Self>, uid: &Uid) -> Result<(), RuntimeError> {
         let Some(pod) = self.pods.lock().get(uid).cloned() else { return Ok(()) };
-        let turn = pod.starting.clone().lock_owned().await;
+        let guard = pod.starting.clone().lock_owned().await;
         // It may have been removed in the meantime.
         if pod.released.load(Ordering::Acquire) || !self.pods.lock().contains_key(uid) {
             return Ok(());
         }
-        self.end_pod(&pod, "the pod has ended").await?;
+        self.stop_pod(&pod, "the pod has ended").await?;
         let (pod_, sandbox) = (pod.clone(), SandboxFile { released: true, ..pod.sandbox.clone() });
         let released = tokio::task::spawn_blocking(move || {
-            let (_turn, _volumes, dir) = (turn, pod_.volumes.lock(), &pod_.dir);
+            let (_guard, _volumes, dir) = (guard, pod_.volumes.lock(), &pod_.dir);
             volumes::remove_links(dir);
             volumes::unmount_all(dir);
             for part in [layout::VOLUMES, layout::WORK] {
@@ -236,14 +236,14 @@ impl Inner {
 
 /// Polls until a condition holds. The last steps of a process's exit and the removal of a cgroup
 /// have no event, and take about a millisecond.
-async fn wait_until(deadline: Instant, mut is_so: impl FnMut() -> bool) -> Result<(), ()> {
-    let mut pause = Duration::from_millis(1);
-    while !is_so() {
+async fn wait_until(deadline: Instant, mut condition: impl FnMut() -> bool) -> Result<(), ()> {
+    let mut delay = Duration::from_millis(1);
+    while !condition() {
         if Instant::now() >= deadline {
             return Err(());
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(Duration::from_millis(50));
+        tokio::time::sleep(delay).await;
+        delay = (delay * 2).min(Duration::from_millis(50));
     }
     Ok(())
 }

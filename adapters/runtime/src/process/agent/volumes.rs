@@ -32,21 +32,21 @@ pub(super) fn prepare(inner: &Inner, pod: &Pod, name: &str, content: &VolumeCont
     let file = match content {
         VolumeContent::Empty { limit_bytes, memory } => {
             let kind = Kind { mode: 0o777, limit_bytes: *limit_bytes, memory: *memory && inner.privileges.can_mount() };
-            make(&data, &kind)?;
+            create_data_dir(&data, &kind)?;
             if let Some(group) = pod.sandbox.spec.fs_group {
                 set_group(&data, group, WRITABLE_DIR_MODE)?;
             }
             // For memory volumes, the kernel enforces the limit.
             let limit = if kind.memory { 0 } else { *limit_bytes };
-            VolumeFile::Own { files: false, limit_bytes: u64::try_from(limit).unwrap_or(0) }
+            VolumeFile::Managed { files: false, limit_bytes: u64::try_from(limit).unwrap_or(0) }
         }
         VolumeContent::Files { files, secret } => {
             // The volume's directory has mode 0700. The one inside, which containers see, must be
             // open to any user. Secrets are kept in memory if possible.
             let kind = Kind { mode: 0o755, limit_bytes: 0, memory: *secret && inner.privileges.can_mount() };
-            make(&data, &kind)?;
+            create_data_dir(&data, &kind)?;
             write_files(&data, files, pod.sandbox.spec.fs_group)?;
-            VolumeFile::Own { files: true, limit_bytes: 0 }
+            VolumeFile::Managed { files: true, limit_bytes: 0 }
         }
         VolumeContent::Persistent { path } => {
             if !path.is_dir() {
@@ -61,7 +61,7 @@ pub(super) fn prepare(inner: &Inner, pod: &Pod, name: &str, content: &VolumeCont
             VolumeFile::Host { path: path.clone() }
         }
         VolumeContent::Host { path, create } => {
-            host(path, *create)?;
+            ensure_host_path(path, *create)?;
             VolumeFile::Host { path: path.clone() }
         }
     };
@@ -79,16 +79,16 @@ pub(super) fn find(pod: &Path, name: &str) -> Result<(PathBuf, VolumeFile)> {
     let file: Option<VolumeFile> = record::read_json(&dir.join(layout::VOLUME)).map_err(|e| unavailable(&dir, &e))?;
     let file = file.ok_or_else(unknown)?;
     let path = match &file {
-        VolumeFile::Own { .. } => dir.join(layout::VOLUME_DATA),
+        VolumeFile::Managed { .. } => dir.join(layout::VOLUME_DATA),
         VolumeFile::Host { path } => path.clone(),
     };
     Ok((path, file))
 }
 
 /// Returns the volumes of a pod that exceed their size limit, with their size.
-pub(super) fn full(pod: &Path) -> Vec<(String, u64)> {
+pub(super) fn over_limit(pod: &Path) -> Vec<(String, u64)> {
     let limited = |entry: fs::DirEntry| match record::read_json(&entry.path().join(layout::VOLUME)) {
-        Ok(Some(VolumeFile::Own { limit_bytes, .. })) if limit_bytes > 0 => {
+        Ok(Some(VolumeFile::Managed { limit_bytes, .. })) if limit_bytes > 0 => {
             let used = disk_usage(&entry.path().join(layout::VOLUME_DATA));
             (used > limit_bytes).then_some((entry.file_name().into_string().ok()?, used))
         }
@@ -137,12 +137,12 @@ const READ_ONLY_FILE_MODE: u32 = 0o440;
 const WRITABLE_FILE_MODE: u32 = 0o660;
 
 /// Assigns a file or directory to the pod's group, and adds these permissions.
-fn set_group(path: &Path, group: u32, rights: u32) -> Result<()> {
-    let given = std::os::unix::fs::chown(path, None, Some(group)).and_then(|()| {
+fn set_group(path: &Path, group: u32, permissions: u32) -> Result<()> {
+    let result = std::os::unix::fs::chown(path, None, Some(group)).and_then(|()| {
         let mode = fs::metadata(path)?.permissions().mode();
-        fs::set_permissions(path, Permissions::from_mode(mode & 0o7777 | rights))
+        fs::set_permissions(path, Permissions::from_mode(mode & 0o7777 | permissions))
     });
-    given.map_err(|error| match error.kind() {
+    result.map_err(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => RuntimeError::Refused(format!(
             "fsGroup {group} needs steer to run as root or as a member of that group: run it so, or remove fsGroup"
         )),
@@ -181,7 +181,7 @@ fn set_group_of_files(dir: &Path, group: u32) -> Result<()> {
 }
 
 /// Creates the directory of a volume. An existing one is kept.
-fn make(data: &Path, kind: &Kind) -> Result<()> {
+fn create_data_dir(data: &Path, kind: &Kind) -> Result<()> {
     if data.exists() && (!kind.memory || is_mounted(data)) {
         return Ok(());
     }
@@ -196,7 +196,7 @@ fn make(data: &Path, kind: &Kind) -> Result<()> {
     Ok(())
 }
 
-fn host(path: &Path, create: bool) -> Result<()> {
+fn ensure_host_path(path: &Path, create: bool) -> Result<()> {
     if !path.is_absolute() {
         return Err(RuntimeError::Refused(format!("hostPath {}: must be absolute", path.display())));
     }
@@ -225,10 +225,10 @@ fn write_files(data: &Path, files: &[(PathBuf, Vec<u8>, u32)], group: Option<u32
     let old = fs::read_link(data.join(CURRENT)).ok();
     let number = (0_u64..).map(|n| format!("..{}-{n}", record::now_micros())).find(|n| !data.join(n).exists());
     let name = number.unwrap_or_default();
-    let fresh = data.join(&name);
-    make_dir(&fresh, 0o755)?;
+    let new_dir = data.join(&name);
+    make_dir(&new_dir, 0o755)?;
     for (path, bytes, mode) in files {
-        let target = fresh.join(path);
+        let target = new_dir.join(path);
         if let Some(parent) = target.parent() {
             fs::create_dir_all(parent).map_err(at)?;
         }
@@ -238,7 +238,7 @@ fn write_files(data: &Path, files: &[(PathBuf, Vec<u8>, u32)], group: Option<u32
         file.set_permissions(Permissions::from_mode(mode & 0o7777)).map_err(at)?;
     }
     if let Some(group) = group {
-        set_group_of_files(&fresh, group)?;
+        set_group_of_files(&new_dir, group)?;
         set_group(data, group, READ_ONLY_DIR_MODE)?;
     }
     let temporary = data.join("..data.tmp");
@@ -247,7 +247,7 @@ fn write_files(data: &Path, files: &[(PathBuf, Vec<u8>, u32)], group: Option<u32
     fs::rename(&temporary, data.join(CURRENT)).map_err(at)?;
     link_names(data, files).map_err(at)?;
     if let Some(old) = old.filter(|old| old.as_os_str() != name.as_str()) {
-        let _stays = fs::remove_dir_all(data.join(old));
+        let _ignored = fs::remove_dir_all(data.join(old));
     }
     Ok(())
 }
@@ -275,7 +275,7 @@ fn link_names(data: &Path, files: &[(PathBuf, Vec<u8>, u32)]) -> io::Result<()> 
 
 fn is_mounted(path: &Path) -> bool {
     let parent = path.parent().and_then(|p| rustix::fs::stat(p).ok());
-    rustix::fs::stat(path).ok().zip(parent).is_some_and(|(own, above)| own.st_dev != above.st_dev)
+    rustix::fs::stat(path).ok().zip(parent).is_some_and(|(stat, parent_stat)| stat.st_dev != parent_stat.st_dev)
 }
 
 /// Unmounts the memory volumes of a pod.
@@ -293,7 +293,7 @@ pub(super) fn unmount_all(pod: &Path) {
 /// Creates a symbolic link to a volume at the path where a container without mounts expects it, and
 /// records the link.
 pub(super) fn link(pod: &Path, source: &Path, target: &Path) -> Result<()> {
-    let refused = |why: String| RuntimeError::Refused(format!("mountPath {}: {why}", target.display()));
+    let refused = |reason: String| RuntimeError::Refused(format!("mountPath {}: {reason}", target.display()));
     match fs::read_link(target) {
         Ok(present) if present == source => return Ok(()),
         Ok(present) if present.starts_with(pod) => fs::remove_file(target).map_err(|e| unavailable(target, &e))?,
@@ -320,14 +320,14 @@ pub(super) fn link(pod: &Path, source: &Path, target: &Path) -> Result<()> {
 pub(super) fn remove_links(pod: &Path) {
     let links: Option<Vec<PathBuf>> = record::read_json(&pod.join(layout::LINKS)).ok().flatten();
     let volumes = fs::read_dir(pod.join(layout::VOLUMES)).into_iter().flatten().flatten();
-    let of_host = |volume: fs::DirEntry| match record::read_json(&volume.path().join(layout::VOLUME)) {
+    let host_path = |volume: fs::DirEntry| match record::read_json(&volume.path().join(layout::VOLUME)) {
         Ok(Some(VolumeFile::Host { path })) => Some(path),
         _ => None,
     };
-    let places: Vec<PathBuf> = volumes.filter_map(of_host).chain([pod.to_owned()]).collect();
+    let roots: Vec<PathBuf> = volumes.filter_map(host_path).chain([pod.to_owned()]).collect();
     for target in links.unwrap_or_default() {
-        if fs::read_link(&target).is_ok_and(|to| places.iter().any(|place| to.starts_with(place))) {
-            let _stays = fs::remove_file(target);
+        if fs::read_link(&target).is_ok_and(|to| roots.iter().any(|root| to.starts_with(root))) {
+            let _ignored = fs::remove_file(target);
         }
     }
 }
@@ -350,7 +350,7 @@ mod tests {
         let held = fs::read_link(data.join(CURRENT)).unwrap();
         write_files(data, &[file("a", "3", 0o600)], None).unwrap();
         assert_eq!(fs::read_to_string(data.join("a")).unwrap(), "3");
-        assert!(fs::symlink_metadata(data.join("sub")).is_err(), "the link to a file that is gone is gone");
+        assert!(fs::symlink_metadata(data.join("sub")).is_err(), "the link to a deleted file is removed");
         assert!(!data.join(held).exists(), "the old files are gone");
     }
 
@@ -361,10 +361,10 @@ mod tests {
             let dir = pod.path().join(layout::VOLUMES).join(name);
             fs::create_dir_all(dir.join("data/deep")).unwrap();
             fs::write(dir.join("data/deep/file"), vec![1; 50_000]).unwrap();
-            record::write_json(&dir.join(layout::VOLUME), &VolumeFile::Own { files: false, limit_bytes }, false)
+            record::write_json(&dir.join(layout::VOLUME), &VolumeFile::Managed { files: false, limit_bytes }, false)
                 .unwrap();
         }
-        let found = full(pod.path());
+        let found = over_limit(pod.path());
         assert!(matches!(&found[..], [(name, used)] if name == "full" && *used >= 50_000), "{found:?}");
     }
 
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_given_to_the_group_once() {
+    fn persistent_volumes_get_the_fs_group_once() {
         let dir = tempfile::tempdir().unwrap();
         let group = fs::metadata(dir.path()).unwrap().gid();
         fs::create_dir_all(dir.path().join("deep")).unwrap();

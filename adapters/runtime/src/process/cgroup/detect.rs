@@ -19,18 +19,18 @@ struct Tree {
     unified: bool,
     /// Controllers of a version 1 hierarchy. Empty for version 2, where the cgroup lists them.
     controllers: Vec<Controller>,
-    own: PathBuf,
+    current: PathBuf,
 }
 
 /// Creates the cgroup `parent` in every useful hierarchy, and reports which resources can be
 /// limited.
 pub(in crate::process) fn detect(parent: &str) -> Detected {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let current = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let mut found = Detected::default();
     let mut reasons: Vec<(Controller, String)> = Vec::new();
-    for tree in trees(&mounts, &own) {
-        let result = if tree.unified { unified(&tree, parent) } else { separate(&tree, parent) };
+    for tree in trees(&mounts, &current) {
+        let result = if tree.unified { detect_v2(&tree, parent) } else { detect_v1(&tree, parent) };
         match result {
             Ok((hierarchy, problems)) => {
                 reasons.extend(problems);
@@ -39,7 +39,7 @@ pub(in crate::process) fn detect(parent: &str) -> Detected {
             Err(reason) => reasons.extend(tree.controllers.iter().map(|c| (*c, reason.clone()))),
         }
     }
-    for controller in Controller::ALL.into_iter().filter(|c| !found.cgroups.limits(*c)) {
+    for controller in Controller::ALL.into_iter().filter(|c| !found.cgroups.can_limit(*c)) {
         let reason = reasons.iter().rev().find(|(c, _)| *c == controller).map(|(_, reason)| reason.clone());
         found
             .missing
@@ -49,9 +49,10 @@ pub(in crate::process) fn detect(parent: &str) -> Detected {
 }
 
 /// Returns the hierarchies with relevant controllers. Version 2 comes last.
-fn trees(mounts: &str, own: &str) -> Vec<Tree> {
-    let own_in = |controller: Option<Controller>| -> PathBuf {
-        own.lines()
+fn trees(mounts: &str, current: &str) -> Vec<Tree> {
+    let current_in = |controller: Option<Controller>| -> PathBuf {
+        current
+            .lines()
             .filter_map(|line| {
                 let mut parts = line.splitn(3, ':').skip(1);
                 Some((parts.next()?, parts.next()?))
@@ -70,9 +71,9 @@ fn trees(mounts: &str, own: &str) -> Vec<Tree> {
             Controller::ALL.into_iter().filter(|c| options.split(',').any(|option| option == c.name())).collect();
         let unified = kind == "cgroup2";
         if unified || (kind == "cgroup" && !controllers.is_empty()) {
-            let own = own_in(controllers.first().copied().filter(|_| !unified));
+            let current = current_in(controllers.first().copied().filter(|_| !unified));
             let controllers = if unified { Vec::new() } else { controllers };
-            found.push(Tree { mount: PathBuf::from(mount), unified, controllers, own });
+            found.push(Tree { mount: PathBuf::from(mount), unified, controllers, current });
         }
     }
     found.sort_by_key(|tree| tree.unified);
@@ -83,15 +84,15 @@ fn trees(mounts: &str, own: &str) -> Vec<Tree> {
 /// is writable, then the parent of our own cgroup, then our own cgroup, if a service manager has
 /// delegated them.
 fn candidates(tree: &Tree) -> Vec<PathBuf> {
-    let own = tree.mount.join(tree.own.strip_prefix("/").unwrap_or(&tree.own));
+    let current = tree.mount.join(tree.current.strip_prefix("/").unwrap_or(&tree.current));
     let mut list = vec![tree.mount.clone()];
-    list.extend(own.parent().filter(|p| p.starts_with(&tree.mount)).map(Path::to_path_buf));
-    list.push(own);
+    list.extend(current.parent().filter(|p| p.starts_with(&tree.mount)).map(Path::to_path_buf));
+    list.push(current);
     list.dedup();
     list
 }
 
-fn make(candidate: &Path, parent: &str) -> Result<PathBuf, String> {
+fn create_root(candidate: &Path, parent: &str) -> Result<PathBuf, String> {
     let root = candidate.join(parent);
     fs::create_dir_all(&root).map_err(|e| format!("{}: {e}", root.display()))?;
     // A cgroup that another user left there is useless: pods need cgroups below it.
@@ -101,10 +102,10 @@ fn make(candidate: &Path, parent: &str) -> Result<PathBuf, String> {
 
 type Outcome = Result<(Hierarchy, Vec<(Controller, String)>), String>;
 
-fn separate(tree: &Tree, parent: &str) -> Outcome {
+fn detect_v1(tree: &Tree, parent: &str) -> Outcome {
     let mut reason = String::new();
     for candidate in candidates(tree) {
-        match make(&candidate, parent) {
+        match create_root(&candidate, parent) {
             Ok(root) => {
                 return Ok((Hierarchy { root, unified: false, controllers: tree.controllers.clone() }, Vec::new()));
             }
@@ -114,11 +115,11 @@ fn separate(tree: &Tree, parent: &str) -> Outcome {
     Err(format!("cannot create cgroups ({reason}): run steer as root, or delegate the cgroups to its user"))
 }
 
-fn unified(tree: &Tree, parent: &str) -> Outcome {
+fn detect_v2(tree: &Tree, parent: &str) -> Outcome {
     let mut best: Option<(Hierarchy, Vec<(Controller, String)>)> = None;
     let mut reason = String::new();
     for candidate in candidates(tree) {
-        let root = match make(&candidate, parent) {
+        let root = match create_root(&candidate, parent) {
             Ok(root) => root,
             Err(error) => {
                 reason = error;
@@ -151,8 +152,8 @@ fn unified(tree: &Tree, parent: &str) -> Outcome {
 /// Returns whether our processes can be moved there. Version 2 also requires write access to the
 /// common ancestor.
 fn may_join(tree: &Tree, root: &Path) -> Result<(), String> {
-    let own = tree.mount.join(tree.own.strip_prefix("/").unwrap_or(&tree.own));
-    let common = root.ancestors().find(|a| own.starts_with(a)).unwrap_or(&tree.mount);
+    let current = tree.mount.join(tree.current.strip_prefix("/").unwrap_or(&tree.current));
+    let common = root.ancestors().find(|a| current.starts_with(a)).unwrap_or(&tree.mount);
     let procs = common.join("cgroup.procs");
     rustix::fs::access(&procs, rustix::fs::Access::WRITE_OK).map_err(|error| format!("{}: {error}", procs.display()))
 }
@@ -193,8 +194,10 @@ mod tests {
     #[test]
     fn a_mixed_host_has_its_limits_in_version_1_and_version_2_last() {
         let found = trees(HYBRID, "4:memory:/job/7\n2:cpu,cpuacct:/\n0::/\n");
-        let shown: Vec<_> =
-            found.iter().map(|t| (t.mount.to_str().unwrap(), t.controllers.clone(), t.own.to_str().unwrap())).collect();
+        let shown: Vec<_> = found
+            .iter()
+            .map(|t| (t.mount.to_str().unwrap(), t.controllers.clone(), t.current.to_str().unwrap()))
+            .collect();
         assert_eq!(
             shown,
             [
@@ -209,13 +212,13 @@ mod tests {
     }
 
     #[test]
-    fn at_the_top_there_is_one_candidate() {
+    fn the_root_cgroup_is_its_own_only_candidate() {
         let tree = &trees("c /cg cgroup2 rw 0 0", "0::/")[0];
         assert_eq!(candidates(tree), [PathBuf::from("/cg"), PathBuf::from("/cg/")][..1]);
     }
 
     #[test]
-    fn controllers_of_version_2_are_handed_down_where_they_are_available() {
+    fn available_v2_controllers_are_enabled_for_children() {
         let dir = tempfile::tempdir().unwrap();
         let parent = dir.path().join("steersman");
         fs::create_dir(&parent).unwrap();
@@ -224,8 +227,8 @@ mod tests {
             fs::write(group.join("cgroup.controllers"), "memory pids").unwrap();
             fs::write(group.join("cgroup.subtree_control"), "pids").unwrap();
         }
-        let tree = Tree { mount: dir.path().into(), unified: true, controllers: vec![], own: "/".into() };
-        let (hierarchy, problems) = unified(&tree, "steersman").unwrap();
+        let tree = Tree { mount: dir.path().into(), unified: true, controllers: vec![], current: "/".into() };
+        let (hierarchy, problems) = detect_v2(&tree, "steersman").unwrap();
         assert_eq!(hierarchy.controllers, [Controller::Memory, Controller::Pids]);
         // The kernel would add the values. An ordinary file keeps only the last write.
         assert_eq!(fs::read_to_string(parent.join("cgroup.subtree_control")).unwrap(), "+pids");
@@ -234,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delegated_group_is_taken_when_the_top_is_closed() {
+    fn a_delegated_cgroup_is_used_if_the_root_is_not_writable() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("user/session")).unwrap();
         // A file in place of the directory simulates missing permissions, since root can write
@@ -244,14 +247,14 @@ mod tests {
             mount: dir.path().into(),
             unified: false,
             controllers: vec![Controller::Pids],
-            own: "/user/session".into(),
+            current: "/user/session".into(),
         };
-        let (hierarchy, _) = separate(&tree, "steersman").unwrap();
+        let (hierarchy, _) = detect_v1(&tree, "steersman").unwrap();
         assert_eq!(hierarchy.root, dir.path().join("user/steersman"));
         let tree = Tree { unified: true, controllers: vec![], ..tree };
-        let error = unified(&tree, "steersman").unwrap_err();
-        assert!(error.contains("cgroup.procs"), "nobody may move a process there: {error}");
+        let error = detect_v2(&tree, "steersman").unwrap_err();
+        assert!(error.contains("cgroup.procs"), "processes cannot be moved there: {error}");
         fs::write(dir.path().join("user/session/cgroup.procs"), "").unwrap();
-        assert_eq!(unified(&tree, "steersman").unwrap().0.root, dir.path().join("user/session/steersman"));
+        assert_eq!(detect_v2(&tree, "steersman").unwrap().0.root, dir.path().join("user/session/steersman"));
     }
 }

@@ -49,16 +49,16 @@ impl Group {
         name: &str,
         wanted: &[(Controller, Setting)],
     ) -> io::Result<()> {
-        let of_pod = pod_group(hierarchy, pod);
-        let dir = of_pod.join(name);
-        let named =
+        let pod_dir = pod_group(hierarchy, pod);
+        let dir = pod_dir.join(name);
+        let with_path =
             |path: &Path, error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-        fs::create_dir_all(&dir).map_err(|e| named(&dir, e))?;
+        fs::create_dir_all(&dir).map_err(|e| with_path(&dir, e))?;
         self.dirs.push((dir.clone(), hierarchy.unified));
         if hierarchy.unified {
             for controller in &hierarchy.controllers {
-                let control = of_pod.join("cgroup.subtree_control");
-                fs::write(&control, format!("+{controller}")).map_err(|e| named(&control, e))?;
+                let control = pod_dir.join("cgroup.subtree_control");
+                fs::write(&control, format!("+{controller}")).map_err(|e| with_path(&control, e))?;
             }
         }
         if hierarchy.controllers.contains(&Controller::Memory) {
@@ -69,27 +69,27 @@ impl Group {
             match fs::write(&path, &setting.value) {
                 Ok(()) => {}
                 Err(_) if setting.optional => {}
-                Err(error) => return Err(named(&path, error)),
+                Err(error) => return Err(with_path(&path, error)),
             }
         }
         Ok(())
     }
 
     /// Returns the files through which a process joins, by writing `0` to each.
-    pub(in crate::process) fn joins(&self) -> io::Result<Vec<File>> {
+    pub(in crate::process) fn procs_files(&self) -> io::Result<Vec<File>> {
         self.dirs.iter().map(|(dir, _)| OpenOptions::new().write(true).open(dir.join("cgroup.procs"))).collect()
     }
 
     /// Returns whether every process of the container is in a cgroup, so that `kill` and `is_empty`
     /// are exact.
-    pub(in crate::process) fn tracks(&self) -> bool {
+    pub(in crate::process) fn tracks_processes(&self) -> bool {
         !self.dirs.is_empty()
     }
 
     /// Sends SIGKILL to all processes.
     pub(in crate::process) fn kill(&self) {
-        let at_once = self.dirs.iter().any(|(dir, v2)| *v2 && fs::write(dir.join("cgroup.kill"), "1").is_ok());
-        if !at_once {
+        let killed = self.dirs.iter().any(|(dir, v2)| *v2 && fs::write(dir.join("cgroup.kill"), "1").is_ok());
+        if !killed {
             for member in self.members() {
                 kill_process(member);
             }
@@ -210,34 +210,34 @@ fn cpu_weight(unified: bool, request_milli: i64) -> (&'static str, String) {
 
 /// Returns the settings for the limits of one controller.
 fn settings(controller: Controller, unified: bool, limits: &Limits) -> Vec<Setting> {
-    let must = |file: &'static str, value: String| Setting { file, value, optional: false };
-    let may = |file: &'static str, value: String| Setting { file, value, optional: true };
+    let required = |file: &'static str, value: String| Setting { file, value, optional: false };
+    let optional = |file: &'static str, value: String| Setting { file, value, optional: true };
     let mut list = Vec::new();
     match controller {
         Controller::Cpu => {
             let (file, weight) = cpu_weight(unified, limits.cpu_request_milli);
-            list.push(must(file, weight));
+            list.push(required(file, weight));
             // The kernel rejects quotas below 1 ms.
             let quota = limits.cpu_limit_milli.saturating_mul(CPU_PERIOD_US / 1000).max(1000);
             if limits.cpu_limit_milli > 0 && unified {
-                list.push(must("cpu.max", format!("{quota} {CPU_PERIOD_US}")));
+                list.push(required("cpu.max", format!("{quota} {CPU_PERIOD_US}")));
             } else if limits.cpu_limit_milli > 0 {
-                list.push(must("cpu.cfs_period_us", CPU_PERIOD_US.to_string()));
-                list.push(must("cpu.cfs_quota_us", quota.to_string()));
+                list.push(required("cpu.cfs_period_us", CPU_PERIOD_US.to_string()));
+                list.push(required("cpu.cfs_quota_us", quota.to_string()));
             }
         }
         Controller::Memory if limits.memory_limit_bytes > 0 => {
             let bytes = limits.memory_limit_bytes.to_string();
             if unified {
-                list.push(must("memory.max", bytes));
-                list.push(may("memory.swap.max", "0".to_owned()));
-                list.push(may("memory.oom.group", "1".to_owned()));
+                list.push(required("memory.max", bytes));
+                list.push(optional("memory.swap.max", "0".to_owned()));
+                list.push(optional("memory.oom.group", "1".to_owned()));
             } else {
-                list.push(must("memory.limit_in_bytes", bytes.clone()));
-                list.push(may("memory.memsw.limit_in_bytes", bytes));
+                list.push(required("memory.limit_in_bytes", bytes.clone()));
+                list.push(optional("memory.memsw.limit_in_bytes", bytes));
             }
         }
-        Controller::Pids if limits.pids_limit > 0 => list.push(must("pids.max", limits.pids_limit.to_string())),
+        Controller::Pids if limits.pids_limit > 0 => list.push(required("pids.max", limits.pids_limit.to_string())),
         Controller::Memory | Controller::Pids => {}
     }
     list
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_written_in_the_words_of_each_version() {
+    fn limits_use_the_files_of_each_cgroup_version() {
         assert_eq!(
             shown(Controller::Cpu, false),
             [
@@ -313,10 +313,10 @@ mod tests {
         let limits = Limits { pids_limit: 9, ..Limits::default() };
         let group = Group::create(&cgroups, "u", "app-0", &limits).unwrap();
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
-        for mut join in group.joins().unwrap() {
+        for mut join in group.procs_files().unwrap() {
             std::io::Write::write_all(&mut join, child.id().to_string().as_bytes()).unwrap();
         }
-        assert!(group.tracks() && !group.is_empty());
+        assert!(group.tracks_processes() && !group.is_empty());
         assert_eq!(fs::read_to_string(root.join("pod-u/app-0/pids.max")).unwrap().trim(), "9");
         group.kill();
         let status = child.wait().unwrap();
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_made_only_where_they_have_something_to_do() {
+    fn cgroups_are_created_only_where_needed() {
         let dir = tempfile::tempdir().unwrap();
         let tree = |name: &str, unified, controllers| Hierarchy { root: dir.path().join(name), unified, controllers };
         let cgroups = Cgroups {

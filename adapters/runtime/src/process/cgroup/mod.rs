@@ -47,7 +47,7 @@ impl fmt::Display for Controller {
 pub(super) struct Hierarchy {
     /// The runtime's own cgroup, the parent of those of pods.
     pub(super) root: PathBuf,
-    /// Whether the hierarchy is version 2.
+    /// True if the hierarchy is version 2.
     pub(super) unified: bool,
     /// The available controllers.
     pub(super) controllers: Vec<Controller>,
@@ -61,7 +61,7 @@ pub(super) struct Cgroups {
 
 impl Cgroups {
     /// Returns whether a resource can be limited.
-    pub(super) fn limits(&self, controller: Controller) -> bool {
+    pub(super) fn can_limit(&self, controller: Controller) -> bool {
         self.hierarchies.iter().any(|h| h.controllers.contains(&controller))
     }
 }

@@ -21,7 +21,7 @@
 //! call uses the copy.
 
 use crate::process::sys::exec::read_memory;
-use crate::process::sys::seccomp::{self, Answer, Call};
+use crate::process::sys::seccomp::{self, Call, Response};
 use rustix::io::Errno;
 use rustix::net::{SocketType, sockopt};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags};
@@ -32,7 +32,7 @@ use std::os::fd::{AsFd, OwnedFd};
 
 /// The result of a notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Handled {
+pub(super) enum Outcome {
     /// A process is about to listen.
     Listening,
     Nothing,
@@ -53,41 +53,41 @@ impl Binder {
 }
 
 /// Handles the next pending call.
-pub(super) fn handle(listener: &OwnedFd, binder: &mut Binder) -> io::Result<Handled> {
+pub(super) fn handle(listener: &OwnedFd, binder: &mut Binder) -> io::Result<Outcome> {
     let fd = listener.as_fd();
     let call = match seccomp::receive(fd) {
         Ok(call) => call,
         // The caller died before its notification was received.
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::Interrupted) => {
-            return Ok(Handled::Nothing);
+            return Ok(Outcome::Nothing);
         }
         Err(error) => return Err(error),
     };
-    let answer = match call.call {
-        Call::Bind => bind(listener, &call, binder).unwrap_or(Answer::Continue),
-        Call::Listen | Call::Other => Answer::Continue,
+    let response = match call.call {
+        Call::Bind => bind(listener, &call, binder).unwrap_or(Response::Continue),
+        Call::Listen | Call::Other => Response::Continue,
     };
-    match seccomp::answer(fd, call.id, answer) {
-        Ok(()) if call.call == Call::Listen => Ok(Handled::Listening),
+    match seccomp::respond(fd, call.id, response) {
+        Ok(()) if call.call == Call::Listen => Ok(Outcome::Listening),
         // A killed caller needs no response.
-        Ok(()) | Err(_) => Ok(Handled::Nothing),
+        Ok(()) | Err(_) => Ok(Outcome::Nothing),
     }
 }
 
 /// Performs a bind for the caller. Returns `None` if the kernel should perform it unchanged.
-fn bind(listener: &OwnedFd, call: &seccomp::Notification, binder: &mut Binder) -> Option<Answer> {
+fn bind(listener: &OwnedFd, call: &seccomp::Notification, binder: &mut Binder) -> Option<Response> {
     let [fd, address, length, ..] = call.args;
     let mut bytes = [0_u8; 28];
-    let wanted = usize::try_from(length).ok()?.min(bytes.len());
-    let read = read_memory(call.thread, address, &mut bytes[..wanted]).ok()?;
-    let asked = wildcard(&bytes[..read])?;
+    let size = usize::try_from(length).ok()?.min(bytes.len());
+    let read = read_memory(call.thread, address, &mut bytes[..size]).ok()?;
+    let requested = wildcard(&bytes[..read])?;
     let process = open_process(call.thread)?;
     if !seccomp::is_pending(listener.as_fd(), call.id) {
-        return Some(Answer::Errno(libc::EINTR));
+        return Some(Response::Errno(libc::EINTR));
     }
     let fd = i32::try_from(fd & 0xffff_ffff).ok()?;
     let socket = rustix::process::pidfd_getfd(&process, fd, PidfdGetfdFlags::empty()).ok()?;
-    let Target { address: target, v6_only } = target(&socket, asked, binder.pod)?;
+    let Target { address: target, v6_only } = target(&socket, requested, binder.pod)?;
     if v6_only {
         return Some(bind_v6_only(&socket, target, binder));
     }
@@ -97,17 +97,17 @@ fn bind(listener: &OwnedFd, call: &seccomp::Notification, binder: &mut Binder) -
         bound = rustix::net::bind(&socket, &target);
     }
     Some(match bound {
-        Ok(()) => Answer::Done,
+        Ok(()) => Response::Done,
         // A caller that a signal interrupted after the bind repeats the call (on kernels that allow
         // it).
-        Err(Errno::INVAL) if is_bound_to(&socket, target) => Answer::Done,
-        Err(error) => Answer::Errno(error.raw_os_error()),
+        Err(Errno::INVAL) if is_bound_to(&socket, target) => Response::Done,
+        Err(error) => Response::Errno(error.raw_os_error()),
     })
 }
 
 /// Binds an IPv6-only socket to the pod's IPv4 address, alongside one for IPv4.
-fn bind_v6_only(socket: &OwnedFd, target: SocketAddr, binder: &mut Binder) -> Answer {
-    let shares = sockopt::socket_reuseport(socket).unwrap_or(false);
+fn bind_v6_only(socket: &OwnedFd, target: SocketAddr, binder: &mut Binder) -> Response {
+    let reuse_port = sockopt::socket_reuseport(socket).unwrap_or(false);
     let any_port = SocketAddr::new(target.ip(), 0);
     let bound = sockopt::set_ipv6_v6only(socket, false)
         .and_then(|()| sockopt::set_socket_reuseport(socket, true))
@@ -117,14 +117,14 @@ fn bind_v6_only(socket: &OwnedFd, target: SocketAddr, binder: &mut Binder) -> An
                 Ok(())
             }
             Err(Errno::ADDRINUSE) => {
-                let _stays = sockopt::set_socket_reuseport(socket, shares);
+                let _ignored = sockopt::set_socket_reuseport(socket, reuse_port);
                 rustix::net::bind(socket, &any_port)
             }
             Err(error) => Err(error),
         });
     match bound {
-        Ok(()) => Answer::Done,
-        Err(error) => Answer::Errno(error.raw_os_error()),
+        Ok(()) => Response::Done,
+        Err(error) => Response::Errno(error.raw_os_error()),
     }
 }
 
@@ -159,13 +159,13 @@ struct Target {
 
 /// Returns the pod's address in the family of the socket, or `None` if the bind is to stay
 /// unchanged.
-fn target(socket: &OwnedFd, asked: Wildcard, pod: Ipv4Addr) -> Option<Target> {
+fn target(socket: &OwnedFd, requested: Wildcard, pod: Ipv4Addr) -> Option<Target> {
     let kind = sockopt::socket_type(socket).ok()?;
     if kind != SocketType::STREAM && kind != SocketType::DGRAM {
         return None;
     }
     let domain = sockopt::socket_domain(socket).ok()?;
-    match asked {
+    match requested {
         Wildcard::V4 { port } if domain == rustix::net::AddressFamily::INET => {
             Some(Target { address: SocketAddr::V4(SocketAddrV4::new(pod, port)), v6_only: false })
         }

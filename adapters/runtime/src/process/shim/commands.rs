@@ -27,15 +27,15 @@ impl Shim {
         let running =
             container.running.as_ref().ok_or_else(|| Failure::NotFound(format!("running container {name}")))?;
         let failed = |e: std::io::Error| Failure::Unavailable(format!("container {name}: command: {e}"));
-        let own_view = !running.launch.mounts.is_empty() || running.launch.read_only_root;
+        let has_namespace = !running.launch.mounts.is_empty() || running.launch.read_only_root;
         let namespace = format!("/proc/{}/ns/mnt", container.state.pid);
         let program = Program {
             launch: &running.launch,
             command: &command,
             work_dir: self.dir.join(layout::WORK).join(name),
             scratch: self.dir.join(layout::MNT),
-            joins: running.group.joins().map_err(failed)?,
-            namespace: own_view.then(|| File::open(namespace)).transpose().map_err(failed)?,
+            procs_files: running.group.procs_files().map_err(failed)?,
+            namespace: has_namespace.then(|| File::open(namespace)).transpose().map_err(failed)?,
         };
         let started = launch::start(&program)?;
         if let Some(binds) = started.binds {
@@ -66,13 +66,13 @@ impl Shim {
 
     /// Kills commands that exceed their timeout, with all of their child processes.
     pub(super) fn kill_expired_commands(&mut self, now: Instant) {
-        let late: Vec<u64> = self
+        let expired: Vec<u64> = self
             .commands
             .iter()
             .filter(|(_, c)| c.deadline.is_some_and(|deadline| deadline <= now))
             .map(|(id, _)| *id)
             .collect();
-        for id in late {
+        for id in expired {
             let Some(command) = self.commands.remove(&id) else { continue };
             let containers: BTreeSet<u32> = self.containers.values().map(|c| c.state.pid).collect();
             for pid in tree::members(&tree::all(), command.pid, std::process::id(), &containers, false) {

@@ -6,7 +6,7 @@
 use super::connection::ResponseTarget;
 use super::launch::{self, Program};
 use super::log_writer::LogWriter;
-use super::running::{Container, End, Running};
+use super::running::{Container, MainExit, Running};
 use super::state::Shim;
 use super::{termination, tree};
 use crate::process::cgroup::{self, Group};
@@ -30,7 +30,7 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 impl Shim {
     /// Starts a container, or returns the existing one for the same attempt.
     pub(super) fn start(&mut self, launch: Launch) -> Result<ContainerState, Failure> {
-        if self.ending.is_some() {
+        if self.shutdown_waiters.is_some() {
             return Err(Failure::Unavailable("the pod is ending".to_owned()));
         }
         let known = self.containers.get(&launch.name);
@@ -49,26 +49,26 @@ impl Shim {
             || self.containers.values().map(|c| c.state.order + 1).max().unwrap_or(0),
             |known| known.state.order,
         );
-        self.forget_old_attempts(&launch);
+        self.remove_old_attempts(&launch);
         let dir = layout::attempt_dir(&self.dir, &launch.name, launch.attempt);
         let result = self.start_in(&dir, launch, order);
         if result.is_err() {
-            let _stays = fs::remove_dir_all(&dir);
+            let _ignored = fs::remove_dir_all(&dir);
         }
         result
     }
 
     /// Keeps the logs of the previous attempt, and removes older ones.
-    fn forget_old_attempts(&self, launch: &Launch) {
+    fn remove_old_attempts(&self, launch: &Launch) {
         let attempts = layout::attempts(&self.dir, &launch.name);
         let old = attempts.iter().rev().filter(|a| **a != launch.attempt).skip(1);
         for attempt in old {
-            let _stays = fs::remove_dir_all(layout::attempt_dir(&self.dir, &launch.name, *attempt));
+            let _ignored = fs::remove_dir_all(layout::attempt_dir(&self.dir, &launch.name, *attempt));
         }
     }
 
     fn start_in(&mut self, dir: &PathBuf, mut launch: Launch, order: u32) -> Result<ContainerState, Failure> {
-        let failed = |what: &str, e: io::Error| Failure::Unavailable(format!("container {}: {what}: {e}", launch.name));
+        let failed = |step: &str, e: io::Error| Failure::Unavailable(format!("container {}: {step}: {e}", launch.name));
         // Removes leftovers of an earlier start with the same attempt number.
         let _none = fs::remove_dir_all(dir);
         fs::create_dir_all(dir).map_err(|e| failed("log directory", e))?;
@@ -77,7 +77,7 @@ impl Shim {
         let work_dir = self.work_dir(&launch).map_err(|e| failed("working directory", e))?;
         let message = termination::prepare(dir, &launch.termination).map_err(|e| failed("termination message", e))?;
         launch.mounts.extend(message);
-        let failed = |what: &str, e: io::Error| Failure::Unavailable(format!("container {}: {what}: {e}", launch.name));
+        let failed = |step: &str, e: io::Error| Failure::Unavailable(format!("container {}: {step}: {e}", launch.name));
         let group_name = format!("{}-{}", launch.name, launch.attempt);
         let pod = self.sandbox.spec.uid.as_str();
         let group = Group::create(&self.sandbox.cgroups, pod, &group_name, &launch.limits)
@@ -92,7 +92,7 @@ impl Shim {
             command: &launch.command,
             work_dir,
             scratch: self.dir.join(layout::MNT),
-            joins: group.joins().map_err(|e| failed("control group", e))?,
+            procs_files: group.procs_files().map_err(|e| failed("control group", e))?,
             namespace: None,
         };
         let started_at_micros = record::now_micros();
@@ -122,7 +122,7 @@ impl Shim {
             waiters: Vec::new(),
             // Without its record, the container could not be adopted.
             deadline: written.is_err().then(Instant::now),
-            end: None,
+            main_exit: None,
         };
         self.containers
             .insert(state.name.clone(), Container { state: state.clone(), running: Some(Box::new(running)) });
@@ -162,7 +162,7 @@ impl Shim {
         let Some(running) = &mut container.running else { return };
         running.waiters.push(waiter);
         let first = running.waiters.len() == 1;
-        if first && !grace.is_zero() && running.end.is_none() {
+        if first && !grace.is_zero() && running.main_exit.is_none() {
             tree::signal(pid, Signal::TERM);
         }
     }
@@ -177,13 +177,13 @@ impl Shim {
             let container = self.containers.values_mut().find(|c| c.state.pid == pid && c.state.exit.is_none());
             if let Some(running) = container.and_then(|c| c.running.as_mut()) {
                 let finished_at_micros = record::now_micros();
-                running.end = Some(End {
-                    rest_told: false,
+                running.main_exit = Some(MainExit {
+                    term_sent: false,
                     exit_code,
                     signal,
                     finished_at_micros,
-                    next_look: now,
-                    pause: MIN_CHECK_INTERVAL,
+                    next_check: now,
+                    check_interval: MIN_CHECK_INTERVAL,
                 });
             } else {
                 self.command_ended(pid, exit_code);
@@ -202,7 +202,7 @@ impl Shim {
     }
 
     /// Handles an expired lease: the containers get SIGTERM, and are killed after the grace period.
-    pub(super) fn lease_ended(&mut self) {
+    pub(super) fn lease_expired(&mut self) {
         let Some(lease) = self.lease.take() else { return };
         let deadline = Instant::now() + lease.grace;
         for container in self.containers.values_mut().filter(|container| container.state.exit.is_none()) {
@@ -219,7 +219,7 @@ impl Shim {
         let Some(running) = &mut container.running else { return };
         let main = container.state.pid;
         let due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
-        if running.end.is_none() {
+        if running.main_exit.is_none() {
             if due(running.deadline) {
                 tree::kill(&running.group, main, &mains);
                 // Until the first process is reaped, all that is left is to repeat the kill.
@@ -227,21 +227,21 @@ impl Shim {
             }
             return;
         }
-        if !due(running.end.as_ref().map(|end| end.next_look)) {
+        if !due(running.main_exit.as_ref().map(|end| end.next_check)) {
             return;
         }
         // A stopped container has its full grace period, even if its first process exits early: a
         // shell does not wait for the server that it started.
         let has_grace = running.deadline.is_some_and(|at| at > now);
-        let told = running.end.as_ref().is_some_and(|end| end.rest_told);
+        let term_sent = running.main_exit.as_ref().is_some_and(|end| end.term_sent);
         let gone = match has_grace {
-            true => !tree::terminate(&running.group, main, &mains, told),
+            true => !tree::terminate(&running.group, main, &mains, term_sent),
             false => !tree::kill(&running.group, main, &mains),
         };
-        if let Some(end) = running.end.as_mut().filter(|_| !gone) {
-            end.rest_told |= has_grace;
-            end.next_look = now + end.pause;
-            end.pause = (end.pause * 2).min(MAX_CHECK_INTERVAL);
+        if let Some(end) = running.main_exit.as_mut().filter(|_| !gone) {
+            end.term_sent |= has_grace;
+            end.next_check = now + end.check_interval;
+            end.check_interval = (end.check_interval * 2).min(MAX_CHECK_INTERVAL);
             return;
         }
         self.finish(name);
@@ -263,7 +263,7 @@ impl Shim {
             while running.read_output(stream) {}
         }
         running.log.finish();
-        let Some(end) = running.end else { return };
+        let Some(end) = running.main_exit else { return };
         let oom_killed = end.exit_code != 0 && running.group.oom_kills() > 0;
         let mut exit = ExitRecord {
             exit_code: end.exit_code,
@@ -280,8 +280,9 @@ impl Shim {
         let state = container.state.clone();
         running.group.remove();
         // A weight that is too high until the next start is harmless.
-        let _stays = cgroup::set_pod_weight(&self.sandbox.cgroups, self.sandbox.spec.uid.as_str(), self.cpu_requests());
-        self.announce(&Reply::Exited(state));
+        let _ignored =
+            cgroup::set_pod_weight(&self.sandbox.cgroups, self.sandbox.spec.uid.as_str(), self.cpu_requests());
+        self.publish(&Reply::Exited(state));
         for waiter in running.waiters {
             self.reply(waiter, Reply::Stopped(exit.clone()));
         }

@@ -37,14 +37,14 @@ pub(super) struct Program<'a> {
     /// Empty directory for preparing mounts.
     pub(super) scratch: PathBuf,
     /// Files of the cgroups to join.
-    pub(super) joins: Vec<File>,
+    pub(super) procs_files: Vec<File>,
     /// Existing mount namespace to enter, instead of a new one.
     pub(super) namespace: Option<File>,
 }
 
 /// A running process.
 #[derive(Debug)]
-pub(super) struct Started {
+pub(super) struct Process {
     pub(super) pid: u32,
     pub(super) out: OwnedFd,
     pub(super) err: OwnedFd,
@@ -53,9 +53,10 @@ pub(super) struct Started {
 }
 
 /// Forks, and waits until the program is running.
-pub(super) fn start(program: &Program<'_>) -> Result<Started, Failure> {
+pub(super) fn start(program: &Program<'_>) -> Result<Process, Failure> {
     let command = Command::prepare(program)?;
-    let unavailable = |what: &str, e: io::Error| Failure::Unavailable(format!("cannot start a process: {what}: {e}"));
+    let unavailable =
+        |context: &str, e: io::Error| Failure::Unavailable(format!("cannot start a process: {context}: {e}"));
     let (ours, theirs) =
         rustix::net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)
             .map_err(|e| unavailable("socket pair", e.into()))?;
@@ -72,7 +73,7 @@ pub(super) fn start(program: &Program<'_>) -> Result<Started, Failure> {
         exec::Fork::Parent { child } => {
             drop((theirs, out_child, err_child));
             match await_exec(&ours) {
-                Ok(binds) => Ok(Started { pid: child, out, err, binds }),
+                Ok(binds) => Ok(Process { pid: child, out, err, binds }),
                 Err(failure) => {
                     kill(child);
                     Err(failure)
@@ -112,7 +113,7 @@ fn await_exec(socket: &OwnedFd) -> Result<Option<OwnedFd>, Failure> {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(Failure::Unavailable(format!("cannot wait for a started program: {error}"))),
         }
-        let (fd, text) = take_report(socket)
+        let (fd, text) = receive_report(socket)
             .map_err(|e| Failure::Unavailable(format!("cannot read the status of a started program: {e}")))?;
         binds = fd.or(binds);
         match text.as_slice() {
@@ -127,7 +128,7 @@ fn await_exec(socket: &OwnedFd) -> Result<Option<OwnedFd>, Failure> {
 }
 
 /// Receives one message of a child: its text, and an optional descriptor.
-pub(super) fn take_report(socket: &OwnedFd) -> io::Result<(Option<OwnedFd>, Vec<u8>)> {
+pub(super) fn receive_report(socket: &OwnedFd) -> io::Result<(Option<OwnedFd>, Vec<u8>)> {
     let mut bytes = [0_u8; 8192];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = rustix::net::RecvAncillaryBuffer::new(&mut space);
@@ -183,8 +184,8 @@ fn become_program(program: &Program<'_>, command: &Command, output: [OwnedFd; 2]
     }
 }
 
-fn step<T, E: std::fmt::Display>(what: &str, result: Result<T, E>) -> Result<T, Failure> {
-    result.map_err(|error| Failure::Unavailable(format!("cannot prepare the process: {what}: {error}")))
+fn step<T, E: std::fmt::Display>(context: &str, result: Result<T, E>) -> Result<T, Failure> {
+    result.map_err(|error| Failure::Unavailable(format!("cannot prepare the process: {context}: {error}")))
 }
 
 fn prepare_process(program: &Program<'_>, [out, err]: [OwnedFd; 2], report: &OwnedFd) -> Result<(), Failure> {
@@ -205,8 +206,8 @@ fn prepare_process(program: &Program<'_>, [out, err]: [OwnedFd; 2], report: &Own
     step("standard output", rustix::stdio::dup2_stdout(&out))?;
     step("standard error", rustix::stdio::dup2_stderr(&err))?;
     drop((out, err, null));
-    for mut join in &program.joins {
-        step("control group", join.write_all(b"0"))?;
+    for mut file in &program.procs_files {
+        step("control group", file.write_all(b"0"))?;
     }
     if let Some(name) = &launch.hostname {
         step("host name", exec::new_host_name(name))?;
@@ -217,7 +218,7 @@ fn prepare_process(program: &Program<'_>, [out, err]: [OwnedFd; 2], report: &Own
     } else if !launch.mounts.is_empty() || launch.read_only_root {
         mounts::build(&launch.mounts, launch.read_only_root, &program.scratch)?;
     }
-    limits()?;
+    set_rlimits()?;
     if launch.credentials.no_new_privs {
         step("no_new_privs", rustix::thread::set_no_new_privs(true))?;
     }
@@ -225,7 +226,7 @@ fn prepare_process(program: &Program<'_>, [out, err]: [OwnedFd; 2], report: &Own
         step("bind filter", send_bind_filter(report))?;
     }
     enter_directory(program)?;
-    credentials(launch)?;
+    set_credentials(launch)?;
     if let Some(dir) = &launch.working_dir {
         // Repeated as the container's user, who must be able to enter it.
         std::env::set_current_dir(dir).map_err(|error| directory_failure(dir, &error))?;
@@ -240,7 +241,7 @@ fn prepare_process(program: &Program<'_>, [out, err]: [OwnedFd; 2], report: &Own
 
 /// Disables core files by default, and sets a limit of open files that is independent of the host
 /// program's.
-fn limits() -> Result<(), Failure> {
+fn set_rlimits() -> Result<(), Failure> {
     let files = rustix::process::getrlimit(Resource::Nofile);
     let soft = files.maximum.map_or(SOFT_OPEN_FILES, |hard| hard.min(SOFT_OPEN_FILES));
     step("open files", rustix::process::setrlimit(Resource::Nofile, Rlimit { current: Some(soft), ..files }))?;
@@ -274,23 +275,23 @@ fn enter_directory(program: &Program<'_>) -> Result<(), Failure> {
 }
 
 fn directory_failure(dir: &Path, error: &io::Error) -> Failure {
-    let why = match error.kind() {
+    let reason = match error.kind() {
         io::ErrorKind::NotFound => "no such file or directory: create it, or set another workingDir".to_owned(),
         io::ErrorKind::PermissionDenied => "permission denied: the container's user cannot enter it".to_owned(),
         _ => error.to_string(),
     };
-    Failure::CannotRun { message: format!("working directory {}: {why}", dir.display()), exit_code: 128 }
+    Failure::CannotRun { message: format!("working directory {}: {reason}", dir.display()), exit_code: 128 }
 }
 
 /// Groups first, then the user, then capabilities: each step needs privileges that the next one
 /// drops.
-fn credentials(launch: &Launch) -> Result<(), Failure> {
+fn set_credentials(launch: &Launch) -> Result<(), Failure> {
     let want = &launch.credentials;
-    let kept = CapabilitySet::from_bits_retain(want.capabilities);
-    if want.bound {
+    let caps = CapabilitySet::from_bits_retain(want.capabilities);
+    if want.reduce_bounding_set {
         for bit in 0..64_u32 {
             let one = CapabilitySet::from_bits_retain(1 << bit);
-            if !kept.contains(one) && rustix::thread::capability_is_in_bounding_set(one).unwrap_or(false) {
+            if !caps.contains(one) && rustix::thread::capability_is_in_bounding_set(one).unwrap_or(false) {
                 step("bounding set", rustix::thread::remove_capability_from_bounding_set(one))?;
             }
         }
@@ -303,15 +304,15 @@ fn credentials(launch: &Launch) -> Result<(), Failure> {
         let gid = rustix::process::Gid::from_raw(group);
         step("group", rustix::thread::set_thread_res_gid(gid, gid, gid))?;
     }
-    step("capabilities", rustix::thread::set_keep_capabilities(!kept.is_empty()))?;
+    step("capabilities", rustix::thread::set_keep_capabilities(!caps.is_empty()))?;
     if let Some(user) = want.user {
         let uid = rustix::process::Uid::from_raw(user);
         step("user", rustix::thread::set_thread_res_uid(uid, uid, uid))?;
     }
-    let sets = rustix::thread::CapabilitySets { effective: kept, permitted: kept, inheritable: kept };
+    let sets = rustix::thread::CapabilitySets { effective: caps, permitted: caps, inheritable: caps };
     step("capabilities", rustix::thread::set_capabilities(None, sets))?;
     // Only ambient capabilities survive an exec as a non-root user.
-    for bit in (0..64_u32).filter(|bit| kept.bits() & (1 << bit) != 0) {
+    for bit in (0..64_u32).filter(|bit| caps.bits() & (1 << bit) != 0) {
         let one = CapabilitySet::from_bits_retain(1 << bit);
         step("ambient capabilities", rustix::thread::configure_capability_in_ambient_set(one, true))?;
     }
@@ -321,7 +322,8 @@ fn credentials(launch: &Launch) -> Result<(), Failure> {
 /// Tries all possible paths of the program, as a shell does. Returns only on failure.
 fn run(program: &Program<'_>, command: &Command) -> Failure {
     let name = program.command.first().map_or("", String::as_str);
-    let cannot = |why: &str, exit_code| Failure::CannotRun { message: format!("exec: {name:?}: {why}"), exit_code };
+    let cannot =
+        |reason: &str, exit_code| Failure::CannotRun { message: format!("exec: {name:?}: {reason}"), exit_code };
     let mut denied = None;
     for candidate in &command.candidates {
         let error = exec::execve(candidate, &command.args, &command.env);
@@ -348,6 +350,6 @@ fn run(program: &Program<'_>, command: &Command) -> Failure {
         let candidate = candidate.to_string_lossy();
         return cannot(&format!("permission denied: {candidate} is not executable for the container's user"), 126);
     }
-    let place = if name.contains('/') { "on this node" } else { "in the container's PATH" };
-    cannot(&format!("no such file or directory: program not found {place}"), 127)
+    let location = if name.contains('/') { "on this node" } else { "in the container's PATH" };
+    cannot(&format!("no such file or directory: program not found {location}"), 127)
 }

@@ -20,7 +20,7 @@ pub(super) struct LogWriter {
     clock: LineClock,
 }
 
-/// Gives each line a unique, increasing timestamp. Readers use it to tell lines apart and to resume
+/// Gives each line a unique, increasing timestamp. Readers use it to distinguish lines and to resume
 /// after the last one.
 #[derive(Debug, Default)]
 struct LineClock {
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_kept_whole_however_they_arrive() {
+    fn lines_split_across_writes_are_joined() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = LogWriter::create(dir.path(), 1 << 20, 5).unwrap();
         log.write(Stream::Out, b"one\n\ntw");
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_arrive_together_have_rising_times() {
+    fn lines_of_one_write_have_increasing_timestamps() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = LogWriter::create(dir.path(), 1 << 20, 5).unwrap();
         log.write(Stream::Out, "line\n".repeat(200).as_bytes());
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn output_without_an_end_of_line_turns_over_too() {
+    fn output_without_newlines_is_rotated() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = LogWriter::create(dir.path(), 2 * MAX_ENTRY as u64, 3).unwrap();
         for _ in 0..20 {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn full_files_turn_over_and_the_oldest_go() {
+    fn full_files_are_rotated_and_the_oldest_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = LogWriter::create(dir.path(), 200, 3).unwrap();
         for number in 0..40 {

@@ -67,12 +67,12 @@ pub fn shim_main(args: Vec<OsString>) -> ExitCode {
 fn detach(dir: &Path) -> io::Result<()> {
     exec::close_from_3();
     let dir = fs::canonicalize(dir)?;
-    let (ready, tell) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
+    let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     match exec::fork()? {
         exec::Fork::Parent { .. } => {
-            drop(tell);
+            drop(writer);
             let mut text = String::new();
-            fs::File::from(ready).read_to_string(&mut text)?;
+            fs::File::from(reader).read_to_string(&mut text)?;
             match text.as_str() {
                 "ready" => Ok(()),
                 "" => Err(io::Error::other("the shim ended before it was ready")),
@@ -80,16 +80,16 @@ fn detach(dir: &Path) -> io::Result<()> {
             }
         }
         exec::Fork::Child => {
-            drop(ready);
-            let mut tell = fs::File::from(tell);
+            drop(reader);
+            let mut writer = fs::File::from(writer);
             let code = match become_shim(&dir) {
                 Ok(mut shim) => {
-                    let told = tell.write_all(b"ready");
-                    drop(tell);
-                    i32::from(told.and_then(|()| shim.run()).is_err())
+                    let written = writer.write_all(b"ready");
+                    drop(writer);
+                    i32::from(written.and_then(|()| shim.run()).is_err())
                 }
                 Err(error) => {
-                    let _parent_gone = write!(tell, "{error}");
+                    let _parent_gone = write!(writer, "{error}");
                     1
                 }
             };

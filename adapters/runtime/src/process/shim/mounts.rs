@@ -24,24 +24,24 @@ const MAX_ENTRIES: usize = 1024;
 
 /// Enters a new mount namespace and creates all mounts.
 pub(super) fn build(mounts: &[MountPoint], read_only_root: bool, scratch: &Path) -> Result<(), Failure> {
-    at("a private mount namespace", exec::new_mount_namespace())?;
+    step("a private mount namespace", exec::new_mount_namespace())?;
     let slave = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
-    at("mount propagation", rustix::mount::mount_change("/", slave))?;
+    step("mount propagation", rustix::mount::mount_change("/", slave))?;
     let mut ordered: Vec<&MountPoint> = mounts.iter().collect();
     ordered.sort_by_key(|m| m.target.components().count());
     // Sources are opened first: a mount may hide the path of another source, and the read-only
     // remount below must not affect them.
     let sources = ordered.iter().map(|m| Source::open(m)).collect::<Result<Vec<_>, _>>()?;
     for (mount, source) in ordered.iter().zip(&sources) {
-        if !normal(&mount.target) {
+        if !is_valid_target(&mount.target) {
             return Err(Failure::Refused(format!(
                 "mountPath {} must be absolute, without `..`, and not /",
                 mount.target.display()
             )));
         }
         let nested = ordered.iter().any(|m| m.target != mount.target && mount.target.starts_with(&m.target));
-        let placed = || mount.placeholder && fs::File::create_new(&mount.target).is_ok();
-        if !nested && !mount.target.exists() && !placed() {
+        let create_placeholder = || mount.placeholder && fs::File::create_new(&mount.target).is_ok();
+        if !nested && !mount.target.exists() && !create_placeholder() {
             add_mount_point(&mount.target, source.directory, scratch)?;
         }
     }
@@ -54,11 +54,11 @@ pub(super) fn build(mounts: &[MountPoint], read_only_root: bool, scratch: &Path)
     Ok(())
 }
 
-fn at<T, E: Display>(what: impl Display, result: Result<T, E>) -> Result<T, Failure> {
-    result.map_err(|error| Failure::Unavailable(format!("cannot mount: {what}: {error}")))
+fn step<T, E: Display>(context: impl Display, result: Result<T, E>) -> Result<T, Failure> {
+    result.map_err(|error| Failure::Unavailable(format!("cannot mount: {context}: {error}")))
 }
 
-fn normal(path: &Path) -> bool {
+fn is_valid_target(path: &Path) -> bool {
     let mut parts = path.components();
     parts.next() == Some(Component::RootDir)
         && path.parent().is_some()
@@ -73,13 +73,13 @@ struct Source {
 
 impl Source {
     fn open(mount: &MountPoint) -> Result<Self, Failure> {
-        let place = open_source(mount)?;
-        let stat = at("volume", rustix::fs::fstat(&place))?;
+        let fd = open_source(mount)?;
+        let stat = step("volume", rustix::fs::fstat(&fd))?;
         let flags = OpenTreeFlags::OPEN_TREE_CLONE
             | OpenTreeFlags::OPEN_TREE_CLOEXEC
             | OpenTreeFlags::AT_EMPTY_PATH
             | OpenTreeFlags::AT_RECURSIVE;
-        let tree = at(mount.source.display(), rustix::mount::open_tree(&place, "", flags))?;
+        let tree = step(mount.source.display(), rustix::mount::open_tree(&fd, "", flags))?;
         Ok(Source { tree, directory: rustix::fs::FileType::from_raw_mode(stat.st_mode).is_dir() })
     }
 }
@@ -102,7 +102,7 @@ fn open_source(mount: &MountPoint) -> Result<OwnedFd, Failure> {
     match open(flags) {
         Ok(found) => Ok(found),
         Err(rustix::io::Errno::NOENT) => {
-            make_below(&root, sub).map_err(refused)?;
+            create_dirs_beneath(&root, sub).map_err(refused)?;
             open(flags).map_err(refused)
         }
         Err(error) => Err(refused(error)),
@@ -110,7 +110,7 @@ fn open_source(mount: &MountPoint) -> Result<OwnedFd, Failure> {
 }
 
 /// Creates the directories of a relative path one by one, each resolved below the root.
-fn make_below(root: &OwnedFd, sub: &Path) -> rustix::io::Result<()> {
+fn create_dirs_beneath(root: &OwnedFd, sub: &Path) -> rustix::io::Result<()> {
     let beneath = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
     let mut parent = PathBuf::from(".");
     for part in sub.components() {
@@ -131,14 +131,14 @@ fn bind(mount: &MountPoint, source: &Source) -> Result<(), Failure> {
         make_mount_point(target, source.directory)?;
     }
     if source.directory != target.is_dir() {
-        let (what, other) = if target.is_dir() { ("file", "directory") } else { ("directory", "file") };
+        let (kind, other) = if target.is_dir() { ("file", "directory") } else { ("directory", "file") };
         return Err(Failure::Refused(format!(
-            "mountPath {}: the volume is a {what} there, but the host has a {other}",
+            "mountPath {}: the volume is a {kind} there, but the host has a {other}",
             target.display()
         )));
     }
     let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
-    at(target.display(), rustix::mount::move_mount(&source.tree, "", CWD, target, flags))?;
+    step(target.display(), rustix::mount::move_mount(&source.tree, "", CWD, target, flags))?;
     if mount.read_only {
         remount_read_only(target)?;
     }
@@ -147,12 +147,12 @@ fn bind(mount: &MountPoint, source: &Source) -> Result<(), Failure> {
 
 /// Creates a mount point in a volume or in a tmpfs of this namespace. The host is not touched.
 fn make_mount_point(target: &Path, directory: bool) -> Result<(), Failure> {
-    let made = if directory {
+    let created = if directory {
         fs::create_dir_all(target)
     } else {
         target.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::File::create(target).map(|_| ()))
     };
-    at(format!("mount point {}", target.display()), made)
+    step(format!("mount point {}", target.display()), created)
 }
 
 /// Adds a missing mount point, visible only in this namespace.
@@ -180,7 +180,7 @@ fn is_ours(dir: &Path) -> bool {
 
 /// Covers a directory with a tmpfs that shows all of its entries.
 fn cover_with_tmpfs(dir: &Path, scratch: &Path) -> Result<(), Failure> {
-    let meta = at(dir.display(), fs::metadata(dir))?;
+    let meta = step(dir.display(), fs::metadata(dir))?;
     let data = std::ffi::CString::new(format!(
         "mode={:o},uid={},gid={},size=1m",
         meta.permissions().mode() & 0o7777,
@@ -189,8 +189,8 @@ fn cover_with_tmpfs(dir: &Path, scratch: &Path) -> Result<(), Failure> {
     ))
     .unwrap_or_default();
     let flags = MountFlags::NOSUID | MountFlags::NODEV;
-    at("tmpfs", rustix::mount::mount(TMPFS_NAME, scratch, "tmpfs", flags, Some(data.as_c_str())))?;
-    for (count, entry) in at(dir.display(), fs::read_dir(dir))?.enumerate() {
+    step("tmpfs", rustix::mount::mount(TMPFS_NAME, scratch, "tmpfs", flags, Some(data.as_c_str())))?;
+    for (count, entry) in step(dir.display(), fs::read_dir(dir))?.enumerate() {
         if count >= MAX_ENTRIES {
             return Err(Failure::Refused(format!(
                 "a mountPath below {} does not exist on the host, and that directory has too many entries to replace \
@@ -198,17 +198,17 @@ fn cover_with_tmpfs(dir: &Path, scratch: &Path) -> Result<(), Failure> {
                 dir.display()
             )));
         }
-        let entry = at(dir.display(), entry)?;
+        let entry = step(dir.display(), entry)?;
         mount_entry(&entry.path(), &scratch.join(entry.file_name()))?;
     }
     if dir != Path::new("/") {
-        return at(dir.display(), rustix::mount::mount_move(scratch, dir));
+        return step(dir.display(), rustix::mount::mount_move(scratch, dir));
     }
     // The new root covers the old one, which is then unreachable.
-    at("new root", std::env::set_current_dir(scratch))?;
-    at("new root", rustix::mount::mount_move(".", "/"))?;
-    at("new root", rustix::process::chroot("."))?;
-    at("new root", std::env::set_current_dir("/"))
+    step("new root", std::env::set_current_dir(scratch))?;
+    step("new root", rustix::mount::mount_move(".", "/"))?;
+    step("new root", rustix::process::chroot("."))?;
+    step("new root", std::env::set_current_dir("/"))
 }
 
 fn mount_entry(from: &Path, to: &Path) -> Result<(), Failure> {
@@ -216,14 +216,14 @@ fn mount_entry(from: &Path, to: &Path) -> Result<(), Failure> {
     let Ok(meta) = fs::symlink_metadata(from) else { return Ok(()) };
     if meta.is_symlink() {
         let Ok(link) = fs::read_link(from) else { return Ok(()) };
-        return at(to.display(), std::os::unix::fs::symlink(link, to));
+        return step(to.display(), std::os::unix::fs::symlink(link, to));
     }
-    let made = if meta.is_dir() { fs::create_dir(to) } else { fs::File::create(to).map(|_| ()) };
-    at(to.display(), made)?;
+    let created = if meta.is_dir() { fs::create_dir(to) } else { fs::File::create(to).map(|_| ()) };
+    step(to.display(), created)?;
     match rustix::mount::mount_bind_recursive(from, to) {
         Ok(()) => Ok(()),
         Err(rustix::io::Errno::NOENT) => Ok(()),
-        Err(error) => at(from.display(), Err(error)),
+        Err(error) => step(from.display(), Err(error)),
     }
 }
 
@@ -240,9 +240,9 @@ fn read_only_everywhere() -> Result<(), Failure> {
 
 fn remount_read_only(point: &Path) -> Result<(), Failure> {
     // Existing flags must be preserved, or the kernel rejects the change of a locked mount.
-    let have = at(point.display(), rustix::fs::statvfs(point))?.f_flag;
+    let current = step(point.display(), rustix::fs::statvfs(point))?.f_flag;
     let mut flags = MountFlags::BIND | MountFlags::RDONLY;
-    for (is, flag) in [
+    for (stat_flag, flag) in [
         (rustix::fs::StatVfsMountFlags::NOSUID, MountFlags::NOSUID),
         (rustix::fs::StatVfsMountFlags::NODEV, MountFlags::NODEV),
         (rustix::fs::StatVfsMountFlags::NOEXEC, MountFlags::NOEXEC),
@@ -250,25 +250,25 @@ fn remount_read_only(point: &Path) -> Result<(), Failure> {
         (rustix::fs::StatVfsMountFlags::NODIRATIME, MountFlags::NODIRATIME),
         (rustix::fs::StatVfsMountFlags::RELATIME, MountFlags::RELATIME),
     ] {
-        flags.set(flag, have.contains(is));
+        flags.set(flag, current.contains(stat_flag));
     }
-    at(format!("read-only {}", point.display()), rustix::mount::mount_remount(point, flags, ""))
+    step(format!("read-only {}", point.display()), rustix::mount::mount_remount(point, flags, ""))
 }
 
-struct Mounted {
+struct MountEntry {
     device: String,
     point: PathBuf,
 }
 
 /// Returns the mounts of this namespace in order. Spaces in paths are escaped as `\040`.
-fn mounts() -> Vec<Mounted> {
+fn mounts() -> Vec<MountEntry> {
     let text = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     text.lines()
         .filter_map(|line| {
             let mut fields = line.split(' ');
             let device = fields.next()?.to_owned();
             let point = fields.next()?.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\");
-            Some(Mounted { device, point: PathBuf::from(point) })
+            Some(MountEntry { device, point: PathBuf::from(point) })
         })
         .collect()
 }

@@ -37,8 +37,8 @@ pub(super) fn run() -> io::Result<()> {
     }
 }
 
-fn explain(what: &str, error: &io::Error) -> io::Error {
-    io::Error::other(format!("{what} is not available: {error}"))
+fn explain(feature: &str, error: &io::Error) -> io::Error {
+    io::Error::other(format!("{feature} is not available: {error}"))
 }
 
 /// Runs in the child: sends the listener, binds, and reports whether the address was rewritten.
@@ -72,7 +72,7 @@ fn supervise(socket: &OwnedFd) -> io::Result<()> {
             binds::handle(listener, &mut binder)?;
         }
         if ready.first() == Some(&true) {
-            match super::launch::take_report(socket)? {
+            match super::launch::receive_report(socket)? {
                 (Some(fd), _) => listener = Some(fd),
                 (None, text) if text == b"ok" => return Ok(()),
                 (None, text) => return Err(io::Error::other(String::from_utf8_lossy(&text).into_owned())),

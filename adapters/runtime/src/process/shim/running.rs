@@ -1,4 +1,4 @@
-//! What runs in a pod: the latest attempt of each container, and commands beside them.
+//! The processes of a pod: the latest attempt of each container, and commands beside them.
 
 use super::connection::ResponseTarget;
 use super::log_writer::LogWriter;
@@ -33,19 +33,19 @@ pub(super) struct Running {
     /// Time at which all processes are killed.
     pub(super) deadline: Option<Instant>,
     /// Set when the first process has exited.
-    pub(super) end: Option<End>,
+    pub(super) main_exit: Option<MainExit>,
 }
 
 /// The exit of the first process, while others are left.
 #[derive(Debug)]
-pub(super) struct End {
+pub(super) struct MainExit {
     /// Processes that outlived the first one got a signal to end, too.
-    pub(super) rest_told: bool,
+    pub(super) term_sent: bool,
     pub(super) exit_code: i32,
     pub(super) signal: i32,
     pub(super) finished_at_micros: i64,
-    pub(super) next_look: Instant,
-    pub(super) pause: Duration,
+    pub(super) next_check: Instant,
+    pub(super) check_interval: Duration,
 }
 
 impl Container {
@@ -69,14 +69,14 @@ impl Container {
     /// Moves the time of the kill forward.
     pub(super) fn advance_deadline(&mut self, at: Instant) {
         if let Some(running) = &mut self.running {
-            running.deadline = Some(running.deadline.map_or(at, |have| have.min(at)));
+            running.deadline = Some(running.deadline.map_or(at, |current| current.min(at)));
         }
     }
 
     /// Returns the time of the next check, if there is no event before.
     pub(super) fn next_check(&self) -> Option<Instant> {
         let running = self.running.as_ref()?;
-        running.end.as_ref().map(|end| end.next_look).or(running.deadline)
+        running.main_exit.as_ref().map(|main_exit| main_exit.next_check).or(running.deadline)
     }
 }
 
@@ -127,8 +127,8 @@ impl RunningCommand {
         let mut buffer = [0; 16 * 1024];
         match rustix::io::read(pipe, &mut buffer) {
             Ok(n) if n > 0 => {
-                let room = MAX_OUTPUT - self.output.len();
-                self.output.extend_from_slice(&buffer[..n.min(room)]);
+                let remaining = MAX_OUTPUT - self.output.len();
+                self.output.extend_from_slice(&buffer[..n.min(remaining)]);
                 true
             }
             Err(rustix::io::Errno::INTR) => true,

@@ -1,6 +1,6 @@
 //! The event loop of the shim.
 
-use super::binds::{self, Handled};
+use super::binds::{self, Outcome};
 use super::connection::{Connection, ResponseTarget};
 use super::lease::Lease;
 use super::running::Container;
@@ -40,12 +40,12 @@ enum Source {
 impl Shim {
     /// Moves to a cgroup beside those of its containers, so that stopping the agent's service does
     /// not stop the shim.
-    fn join_own_group(&self) {
+    fn join_shim_cgroup(&self) {
         for (pod, unified) in cgroup::pod_groups(&self.sandbox.cgroups, self.sandbox.spec.uid.as_str()) {
-            let own = pod.join("shim");
-            if unified && std::fs::create_dir_all(&own).is_ok() {
+            let dir = pod.join("shim");
+            if unified && std::fs::create_dir_all(&dir).is_ok() {
                 // If this fails, only that independence is lost.
-                let _stays = std::fs::write(own.join("cgroup.procs"), "0");
+                let _ignored = std::fs::write(dir.join("cgroup.procs"), "0");
             }
         }
     }
@@ -54,7 +54,7 @@ impl Shim {
     pub(super) fn run(&mut self) -> io::Result<()> {
         // Done after the start, since the kernel may be slow and the agent waits for the shim to be
         // ready.
-        self.join_own_group();
+        self.join_shim_cgroup();
         self.update_idle_time();
         while !self.is_finished() {
             let ready = self.wait()?;
@@ -67,26 +67,26 @@ impl Shim {
             self.run_due_actions(Instant::now());
             self.update_idle_time();
         }
-        self.leave();
+        self.acknowledge_shutdown();
         Ok(())
     }
 
     fn is_finished(&self) -> bool {
-        let alone = self.alone_since.is_some_and(|since| since.elapsed() >= IDLE_TIMEOUT);
-        (self.ending.is_some() || alone) && self.containers.values().all(|c| c.state.exit.is_some())
+        let idle = self.idle_since.is_some_and(|since| since.elapsed() >= IDLE_TIMEOUT);
+        (self.shutdown_waiters.is_some() || idle) && self.containers.values().all(|c| c.state.exit.is_some())
     }
 
     /// Checks whether anything is left to do. All exits are on disk, and a returning agent starts
     /// another shim if it needs one.
     fn update_idle_time(&mut self) {
-        let asked = !self.connections.is_empty() || !self.commands.is_empty();
-        let alone = !asked && self.containers.values().all(|c| c.state.exit.is_some());
-        self.alone_since = alone.then(|| self.alone_since.unwrap_or_else(Instant::now));
+        let busy = !self.connections.is_empty() || !self.commands.is_empty();
+        let idle = !busy && self.containers.values().all(|c| c.state.exit.is_some());
+        self.idle_since = idle.then(|| self.idle_since.unwrap_or_else(Instant::now));
     }
 
     /// Sends the response to the shutdown request, as the last step.
-    fn leave(&mut self) {
-        for waiter in self.ending.take().unwrap_or_default() {
+    fn acknowledge_shutdown(&mut self) {
+        for waiter in self.shutdown_waiters.take().unwrap_or_default() {
             if let Some(connection) = self.connections.get_mut(&waiter.connection) {
                 // The response must be sent before the process exits.
                 let _blocks = connection.stream.set_nonblocking(false);
@@ -137,7 +137,7 @@ impl Shim {
         let containers = self.containers.values().filter_map(Container::next_check);
         let commands = self.commands.values().filter_map(|c| c.deadline);
         let unwatched = self.watch.is_none().then(|| Instant::now() + DIRECTORY_POLL_INTERVAL);
-        containers.chain(commands).chain(self.alone_since.map(|since| since + IDLE_TIMEOUT)).chain(unwatched).min()
+        containers.chain(commands).chain(self.idle_since.map(|since| since + IDLE_TIMEOUT)).chain(unwatched).min()
     }
 
     fn handle(&mut self, source: &Source, flags: PollFlags) {
@@ -148,7 +148,7 @@ impl Shim {
                 self.reap();
             }
             Source::Watch => self.check_directory(),
-            Source::Connection(id) => self.converse(*id),
+            Source::Connection(id) => self.handle_connection(*id),
             Source::Output(name, stream) => {
                 if let Some(container) = self.containers.get_mut(name) {
                     container.read_output(*stream);
@@ -159,8 +159,8 @@ impl Shim {
                     command.read_output(*stream);
                 }
             }
-            Source::Binds(id) => self.answer_bind(*id, flags),
-            Source::Lease => self.lease_ended(),
+            Source::Binds(id) => self.handle_bind(*id, flags),
+            Source::Lease => self.lease_expired(),
         }
     }
 
@@ -186,12 +186,12 @@ impl Shim {
         }
     }
 
-    fn answer_bind(&mut self, id: u64, flags: PollFlags) {
+    fn handle_bind(&mut self, id: u64, flags: PollFlags) {
         let Some(listener) = self.binds.get(&id) else { return };
         if flags.contains(PollFlags::IN) {
             match binds::handle(listener, &mut self.binder) {
-                Ok(Handled::Listening) => self.announce(&Reply::Listening),
-                Ok(Handled::Nothing) => {}
+                Ok(Outcome::Listening) => self.publish(&Reply::Listening),
+                Ok(Outcome::Nothing) => {}
                 Err(_) => drop(self.binds.remove(&id)),
             }
         } else if flags.intersects(PollFlags::HUP | PollFlags::ERR | PollFlags::NVAL) {
@@ -200,16 +200,16 @@ impl Shim {
         }
     }
 
-    fn converse(&mut self, id: u64) {
+    fn handle_connection(&mut self, id: u64) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let result = connection.flush().and_then(|()| connection.receive());
         match result {
-            Ok(frames) => frames.into_iter().for_each(|frame| self.request(id, frame)),
+            Ok(frames) => frames.into_iter().for_each(|frame| self.handle_request(id, frame)),
             Err(_) => drop(self.connections.remove(&id)),
         }
     }
 
-    fn request(&mut self, connection: u64, frame: Frame<Request>) {
+    fn handle_request(&mut self, connection: u64, frame: Frame<Request>) {
         let waiter = ResponseTarget { connection, request: frame.id };
         match frame.body {
             Request::Hello { version } if version != wire::VERSION => {
@@ -239,7 +239,7 @@ impl Shim {
                     self.fail(waiter, failure);
                 }
             }
-            Request::RunOn { within_ms, grace_ms } => {
+            Request::RenewLease { within_ms, grace_ms } => {
                 let (within, grace) = (Duration::from_millis(within_ms), Duration::from_millis(grace_ms));
                 match Lease::new(within, grace.min(within)) {
                     Ok(lease) => {
@@ -256,7 +256,7 @@ impl Shim {
     }
 
     fn shut_down(&mut self, waiter: Option<ResponseTarget>) {
-        self.ending.get_or_insert_default().extend(waiter);
+        self.shutdown_waiters.get_or_insert_default().extend(waiter);
         let now = Instant::now();
         for container in self.containers.values_mut() {
             container.advance_deadline(now);

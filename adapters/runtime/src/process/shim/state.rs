@@ -27,7 +27,7 @@ pub(super) struct Shim {
     /// left.
     pub(super) watch: Option<OwnedFd>,
     /// Locks the pod's directory and its address, so that a pod has a single shim.
-    _held: [OwnedFd; 2],
+    _locks: [OwnedFd; 2],
     last_id: u64,
     pub(super) connections: BTreeMap<u64, Connection>,
     /// The latest attempt of each container.
@@ -38,9 +38,9 @@ pub(super) struct Shim {
     /// Run limit of the pod without its agent.
     pub(super) lease: Option<Lease>,
     /// Time since when there is neither a container nor a connected agent.
-    pub(super) alone_since: Option<Instant>,
+    pub(super) idle_since: Option<Instant>,
     /// Requests to answer once all containers have ended; set at shutdown.
-    pub(super) ending: Option<Vec<ResponseTarget>>,
+    pub(super) shutdown_waiters: Option<Vec<ResponseTarget>>,
 }
 
 impl Shim {
@@ -48,7 +48,7 @@ impl Shim {
         dir: PathBuf,
         sandbox: SandboxFile,
         listener: UnixListener,
-        held: [OwnedFd; 2],
+        locks: [OwnedFd; 2],
     ) -> io::Result<Self> {
         // A user has few inotify instances (128 by default), and a node has many shims. Those
         // without one poll instead.
@@ -62,7 +62,7 @@ impl Shim {
             sandbox,
             listener,
             watch,
-            _held: held,
+            _locks: locks,
             last_id: 0,
             connections: BTreeMap::new(),
             containers: BTreeMap::new(),
@@ -70,8 +70,8 @@ impl Shim {
             binds: BTreeMap::new(),
             binder,
             lease: None,
-            alone_since: None,
-            ending: None,
+            idle_since: None,
+            shutdown_waiters: None,
         };
         for mut state in record::load_containers(&shim.dir) {
             if state.exit.is_none() {
@@ -105,7 +105,7 @@ impl Shim {
     }
 
     /// Sends an event to all subscribed agents.
-    pub(super) fn announce(&mut self, event: &Reply) {
+    pub(super) fn publish(&mut self, event: &Reply) {
         self.connections.retain(|_, connection| !connection.subscribed || connection.send(0, event.clone()).is_ok());
     }
 }

@@ -21,22 +21,22 @@ const MAX_LOG_LINES: usize = 80;
 const LOG_TAIL: u64 = 32 * 1024;
 
 /// Creates the empty file, and returns its mount. `None` if the container has no such file.
-pub(super) fn prepare(dir: &Path, wanted: &TerminationMessage) -> io::Result<Option<MountPoint>> {
-    if wanted.path.as_os_str().is_empty() {
+pub(super) fn prepare(dir: &Path, config: &TerminationMessage) -> io::Result<Option<MountPoint>> {
+    if config.path.as_os_str().is_empty() {
         return Ok(None);
     }
     let source = dir.join(FILE);
     File::create(&source)?;
     // Any user of the container can write it.
     fs::set_permissions(&source, Permissions::from_mode(0o666))?;
-    let (sub_path, target) = (PathBuf::new(), wanted.path.clone());
+    let (sub_path, target) = (PathBuf::new(), config.path.clone());
     Ok(Some(MountPoint { source, sub_path, target, read_only: false, placeholder: true }))
 }
 
 /// Returns the message of a container that has ended. Its log must be complete.
-pub(super) fn read(dir: &Path, wanted: &TerminationMessage, exit_code: i32) -> String {
+pub(super) fn read(dir: &Path, config: &TerminationMessage, exit_code: i32) -> String {
     let message = tail(&dir.join(FILE), MAX_MESSAGE as u64).unwrap_or_default();
-    if !message.is_empty() || exit_code == 0 || !wanted.log_on_error {
+    if !message.is_empty() || exit_code == 0 || !config.log_on_error {
         return String::from_utf8_lossy(&message).into_owned();
     }
     let text = last_lines(dir).unwrap_or_default();
@@ -78,29 +78,29 @@ mod tests {
     use crate::process::log_format::Stream;
     use crate::process::shim::log_writer::LogWriter;
 
-    fn wanted(log_on_error: bool) -> TerminationMessage {
+    fn config(log_on_error: bool) -> TerminationMessage {
         TerminationMessage { path: "/dev/termination-log".into(), log_on_error }
     }
 
     #[test]
     fn the_last_bytes_of_the_file_are_the_message() {
         let dir = tempfile::tempdir().unwrap();
-        let mount = prepare(dir.path(), &wanted(true)).unwrap().unwrap();
+        let mount = prepare(dir.path(), &config(true)).unwrap().unwrap();
         fs::write(&mount.source, [vec![b'x'; 9], vec![b'y'; MAX_MESSAGE]].concat()).unwrap();
-        assert_eq!(read(dir.path(), &wanted(true), 1), "y".repeat(MAX_MESSAGE));
+        assert_eq!(read(dir.path(), &config(true), 1), "y".repeat(MAX_MESSAGE));
         assert_eq!(prepare(dir.path(), &TerminationMessage::default()).unwrap(), None);
     }
 
     #[test]
     fn the_end_of_the_log_stands_in_for_an_empty_file_after_a_failure() {
         let dir = tempfile::tempdir().unwrap();
-        prepare(dir.path(), &wanted(true)).unwrap();
+        prepare(dir.path(), &config(true)).unwrap();
         let mut log = LogWriter::create(dir.path(), 600, 5).unwrap();
         (0..100).for_each(|line| log.write(Stream::Out, format!("{line}\n").as_bytes()));
         log.write(Stream::Err, b"out of luck");
         log.finish();
-        let message = read(dir.path(), &wanted(true), 1);
+        let message = read(dir.path(), &config(true), 1);
         assert!(message.ends_with("98\n99\nout of luck"), "{message}");
-        assert_eq!((read(dir.path(), &wanted(true), 0), read(dir.path(), &wanted(false), 1)), Default::default());
+        assert_eq!((read(dir.path(), &config(true), 0), read(dir.path(), &config(false), 1)), Default::default());
     }
 }

@@ -21,18 +21,18 @@ pub(super) fn all() -> BTreeMap<u32, ProcessStat> {
 
 /// Returns the processes that belong to `main`: itself, its session, and all descendants of both.
 ///
-/// With `strays`, also children of `reaper`, which adopts orphans, except those in `others`: the
+/// With `with_orphans`, children of `reaper`, which adopts orphans, except those in `others`: the
 /// first processes of other containers, whose sessions are excluded, too. Zombies do not count.
 pub(super) fn members(
     all: &BTreeMap<u32, ProcessStat>,
     main: u32,
     reaper: u32,
     others: &BTreeSet<u32>,
-    strays: bool,
+    with_orphans: bool,
 ) -> BTreeSet<u32> {
     let mut found = BTreeSet::new();
     for (pid, stat) in all {
-        let orphan = stat.parent == reaper && strays && !others.contains(pid) && !others.contains(&stat.session);
+        let orphan = stat.parent == reaper && with_orphans && !others.contains(pid) && !others.contains(&stat.session);
         if *pid == main || stat.session == main || orphan {
             found.insert(*pid);
         }
@@ -54,13 +54,13 @@ pub(super) fn members(
 
 /// Sends SIGTERM to the remaining processes of a container, unless that was done before. Returns
 /// whether any are left.
-pub(super) fn terminate(group: &Group, main: u32, others: &BTreeSet<u32>, told: bool) -> bool {
-    let members = if group.tracks() {
+pub(super) fn terminate(group: &Group, main: u32, others: &BTreeSet<u32>, term_sent: bool) -> bool {
+    let members = if group.tracks_processes() {
         group.members()
     } else {
         members(&all(), main, std::process::id(), others, others.is_empty()).into_iter().collect()
     };
-    for pid in members.iter().filter(|_| !told) {
+    for pid in members.iter().filter(|_| !term_sent) {
         signal(*pid, Signal::TERM);
     }
     !members.is_empty()
@@ -68,7 +68,7 @@ pub(super) fn terminate(group: &Group, main: u32, others: &BTreeSet<u32>, told: 
 
 /// Kills all processes of a container. Returns whether any were left.
 pub(super) fn kill(group: &Group, main: u32, others: &BTreeSet<u32>) -> bool {
-    if group.tracks() {
+    if group.tracks_processes() {
         if group.is_empty() {
             return false;
         }
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_is_its_session_and_what_descends_from_it() {
+    fn members_are_the_session_and_its_descendants() {
         // 10 is the shim, 20 and 30 are containers, 22 left the session of 20, and 23 is an orphan
         // of unknown origin.
         let all = BTreeMap::from([
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn this_very_process_is_among_all() {
+    fn all_includes_this_process() {
         assert!(all().contains_key(&std::process::id()));
     }
 }

@@ -36,7 +36,7 @@ pub(in crate::process) enum Call {
 
 /// The response of the supervisor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::process) enum Answer {
+pub(in crate::process) enum Response {
     /// The kernel performs the call unchanged.
     Continue,
     /// The call succeeds: the supervisor has performed it.
@@ -140,16 +140,16 @@ pub(in crate::process) fn is_pending(fd: BorrowedFd<'_>, id: u64) -> bool {
 }
 
 /// Sends the response, and resumes the caller.
-pub(in crate::process) fn answer(fd: BorrowedFd<'_>, id: u64, answer: Answer) -> io::Result<()> {
+pub(in crate::process) fn respond(fd: BorrowedFd<'_>, id: u64, response: Response) -> io::Result<()> {
     // SAFETY: the structure has only integers. The kernel reads only the part that it knows, all of
     // which is initialised.
     unsafe {
         let mut padded: Padded<libc::seccomp_notif_resp> = zeroed();
         padded.record.id = id;
-        match answer {
-            Answer::Continue => padded.record.flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32,
-            Answer::Done => {}
-            Answer::Errno(number) => padded.record.error = -number,
+        match response {
+            Response::Continue => padded.record.flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32,
+            Response::Done => {}
+            Response::Errno(number) => padded.record.error = -number,
         }
         if libc::ioctl(fd.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_SEND, &raw mut padded) == 0 {
             Ok(())

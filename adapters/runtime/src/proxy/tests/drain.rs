@@ -11,10 +11,10 @@ async fn pods_are_replaced_under_load_without_a_lost_connection() {
         let (stop, served) = (stop.clone(), served.clone());
         clients.spawn(async move {
             while stop.load(Ordering::Relaxed) == 0 {
-                let (_, mut stream) = ask(Net(20).vip()).await.expect("a connection was lost");
+                let (_, mut stream) = request(Net(20).vip()).await.expect("a connection was lost");
                 stream.write_all(b"order").await.unwrap();
                 let mut back = [0; 5];
-                stream.read_exact(&mut back).await.expect("an answer was lost");
+                stream.read_exact(&mut back).await.expect("a response was lost");
                 served.fetch_add(1, Ordering::Relaxed);
             }
         });
@@ -48,9 +48,9 @@ async fn a_drain_counts_until_the_last_connection_and_keeps_its_deadline() {
     let net = Net(21);
     let _pod = net.echo_pod(0).await;
     let proxy = start(&net.service([0]));
-    let (_, stream) = ask(net.vip()).await.unwrap();
+    let (_, stream) = request(net.vip()).await.unwrap();
     let drain = proxy.drain(&uid(0));
-    assert!(ask(net.vip()).await.is_err(), "a drained pod took a connection");
+    assert!(request(net.vip()).await.is_err(), "a drained pod took a connection");
     let late = drain.idle_within(Duration::from_millis(10)).await.unwrap_err();
     assert_eq!(late, StillActive { connections: 1 });
     drop(stream);
@@ -65,7 +65,7 @@ async fn a_pod_drained_before_it_is_known_never_serves() {
     proxy.drain(&uid(0)).idle_within(DEADLINE).await.unwrap();
     proxy.apply(&net.service([0, 1])).unwrap();
     for _ in 0..4 {
-        assert_eq!(ask(net.vip()).await.unwrap().0, 1);
+        assert_eq!(request(net.vip()).await.unwrap().0, 1);
     }
 }
 
@@ -77,8 +77,8 @@ async fn an_endpoint_listed_as_draining_takes_no_connection() {
     spec.ports[0].endpoints[0].state = EndpointState::Draining;
     let proxy = start(&spec);
     for _ in 0..4 {
-        assert_eq!(ask(net.vip()).await.unwrap().0, 1);
+        assert_eq!(request(net.vip()).await.unwrap().0, 1);
     }
     proxy.apply(&net.service([0])).unwrap();
-    assert_eq!(ask(net.vip()).await.unwrap().0, 0);
+    assert_eq!(request(net.vip()).await.unwrap().0, 0);
 }

@@ -25,7 +25,7 @@ async fn rest(stream: &mut TcpStream) -> String {
 }
 
 /// Returns a client that has sent its request, and the server's side of the connection.
-async fn asked(net: &Net, listener: &TcpListener) -> (TcpStream, TcpStream) {
+async fn start_request(net: &Net, listener: &TcpListener) -> (TcpStream, TcpStream) {
     let mut client = TcpStream::connect(net.vip()).await.unwrap();
     client.write_all(GET).await.unwrap();
     let (mut served, _) = within("the dial", listener.accept()).await.unwrap();
@@ -34,11 +34,11 @@ async fn asked(net: &Net, listener: &TcpListener) -> (TcpStream, TcpStream) {
 }
 
 #[tokio::test]
-async fn an_answer_in_flight_says_close_and_ends_the_connection() {
+async fn a_response_in_flight_gets_close_and_ends_the_connection() {
     let net = Net(30);
     let listener = server(&net, 0).await;
     let proxy = start(&net.http([0]));
-    let (mut client, mut served) = asked(&net, &listener).await;
+    let (mut client, mut served) = start_request(&net, &listener).await;
     let drain = proxy.drain(&uid(0));
     assert_eq!(drain.active(), 1);
     served.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n").await.unwrap();
@@ -52,11 +52,11 @@ async fn an_answer_in_flight_says_close_and_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn an_idle_keep_alive_connection_leaves_at_once_and_asks_another_endpoint() {
+async fn an_idle_keep_alive_connection_moves_to_another_endpoint() {
     let net = Net(31);
     let (listener, new) = (server(&net, 0).await, server(&net, 1).await);
     let proxy = start(&net.http([0]));
-    let (mut client, mut served) = asked(&net, &listener).await;
+    let (mut client, mut served) = start_request(&net, &listener).await;
     served.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi").await.unwrap();
     assert_eq!(read_until(&mut client, "hi").await, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi");
     client.write_all(GET).await.unwrap();
@@ -74,11 +74,11 @@ async fn an_idle_keep_alive_connection_leaves_at_once_and_asks_another_endpoint(
 }
 
 #[tokio::test]
-async fn a_client_that_was_told_of_the_end_is_closed() {
+async fn a_client_is_disconnected_after_connection_close() {
     let net = Net(38);
     let listener = server(&net, 0).await;
     let proxy = start(&net.http([0]));
-    let (mut client, mut served) = asked(&net, &listener).await;
+    let (mut client, mut served) = start_request(&net, &listener).await;
     // The server delays the close that it announced.
     let answer = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nhi";
     served.write_all(answer.as_bytes()).await.unwrap();
@@ -92,7 +92,7 @@ async fn an_endpoint_that_leaves_the_list_is_drained_too() {
     let net = Net(32);
     let listener = server(&net, 0).await;
     let proxy = start(&net.http([0]));
-    let (mut client, mut served) = asked(&net, &listener).await;
+    let (mut client, mut served) = start_request(&net, &listener).await;
     proxy.apply(&net.http([])).unwrap();
     served.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
     assert_eq!(rest(&mut client).await, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
@@ -118,7 +118,7 @@ async fn an_upgraded_connection_is_left_alone() {
     let net = Net(34);
     let listener = server(&net, 0).await;
     let proxy = start(&net.http([0]));
-    let (mut client, mut served) = asked(&net, &listener).await;
+    let (mut client, mut served) = start_request(&net, &listener).await;
     let switch = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n";
     served.write_all(switch.as_bytes()).await.unwrap();
     assert_eq!(read_until(&mut client, "\r\n\r\n").await, switch);
@@ -138,7 +138,7 @@ async fn an_upgraded_connection_is_left_alone() {
 }
 
 #[tokio::test]
-async fn without_endpoints_the_answer_says_which_service() {
+async fn without_endpoints_the_response_names_the_service() {
     let net = Net(35);
     let proxy = start(&net.http([]));
     let mut client = TcpStream::connect(net.vip()).await.unwrap();
@@ -158,7 +158,7 @@ async fn large_messages_pass_whole() {
     let net = Net(36);
     let listener = server(&net, 0).await;
     let _proxy = start(&net.http([0]));
-    let (client, served) = asked(&net, &listener).await;
+    let (client, served) = start_request(&net, &listener).await;
     let body: Vec<u8> = (0..3_000_000_u32).map(|number| (number % 253) as u8).collect();
     let message = [format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len()).as_bytes(), &body].concat();
     let (mut client, mut served) = (client, served);
@@ -210,7 +210,7 @@ async fn keep_alive_pod(net: &Net, index: u8) -> JoinSet<()> {
                 let mut request = [0; GET.len()];
                 while stream.read_exact(&mut request).await.is_ok() {
                     let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
-                    stream.write_all(answer).await.expect("the client left while it was answered");
+                    stream.write_all(answer).await.expect("the client left during the response");
                 }
             });
         }
@@ -222,10 +222,10 @@ async fn keep_alive_pod(net: &Net, index: u8) -> JoinSet<()> {
 async fn keep_alive_client(address: SocketAddr, stop: &AtomicUsize, served: &AtomicUsize) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     while stop.load(Ordering::Relaxed) == 0 {
-        stream.write_all(GET).await.expect("the connection ended unasked");
+        stream.write_all(GET).await.expect("the connection ended unexpectedly");
         let mut answer = Vec::new();
         while !answer.ends_with(b"\r\n\r\nhi") {
-            answer.push(stream.read_u8().await.expect("an answer was cut"));
+            answer.push(stream.read_u8().await.expect("truncated response"));
         }
         assert!(answer.starts_with(b"HTTP/1.1 200 OK"), "{}", String::from_utf8_lossy(&answer));
         served.fetch_add(1, Ordering::Relaxed);

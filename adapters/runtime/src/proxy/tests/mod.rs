@@ -35,10 +35,10 @@ async fn eventually<T: std::fmt::Debug>(mut probe: impl FnMut() -> T, holds: imp
     }
 }
 
-async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
+async fn within<T>(label: &str, future: impl Future<Output = T>) -> T {
     match tokio::time::timeout(DEADLINE, future).await {
         Ok(value) => value,
-        Err(_) => panic!("{what} took longer than {DEADLINE:?}"),
+        Err(_) => panic!("{label} took longer than {DEADLINE:?}"),
     }
 }
 
@@ -124,7 +124,7 @@ fn metrics(proxy: &Proxy) -> ServiceMetrics {
 }
 
 /// Connects, and returns the index of the responding pod.
-async fn ask(address: SocketAddr) -> std::io::Result<(u8, TcpStream)> {
+async fn request(address: SocketAddr) -> std::io::Result<(u8, TcpStream)> {
     let mut stream = TcpStream::connect(address).await?;
     let index = stream.read_u8().await?;
     Ok((index, stream))

@@ -2,7 +2,7 @@ use super::bind::{Binder, BoundSocket, SystemBinder};
 use super::*;
 
 /// Returns a configuration with short bind retries.
-fn eager() -> ProxyConfig {
+fn fast_retries() -> ProxyConfig {
     let pause = Duration::from_millis(5);
     ProxyConfig { bind_retry_min: pause, bind_retry_max: pause, ..ProxyConfig::default() }
 }
@@ -13,18 +13,18 @@ async fn a_blocked_port_is_reported_and_bound_when_it_comes_free() {
     let _pod = net.echo_pod(0).await;
     // Simulates a program that listens on all addresses.
     let blocker = std::net::TcpListener::bind(net.vip()).unwrap();
-    let (proxy, mut reports) = Proxy::start(eager());
+    let (proxy, mut reports) = Proxy::start(fast_retries());
     proxy.apply(&net.service([0])).unwrap();
     let report = within("a report", reports.recv()).await.unwrap();
     let PortState::Blocked { problem } = report.state else { panic!("{report:?}") };
     assert_eq!((&problem.service, problem.port, problem.kind), (&key(), 8080, ProblemKind::InUse));
     assert!(problem.cause.contains("cannot bind TCP 127.90.40.1:8080"), "{}", problem.cause);
-    assert!(problem.cure.contains("stop the program"), "{}", problem.cure);
+    assert!(problem.remedy.contains("stop the program"), "{}", problem.remedy);
     assert!(matches!(proxy.ports(&key())[0].state, PortState::Blocked { .. }));
     drop(blocker);
     let report = within("a second report", reports.recv()).await.unwrap();
     assert!(matches!(report.state, PortState::Listening { .. }), "{report:?}");
-    assert_eq!(within("a connection", ask(net.vip())).await.unwrap().0, 0);
+    assert_eq!(within("a connection", request(net.vip())).await.unwrap().0, 0);
 }
 
 /// Rejects low ports, as the system does without the privilege.
@@ -40,10 +40,10 @@ impl Binder for Unprivileged {
 }
 
 #[tokio::test]
-async fn a_low_port_without_privilege_answers_at_ten_thousand_more() {
+async fn a_low_port_is_offset_by_10000_without_privilege() {
     let net = Net(41);
     let _pod = net.echo_pod(0).await;
-    let (proxy, mut reports) = Proxy::with_binder(eager(), Arc::new(Unprivileged));
+    let (proxy, mut reports) = Proxy::with_binder(fast_retries(), Arc::new(Unprivileged));
     let mut spec = net.service([0]);
     spec.ports[0].port = 80;
     proxy.apply(&spec).unwrap();
@@ -51,13 +51,13 @@ async fn a_low_port_without_privilege_answers_at_ten_thousand_more() {
     let PortState::Remapped { address, problem } = report.state else { panic!("{report:?}") };
     assert_eq!((report.port, address.to_string()), (80, "127.90.41.1:10080".to_owned()));
     assert_eq!(problem.kind, ProblemKind::Privilege);
-    assert_eq!(within("a connection", ask(address.into())).await.unwrap().0, 0);
+    assert_eq!(within("a connection", request(address.into())).await.unwrap().0, 0);
 }
 
 #[tokio::test]
 async fn too_few_descriptors_are_a_problem_not_a_crash() {
     let net = Net(42);
-    let (proxy, mut reports) = Proxy::start(ProxyConfig { descriptors: Some(0), ..eager() });
+    let (proxy, mut reports) = Proxy::start(ProxyConfig { descriptors: Some(0), ..fast_retries() });
     proxy.apply(&net.service([])).unwrap();
     let report = reports.recv().await.unwrap();
     let PortState::Blocked { problem } = report.state else { panic!("{report:?}") };
@@ -68,20 +68,20 @@ async fn too_few_descriptors_are_a_problem_not_a_crash() {
 async fn ports_and_addresses_change_in_place() {
     let net = Net(43);
     let _pod = net.echo_pod(0).await;
-    let (proxy, mut reports) = Proxy::start(eager());
+    let (proxy, mut reports) = Proxy::start(fast_retries());
     let mut spec = net.service([0]);
     proxy.apply(&spec).unwrap();
-    let (_, mut stream) = ask(net.vip()).await.unwrap();
+    let (_, mut stream) = request(net.vip()).await.unwrap();
     spec.virtual_ip = net.ip(2);
     spec.ports[0].port = 9090;
     proxy.apply(&spec).unwrap();
     let moved = SocketAddr::new(net.ip(2).into(), 9090);
-    assert_eq!(within("a connection", ask(moved)).await.unwrap().0, 0);
+    assert_eq!(within("a connection", request(moved)).await.unwrap().0, 0);
     stream.write_all(b"x").await.unwrap();
     assert_eq!(within("the old connection", stream.read_u8()).await.unwrap(), b'x');
     let states = [reports.recv().await.unwrap().port, reports.recv().await.unwrap().port];
     assert_eq!(states, [8080, 9090]);
     spec.ports.push(spec.ports[0].clone());
     assert!(matches!(proxy.apply(&spec), Err(ApplyError::DuplicatePort { .. })));
-    assert_eq!(ask(moved).await.unwrap().0, 0, "a refused spec changes nothing");
+    assert_eq!(request(moved).await.unwrap().0, 0, "a refused spec changes nothing");
 }

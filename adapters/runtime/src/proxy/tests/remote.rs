@@ -9,33 +9,34 @@ use super::*;
 
 /// A tunnel to the one other node, without a network.
 #[derive(Default)]
-struct ToOther(OnceLock<Arc<Proxy>>);
+struct TestTunnel(OnceLock<Arc<Proxy>>);
 
 #[async_trait]
-impl Tunnel for ToOther {
+impl Tunnel for TestTunnel {
     async fn open(&self, node: &str, target: &Target) -> Result<Box<dyn PodStream>, TunnelError> {
         assert_eq!(node, "other");
-        let refused = |why: Refusal| TunnelError::Refused { node: node.into(), why: why.to_string() };
-        let visit = self.0.get().expect("set before the first client").visit(target).await.map_err(refused)?;
+        let refused = |reason: InboundError| TunnelError::Refused { node: node.into(), reason: reason.to_string() };
+        let inbound =
+            self.0.get().expect("set before the first client").accept_inbound(target).await.map_err(refused)?;
         let (near, far) = tokio::io::duplex(4096);
-        tokio::spawn(visit.relay(far));
+        tokio::spawn(inbound.relay(far));
         Ok(Box::new(near))
     }
 }
 
 /// Returns the proxy of the clients, and the one of the pods.
 fn nodes(config: &ProxyConfig) -> (Proxy, Arc<Proxy>) {
-    let way = Arc::new(ToOther::default());
-    let (far, _reports) = Proxy::standby(config.clone(), Arc::new(ToOther::default()));
+    let tunnel = Arc::new(TestTunnel::default());
+    let (far, _reports) = Proxy::standby(config.clone(), Arc::new(TestTunnel::default()));
     let far = Arc::new(far);
-    assert!(way.0.set(far.clone()).is_ok());
-    let (near, _reports) = Proxy::standby(config.clone(), way);
+    assert!(tunnel.0.set(far.clone()).is_ok());
+    let (near, _reports) = Proxy::standby(config.clone(), tunnel);
     near.listen();
     (near, far)
 }
 
 /// Returns the spec as the proxy of a node without these pods gets it.
-fn elsewhere(mut spec: ServiceSpec, there: &[u8]) -> ServiceSpec {
+fn with_remote_pods(mut spec: ServiceSpec, there: &[u8]) -> ServiceSpec {
     for endpoint in spec.ports.iter_mut().flat_map(|port| &mut port.endpoints) {
         if there.iter().any(|index| endpoint.pod == uid(*index)) {
             endpoint.node = Some("other".into());
@@ -45,14 +46,14 @@ fn elsewhere(mut spec: ServiceSpec, there: &[u8]) -> ServiceSpec {
 }
 
 #[tokio::test]
-async fn pods_of_another_node_are_reached_and_drained_by_their_own() {
+async fn remote_pods_are_reached_and_drained_by_their_node() {
     let net = Net(60);
     let _pods = (net.echo_pod(0).await, net.echo_pod(1).await);
     let (near, far) = nodes(&ProxyConfig::default());
-    near.apply(&elsewhere(net.service([0, 1]), &[1])).unwrap();
-    far.apply(&elsewhere(net.service([0, 1]), &[0])).unwrap();
-    let (first, mut one) = within("an answer", ask(net.vip())).await.unwrap();
-    let (second, mut two) = within("an answer", ask(net.vip())).await.unwrap();
+    near.apply(&with_remote_pods(net.service([0, 1]), &[1])).unwrap();
+    far.apply(&with_remote_pods(net.service([0, 1]), &[0])).unwrap();
+    let (first, mut one) = within("an answer", request(net.vip())).await.unwrap();
+    let (second, mut two) = within("an answer", request(net.vip())).await.unwrap();
     assert_eq!((first + second, far.drain(&uid(0)).active()), (1, 0));
     for stream in [&mut one, &mut two] {
         stream.write_all(b"order").await.unwrap();
@@ -62,7 +63,7 @@ async fn pods_of_another_node_are_reached_and_drained_by_their_own() {
         assert_eq!(back, b"order");
     }
     let (_, held) = loop {
-        let (index, stream) = within("an answer", ask(net.vip())).await.unwrap();
+        let (index, stream) = within("an answer", request(net.vip())).await.unwrap();
         if index == 1 {
             break (index, stream);
         }
@@ -72,7 +73,7 @@ async fn pods_of_another_node_are_reached_and_drained_by_their_own() {
     let drain = far.drain(&uid(1));
     eventually(|| drain.active(), |active| *active == 1).await;
     for _ in 0..4 {
-        assert_eq!(within("an answer", ask(net.vip())).await.unwrap().0, 0);
+        assert_eq!(within("an answer", request(net.vip())).await.unwrap().0, 0);
     }
     assert_eq!(metrics(&near).refused, 0);
     drop(held);
@@ -80,22 +81,22 @@ async fn pods_of_another_node_are_reached_and_drained_by_their_own() {
 }
 
 #[tokio::test]
-async fn only_known_pods_at_their_own_addresses_are_visited() {
+async fn inbound_connections_reach_only_known_pod_addresses() {
     let net = Net(61);
     let _pod = net.echo_pod(0).await;
     let (_near, far) = nodes(&ProxyConfig::default());
     let target = |index: u8| Target { pod: uid(0), address: net.pod(index), protocol: Protocol::Tcp };
     // The spec with the pod arrives while the connection waits.
     let known = target(0);
-    let (early, ()) = tokio::join!(far.visit(&known), async {
+    let (early, ()) = tokio::join!(far.accept_inbound(&known), async {
         tokio::task::yield_now().await;
         far.apply(&net.service([0])).unwrap();
     });
     early.unwrap();
-    assert_eq!(far.visit(&target(1)).await.unwrap_err(), Refusal::Unknown(target(1)));
-    far.apply(&elsewhere(net.service([1]), &[1])).unwrap();
+    assert_eq!(far.accept_inbound(&target(1)).await.unwrap_err(), InboundError::Unknown(target(1)));
+    far.apply(&with_remote_pods(net.service([1]), &[1])).unwrap();
     let there = Target { pod: uid(1), address: net.pod(1), protocol: Protocol::Tcp };
-    assert_eq!(far.visit(&there).await.unwrap_err(), Refusal::Unknown(there), "a pod of a third node");
+    assert_eq!(far.accept_inbound(&there).await.unwrap_err(), InboundError::Unknown(there), "a pod of a third node");
 }
 
 #[tokio::test]
@@ -106,7 +107,7 @@ async fn datagrams_reach_pods_of_another_node() {
     let (near, far) = nodes(&config);
     let mut spec = net.service([0]);
     spec.ports[0].protocol = Protocol::Udp;
-    near.apply(&elsewhere(spec.clone(), &[0])).unwrap();
+    near.apply(&with_remote_pods(spec.clone(), &[0])).unwrap();
     far.apply(&spec).unwrap();
     let client = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     client.connect(net.vip()).await.unwrap();

@@ -31,7 +31,7 @@ async fn client(net: &Net) -> UdpSocket {
 
 /// Sends until a response arrives, since datagrams can be lost while a missing endpoint is
 /// detected.
-async fn ask(socket: &UdpSocket) -> u8 {
+async fn request(socket: &UdpSocket) -> u8 {
     let exchange = async {
         loop {
             socket.send(b"ping").await.unwrap();
@@ -52,30 +52,30 @@ async fn each_client_stays_with_one_endpoint() {
     let _pods = (pod(&net, 0).await, pod(&net, 1).await);
     let proxy = start(&spec(&net, [0, 1]));
     let (one, two) = (client(&net).await, client(&net).await);
-    let (first, second) = (ask(&one).await, ask(&two).await);
+    let (first, second) = (request(&one).await, request(&two).await);
     assert_ne!(first, second);
     for _ in 0..5 {
-        assert_eq!((ask(&one).await, ask(&two).await), (first, second));
+        assert_eq!((request(&one).await, request(&two).await), (first, second));
     }
     assert_eq!((metrics(&proxy).connections, metrics(&proxy).active), (2, 2));
     proxy.drain(&uid(first));
-    assert_eq!(ask(&one).await, second, "a drained endpoint gets no further datagram");
+    assert_eq!(request(&one).await, second, "a drained endpoint gets no further datagram");
 }
 
 #[tokio::test]
-async fn a_missing_endpoint_is_left() {
+async fn a_missing_endpoint_is_skipped() {
     let net = Net(51);
     let _pod = pod(&net, 1).await;
     let proxy = start(&spec(&net, [0, 1]));
     let (one, two) = (client(&net).await, client(&net).await);
-    assert_eq!((ask(&one).await, ask(&two).await), (1, 1));
+    assert_eq!((request(&one).await, request(&two).await), (1, 1));
     proxy.apply(&spec(&net, [])).unwrap();
     one.send(b"ping").await.unwrap();
     eventually(|| metrics(&proxy).refused, |refused| *refused == 1).await;
 }
 
 #[tokio::test]
-async fn clients_are_bounded_and_forgotten_when_silent() {
+async fn clients_are_bounded_and_expire_when_idle() {
     let net = Net(52);
     let _pod = pod(&net, 0).await;
     let config =
@@ -83,7 +83,7 @@ async fn clients_are_bounded_and_forgotten_when_silent() {
     let (proxy, _reports) = Proxy::start(config);
     proxy.apply(&spec(&net, [0])).unwrap();
     for _ in 0..10 {
-        assert_eq!(ask(&client(&net).await).await, 0);
+        assert_eq!(request(&client(&net).await).await, 0);
     }
     let seen = metrics(&proxy);
     assert!(seen.connections >= 10 && seen.active <= 4, "{seen:?}");

@@ -27,7 +27,7 @@ const MAX_CALLS: usize = 1024;
 /// The pending requests of the worker by ID. Dropping them sends an error to each requester.
 #[derive(Default)]
 struct PendingRequests {
-    last: u64,
+    last_id: u64,
     replies: BTreeMap<u64, Reply>,
 }
 
@@ -35,17 +35,17 @@ struct PendingRequests {
 pub(super) async fn serve(stream: UnixStream, run: Arc<Run>) {
     let (read, write) = stream.into_split();
     let (out, unsent) = mpsc::channel(MAX_UNSENT);
-    let (held, wanted) = (Arc::new(Mutex::new(PendingRequests::default())), Arc::new(Semaphore::new(0)));
-    let deliver = deliver(run.clone(), (held.clone(), wanted.clone()), out.clone());
-    let listen = listen(BufReader::new(read), (&run, &held, &wanted), out);
+    let (pending, credits) = (Arc::new(Mutex::new(PendingRequests::default())), Arc::new(Semaphore::new(0)));
+    let deliver = deliver(run.clone(), (pending.clone(), credits.clone()), out.clone());
+    let listen = listen(BufReader::new(read), (&run, &pending, &credits), out);
     tokio::select! {
-        () = run.over() => {}
+        () = run.ended() => {}
         () = send(write, unsent) => {}
-        error = listen => tracing::debug!(pod = %run.slot_name(), ?error, "a worker disconnected from its mailbox"),
+        error = listen => tracing::debug!(pod = %run.pod_name(), ?error, "a worker disconnected from its mailbox"),
         () = deliver => {}
     }
     // Dropping the replies notifies the requesters.
-    let left = std::mem::take(&mut held.lock().replies);
+    let left = std::mem::take(&mut pending.lock().replies);
     drop(left);
 }
 
@@ -60,10 +60,10 @@ async fn send(mut write: OwnedWriteHalf, mut unsent: mpsc::Receiver<String>) {
 /// Sends as many messages as the worker has requested.
 async fn deliver(
     run: Arc<Run>,
-    (held, wanted): (Arc<Mutex<PendingRequests>>, Arc<Semaphore>),
+    (pending, credits): (Arc<Mutex<PendingRequests>>, Arc<Semaphore>),
     out: mpsc::Sender<String>,
 ) {
-    while let Ok(permit) = wanted.acquire().await {
+    while let Ok(permit) = credits.acquire().await {
         let Some(message) = run.next().await else {
             if out.send(lines::stop()).await.is_err() {
                 return;
@@ -74,14 +74,14 @@ async fn deliver(
         permit.forget();
         // The sender of an invalid message already has an error response.
         let Ok((value, reply)) = message.open::<Value>() else {
-            wanted.add_permits(1);
+            credits.add_permits(1);
             continue;
         };
         let id = reply.is_wanted().then(|| {
-            let mut held = held.lock();
-            held.last += 1;
-            let id = held.last;
-            held.replies.insert(id, reply);
+            let mut pending = pending.lock();
+            pending.last_id += 1;
+            let id = pending.last_id;
+            pending.replies.insert(id, reply);
             id
         });
         if out.send(lines::message(&value, id)).await.is_err() {
@@ -93,28 +93,28 @@ async fn deliver(
 /// Executes the requests of the worker.
 async fn listen(
     mut read: impl AsyncBufRead + Unpin,
-    (run, held, wanted): (&Arc<Run>, &Mutex<PendingRequests>, &Semaphore),
+    (run, pending, credits): (&Arc<Run>, &Mutex<PendingRequests>, &Semaphore),
     out: mpsc::Sender<String>,
 ) -> io::Result<()> {
     let (mut line, mut calls) = (Vec::new(), JoinSet::new());
     while read_line(&mut read, &mut line).await? {
         match lines::read(&line) {
-            Ok(Request::Take(count)) => wanted.add_permits(count),
+            Ok(Request::Take(count)) => credits.add_permits(count),
             Ok(Request::Answer(id, value)) => {
-                let reply = held.lock().replies.remove(&id);
+                let reply = pending.lock().replies.remove(&id);
                 reply.into_iter().for_each(|reply| reply.answer(value.clone()));
             }
-            Ok(Request::Refuse(id, why)) => {
-                let reply = held.lock().replies.remove(&id);
-                reply.into_iter().for_each(|reply| reply.refuse(&why));
+            Ok(Request::Refuse(id, reason)) => {
+                let reply = pending.lock().replies.remove(&id);
+                reply.into_iter().for_each(|reply| reply.refuse(&reason));
             }
-            Ok(Request::Call(wish)) => {
+            Ok(Request::Call(request)) => {
                 while calls.try_join_next().is_some() {}
                 if calls.len() < MAX_CALLS {
-                    calls.spawn(call(run.clone(), wish, out.clone()));
+                    calls.spawn(call(run.clone(), request, out.clone()));
                 } else {
-                    let why = format!("this worker has reached the limit of {MAX_CALLS} concurrent calls");
-                    drop(out.send(lines::call_result(&wish.id, Err(MessageError::Refused(why)))).await);
+                    let reason = format!("this worker has reached the limit of {MAX_CALLS} concurrent calls");
+                    drop(out.send(lines::call_result(&request.id, Err(MessageError::Refused(reason)))).await);
                 }
             }
             Err(error) => drop(out.send(lines::error_line(&error)).await),
@@ -124,9 +124,9 @@ async fn listen(
 }
 
 async fn call(run: Arc<Run>, call: Call, out: mpsc::Sender<String>) {
-    let Call { id, to, value, within, asks } = call;
+    let Call { id, to, value, timeout, expects_reply } = call;
     let outcome = match Recipient::parse(&to, run.namespace()) {
-        Ok(to) => run.call(&to, value, (within, asks)).await,
+        Ok(to) => run.call(&to, value, (timeout, expects_reply)).await,
         Err(error) => Err(MessageError::Form(error)),
     };
     // The worker may have stopped reading.

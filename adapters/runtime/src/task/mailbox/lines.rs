@@ -38,9 +38,9 @@ pub(super) struct Call {
     pub(super) id: Value,
     pub(super) to: String,
     pub(super) value: Value,
-    pub(super) within: Duration,
-    /// Whether a response is expected.
-    pub(super) asks: bool,
+    pub(super) timeout: Duration,
+    /// True if a response is expected.
+    pub(super) expects_reply: bool,
 }
 
 /// Parses a line of a worker.
@@ -52,23 +52,23 @@ pub(super) fn read(line: &[u8]) -> Result<Request, String> {
         let count = count.ok_or_else(|| format!("take must be an integer from 1 to {MAX_TAKEN}"))?;
         return Ok(Request::Take(usize::try_from(count).unwrap_or(1)));
     }
-    let question = || fields.get("to").and_then(Value::as_u64).ok_or("to must be the id of a request");
+    let request_id = || fields.get("to").and_then(Value::as_u64).ok_or("to must be the id of a request");
     if fields.contains_key("answer") {
-        let question = question()?;
-        return Ok(Request::Answer(question, fields.remove("answer").unwrap_or_default()));
+        let request_id = request_id()?;
+        return Ok(Request::Answer(request_id, fields.remove("answer").unwrap_or_default()));
     }
     if let Some(error) = fields.get("error") {
         let text = error.as_str().map_or_else(|| error.to_string(), str::to_owned);
-        return Ok(Request::Refuse(question()?, text));
+        return Ok(Request::Refuse(request_id()?, text));
     }
-    let asks = fields.contains_key("ask");
-    let to = fields.remove(if asks { "ask" } else { "send" });
+    let expects_reply = fields.contains_key("ask");
+    let to = fields.remove(if expects_reply { "ask" } else { "send" });
     let Some(Value::String(to)) = to else {
         return Err(
             "a line needs one of take, answer, error, ask and send; ask and send need the name of a worker".to_owned()
         );
     };
-    let within = match fields.get("timeout") {
+    let timeout = match fields.get("timeout") {
         None | Some(Value::Null) => TIMEOUT,
         Some(seconds) => {
             let seconds = seconds.as_f64().filter(|seconds| (0.0..=MAX_TIMEOUT).contains(seconds));
@@ -77,7 +77,7 @@ pub(super) fn read(line: &[u8]) -> Result<Request, String> {
         }
     };
     let mut take = |name: &str| fields.remove(name).unwrap_or_default();
-    Ok(Request::Call(Call { id: take("id"), value: take("value"), to, within, asks }))
+    Ok(Request::Call(Call { id: take("id"), value: take("value"), to, timeout, expects_reply }))
 }
 
 fn line(value: &Value) -> String {
@@ -100,7 +100,7 @@ pub(super) fn stop() -> String {
 /// Formats the result of a call.
 pub(super) fn call_result(id: &Value, outcome: Result<Value, MessageError>) -> String {
     line(&match outcome {
-        Ok(answer) => json!({"answer": answer, "to": id}),
+        Ok(response) => json!({"answer": response, "to": id}),
         Err(error) => json!({"error": error.to_string(), "reason": error.reason(), "to": id}),
     })
 }
@@ -116,8 +116,8 @@ mod tests {
 
     #[test]
     fn lines_are_read_as_they_are_documented() {
-        let call = |id, to: &str, value, seconds, asks| {
-            Request::Call(Call { id, to: to.to_owned(), value, within: Duration::from_secs(seconds), asks })
+        let call = |id, to: &str, value, seconds, expects_reply| {
+            Request::Call(Call { id, to: to.to_owned(), value, timeout: Duration::from_secs(seconds), expects_reply })
         };
         for (line, expected) in [
             (r#"{"take": 2}"#, Request::Take(2)),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_say_what_a_line_must_be() {
+    fn invalid_lines_report_the_expected_format() {
         for (line, expected) in [
             ("nonsense", "one JSON object"),
             ("[1]", "one JSON object"),

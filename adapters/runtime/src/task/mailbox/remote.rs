@@ -21,17 +21,17 @@ impl std::fmt::Debug for RemoteMailbox {
 impl RemoteMailbox {
     /// Opens a mailbox for the messages of a pod. `number` distinguishes it from other mailboxes of
     /// the same pod.
-    pub fn open(board: &Switchboard, (namespace, name): (&str, &str), number: u64) -> Self {
-        let slot = board.slot(namespace, name);
-        slot.appears();
+    pub fn open(switchboard: &Switchboard, (namespace, name): (&str, &str), number: u64) -> Self {
+        let slot = switchboard.slot(namespace, name);
+        slot.add_sandbox();
         let owner = Owner {
             pod: format!("remote-{number}").as_str().into(),
             namespace: namespace.into(),
             name: name.into(),
             slot,
-            board: board.clone(),
-            beyond: None,
-            open: None,
+            switchboard: switchboard.clone(),
+            remote: None,
+            open_names: None,
         };
         RemoteMailbox(Run::begin(owner.clone(), 0, CAPACITY), owner)
     }
@@ -50,6 +50,6 @@ impl RemoteMailbox {
 impl Drop for RemoteMailbox {
     fn drop(&mut self) {
         self.0.end();
-        self.1.slot.disappears();
+        self.1.slot.remove_sandbox();
     }
 }

@@ -1,6 +1,6 @@
 //! The mailbox of one worker attempt, open while its container runs.
 
-use super::super::gauge::Gauge;
+use super::super::activity::Activity;
 use super::super::message::Message;
 use super::super::slot::Slot;
 use super::super::switchboard::Switchboard;
@@ -23,20 +23,20 @@ pub(super) struct Owner {
     pub(super) namespace: Str,
     pub(super) name: Str,
     pub(super) slot: Arc<Slot>,
-    pub(super) board: Switchboard,
+    pub(super) switchboard: Switchboard,
     /// Sends to workers outside this process. `None`: there are none.
-    pub(super) beyond: Option<Arc<dyn Messenger>>,
+    pub(super) remote: Option<Arc<dyn Messenger>>,
     /// Names of all open mailboxes, for other processes.
-    pub(super) open: Option<Arc<watch::Sender<PodNames>>>,
+    pub(super) open_names: Option<Arc<watch::Sender<PodNames>>>,
 }
 
 impl Owner {
     /// Adds or removes the name, depending on whether the mailbox is open.
-    fn tell(&self) {
-        let Some(open) = &self.open else { return };
+    fn publish_state(&self) {
+        let Some(open_names) = &self.open_names else { return };
         let name = (self.namespace.clone(), self.name.clone());
         let is_open = self.slot.is_open();
-        open.send_if_modified(|names| if is_open { names.insert(name) } else { names.remove(&name) });
+        open_names.send_if_modified(|names| if is_open { names.insert(name) } else { names.remove(&name) });
     }
 }
 
@@ -44,32 +44,32 @@ impl Owner {
 pub(super) struct Run {
     owner: Owner,
     pub(super) attempt: u32,
-    gauge: Arc<Gauge>,
+    activity: Arc<Activity>,
     waiting: Mutex<mpsc::Receiver<Message>>,
-    over: watch::Sender<bool>,
+    ended: watch::Sender<bool>,
 }
 
 impl Run {
     /// Opens the mailbox.
-    pub(super) fn begin(owner: Owner, attempt: u32, room: usize) -> Arc<Self> {
-        let (sender, waiting) = mpsc::channel(room);
-        let gauge = Arc::new(Gauge::default());
-        owner.slot.open((owner.pod.clone(), attempt), sender, gauge.clone());
-        owner.tell();
-        Arc::new(Run { owner, attempt, gauge, waiting: Mutex::new(waiting), over: watch::Sender::new(false) })
+    pub(super) fn begin(owner: Owner, attempt: u32, capacity: usize) -> Arc<Self> {
+        let (sender, waiting) = mpsc::channel(capacity);
+        let activity = Arc::new(Activity::default());
+        owner.slot.open((owner.pod.clone(), attempt), sender, activity.clone());
+        owner.publish_state();
+        Arc::new(Run { owner, attempt, activity, waiting: Mutex::new(waiting), ended: watch::Sender::new(false) })
     }
 
     /// Rejects new messages. Those in the mailbox can still be taken and answered.
     pub(super) fn close(&self) {
         self.owner.slot.close(&(self.owner.pod.clone(), self.attempt));
-        self.owner.tell();
+        self.owner.publish_state();
     }
 
     /// Ends the run: pending requests get an error, and remaining messages go to other endpoints of
     /// the Service.
     pub(super) fn end(self: &Arc<Self>) {
         self.close();
-        if self.over.send_replace(true) {
+        if self.ended.send_replace(true) {
             return;
         }
         let this = self.clone();
@@ -79,16 +79,16 @@ impl Run {
             let mut waiting = this.waiting.lock().await;
             waiting.close();
             while let Ok(message) = waiting.try_recv() {
-                this.owner.board.forward_to_service(message);
+                this.owner.switchboard.forward_to_service(message);
             }
         });
     }
 
     /// Waits until the worker has ended.
-    pub(super) async fn over(&self) {
-        let mut over = self.over.subscribe();
+    pub(super) async fn ended(&self) {
+        let mut ended = self.ended.subscribe();
         // The sender lives as long as this run.
-        let _closed = over.wait_for(|over| *over).await;
+        let _closed = ended.wait_for(|ended| *ended).await;
     }
 
     /// Returns the next message, or `None` if there will be none. Cancel safe.
@@ -96,8 +96,8 @@ impl Run {
         let mut waiting = self.waiting.lock().await;
         loop {
             if let Some(message) = waiting.recv().await?.unless_ping() {
-                self.gauge.took();
-                return Some(message.taken());
+                self.activity.record_message();
+                return Some(message.mark_taken());
             }
         }
     }
@@ -112,7 +112,7 @@ impl Run {
         &self.owner.namespace
     }
 
-    pub(super) fn slot_name(&self) -> impl fmt::Display {
+    pub(super) fn pod_name(&self) -> impl fmt::Display {
         &self.owner.name
     }
 
@@ -121,21 +121,21 @@ impl Run {
         &self,
         to: &Recipient,
         value: Value,
-        (within, asks): (Duration, bool),
+        (timeout, expects_reply): (Duration, bool),
     ) -> Result<Value, MessageError> {
-        let near = self.owner.board.address_from(to, Some(self.owner.slot.clone())).within(within);
+        let local = self.owner.switchboard.address_from(to, Some(self.owner.slot.clone())).within(timeout);
         // A Service can have workers outside this process.
-        if let Some(beyond) =
-            self.owner.beyond.as_ref().filter(|_| to.kind == RecipientKind::Service || !near.is_ready())
+        if let Some(remote) =
+            self.owner.remote.as_ref().filter(|_| to.kind == RecipientKind::Service || !local.is_ready())
         {
-            return match asks {
-                true => beyond.ask(to, value, within).await,
-                false => beyond.send(to, value, within).await.map(|()| Value::Null),
+            return match expects_reply {
+                true => remote.ask(to, value, timeout).await,
+                false => remote.send(to, value, timeout).await.map(|()| Value::Null),
             };
         }
-        match asks {
-            true => near.ask(value).await,
-            false => near.send(value).await.map(|()| Value::Null),
+        match expects_reply {
+            true => local.ask(value).await,
+            false => local.send(value).await.map(|()| Value::Null),
         }
     }
 }

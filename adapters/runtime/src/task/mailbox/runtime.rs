@@ -1,6 +1,6 @@
 //! A runtime that adds mailboxes to another one.
 
-use super::super::settings::{MAILBOX, room};
+use super::super::settings::{MAILBOX, mailbox_capacity};
 use super::super::switchboard::Switchboard;
 use super::connection::serve;
 use super::run::{Owner, PodNames, Run};
@@ -27,17 +27,17 @@ use tokio::task::{JoinHandle, JoinSet};
 /// Maximum length of a Unix socket path: 108 bytes with the terminating zero.
 const MAX_PATH: usize = 107;
 /// Number of characters of the pod's UID in the socket's name.
-const NAME: usize = 16;
+const SOCKET_NAME_LEN: usize = 16;
 
 /// The configuration of mailboxes.
 #[derive(Clone, Debug)]
 pub struct MailboxConfig {
     /// Routes messages to pods.
-    pub board: Switchboard,
-    /// Sends to workers that `board` does not know. `None`: there are none.
-    pub beyond: Option<Arc<dyn Messenger>>,
+    pub switchboard: Switchboard,
+    /// Sends to workers that `switchboard` does not know. `None`: there are none.
+    pub remote: Option<Arc<dyn Messenger>>,
     /// Receives the names of the pods with open mailboxes, if set.
-    pub open: Option<Arc<watch::Sender<PodNames>>>,
+    pub open_names: Option<Arc<watch::Sender<PodNames>>>,
     /// Directory of the sockets. If its path is too long for a socket, a directory below the
     /// temporary directory replaces it.
     pub directory: PathBuf,
@@ -45,7 +45,7 @@ pub struct MailboxConfig {
 
 struct Mailbox {
     owner: Owner,
-    room: usize,
+    capacity: usize,
     main: String,
     path: PathBuf,
     /// The attempt that currently receives messages.
@@ -59,7 +59,7 @@ impl Drop for Mailbox {
         if let Some(run) = self.run.borrow().as_ref() {
             run.end();
         }
-        self.owner.slot.disappears();
+        self.owner.slot.remove_sandbox();
         // The file may be gone already.
         let _none = std::fs::remove_file(&self.path);
     }
@@ -82,8 +82,8 @@ impl std::fmt::Debug for MailboxRuntime {
 }
 
 /// Returns a directory whose path leaves room for the name of a socket.
-fn short(directory: PathBuf) -> PathBuf {
-    if directory.as_os_str().len() + 1 + NAME <= MAX_PATH {
+fn socket_dir(directory: PathBuf) -> PathBuf {
+    if directory.as_os_str().len() + 1 + SOCKET_NAME_LEN <= MAX_PATH {
         return directory;
     }
     let mut hasher = DefaultHasher::new();
@@ -93,7 +93,7 @@ fn short(directory: PathBuf) -> PathBuf {
 
 /// Creates the directory. It must belong to this user, since others could place their own sockets
 /// there.
-fn make(directory: &Path) -> io::Result<()> {
+fn create_dir(directory: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o711).create(directory)?;
     let found = std::fs::symlink_metadata(directory)?;
     if !found.is_dir() || found.uid() != rustix::process::geteuid().as_raw() {
@@ -105,10 +105,10 @@ fn make(directory: &Path) -> io::Result<()> {
 impl MailboxRuntime {
     /// Adds mailboxes to the pods of a runtime.
     pub fn new(inner: Arc<dyn Runtime>, mut config: MailboxConfig) -> Self {
-        config.directory = short(config.directory);
+        config.directory = socket_dir(config.directory);
         // Sockets of an earlier process. Its surviving pods get new ones with the same names.
-        for left in std::fs::read_dir(&config.directory).into_iter().flatten().flatten() {
-            let _none = std::fs::remove_file(left.path());
+        for stale in std::fs::read_dir(&config.directory).into_iter().flatten().flatten() {
+            let _none = std::fs::remove_file(stale.path());
         }
         MailboxRuntime(Arc::new(Shared { inner, config, mailboxes: Mutex::default() }))
     }
@@ -118,11 +118,11 @@ impl MailboxRuntime {
         if spec.annotations.get(MAILBOX).is_none() || self.0.mailboxes.lock().contains_key(&spec.uid) {
             return Ok(());
         }
-        let room = room(&spec.annotations)?;
+        let capacity = mailbox_capacity(&spec.annotations)?;
         let config = &self.0.config;
-        let name: String = spec.uid.0.chars().filter(char::is_ascii_alphanumeric).take(NAME).collect();
+        let name: String = spec.uid.0.chars().filter(char::is_ascii_alphanumeric).take(SOCKET_NAME_LEN).collect();
         let path = config.directory.join(name);
-        let listener = make(&config.directory).and_then(|()| {
+        let listener = create_dir(&config.directory).and_then(|()| {
             // A socket of an earlier process.
             let _none = std::fs::remove_file(&path);
             let listener = UnixListener::bind(&path)?;
@@ -131,37 +131,37 @@ impl MailboxRuntime {
         let listener = listener.map_err(|error| {
             RuntimeError::Unavailable(format!("cannot create the mailbox socket {}: {error}", path.display()))
         })?;
-        let slot = config.board.slot(&spec.namespace, &spec.name);
-        slot.appears();
+        let slot = config.switchboard.slot(&spec.namespace, &spec.name);
+        slot.add_sandbox();
         let owner = Owner {
             pod: spec.uid.clone(),
             namespace: spec.namespace.clone(),
             name: spec.name.clone(),
             slot,
-            board: config.board.clone(),
-            beyond: config.beyond.clone(),
-            open: config.open.clone(),
+            switchboard: config.switchboard.clone(),
+            remote: config.remote.clone(),
+            open_names: config.open_names.clone(),
         };
         let run = watch::Sender::new(None);
         let listener = tokio::spawn(listen(listener, run.subscribe()));
         let main = spec.main_container.to_string();
-        let mailbox = Arc::new(Mailbox { owner, room, main, path, run, listener });
+        let mailbox = Arc::new(Mailbox { owner, capacity, main, path, run, listener });
         let before = self.0.mailboxes.lock().insert(spec.uid.clone(), mailbox);
         drop(before);
         Ok(())
     }
 
     /// Returns the mailbox of a container. Only the main container of a pod has one.
-    fn of(&self, pod: &Uid, container: &str) -> Option<Arc<Mailbox>> {
+    fn mailbox(&self, pod: &Uid, container: &str) -> Option<Arc<Mailbox>> {
         self.0.mailboxes.lock().get(pod).filter(|mailbox| mailbox.main == container).cloned()
     }
 
     /// Routes messages to a new attempt of a container.
     fn begin(&self, pod: &Uid, container: &str, attempt: u32) -> Option<Arc<Mailbox>> {
-        let mailbox = self.of(pod, container)?;
+        let mailbox = self.mailbox(pod, container)?;
         let current = mailbox.run.borrow().as_ref().map(|run| run.attempt);
         if current.is_none_or(|current| current < attempt) {
-            let run = Run::begin(mailbox.owner.clone(), attempt, mailbox.room);
+            let run = Run::begin(mailbox.owner.clone(), attempt, mailbox.capacity);
             if let Some(before) = mailbox.run.send_replace(Some(run)) {
                 before.end();
             }
@@ -170,13 +170,13 @@ impl MailboxRuntime {
     }
 
     fn end(&self, pod: &Uid, container: &ContainerRecord) {
-        let run = self.of(pod, &container.name).and_then(|mailbox| mailbox.run.borrow().clone());
+        let run = self.mailbox(pod, &container.name).and_then(|mailbox| mailbox.run.borrow().clone());
         if let Some(run) = run.filter(|run| run.attempt == container.attempt) {
             run.end();
         }
     }
 
-    fn forget(&self, pod: &Uid) {
+    fn remove_mailbox(&self, pod: &Uid) {
         let mailbox = self.0.mailboxes.lock().remove(pod);
         // Dropped outside the lock.
         drop(mailbox);
@@ -289,7 +289,7 @@ impl Runtime for MailboxRuntime {
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {
-        let run = self.of(pod, name).and_then(|mailbox| mailbox.run.borrow().clone());
+        let run = self.mailbox(pod, name).and_then(|mailbox| mailbox.run.borrow().clone());
         if let Some(run) = &run {
             run.close();
         }
@@ -323,12 +323,12 @@ impl Runtime for MailboxRuntime {
     }
 
     async fn release_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
-        self.forget(pod);
+        self.remove_mailbox(pod);
         self.0.inner.release_sandbox(pod).await
     }
 
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
-        self.forget(pod);
+        self.remove_mailbox(pod);
         self.0.inner.remove_sandbox(pod).await
     }
 
@@ -349,7 +349,7 @@ impl RuntimeEvents for Events {
         let event = self.inner.next().await?;
         match &event {
             RuntimeEvent::Exited { pod, container } => self.runtime.end(pod, container),
-            RuntimeEvent::SandboxLost { pod, .. } => self.runtime.forget(pod),
+            RuntimeEvent::SandboxLost { pod, .. } => self.runtime.remove_mailbox(pod),
             RuntimeEvent::Warned { .. } => {}
         }
         Some(event)

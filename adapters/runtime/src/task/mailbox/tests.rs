@@ -1,4 +1,4 @@
-use super::super::tests::{Real, Tokio};
+use super::super::tests::{RealClock, TokioSpawner};
 use super::super::{Address, Switchboard};
 use super::connection::serve;
 use super::run::{Owner, Run};
@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Worker(Lines<BufReader<OwnedReadHalf>>, OwnedWriteHalf);
 
@@ -28,7 +28,7 @@ impl Worker {
     }
 
     async fn read(&mut self) -> Value {
-        let line = tokio::time::timeout(SOON, self.0.next_line()).await.expect("in time").expect("readable");
+        let line = tokio::time::timeout(TIMEOUT, self.0.next_line()).await.expect("in time").expect("readable");
         serde_json::from_str(&line.expect("a line")).expect("JSON")
     }
 
@@ -39,23 +39,23 @@ impl Worker {
 }
 
 /// Returns a pod with a mailbox of this size, and its address.
-fn pod(board: &Switchboard, name: &str, room: usize) -> (Arc<Run>, Address) {
+fn pod(board: &Switchboard, name: &str, capacity: usize) -> (Arc<Run>, Address) {
     let slot = board.slot("d", name);
-    slot.appears();
+    slot.add_sandbox();
     let owner = Owner {
         pod: name.into(),
         namespace: "d".into(),
         name: name.into(),
         slot,
-        board: board.clone(),
-        beyond: None,
-        open: None,
+        switchboard: board.clone(),
+        remote: None,
+        open_names: None,
     };
-    (Run::begin(owner, 0, room), board.address(&Recipient::pod("d", name)).within(SOON))
+    (Run::begin(owner, 0, capacity), board.address(&Recipient::pod("d", name)).within(TIMEOUT))
 }
 
 fn board() -> Switchboard {
-    Switchboard::new(Arc::new(Real(Instant::now())), Arc::new(SeededEntropy::new(1)), Arc::new(Tokio))
+    Switchboard::new(Arc::new(RealClock(Instant::now())), Arc::new(SeededEntropy::new(1)), Arc::new(TokioSpawner))
 }
 
 #[tokio::test]
@@ -64,25 +64,25 @@ async fn a_worker_takes_messages_and_answers() {
     let mut worker = Worker::connect(&run);
     address.send("plain").await.expect("sent");
     assert_eq!(worker.take().await, json!({"value": "plain"}));
-    let asking = tokio::spawn({
+    let requests = tokio::spawn({
         let address = address.clone();
         async move { (address.ask::<Value>(2).await, address.ask::<Value>(3).await) }
     });
-    let question = worker.take().await;
-    assert_eq!(question["value"], 2);
-    worker.write(json!({"answer": {"twice": 4}, "to": question["id"]})).await;
-    let question = worker.take().await;
-    worker.write(json!({"error": "too odd", "to": question["id"]})).await;
-    let answers = asking.await.expect("no panic");
-    assert_eq!(answers, (Ok(json!({"twice": 4})), Err(MessageError::Refused("too odd".into()))));
+    let request = worker.take().await;
+    assert_eq!(request["value"], 2);
+    worker.write(json!({"answer": {"twice": 4}, "to": request["id"]})).await;
+    let request = worker.take().await;
+    worker.write(json!({"error": "too odd", "to": request["id"]})).await;
+    let responses = requests.await.expect("no panic");
+    assert_eq!(responses, (Ok(json!({"twice": 4})), Err(MessageError::Refused("too odd".into()))));
     worker.write(json!("nonsense")).await;
     assert_eq!(worker.read().await["reason"], "BadLine");
 }
 
 #[tokio::test]
-async fn a_full_mailbox_waits_and_then_says_so() {
+async fn sending_to_a_full_mailbox_waits_and_then_fails() {
     let (run, address) = pod(&board(), "a", 1);
-    address.send(1).await.expect("room");
+    address.send(1).await.expect("has capacity");
     let full = address.clone().within(Duration::from_millis(20)).send(2).await;
     assert!(matches!(full, Err(MessageError::Full { .. })), "{full:?}");
     let waiting = tokio::spawn(async move { address.send(3).await });
@@ -92,7 +92,7 @@ async fn a_full_mailbox_waits_and_then_says_so() {
 }
 
 #[tokio::test]
-async fn who_leaves_fails_what_it_held_and_leaves_the_rest() {
+async fn a_disconnect_fails_taken_requests_and_keeps_queued_ones() {
     let (run, address) = pod(&board(), "a", 4);
     let mut worker = Worker::connect(&run);
     let ask = |value: i32| {
@@ -105,8 +105,8 @@ async fn who_leaves_fails_what_it_held_and_leaves_the_rest() {
     assert_eq!(held.await.expect("no panic"), Err(MessageError::Unanswered));
     let left = ask(2);
     let mut next = Worker::connect(&run);
-    let question = next.take().await;
-    next.write(json!({"answer": null, "to": question["id"]})).await;
+    let request = next.take().await;
+    next.write(json!({"answer": null, "to": request["id"]})).await;
     assert_eq!(left.await.expect("no panic"), Ok(Value::Null));
     let untaken = ask(3);
     while address.is_ready() && run.waiting() == 0 {
@@ -119,13 +119,13 @@ async fn who_leaves_fails_what_it_held_and_leaves_the_rest() {
 }
 
 #[tokio::test]
-async fn workers_call_each_other_and_are_told_when_to_stop() {
+async fn workers_call_each_other_and_receive_stop() {
     let board = board();
     let ((a, to_a), (b, _)) = (pod(&board, "a", 4), pod(&board, "b", 4));
     let (mut one, mut two) = (Worker::connect(&a), Worker::connect(&b));
     one.write(json!({"ask": "b", "value": "there?", "id": "x"})).await;
-    let question = two.take().await;
-    two.write(json!({"answer": "here", "to": question["id"]})).await;
+    let request = two.take().await;
+    two.write(json!({"answer": "here", "to": request["id"]})).await;
     assert_eq!(one.read().await, json!({"answer": "here", "to": "x"}));
     one.write(json!({"send": "pod/nobody", "id": 1})).await;
     let refused = one.read().await;

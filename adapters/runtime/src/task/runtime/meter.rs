@@ -17,19 +17,22 @@ const BUSY: Family<'_> =
 struct Sum {
     runs: u64,
     waiting: u64,
-    done: RunTotals,
+    totals: RunTotals,
 }
 
 impl TaskRuntime {
     fn sums(&self) -> BTreeMap<Str, Sum> {
         let state = self.0.state.lock();
-        let past = state.past.iter().map(|(function, done)| (function.clone(), Sum { done: *done, ..Sum::default() }));
+        let past = state
+            .ended_totals
+            .iter()
+            .map(|(function, totals)| (function.clone(), Sum { totals: *totals, ..Sum::default() }));
         let mut sums: BTreeMap<Str, Sum> = past.collect();
         for sandbox in state.sandboxes.values() {
             for container in sandbox.containers.iter().filter(|c| c.record.exit.is_none()) {
                 let sum = sums.entry(container.function.clone()).or_default();
                 sum.runs += 1;
-                sum.done.add(&container.gauge);
+                sum.totals.add(&container.activity);
                 if container.record.name == sandbox.spec.main_container {
                     sum.waiting += sandbox.slot.waiting() as u64;
                 }
@@ -42,14 +45,14 @@ impl TaskRuntime {
 impl Meter for TaskRuntime {
     fn read(&self, page: &mut dyn Page) {
         let sums = self.sums();
-        let mut tell = |family: &Family<'_>, value: fn(&Sum) -> Value<'static>| {
+        let mut export = |family: &Family<'_>, value: fn(&Sum) -> Value<'static>| {
             page.family(family, &mut |series| {
                 sums.iter().for_each(|(function, sum)| series.put(&[("function", function)], value(sum)));
             });
         };
-        tell(&RUNS, |sum| Value::Count(sum.runs));
-        tell(&WAITING, |sum| Value::Count(sum.waiting));
-        tell(&MESSAGES, |sum| Value::Count(sum.done.messages));
-        tell(&BUSY, |sum| Value::Amount(sum.done.busy_nanos as f64 / 1e9));
+        export(&RUNS, |sum| Value::Count(sum.runs));
+        export(&WAITING, |sum| Value::Count(sum.waiting));
+        export(&MESSAGES, |sum| Value::Count(sum.totals.messages));
+        export(&BUSY, |sum| Value::Amount(sum.totals.busy_nanos as f64 / 1e9));
     }
 }

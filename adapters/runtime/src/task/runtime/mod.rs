@@ -12,7 +12,7 @@ mod watchdog;
 
 pub use port::MAILBOX_PROBE;
 
-use super::exchange::{Answer, PendingRequest};
+use super::exchange::{PendingRequest, Response};
 use super::message::Message;
 use super::registry::Registry;
 use super::run::{self, RunResult};
@@ -35,7 +35,7 @@ pub struct TaskConfig {
     /// The functions by name.
     pub registry: Registry,
     /// Routes messages to functions. Shared by all nodes of a process.
-    pub board: Switchboard,
+    pub switchboard: Switchboard,
     /// Clock of the functions.
     pub clock: Arc<dyn Clock>,
     /// Random number generator of the functions.
@@ -74,7 +74,7 @@ impl std::fmt::Debug for TaskRuntime {
     }
 }
 
-fn unknown(pod: &Uid) -> RuntimeError {
+fn unknown_pod(pod: &Uid) -> RuntimeError {
     RuntimeError::NotFound(format!("pod {pod}"))
 }
 
@@ -90,7 +90,7 @@ impl TaskRuntime {
     }
 
     /// Handles the end of a run.
-    fn end(inner: &Inner, pod: &Uid, name: &str, attempt: u32, ended: RunResult) {
+    fn end(inner: &Inner, pod: &Uid, name: &str, attempt: u32, result: RunResult) {
         let now = inner.config.clock.now();
         let mut state = inner.state.lock();
         let Some(sandbox) = state.sandboxes.get_mut(pod) else { return };
@@ -100,26 +100,26 @@ impl TaskRuntime {
             return;
         };
         if let Some((_, log)) = container.logs.last() {
-            if !ended.message.is_empty() {
-                log.write(now, &ended.message);
+            if !result.message.is_empty() {
+                log.write(now, &result.message);
             }
             log.close();
         }
         container.record.exit = Some(ExitRecord {
-            exit_code: ended.code,
-            signal: if ended.code == run::KILLED { 9 } else { 0 },
+            exit_code: result.code,
+            signal: if result.code == run::KILLED { 9 } else { 0 },
             oom_killed: false,
             started_at_micros: container.record.started_at.micros(),
             finished_at_micros: now.micros(),
-            message: ended.message.into(),
+            message: result.message.into(),
         });
         container.stop.send_replace(true);
         container.ended.send_replace(true);
         let task = container.task.take();
         let event = RuntimeEvent::Exited { pod: pod.clone(), container: container.record.clone() };
-        let (function, gauge) = (container.function.clone(), container.gauge.clone());
-        state.past.entry(function).or_default().add(&gauge);
-        state.tell(event);
+        let (function, activity) = (container.function.clone(), container.activity.clone());
+        state.ended_totals.entry(function).or_default().add(&activity);
+        state.publish(event);
         drop(state);
         slot.close(&(pod.clone(), attempt));
         // Dropped outside the lock, since it also drops the function's own values.
@@ -133,7 +133,7 @@ impl TaskRuntime {
             let container = state.sandboxes.get_mut(pod).and_then(|s| s.find(name));
             let container = container.filter(|c| c.record.attempt == attempt && c.record.exit.is_none());
             container.is_some_and(|c| {
-                c.gauge.abandoned.store(c.blocking, std::sync::atomic::Ordering::Relaxed);
+                c.activity.abandoned.store(c.blocking, std::sync::atomic::Ordering::Relaxed);
                 c.blocking
             })
         };
@@ -145,12 +145,12 @@ impl TaskRuntime {
             );
             let warned =
                 RuntimeEvent::Warned { pod: pod.clone(), container: name.into(), reason: "ThreadAbandoned", message };
-            self.0.state.lock().tell(warned);
+            self.0.state.lock().publish(warned);
         }
     }
 
     /// Sends the stop signal to all functions of a pod.
-    fn ask_all_to_stop(&self, pod: &Uid) {
+    fn signal_stop(&self, pod: &Uid) {
         if let Some(sandbox) = self.0.state.lock().sandboxes.get(pod) {
             for container in &sandbox.containers {
                 container.stop.send_replace(true);
@@ -158,8 +158,8 @@ impl TaskRuntime {
         }
     }
 
-    /// Removes all runs of a pod, and returns them to be dropped outside the lock.
-    fn end_all(&self, pod: &Uid, why: &str) {
+    /// Kills all running functions of a pod.
+    fn kill_all(&self, pod: &Uid, reason: &str) {
         let running: Vec<(Str, u32)> = {
             let state = self.0.state.lock();
             let containers = state.sandboxes.get(pod).map_or(&[][..], |s| &s.containers);
@@ -170,7 +170,7 @@ impl TaskRuntime {
                 .collect()
         };
         for (name, attempt) in running {
-            self.kill(pod, &name, attempt, why.to_owned());
+            self.kill(pod, &name, attempt, reason.to_owned());
         }
     }
 
@@ -178,7 +178,8 @@ impl TaskRuntime {
     pub(super) async fn round_trip(&self, check: &HealthCheck) -> Result<(), Unhealthy> {
         let slot = {
             let state = self.0.state.lock();
-            let sandbox = state.sandboxes.get(&check.pod).ok_or_else(|| Unhealthy(unknown(&check.pod).to_string()))?;
+            let sandbox =
+                state.sandboxes.get(&check.pod).ok_or_else(|| Unhealthy(unknown_pod(&check.pod).to_string()))?;
             if sandbox.spec.main_container != check.container {
                 let main = &sandbox.spec.main_container;
                 return Err(Unhealthy(format!(
@@ -188,14 +189,14 @@ impl TaskRuntime {
             }
             sandbox.slot.clone()
         };
-        let asking = PendingRequest::<(), ()>::new(());
-        slot.ping(&check.pod, Message::ping(asking.asked())).map_err(Unhealthy)?;
+        let pending = PendingRequest::<(), ()>::new(());
+        slot.ping(&check.pod, Message::ping(pending.responder())).map_err(Unhealthy)?;
         tokio::select! {
             biased;
-            answer = asking => match answer {
-                Answer::Same(()) => Ok(()),
-                Answer::Error(error) => Err(Unhealthy(error.to_string())),
-                Answer::Json(_) | Answer::Late => Err(Unhealthy("no answer".to_owned())),
+            response = pending => match response {
+                Response::Typed(()) => Ok(()),
+                Response::Error(error) => Err(Unhealthy(error.to_string())),
+                Response::Json(_) | Response::TimedOut => Err(Unhealthy("no response".to_owned())),
             },
             () = self.0.config.clock.sleep(check.timeout) => {
                 let within = check.timeout.as_secs_f64();
@@ -208,7 +209,7 @@ impl TaskRuntime {
         self.0.state.lock().sandboxes.get_mut(pod)?.find(name)?.record.exit.clone()
     }
 
-    fn of(inner: Arc<Inner>) -> Self {
+    fn from_inner(inner: Arc<Inner>) -> Self {
         TaskRuntime(inner)
     }
 }

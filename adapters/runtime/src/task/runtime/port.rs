@@ -2,7 +2,7 @@
 
 use super::super::state::{Sandbox, State};
 use super::super::volumes::{self, Volumes};
-use super::{TaskRuntime, unknown, unknown_container};
+use super::{TaskRuntime, unknown_container, unknown_pod};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl MetricsSource for TaskRuntime {
             let containers = running.map(|c| ContainerReading {
                 name: c.record.name.clone(),
                 attempt: c.record.attempt,
-                cpu_nanos: c.gauge.busy(),
+                cpu_nanos: c.activity.busy(),
                 memory_bytes: None,
             });
             PodReading { pod: uid.clone(), containers: containers.collect() }
@@ -68,12 +68,12 @@ impl Runtime for TaskRuntime {
             return Ok(sandbox.ip);
         }
         let addresses = self.0.config.addresses;
-        let Some(ip) = state.take_address(addresses) else {
-            let why = format!("all {} addresses for functions on this node are in use", addresses.1);
-            return Err(RuntimeError::Unavailable(why));
+        let Some(ip) = state.allocate_address(addresses) else {
+            let reason = format!("all {} addresses for functions on this node are in use", addresses.1);
+            return Err(RuntimeError::Unavailable(reason));
         };
-        let slot = self.0.config.board.slot(&spec.namespace, &spec.name);
-        slot.appears();
+        let slot = self.0.config.switchboard.slot(&spec.namespace, &spec.name);
+        slot.add_sandbox();
         let sandbox = Sandbox {
             spec: spec.clone(),
             ip,
@@ -99,10 +99,10 @@ impl Runtime for TaskRuntime {
 
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError> {
         let known = self.0.state.lock().sandboxes.get(pod).map(|s| (s.volumes.clone(), s.spec.fs_group));
-        let (volumes, group) = known.ok_or_else(|| unknown(pod))?;
+        let (volumes, group) = known.ok_or_else(|| unknown_pod(pod))?;
         if group.is_some() {
-            let why = format!("volume {name}: functions run as the user of the host program: remove fsGroup");
-            return Err(RuntimeError::Refused(why));
+            let reason = format!("volume {name}: functions run as the user of the host program: remove fsGroup");
+            return Err(RuntimeError::Refused(reason));
         }
         let scratch = self.0.config.scratch.as_ref().map(|scratch| scratch.join(pod.0.as_str()));
         volumes.put(name, content, (scratch, self.0.config.live))
@@ -114,9 +114,9 @@ impl Runtime for TaskRuntime {
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {
-        let (attempt, mut over, slot) = {
+        let (attempt, mut ended, slot) = {
             let mut state = self.0.state.lock();
-            let sandbox = state.sandboxes.get_mut(pod).ok_or_else(|| unknown(pod))?;
+            let sandbox = state.sandboxes.get_mut(pod).ok_or_else(|| unknown_pod(pod))?;
             let slot = sandbox.slot.clone();
             let container = sandbox.find(name).ok_or_else(|| unknown_container(pod, name))?;
             if let Some(exit) = &container.record.exit {
@@ -130,7 +130,7 @@ impl Runtime for TaskRuntime {
         if !grace.is_zero() {
             tokio::select! {
                 biased;
-                _ = over.wait_for(|over| *over) => {}
+                _ = ended.wait_for(|ended| *ended) => {}
                 () = self.0.config.clock.sleep(grace) => {}
             }
         }
@@ -145,16 +145,16 @@ impl Runtime for TaskRuntime {
         let clock = self.0.config.clock.clone();
         let task = async move {
             clock.sleep(within.saturating_sub(grace)).await;
-            let Some(this) = inner.upgrade().map(TaskRuntime::of) else { return };
-            this.ask_all_to_stop(&uid);
+            let Some(this) = inner.upgrade().map(TaskRuntime::from_inner) else { return };
+            this.signal_stop(&uid);
             drop(this);
             clock.sleep(grace.min(within)).await;
-            if let Some(this) = inner.upgrade().map(TaskRuntime::of) {
-                this.end_all(&uid, "killed: the node was disconnected, and the pod may be running elsewhere");
+            if let Some(this) = inner.upgrade().map(TaskRuntime::from_inner) {
+                this.kill_all(&uid, "killed: the node was disconnected, and the pod may be running elsewhere");
             }
         };
         let lease = self.0.config.spawner.spawn("function-lease", Box::pin(task));
-        let old = self.0.state.lock().sandboxes.get_mut(pod).ok_or_else(|| unknown(pod))?.lease.replace(lease);
+        let old = self.0.state.lock().sandboxes.get_mut(pod).ok_or_else(|| unknown_pod(pod))?.lease.replace(lease);
         drop(old);
         Ok(())
     }
@@ -166,11 +166,11 @@ impl Runtime for TaskRuntime {
     }
 
     async fn ports_open(&self, pod: &Uid, ports: &[u16]) -> Result<(), RuntimeError> {
-        const PAUSE: Duration = Duration::from_millis(20);
-        let ip = self.0.state.lock().sandboxes.get(pod).map(|s| s.ip).ok_or_else(|| unknown(pod))?;
+        const POLL_INTERVAL: Duration = Duration::from_millis(20);
+        let ip = self.0.state.lock().sandboxes.get(pod).map(|s| s.ip).ok_or_else(|| unknown_pod(pod))?;
         for port in ports.iter().filter(|_| self.0.config.live) {
             while tokio::net::TcpStream::connect((ip, *port)).await.is_err() {
-                self.0.config.clock.sleep(PAUSE).await;
+                self.0.config.clock.sleep(POLL_INTERVAL).await;
             }
         }
         Ok(())
@@ -178,7 +178,7 @@ impl Runtime for TaskRuntime {
 
     async fn logs(&self, query: LogQuery) -> Result<Box<dyn LogStream>, RuntimeError> {
         let mut state = self.0.state.lock();
-        let sandbox = state.sandboxes.get_mut(&query.pod).ok_or_else(|| unknown(&query.pod))?;
+        let sandbox = state.sandboxes.get_mut(&query.pod).ok_or_else(|| unknown_pod(&query.pod))?;
         let container =
             sandbox.find(&query.container).ok_or_else(|| unknown_container(&query.pod, &query.container))?;
         let log = match query.attempt {
@@ -190,13 +190,13 @@ impl Runtime for TaskRuntime {
     }
 
     async fn release_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
-        self.end_all(pod, "killed: its pod has ended");
+        self.kill_all(pod, "killed: its pod has ended");
         let mut state = self.0.state.lock();
-        let State { sandboxes, taken, .. } = &mut *state;
+        let State { sandboxes, used_addresses, .. } = &mut *state;
         if let Some(sandbox) = sandboxes.get_mut(pod).filter(|s| !s.released) {
             sandbox.released = true;
-            sandbox.slot.disappears();
-            taken.remove(&(u32::from(sandbox.ip) - u32::from(self.0.config.addresses.0)));
+            sandbox.slot.remove_sandbox();
+            used_addresses.remove(&(u32::from(sandbox.ip) - u32::from(self.0.config.addresses.0)));
             drop(state);
             volumes::clear(self.0.config.scratch.as_deref(), Some(pod));
         }

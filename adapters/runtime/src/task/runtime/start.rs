@@ -1,14 +1,14 @@
 //! The start of a function: checks its container, and runs it as a task or on its own thread.
 
+use super::super::activity::Activity;
 use super::super::context::{Context, PodIdentity, Run, Worker};
-use super::super::gauge::Gauge;
 use super::super::log::Log;
 use super::super::message::Message;
-use super::super::registry::{BeginBlocking, Prepared};
+use super::super::registry::{Prepared, StartBlocking};
 use super::super::run::{self, RunResult};
-use super::super::settings::{distance, hang_after, room};
+use super::super::settings::{distance, hang_after, mailbox_capacity};
 use super::super::state::{Container, Sandbox};
-use super::{Inner, TaskRuntime, unknown};
+use super::{Inner, TaskRuntime, unknown_pod};
 use std::sync::{Arc, Weak};
 use steersman_domain::ports::{ContainerRecord, ContainerSpec, RuntimeError, RuntimeEvent, SpawnHandle};
 use steersman_domain::{Str, Uid};
@@ -35,10 +35,10 @@ impl RunId {
     }
 
     /// Runs a blocking function on its own thread.
-    fn start_thread(self, begin: BeginBlocking, context: Context) -> Result<(), RuntimeError> {
+    fn start_thread(self, start: StartBlocking, context: Context) -> Result<(), RuntimeError> {
         let name: String = format!("fn-{}", self.name).chars().take(15).collect();
         let run = self.clone();
-        let body = move || run.end(run::blocking(begin, context));
+        let body = move || run.end(run::blocking(start, context));
         if let Err(error) = std::thread::Builder::new().name(name).spawn(body) {
             let message = format!("cannot start a thread: {error}");
             self.end(RunResult::failed(message.clone()));
@@ -50,9 +50,9 @@ impl RunId {
 
 impl TaskRuntime {
     pub(super) fn prepare(&self, spec: &ContainerSpec) -> Result<Prepared, RuntimeError> {
-        let refused = |what: &str| {
-            let why = format!("container {}: {what}", spec.name);
-            Err(RuntimeError::Refused(why))
+        let refused = |problem: &str| {
+            let reason = format!("container {}: {problem}", spec.name);
+            Err(RuntimeError::Refused(reason))
         };
         let identity = &spec.identity;
         if identity.user.is_some() || identity.group.is_some() || !identity.supplemental_groups.is_empty() {
@@ -72,7 +72,7 @@ impl TaskRuntime {
         match self.0.config.registry.prepare(&spec.image, document) {
             None => Err(RuntimeError::CannotRun {
                 reason: "UnknownFunction",
-                message: self.no_function(&spec.image),
+                message: self.unknown_function_message(&spec.image),
                 exit_code: 127,
             }),
             Some(Err(message)) => Err(RuntimeError::CannotRun { reason: "InvalidParameters", message, exit_code: 126 }),
@@ -84,13 +84,13 @@ impl TaskRuntime {
         }
     }
 
-    fn no_function(&self, name: &str) -> String {
+    fn unknown_function_message(&self, name: &str) -> String {
         let names = self.0.config.registry.names();
         if names.is_empty() {
             return format!("unknown function {name:?}: this program has no functions");
         }
-        let like = |known: &&String| distance(known, name) <= 1 + name.len() / 4;
-        match names.iter().filter(like).min_by_key(|known| distance(known, name)) {
+        let is_similar = |known: &&String| distance(known, name) <= 1 + name.len() / 4;
+        match names.iter().filter(is_similar).min_by_key(|known| distance(known, name)) {
             Some(near) => format!("unknown function {name:?}: did you mean {near:?}?"),
             None => format!("unknown function {name:?}: the registered functions are {}", names.join(", ")),
         }
@@ -99,7 +99,7 @@ impl TaskRuntime {
     pub(super) fn start(&self, spec: &ContainerSpec, prepared: Prepared) -> Result<ContainerRecord, RuntimeError> {
         let config = &self.0.config;
         let mut state = self.0.state.lock();
-        let sandbox = state.sandboxes.get_mut(&spec.pod).ok_or_else(|| unknown(&spec.pod))?;
+        let sandbox = state.sandboxes.get_mut(&spec.pod).ok_or_else(|| unknown_pod(&spec.pod))?;
         if sandbox.released {
             return Err(RuntimeError::Refused(format!("pod {} has ended", sandbox.spec.name)));
         }
@@ -107,14 +107,14 @@ impl TaskRuntime {
             return Ok(known.record.clone());
         }
         let annotations = sandbox.spec.annotations.clone();
-        let (hang_after, room) = (hang_after(&annotations)?, room(&annotations)?);
+        let (hang_after, capacity) = (hang_after(&annotations)?, mailbox_capacity(&annotations)?);
         let (stop, ended) = (watch::Sender::new(false), watch::Sender::new(false));
-        let (log, gauge) = (Arc::new(Log::new(MAX_LOG_BYTES)), Arc::new(Gauge::default()));
-        let (sender, mailbox) = mpsc::channel::<Message>(room);
+        let (log, activity) = (Arc::new(Log::new(MAX_LOG_BYTES)), Arc::new(Activity::default()));
+        let (sender, mailbox) = mpsc::channel::<Message>(capacity);
         if sandbox.spec.main_container == spec.name {
-            sandbox.slot.open((spec.pod.clone(), spec.attempt), sender, gauge.clone());
+            sandbox.slot.open((spec.pod.clone(), spec.attempt), sender, activity.clone());
         }
-        let worker = self.worker(spec, sandbox, &log, &gauge, &stop);
+        let worker = self.worker(spec, sandbox, &log, &activity, &stop);
         let record = ContainerRecord {
             name: spec.name.clone(),
             attempt: spec.attempt,
@@ -126,7 +126,7 @@ impl TaskRuntime {
         let container = Container {
             record: record.clone(),
             function: spec.image.clone(),
-            gauge: gauge.clone(),
+            activity: activity.clone(),
             stop,
             ended,
             hang_after,
@@ -136,7 +136,7 @@ impl TaskRuntime {
         };
         sandbox.put(container);
         if spec.limits.cpu_limit_milli > 0 || spec.limits.memory_limit_bytes > 0 {
-            state.tell(RuntimeEvent::Warned {
+            state.publish(RuntimeEvent::Warned {
                 pod: spec.pod.clone(),
                 container: spec.name.clone(),
                 reason: "LimitsNotEnforced",
@@ -154,15 +154,15 @@ impl TaskRuntime {
             attempt: spec.attempt,
         };
         match prepared {
-            Prepared::Async(begin) => {
-                let running = run::asynchronous(begin, context, gauge, config.live);
+            Prepared::Async(start) => {
+                let running = run::asynchronous(start, context, activity, config.live);
                 let task = Box::pin(async move { run.end(running.await) });
                 let handle = config.spawner.spawn("function", task);
-                self.keep(&spec.pod, &spec.name, spec.attempt, handle);
+                self.store_handle(&spec.pod, &spec.name, spec.attempt, handle);
             }
-            Prepared::Blocking(begin) => run.start_thread(begin, context)?,
+            Prepared::Blocking(start) => run.start_thread(start, context)?,
         }
-        self.watch();
+        self.start_watchdog();
         Ok(record)
     }
 
@@ -172,7 +172,7 @@ impl TaskRuntime {
         spec: &ContainerSpec,
         sandbox: &Sandbox,
         log: &Arc<Log>,
-        gauge: &Arc<Gauge>,
+        activity: &Arc<Activity>,
         stop: &watch::Sender<bool>,
     ) -> Worker {
         let config = &self.0.config;
@@ -190,10 +190,10 @@ impl TaskRuntime {
             env: spec.env.clone(),
             log: log.clone(),
             stop: stop.clone(),
-            gauge: gauge.clone(),
+            activity: activity.clone(),
             slot: sandbox.slot.clone(),
             volumes: sandbox.volumes.clone(),
-            board: config.board.clone(),
+            switchboard: config.switchboard.clone(),
             clock: config.clock.clone(),
             entropy: config.entropy.clone(),
             host: config.host.clone(),
@@ -201,7 +201,7 @@ impl TaskRuntime {
     }
 
     /// Stores the handle of a run, unless it has already ended.
-    fn keep(&self, pod: &Uid, name: &str, attempt: u32, handle: SpawnHandle) {
+    fn store_handle(&self, pod: &Uid, name: &str, attempt: u32, handle: SpawnHandle) {
         let mut handle = Some(handle);
         let mut state = self.0.state.lock();
         let container = state.sandboxes.get_mut(pod).and_then(|s| s.find(name));

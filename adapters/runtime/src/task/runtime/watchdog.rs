@@ -19,9 +19,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     progress: u64,
-    waits: bool,
+    waiting: bool,
     /// Number of the current poll, if any.
-    holds: Option<u64>,
+    poll: Option<u64>,
 }
 
 /// The last samples of a run, with the time of the last change.
@@ -29,33 +29,33 @@ struct Sample {
 struct RunHistory {
     progress: u64,
     since: Duration,
-    holds: Option<u64>,
-    holds_since: Duration,
-    told: bool,
+    poll: Option<u64>,
+    poll_since: Duration,
+    reported: bool,
 }
 
 impl RunHistory {
-    fn new(look: Sample, now: Duration) -> Self {
-        RunHistory { progress: look.progress, since: now, holds: look.holds, holds_since: now, told: false }
+    fn new(sample: Sample, now: Duration) -> Self {
+        RunHistory { progress: sample.progress, since: now, poll: sample.poll, poll_since: now, reported: false }
     }
 
     /// Returns the minimum duration of the current poll, if it exceeds the limit and was not
     /// reported yet.
-    fn blocked_time(&mut self, look: Sample, now: Duration) -> Option<Duration> {
-        if look.holds.is_none() || look.holds != self.holds {
-            (self.holds, self.holds_since, self.told) = (look.holds, now, false);
+    fn blocked_time(&mut self, sample: Sample, now: Duration) -> Option<Duration> {
+        if sample.poll.is_none() || sample.poll != self.poll {
+            (self.poll, self.poll_since, self.reported) = (sample.poll, now, false);
             return None;
         }
-        let held = now.saturating_sub(self.holds_since);
-        let tell = held >= MAX_POLL_TIME && !self.told;
-        self.told |= tell;
-        tell.then_some(held)
+        let blocked = now.saturating_sub(self.poll_since);
+        let report = blocked >= MAX_POLL_TIME && !self.reported;
+        self.reported |= report;
+        report.then_some(blocked)
     }
 
     /// Returns the time without progress, excluding waits.
-    fn stalled_time(&mut self, look: Sample, now: Duration) -> Duration {
-        if look.waits || look.progress != self.progress {
-            (self.progress, self.since) = (look.progress, now);
+    fn stalled_time(&mut self, sample: Sample, now: Duration) -> Duration {
+        if sample.waiting || sample.progress != self.progress {
+            (self.progress, self.since) = (sample.progress, now);
         }
         now.saturating_sub(self.since)
     }
@@ -63,16 +63,16 @@ impl RunHistory {
 
 impl TaskRuntime {
     /// Starts the watchdog, unless it runs.
-    pub(super) fn watch(&self) {
+    pub(super) fn start_watchdog(&self) {
         let mut state = self.0.state.lock();
         if state.watchdog.is_none() {
-            let task = keep_watching(Arc::downgrade(&self.0), self.0.config.clock.clone());
+            let task = watchdog_task(Arc::downgrade(&self.0), self.0.config.clock.clone());
             state.watchdog = Some(self.0.config.spawner.spawn("function-watchdog", task));
         }
     }
 
     /// Checks all runs once. Returns whether there are any.
-    fn look(&self, seen: &mut BTreeMap<(Uid, Str, u32), RunHistory>) -> bool {
+    fn check_runs(&self, seen: &mut BTreeMap<(Uid, Str, u32), RunHistory>) -> bool {
         let now = self.0.config.clock.monotonic();
         let (mut warned, mut hung, mut running) = (Vec::new(), Vec::new(), BTreeSet::new());
         {
@@ -80,17 +80,17 @@ impl TaskRuntime {
             for (uid, sandbox) in &state.sandboxes {
                 for container in sandbox.containers.iter().filter(|c| c.record.exit.is_none()) {
                     let key = (uid.clone(), container.record.name.clone(), container.record.attempt);
-                    let look = Sample {
-                        progress: container.gauge.progressed(),
-                        waits: container.gauge.is_waiting(),
-                        holds: container.gauge.holds().filter(|_| !container.blocking),
+                    let sample = Sample {
+                        progress: container.activity.progress_count(),
+                        waiting: container.activity.is_waiting(),
+                        poll: container.activity.current_poll().filter(|_| !container.blocking),
                     };
-                    let known = seen.entry(key.clone()).or_insert_with(|| RunHistory::new(look, now));
-                    if let Some(held) = known.blocked_time(look, now) {
-                        warned.push((key.clone(), held));
+                    let history = seen.entry(key.clone()).or_insert_with(|| RunHistory::new(sample, now));
+                    if let Some(blocked) = history.blocked_time(sample, now) {
+                        warned.push((key.clone(), blocked));
                     }
                     if let Some(limit) = container.hang_after
-                        && known.stalled_time(look, now) >= limit
+                        && history.stalled_time(sample, now) >= limit
                     {
                         hung.push((key.clone(), limit));
                     }
@@ -99,14 +99,14 @@ impl TaskRuntime {
             }
         }
         seen.retain(|key, _| running.contains(key));
-        for ((pod, container, _), held) in warned {
+        for ((pod, container, _), blocked) in warned {
             let message = format!(
                 "{container} has blocked a thread of the executor for at least {} ms: use register_blocking for \
                     blocking work",
-                held.as_millis()
+                blocked.as_millis()
             );
             let warned = RuntimeEvent::Warned { pod, container, reason: "BlocksRuntime", message };
-            self.0.state.lock().tell(warned);
+            self.0.state.lock().publish(warned);
         }
         for ((pod, name, attempt), limit) in hung {
             let message = format!("killed: no progress for {} s ({HANG_AFTER})", limit.as_secs());
@@ -116,7 +116,7 @@ impl TaskRuntime {
     }
 
     /// Stops the watchdog if there are no runs. The next start of a function restarts it.
-    fn watchdog_ends(&self) -> bool {
+    fn stop_watchdog_if_idle(&self) -> bool {
         let mut state = self.0.state.lock();
         let idle = state.sandboxes.values().all(|s| s.containers.iter().all(|c| c.record.exit.is_some()));
         if idle && let Some(handle) = state.watchdog.take() {
@@ -128,14 +128,14 @@ impl TaskRuntime {
 }
 
 /// Checks all runs regularly, until there are no more.
-fn keep_watching(inner: Weak<Inner>, clock: Arc<dyn Clock>) -> Task {
+fn watchdog_task(inner: Weak<Inner>, clock: Arc<dyn Clock>) -> Task {
     Box::pin(async move {
         let mut seen = BTreeMap::new();
         loop {
             clock.sleep(CHECK_INTERVAL).await;
             let Some(inner) = inner.upgrade() else { return };
-            let runtime = TaskRuntime::of(inner);
-            if !runtime.look(&mut seen) && runtime.watchdog_ends() {
+            let runtime = TaskRuntime::from_inner(inner);
+            if !runtime.check_runs(&mut seen) && runtime.stop_watchdog_if_idle() {
                 return;
             }
         }
@@ -147,27 +147,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_is_held_is_told_of_once() {
+    fn a_blocked_thread_is_reported_once() {
         let at = Duration::from_millis;
-        let look = |holds| Sample { progress: 0, waits: true, holds };
-        let mut seen = RunHistory::new(look(Some(1)), at(0));
-        assert_eq!(seen.blocked_time(look(Some(1)), at(400)), None);
-        assert_eq!(seen.blocked_time(look(Some(1)), at(600)), Some(at(600)));
-        assert_eq!(seen.blocked_time(look(Some(1)), at(900)), None, "told");
-        assert_eq!(seen.blocked_time(look(Some(3)), at(9000)), None, "another turn");
-        assert_eq!(seen.blocked_time(look(Some(3)), at(9600)), Some(at(600)), "once more");
-        assert_eq!(seen.blocked_time(look(None), at(9700)), None);
-        assert_eq!(seen.blocked_time(look(None), at(99_000)), None, "it holds none");
+        let sample = |poll| Sample { progress: 0, waiting: true, poll };
+        let mut seen = RunHistory::new(sample(Some(1)), at(0));
+        assert_eq!(seen.blocked_time(sample(Some(1)), at(400)), None);
+        assert_eq!(seen.blocked_time(sample(Some(1)), at(600)), Some(at(600)));
+        assert_eq!(seen.blocked_time(sample(Some(1)), at(900)), None, "already reported");
+        assert_eq!(seen.blocked_time(sample(Some(3)), at(9000)), None, "another poll");
+        assert_eq!(seen.blocked_time(sample(Some(3)), at(9600)), Some(at(600)), "once more");
+        assert_eq!(seen.blocked_time(sample(None), at(9700)), None);
+        assert_eq!(seen.blocked_time(sample(None), at(99_000)), None, "not in a poll");
     }
 
     #[test]
-    fn who_neither_waits_nor_gets_on_rests() {
+    fn a_run_stalls_without_waits_or_progress() {
         let at = Duration::from_secs;
-        let look = |progress, waits| Sample { progress, waits, holds: None };
-        let mut seen = RunHistory::new(look(0, false), at(0));
-        assert_eq!(seen.stalled_time(look(0, false), at(3)), at(3));
-        assert_eq!(seen.stalled_time(look(1, false), at(4)), at(0));
-        assert_eq!(seen.stalled_time(look(1, true), at(9)), at(0));
-        assert_eq!(seen.stalled_time(look(1, false), at(11)), at(2));
+        let sample = |progress, waiting| Sample { progress, waiting, poll: None };
+        let mut seen = RunHistory::new(sample(0, false), at(0));
+        assert_eq!(seen.stalled_time(sample(0, false), at(3)), at(3));
+        assert_eq!(seen.stalled_time(sample(1, false), at(4)), at(0));
+        assert_eq!(seen.stalled_time(sample(1, true), at(9)), at(0));
+        assert_eq!(seen.stalled_time(sample(1, false), at(11)), at(2));
     }
 }

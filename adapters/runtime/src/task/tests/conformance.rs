@@ -6,63 +6,63 @@ use steersman_domain::ports::Runtime;
 use steersman_domain::testing::{health, messenger, meter, runtime};
 use tokio::net::TcpListener;
 
-async fn world() -> World {
-    let world = World::new().await;
+async fn fixture() -> Fixture {
+    let fixture = Fixture::new().await;
     let register = |done: Result<(), RegisterError>| done.expect("free");
-    register(world.registry.register("stays", async |ctx: Context, (): ()| ctx.stopping().await));
-    register(world.registry.register("ends", async |_: Context, (): ()| Err::<(), &str>("as told")));
-    register(world.registry.register("echo", async |mut ctx: Context, (): ()| {
+    register(fixture.registry.register("stays", async |ctx: Context, (): ()| ctx.stopping().await));
+    register(fixture.registry.register("ends", async |_: Context, (): ()| Err::<(), &str>("on request")));
+    register(fixture.registry.register("echo", async |mut ctx: Context, (): ()| {
         ctx.answer_each(|value: serde_json::Value| async move { Ok::<_, String>(value) }).await;
     }));
-    world
+    fixture
 }
 
 #[tokio::test]
 async fn the_runtime_of_functions_conforms() {
     let worlds = Mutex::new(Vec::new());
     let open = async || -> Arc<dyn Runtime> {
-        let world = world().await;
-        let runtime: Arc<dyn Runtime> = Arc::new(world.runtime.clone());
-        worlds.lock().expect("no holder panics").push(world);
+        let fixture = fixture().await;
+        let runtime: Arc<dyn Runtime> = Arc::new(fixture.runtime.clone());
+        worlds.lock().expect("no holder panics").push(fixture);
         runtime
     };
     let programs = runtime::Programs { stays: spec("", "stays", None), ends: spec("", "ends", None), code: 1 };
-    runtime::conformance(open, &Real(Instant::now()), &programs).await;
+    runtime::conformance(open, &RealClock(Instant::now()), &programs).await;
 }
 
 #[tokio::test]
 async fn the_switchboard_conforms() {
-    let world = world().await;
-    world.start("echo", "echo", None).await.expect("starts");
-    world.start("silent", "stays", None).await.expect("starts");
-    let whom = messenger::TestRecipients { echo: to("echo"), silent: to("silent"), nobody: to("nobody") };
-    messenger::conformance(&world.board, &Real(Instant::now()), &whom).await;
-    meter::conformance(&world.board);
-    meter::conformance(&world.runtime);
+    let fixture = fixture().await;
+    fixture.start("echo", "echo", None).await.expect("starts");
+    fixture.start("silent", "stays", None).await.expect("starts");
+    let recipients = messenger::TestRecipients { echo: to("echo"), silent: to("silent"), nobody: to("nobody") };
+    messenger::conformance(&fixture.board, &RealClock(Instant::now()), &recipients).await;
+    meter::conformance(&fixture.board);
+    meter::conformance(&fixture.runtime);
 }
 
 #[tokio::test]
-async fn looks_over_the_network_conform() {
-    let world = world().await;
-    world.start("a", "stays", None).await.expect("starts");
+async fn network_probes_conform() {
+    let fixture = fixture().await;
+    fixture.start("a", "stays", None).await.expect("starts");
     let open = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let closed = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("bound").port();
     let port = open.local_addr().expect("bound").port();
-    let look = |action: HealthAction| HealthCheck {
+    let probe = |action: HealthAction| HealthCheck {
         pod: "a".into(),
         container: "main".into(),
         ip: Ipv4Addr::LOCALHOST,
         action,
         timeout: Duration::from_millis(300),
     };
-    let tcp = |port: u16| look(HealthAction::Tcp { host: "".into(), port });
+    let tcp = |port: u16| probe(HealthAction::Tcp { host: "".into(), port });
     // Accepts connections and never responds.
     let (tls, host, headers) = (false, "".into(), Vec::new());
     let patients = health::ProbeTargets {
         well: vec![tcp(port)],
         unwell: vec![tcp(closed)],
-        silent: vec![look(HealthAction::Http { tls, host, port, path: "/".into(), headers })],
+        silent: vec![probe(HealthAction::Http { tls, host, port, path: "/".into(), headers })],
         by_network: true,
     };
-    health::conformance(&world.runtime, &Real(Instant::now()), &patients).await;
+    health::conformance(&fixture.runtime, &RealClock(Instant::now()), &patients).await;
 }

@@ -17,13 +17,13 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 static NEXT: AtomicU8 = AtomicU8::new(0);
 
-pub(crate) struct World {
+pub(crate) struct Fixture {
     pub(crate) dir: tempfile::TempDir,
     runtime: Option<ProcessRuntime>,
     pub(crate) config: ProcessConfig,
 }
 
-impl World {
+impl Fixture {
     pub(crate) async fn new() -> Self {
         Self::with(|_| {}).await
     }
@@ -38,7 +38,7 @@ impl World {
         config.cgroup_parent = format!("steersman-test-{}-{third}", std::process::id());
         change(&mut config);
         let runtime = ProcessRuntime::open(config.clone()).await.unwrap();
-        World { dir, runtime: Some(runtime), config }
+        Fixture { dir, runtime: Some(runtime), config }
     }
 
     /// Drops the runtime as a crash of the agent would, and opens it again.
@@ -60,7 +60,7 @@ impl World {
         let uid = Uid(format!("uid-{name}").into());
         let spec = sandbox(&uid, name);
         let ip = self.runtime().run_sandbox(&spec).await.unwrap();
-        Pod { world: self, uid, ip }
+        Pod { fixture: self, uid, ip }
     }
 
     pub(crate) fn pod_dir(&self, uid: &Uid) -> PathBuf {
@@ -73,7 +73,7 @@ impl World {
     }
 }
 
-impl Drop for World {
+impl Drop for Fixture {
     fn drop(&mut self) {
         // Shims end when their directory is deleted. Their cgroups are removed after them.
         let pods = self.config.data_dir.join("pods");
@@ -88,7 +88,7 @@ impl Drop for World {
             let _gone = std::fs::remove_file(entry.path().join("shim.json"));
         }
         let deadline = Instant::now() + TIMEOUT;
-        while shims.iter().any(|pid| runs(u32::try_from(*pid).unwrap())) && Instant::now() < deadline {
+        while shims.iter().any(|pid| is_running(u32::try_from(*pid).unwrap())) && Instant::now() < deadline {
             std::thread::yield_now();
         }
         remove_groups(&self.config.cgroup_parent);
@@ -129,7 +129,7 @@ pub(crate) fn sandbox(uid: &Uid, name: &str) -> SandboxSpec {
 }
 
 /// Returns whether a process is running. A zombie is not.
-pub(crate) fn runs(pid: u32) -> bool {
+pub(crate) fn is_running(pid: u32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat"))
         .is_ok_and(|stat| !matches!(stat.rsplit(") ").next().and_then(|s| s.chars().next()), Some('Z' | 'X')))
 }
@@ -145,13 +145,13 @@ pub(crate) fn shim() -> PathBuf {
 }
 
 /// A directory with programs for other users, who may not have access to the build directory.
-pub(crate) struct Shared(tempfile::TempDir);
+pub(crate) struct SharedDir(tempfile::TempDir);
 
-impl Shared {
+impl SharedDir {
     pub(crate) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
-        Shared(dir)
+        SharedDir(dir)
     }
 
     pub(crate) fn copy(&self, program: &Path) -> PathBuf {
@@ -163,12 +163,12 @@ impl Shared {
 }
 
 /// Waits until a check returns a value. Panics with the last state after the timeout.
-pub(crate) async fn until<T, F: Future<Output = Result<T, String>>>(what: &str, mut look: impl FnMut() -> F) -> T {
+pub(crate) async fn until<T, F: Future<Output = Result<T, String>>>(label: &str, mut check: impl FnMut() -> F) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match look().await {
+        match check().await {
             Ok(value) => return value,
-            Err(state) => assert!(Instant::now() < deadline, "waited too long for {what}: {state}"),
+            Err(state) => assert!(Instant::now() < deadline, "waited too long for {label}: {state}"),
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
@@ -176,7 +176,7 @@ pub(crate) async fn until<T, F: Future<Output = Result<T, String>>>(what: &str, 
 
 #[derive(Clone)]
 pub(crate) struct Pod<'a> {
-    pub(crate) world: &'a World,
+    pub(crate) fixture: &'a Fixture,
     pub(crate) uid: Uid,
     pub(crate) ip: Ipv4Addr,
 }
@@ -200,7 +200,7 @@ impl Pod<'_> {
     }
 
     pub(crate) async fn start(&self, spec: &ContainerSpec) -> ContainerRecord {
-        self.world.runtime().start_container(spec).await.unwrap()
+        self.fixture.runtime().start_container(spec).await.unwrap()
     }
 
     /// Starts a container and waits for its exit.
@@ -218,13 +218,13 @@ impl Pod<'_> {
     }
 
     pub(crate) async fn record(&self, name: &str) -> Option<ContainerRecord> {
-        let all = self.world.runtime().sandboxes().await.unwrap();
+        let all = self.fixture.runtime().sandboxes().await.unwrap();
         all.into_iter().find(|s| s.spec.uid == self.uid)?.containers.into_iter().find(|c| c.name == name)
     }
 
     pub(crate) async fn log(&self, query: LogQuery) -> Result<String, RuntimeError> {
         let container = if query.container.is_empty() { "app".into() } else { query.container.clone() };
-        let mut log = self.world.runtime().logs(LogQuery { pod: self.uid.clone(), container, ..query }).await?;
+        let mut log = self.fixture.runtime().logs(LogQuery { pod: self.uid.clone(), container, ..query }).await?;
         let mut text = Vec::new();
         while let Some(more) = log.next().await? {
             text.extend_from_slice(&more);
@@ -250,7 +250,7 @@ impl Pod<'_> {
     }
 
     pub(crate) async fn refused(&self, spec: &ContainerSpec) -> String {
-        match self.world.runtime().start_container(spec).await {
+        match self.fixture.runtime().start_container(spec).await {
             Err(RuntimeError::Refused(message)) => message,
             other => panic!("not refused: {other:?}"),
         }

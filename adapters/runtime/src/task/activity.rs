@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 /// The counters of one run. Those of the mailbox and the polls have a single writer each.
 #[derive(Debug, Default)]
-pub(super) struct Gauge {
+pub(super) struct Activity {
     /// Number of current waits that are not work, such as sleeping.
     waiting: AtomicUsize,
-    /// Whether the function waits for a message.
-    receives: AtomicBool,
+    /// True if the function waits for a message.
+    receiving: AtomicBool,
     /// Number of completed waits for messages.
     received: AtomicU64,
     /// Number of messages taken.
@@ -17,28 +17,28 @@ pub(super) struct Gauge {
     /// Number of other signs of progress.
     progress: AtomicU64,
     /// Incremented when a poll starts and when it ends: odd while the function holds a thread.
-    turns: AtomicU64,
+    poll_edges: AtomicU64,
     /// Total time of all polls, in nanoseconds.
     busy: AtomicU64,
     /// A thread of the function is still running although its container has ended.
     pub(super) abandoned: AtomicBool,
 }
 
-impl Gauge {
+impl Activity {
     pub(super) fn is_waiting(&self) -> bool {
-        self.receives.load(Ordering::Relaxed) || self.waiting.load(Ordering::Relaxed) > 0
+        self.receiving.load(Ordering::Relaxed) || self.waiting.load(Ordering::Relaxed) > 0
     }
 
     /// Starts a wait that is not work, until the guard is dropped.
-    pub(super) fn wait(&self) -> Waiting<'_> {
+    pub(super) fn wait(&self) -> WaitGuard<'_> {
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        Waiting(self)
+        WaitGuard(self)
     }
 
     /// Starts a wait for a message, until the guard is dropped. Only one at a time.
-    pub(super) fn receive(&self) -> Receiving<'_> {
-        self.receives.store(true, Ordering::Relaxed);
-        Receiving(self)
+    pub(super) fn receive(&self) -> ReceiveGuard<'_> {
+        self.receiving.store(true, Ordering::Relaxed);
+        ReceiveGuard(self)
     }
 
     pub(super) fn progress(&self) {
@@ -46,8 +46,8 @@ impl Gauge {
     }
 
     /// Records that the function took a message.
-    pub(super) fn took(&self) {
-        count(&self.taken);
+    pub(super) fn record_message(&self) {
+        increment(&self.taken);
     }
 
     /// Returns the number of messages taken.
@@ -55,17 +55,17 @@ impl Gauge {
         self.taken.load(Ordering::Relaxed)
     }
 
-    pub(super) fn progressed(&self) -> u64 {
+    pub(super) fn progress_count(&self) -> u64 {
         self.progress.load(Ordering::Relaxed).wrapping_add(self.received.load(Ordering::Relaxed))
     }
 
     /// Records the start or the end of a poll. Only one thread polls at a time.
-    pub(super) fn turn(&self) {
-        count(&self.turns);
+    pub(super) fn record_poll_edge(&self) {
+        increment(&self.poll_edges);
     }
 
     /// Adds the duration of a poll, in nanoseconds.
-    pub(super) fn held(&self, nanos: u64) {
+    pub(super) fn add_busy(&self, nanos: u64) {
         self.busy.store(self.busy.load(Ordering::Relaxed).wrapping_add(nanos), Ordering::Relaxed);
     }
 
@@ -75,31 +75,31 @@ impl Gauge {
     }
 
     /// Returns the number of the current poll, or `None` if the function holds no thread.
-    pub(super) fn holds(&self) -> Option<u64> {
-        Some(self.turns.load(Ordering::Relaxed)).filter(|turns| turns % 2 == 1)
+    pub(super) fn current_poll(&self) -> Option<u64> {
+        Some(self.poll_edges.load(Ordering::Relaxed)).filter(|poll_edges| poll_edges % 2 == 1)
     }
 }
 
 /// Increments a counter with a single writer: a plain load and store, cheaper than an atomic
 /// addition.
-fn count(counter: &AtomicU64) {
+fn increment(counter: &AtomicU64) {
     counter.store(counter.load(Ordering::Relaxed).wrapping_add(1), Ordering::Relaxed);
 }
 
 /// A wait for a message.
-pub(super) struct Receiving<'a>(&'a Gauge);
+pub(super) struct ReceiveGuard<'a>(&'a Activity);
 
-impl Drop for Receiving<'_> {
+impl Drop for ReceiveGuard<'_> {
     fn drop(&mut self) {
-        count(&self.0.received);
-        self.0.receives.store(false, Ordering::Relaxed);
+        increment(&self.0.received);
+        self.0.receiving.store(false, Ordering::Relaxed);
     }
 }
 
 /// A wait that is not work.
-pub(super) struct Waiting<'a>(&'a Gauge);
+pub(super) struct WaitGuard<'a>(&'a Activity);
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.progress();
         self.0.waiting.fetch_sub(1, Ordering::Relaxed);
@@ -111,19 +111,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_and_turns_are_seen() {
-        let gauge = Gauge::default();
-        let (first, second) = (gauge.wait(), gauge.receive());
+    fn waits_and_polls_are_recorded() {
+        let activity = Activity::default();
+        let (first, second) = (activity.wait(), activity.receive());
         drop(first);
-        assert!(gauge.is_waiting());
+        assert!(activity.is_waiting());
         drop(second);
-        assert!(!gauge.is_waiting());
-        assert_eq!(gauge.progressed(), 2, "the ends of waits are progress");
-        assert_eq!(gauge.holds(), None);
-        gauge.turn();
-        let turn = gauge.holds().expect("it holds a thread");
-        gauge.turn();
-        gauge.turn();
-        assert_ne!(gauge.holds(), Some(turn), "it let go in between");
+        assert!(!activity.is_waiting());
+        assert_eq!(activity.progress_count(), 2, "the ends of waits are progress");
+        assert_eq!(activity.current_poll(), None);
+        activity.record_poll_edge();
+        let turn = activity.current_poll().expect("it holds a thread");
+        activity.record_poll_edge();
+        activity.record_poll_edge();
+        assert_ne!(activity.current_poll(), Some(turn), "it yielded in between");
     }
 }

@@ -1,6 +1,6 @@
 //! Start, exit, exec and errors.
 
-use crate::world::{TIMEOUT, World, event, program, runs, sandbox, until};
+use crate::fixture::{Fixture, TIMEOUT, event, is_running, program, sandbox, until};
 use std::time::{Duration, Instant};
 use steersman_domain::Uid;
 use steersman_domain::ports::{
@@ -8,11 +8,11 @@ use steersman_domain::ports::{
 };
 
 #[tokio::test]
-async fn exit_codes_and_signals_are_told_once_to_every_subscription() {
-    let world = World::new().await;
-    let pod = world.pod("codes").await;
-    let mut first = world.runtime().events().await;
-    let mut second = world.runtime().events().await;
+async fn exits_are_delivered_once_to_every_subscription() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("codes").await;
+    let mut first = fixture.runtime().events().await;
+    let mut second = fixture.runtime().events().await;
     let exit = pod.run(&pod.spec("exit 3")).await;
     assert_eq!((exit.exit_code, exit.signal, exit.oom_killed), (3, 0, false));
     assert!(exit.started_at_micros > 0 && exit.finished_at_micros >= exit.started_at_micros);
@@ -27,67 +27,67 @@ async fn exit_codes_and_signals_are_told_once_to_every_subscription() {
         }
         assert_eq!(seen, [(0, 3), (1, 137)]);
         let more = tokio::time::timeout(Duration::from_millis(50), events.next()).await;
-        assert!(more.is_err(), "told twice: {more:?}");
+        assert!(more.is_err(), "delivered twice: {more:?}");
     }
 }
 
 #[tokio::test]
 async fn repeating_a_start_changes_nothing() {
-    let world = World::new().await;
-    let pod = world.pod("again").await;
-    assert_eq!(world.runtime().run_sandbox(&sandbox(&pod.uid, "again")).await.unwrap(), pod.ip);
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("again").await;
+    assert_eq!(fixture.runtime().run_sandbox(&sandbox(&pod.uid, "again")).await.unwrap(), pod.ip);
     let spec = pod.spec("sleep 60");
     let first = pod.start(&spec).await;
     assert_eq!(pod.start(&spec).await, first);
-    let other = world.runtime().start_container(&ContainerSpec { attempt: 1, ..spec }).await;
+    let other = fixture.runtime().start_container(&ContainerSpec { attempt: 1, ..spec }).await;
     assert!(matches!(&other, Err(RuntimeError::Unavailable(m)) if m.contains("attempt 0")), "{other:?}");
 }
 
 #[tokio::test]
-async fn term_ends_a_willing_container_at_once() {
-    let world = World::new().await;
-    let pod = world.pod("willing").await;
+async fn sigterm_ends_a_cooperative_container_at_once() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("willing").await;
     let pid = pod.start(&pod.spec("trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.01; done")).await.pid;
     pod.logged("up").await;
     let begun = Instant::now();
-    let exit = world.runtime().stop_container(&pod.uid, "app", Duration::from_secs(60)).await.unwrap();
+    let exit = fixture.runtime().stop_container(&pod.uid, "app", Duration::from_secs(60)).await.unwrap();
     assert_eq!((exit.exit_code, exit.signal), (7, 0));
     assert!(begun.elapsed() < Duration::from_secs(10));
-    assert!(!runs(pid.unwrap()));
+    assert!(!is_running(pid.unwrap()));
     assert!(pod.log(LogQuery::default()).await.unwrap().ends_with("bye\n"));
-    let again = world.runtime().stop_container(&pod.uid, "app", Duration::ZERO).await.unwrap();
+    let again = fixture.runtime().stop_container(&pod.uid, "app", Duration::ZERO).await.unwrap();
     assert_eq!(again, exit);
 }
 
 #[tokio::test]
-async fn what_outlives_the_first_process_is_told_to_end_and_has_the_rest_of_the_grace() {
-    let world = World::new().await;
-    let pod = world.pod("server").await;
+async fn remaining_processes_get_sigterm_and_the_rest_of_the_grace_period() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("server").await;
     // The shell exits at SIGTERM and leaves the server, which needs some time for its shutdown.
     let server = "trap 'sleep 0.2; echo saved; exit' TERM; echo up; while :; do sleep 0.01; done";
     pod.start(&pod.spec(&format!("cd /; (exec sh -c \"{server}\"); echo over"))).await;
     pod.logged("up").await;
     let begun = Instant::now();
-    let exit = world.runtime().stop_container(&pod.uid, "app", Duration::from_secs(60)).await.unwrap();
+    let exit = fixture.runtime().stop_container(&pod.uid, "app", Duration::from_secs(60)).await.unwrap();
     assert_eq!((exit.exit_code, exit.signal), (143, 15));
     // Some shells print a message when their children are terminated, too.
     let text = pod.log(LogQuery::default()).await.unwrap();
     assert!(text.ends_with("saved\n") && !text.contains("over"), "{text}");
-    assert!(begun.elapsed() < Duration::from_secs(30), "nobody waits for the end of the grace");
+    assert!(begun.elapsed() < Duration::from_secs(30), "the stop returns before the deadline");
 }
 
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_termination_message_is_left_without_a_trace_on_the_host() {
-    let world = World::new().await;
-    let pod = world.pod("message").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("message").await;
     let host = || std::fs::read("/dev/termination-log").unwrap_or_default();
     let before = host();
     let mut options = StartOptions::default();
     options.termination_message = TerminationMessage { path: "/dev/termination-log".into(), log_on_error: true };
     let end = async |attempt: u32, script: &str| {
         let spec = ContainerSpec { attempt, ..pod.spec(script) };
-        world.runtime().start_container_with(&spec, &options).await.unwrap();
+        fixture.runtime().start_container_with(&spec, &options).await.unwrap();
         until("the end", || async {
             let exit = pod.record("app").await.filter(|c| c.attempt == attempt).and_then(|c| c.exit);
             exit.map(|exit| exit.message.to_string()).ok_or_else(|| "it runs".to_owned())
@@ -102,51 +102,51 @@ async fn a_termination_message_is_left_without_a_trace_on_the_host() {
 
 #[tokio::test]
 async fn a_container_that_ignores_term_is_killed_at_the_deadline_with_all_it_started() {
-    let world = World::new().await;
-    let pod = world.pod("stubborn").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("stubborn").await;
     // The grandchild leaves its session and parent, as daemons do.
     let script = "trap '' TERM; (setsid sh -c 'trap \"\" TERM; echo daemon $$; while :; do sleep 1; done' &) ; \
                   while :; do sleep 0.05; done";
     let main = pod.start(&pod.spec(script)).await.pid.unwrap();
     let text = pod.logged("daemon ").await;
     let daemon: u32 = text.trim().rsplit(' ').next().unwrap().parse().unwrap();
-    assert!(runs(daemon));
+    assert!(is_running(daemon));
     let begun = Instant::now();
-    let exit = world.runtime().stop_container(&pod.uid, "app", Duration::from_millis(300)).await.unwrap();
+    let exit = fixture.runtime().stop_container(&pod.uid, "app", Duration::from_millis(300)).await.unwrap();
     assert!(begun.elapsed() >= Duration::from_millis(300), "{:?}", begun.elapsed());
     assert_eq!((exit.exit_code, exit.signal), (137, 9));
-    assert!(!runs(main) && !runs(daemon), "something is left");
+    assert!(!is_running(main) && !is_running(daemon), "something is left");
 }
 
 #[tokio::test]
 async fn a_second_stop_brings_the_deadline_forward() {
-    let world = World::new().await;
-    let pod = world.pod("hurry").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("hurry").await;
     pod.start(&pod.spec("trap '' TERM; echo up; while :; do sleep 0.05; done")).await;
     pod.logged("up").await;
-    let slow = world.runtime().stop_container(&pod.uid, "app", Duration::from_secs(600));
+    let slow = fixture.runtime().stop_container(&pod.uid, "app", Duration::from_secs(600));
     let fast = async {
         tokio::task::yield_now().await;
-        world.runtime().stop_container(&pod.uid, "app", Duration::from_millis(50)).await
+        fixture.runtime().stop_container(&pod.uid, "app", Duration::from_millis(50)).await
     };
     let (slow, fast) = tokio::time::timeout(TIMEOUT, async { tokio::join!(slow, fast) }).await.unwrap();
     assert_eq!(slow.unwrap(), fast.unwrap());
 }
 
 #[tokio::test]
-async fn what_a_container_left_behind_ends_with_it() {
-    let world = World::new().await;
-    let pod = world.pod("orphan").await;
+async fn orphans_end_with_their_container() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("orphan").await;
     let text = pod.output(&pod.spec("(setsid sleep 300 & echo $!) ; exit 0")).await;
     let orphan: u32 = text.trim().parse().unwrap();
-    assert!(!runs(orphan));
+    assert!(!is_running(orphan));
 }
 
 #[tokio::test]
-async fn programs_that_cannot_run_say_why() {
-    let world = World::new().await;
-    let pod = world.pod("cannot").await;
-    let dir = world.dir.path();
+async fn exec_failures_report_the_cause() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("cannot").await;
+    let dir = fixture.dir.path();
     std::fs::write(dir.join("plain"), "#!/bin/sh\n").unwrap();
     std::fs::write(dir.join("orphan"), "#!/no/such/interpreter\n").unwrap();
     std::fs::write(dir.join("nonsense"), "nonsense").unwrap();
@@ -170,33 +170,33 @@ async fn programs_that_cannot_run_say_why() {
         (path("orphan"), 127, "interpreter"),
         (path("nonsense"), 126, "not a program"),
     ];
-    for (attempt, (program, code, wanted)) in (0..).zip(cases) {
+    for (attempt, (program, code, expected)) in (0..).zip(cases) {
         let spec = ContainerSpec { command: vec![program], attempt, ..pod.spec("") };
-        match world.runtime().start_container(&spec).await {
+        match fixture.runtime().start_container(&spec).await {
             Err(RuntimeError::CannotRun { message, exit_code, .. }) => {
                 assert_eq!(exit_code, code, "{message}");
-                assert!(message.contains(wanted), "{message}");
+                assert!(message.contains(expected), "{message}");
             }
             other => panic!("{other:?}"),
         }
     }
     let spec = ContainerSpec { working_dir: Some("/no/such/dir".into()), attempt: 9, ..pod.spec("true") };
-    let error = world.runtime().start_container(&spec).await.unwrap_err();
+    let error = fixture.runtime().start_container(&spec).await.unwrap_err();
     assert!(error.to_string().contains("working directory /no/such/dir: no such file or directory"), "{error}");
-    assert_eq!(pod.record("app").await, None, "a start that failed is no start");
+    assert_eq!(pod.record("app").await, None, "a failed start leaves no record");
     assert_eq!(pod.run(&pod.spec("exit 0")).await.exit_code, 0);
 }
 
 #[tokio::test]
 async fn commands_run_beside_a_container() {
-    let world = World::new().await;
-    let pod = world.pod("exec").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("exec").await;
     let mut spec = pod.spec("sleep 60");
     spec.env.push(("COLOUR".into(), "blue".into()));
     pod.start(&spec).await;
     let exec = async |script: &str, timeout: Duration| {
         let command = ["sh".to_owned(), "-c".to_owned(), script.to_owned()];
-        world.runtime().exec(&pod.uid, "app", &command, timeout).await
+        fixture.runtime().exec(&pod.uid, "app", &command, timeout).await
     };
     let got = exec("echo $COLOUR; echo oh >&2; exit 4", TIMEOUT).await.unwrap();
     assert_eq!(got.exit_code, 4);
@@ -208,46 +208,46 @@ async fn commands_run_beside_a_container() {
     assert!(matches!(&late, Err(RuntimeError::Unavailable(m)) if m.contains("100 ms")), "{late:?}");
     let pid = exec("cat late.pid", TIMEOUT).await.unwrap().output;
     let pid: u32 = String::from_utf8(pid).unwrap().trim().parse().unwrap();
-    until("the end of a late command", || async { if runs(pid) { Err(pid.to_string()) } else { Ok(()) } }).await;
-    let missing = world.runtime().exec(&pod.uid, "app", &["nothing-here".to_owned()], TIMEOUT).await;
+    until("the end of a late command", || async { if is_running(pid) { Err(pid.to_string()) } else { Ok(()) } }).await;
+    let missing = fixture.runtime().exec(&pod.uid, "app", &["nothing-here".to_owned()], TIMEOUT).await;
     assert!(matches!(missing, Err(RuntimeError::CannotRun { exit_code: 127, .. })), "{missing:?}");
-    let nobody = world.runtime().exec(&pod.uid, "other", &["true".to_owned()], TIMEOUT).await;
-    assert!(matches!(nobody, Err(RuntimeError::NotFound(_))), "{nobody:?}");
+    let missing = fixture.runtime().exec(&pod.uid, "other", &["true".to_owned()], TIMEOUT).await;
+    assert!(matches!(missing, Err(RuntimeError::NotFound(_))), "{missing:?}");
 }
 
 #[tokio::test]
 async fn removing_a_pod_leaves_nothing() {
-    let world = World::new().await;
-    let pod = world.pod("gone").await;
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("gone").await;
     let pid = pod.start(&pod.spec("trap '' TERM; sleep 300 & wait")).await.pid.unwrap();
-    let shim = world.shim_pid(&pod.uid);
-    let mut events = world.runtime().events().await;
-    world.runtime().remove_sandbox(&pod.uid).await.unwrap();
-    assert!(!runs(pid) && !runs(shim));
-    assert!(!world.pod_dir(&pod.uid).exists());
-    assert!(world.runtime().sandboxes().await.unwrap().is_empty());
-    world.runtime().remove_sandbox(&pod.uid).await.unwrap();
-    let told = event(&mut events, |_| true).await;
-    assert!(matches!(told, RuntimeEvent::Exited { .. }), "{told:?}");
-    let unknown = world.runtime().start_container(&pod.spec("true")).await;
+    let shim = fixture.shim_pid(&pod.uid);
+    let mut events = fixture.runtime().events().await;
+    fixture.runtime().remove_sandbox(&pod.uid).await.unwrap();
+    assert!(!is_running(pid) && !is_running(shim));
+    assert!(!fixture.pod_dir(&pod.uid).exists());
+    assert!(fixture.runtime().sandboxes().await.unwrap().is_empty());
+    fixture.runtime().remove_sandbox(&pod.uid).await.unwrap();
+    let received = event(&mut events, |_| true).await;
+    assert!(matches!(received, RuntimeEvent::Exited { .. }), "{received:?}");
+    let unknown = fixture.runtime().start_container(&pod.spec("true")).await;
     assert!(matches!(unknown, Err(RuntimeError::NotFound(_))), "{unknown:?}");
 }
 
 #[tokio::test]
-async fn addresses_are_apart_and_rest_after_use() {
-    let world = World::new().await;
-    let one = world.pod("one").await;
-    let two = world.pod("two").await;
+async fn addresses_are_unique_and_not_reused_at_once() {
+    let fixture = Fixture::new().await;
+    let one = fixture.pod("one").await;
+    let two = fixture.pod("two").await;
     assert_ne!(one.ip, two.ip);
-    world.runtime().remove_sandbox(&one.uid).await.unwrap();
-    let three = world.pod("three").await;
+    fixture.runtime().remove_sandbox(&one.uid).await.unwrap();
+    let three = fixture.pod("three").await;
     assert!(three.ip != one.ip && three.ip != two.ip);
 }
 
 #[tokio::test]
 async fn a_uid_cannot_leave_the_data_directory() {
-    let world = World::new().await;
-    let got = world.runtime().run_sandbox(&sandbox(&Uid("../../x".into()), "x")).await;
+    let fixture = Fixture::new().await;
+    let got = fixture.runtime().run_sandbox(&sandbox(&Uid("../../x".into()), "x")).await;
     assert!(matches!(got, Err(RuntimeError::Refused(_))), "{got:?}");
 }
 

@@ -14,7 +14,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 
-use super::backend::{Counted, Pod};
+use super::backend::{ConnectionGuard, Pod};
 use super::connection::connect;
 use super::datagrams;
 use super::metrics::RelayedBytes;
@@ -29,7 +29,7 @@ const UNKNOWN_POD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason why a connection from another node was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum InboundError {
     /// No pod on this node listens there for a Service.
     #[error("no pod {pod} listens on {address} on this node", pod = .0.pod, address = .0.address)]
     Unknown(Target),
@@ -37,12 +37,12 @@ pub enum Refusal {
     #[error("pod {pod} accepts no new connections", pod = .0.pod)]
     NotServing(Target),
     /// The connect to the pod failed.
-    #[error("pod {pod} did not accept a connection on {address}: {why}", pod = .target.pod, address = .target.address)]
+    #[error("pod {pod} did not accept a connection on {address}: {reason}", pod = .target.pod, address = .target.address)]
     NotAccepted {
         /// The destination.
         target: Target,
         /// The error of the operating system.
-        why: String,
+        reason: String,
     },
     /// This node has too few file descriptors left.
     #[error("this node has too few file descriptors left")]
@@ -50,11 +50,11 @@ pub enum Refusal {
 }
 
 /// An accepted connection from another node. The pod has accepted it, too, and it is counted.
-pub struct Visit {
+pub struct InboundConnection {
     socket: Socket,
     halt: watch::Receiver<bool>,
     idle: Duration,
-    _counted: Counted,
+    _guard: ConnectionGuard,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -63,13 +63,13 @@ enum Socket {
     Udp(UdpSocket),
 }
 
-impl fmt::Debug for Visit {
+impl fmt::Debug for InboundConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Visit").finish_non_exhaustive()
+        f.debug_struct("InboundConnection").finish_non_exhaustive()
     }
 }
 
-impl Visit {
+impl InboundConnection {
     /// Relays until both sides have ended, one of them fails, or the proxy is shut down.
     pub async fn relay(mut self, mut stream: impl PodStream) {
         let relayed = async {
@@ -97,14 +97,15 @@ impl Proxy {
     /// Accepts a connection from the proxy of another node. Cancel safe.
     ///
     /// # Errors
-    /// [`Refusal`]: the other proxy must choose another endpoint.
-    pub async fn visit(&self, target: &Target) -> Result<Visit, Refusal> {
+    /// [`InboundError`]: the other proxy must choose another endpoint.
+    pub async fn accept_inbound(&self, target: &Target) -> Result<InboundConnection, InboundError> {
         let pod = timeout(UNKNOWN_POD_TIMEOUT, self.wait_for_pod(target))
             .await
-            .map_err(|_| Refusal::Unknown(target.clone()))?;
-        let permit = self.shared.budget.try_take(1).ok_or(Refusal::Busy)?;
-        let counted = Counted::on(&pod, tokio::time::Instant::now()).ok_or(Refusal::NotServing(target.clone()))?;
-        let not_accepted = |why: String| Refusal::NotAccepted { target: target.clone(), why };
+            .map_err(|_| InboundError::Unknown(target.clone()))?;
+        let permit = self.shared.budget.try_take(1).ok_or(InboundError::Busy)?;
+        let guard = ConnectionGuard::acquire(&pod, tokio::time::Instant::now())
+            .ok_or(InboundError::NotServing(target.clone()))?;
+        let not_accepted = |reason: String| InboundError::NotAccepted { target: target.clone(), reason };
         let dial = timeout(self.shared.config.dial_timeout, dial(target)).await;
         let socket = match dial {
             Ok(Ok(socket)) => socket,
@@ -112,7 +113,7 @@ impl Proxy {
             Err(_) => return Err(not_accepted("the connect timed out".into())),
         };
         let (halt, idle) = (self.shared.halt.subscribe(), self.shared.config.udp_idle);
-        Ok(Visit { socket, halt, idle, _counted: counted, _permit: permit })
+        Ok(InboundConnection { socket, halt, idle, _guard: guard, _permit: permit })
     }
 
     /// Returns the pod once a Service lists it with this address on this node.

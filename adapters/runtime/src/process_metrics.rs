@@ -16,7 +16,7 @@ const MAX_OPEN: Family<'_> = Family::gauge("process_max_fds", "Maximum number of
 
 /// Metrics of this process. On systems without `/proc`, only its version.
 #[derive(Clone, Copy, Debug)]
-pub struct OwnProcess {
+pub struct ProcessMetrics {
     version: &'static str,
 }
 
@@ -31,10 +31,10 @@ struct Stat {
     resident_bytes: u64,
 }
 
-impl OwnProcess {
+impl ProcessMetrics {
     /// Creates the metrics for a process of this version.
     pub fn new(version: &'static str) -> Self {
-        OwnProcess { version }
+        ProcessMetrics { version }
     }
 }
 
@@ -54,31 +54,31 @@ fn stat(text: &str) -> Option<Stat> {
 }
 
 /// Returns the number after a word at the start of a line.
-fn line(path: &str, word: &str) -> Option<u64> {
+fn read_field(path: &str, word: &str) -> Option<u64> {
     let text = fs::read_to_string(path).ok()?;
     text.lines().find_map(|line| line.strip_prefix(word)?.split_whitespace().next()?.parse().ok())
 }
 
-impl Meter for OwnProcess {
+impl Meter for ProcessMetrics {
     fn read(&self, page: &mut dyn Page) {
         page.family(&BUILD, &mut |series| series.put(&[("version", self.version)], Value::Count(1)));
-        let mut tell = |family: &Family<'_>, value: Option<Value<'_>>| {
+        let mut export = |family: &Family<'_>, value: Option<Value<'_>>| {
             if let Some(value) = value {
                 page.family(family, &mut |series| series.put(&[], value));
             }
         };
         if let Some(stat) = fs::read_to_string("/proc/self/stat").ok().as_deref().and_then(stat) {
-            tell(&CPU, Some(Value::Amount(stat.cpu_seconds)));
-            tell(&THREADS, Some(Value::Count(stat.threads)));
-            tell(&VIRTUAL, Some(Value::Count(stat.virtual_bytes)));
-            tell(&RESIDENT, Some(Value::Count(stat.resident_bytes)));
-            let booted = line("/proc/stat", "btime ");
-            tell(&START, booted.map(|at| Value::Amount(at as f64 + stat.start_seconds)));
+            export(&CPU, Some(Value::Amount(stat.cpu_seconds)));
+            export(&THREADS, Some(Value::Count(stat.threads)));
+            export(&VIRTUAL, Some(Value::Count(stat.virtual_bytes)));
+            export(&RESIDENT, Some(Value::Count(stat.resident_bytes)));
+            let booted = read_field("/proc/stat", "btime ");
+            export(&START, booted.map(|at| Value::Amount(at as f64 + stat.start_seconds)));
         }
         // One of them is the directory that is being read.
         let open = fs::read_dir("/proc/self/fd").ok().map(|open| open.count().saturating_sub(1) as u64);
-        tell(&OPEN, open.map(Value::Count));
-        tell(&MAX_OPEN, line("/proc/self/limits", "Max open files").map(Value::Count));
+        export(&OPEN, open.map(Value::Count));
+        export(&MAX_OPEN, read_field("/proc/self/limits", "Max open files").map(Value::Count));
     }
 }
 
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fields_are_those_of_proc() {
+    fn proc_stat_fields_are_parsed() {
         let text = "7 (a) b) S 1 7 7 0 -1 4194560 1 2 3 4 250 50 0 0 20 0 9 0 12300 4096000 100 18446744073709551615 1";
         let ticks = rustix::param::clock_ticks_per_second() as f64;
         let expected = Stat {
@@ -102,9 +102,9 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_told() {
-        steersman_domain::testing::meter::conformance(&OwnProcess::new("1"));
-        let record = steersman_domain::meter::MetricsSnapshot::of([&OwnProcess::new("1") as &dyn Meter]);
+    fn metrics_of_this_process_are_exported() {
+        steersman_domain::testing::meter::conformance(&ProcessMetrics::new("1"));
+        let record = steersman_domain::meter::MetricsSnapshot::of([&ProcessMetrics::new("1") as &dyn Meter]);
         assert_eq!(record.len(), 8, "{record:?}");
     }
 }

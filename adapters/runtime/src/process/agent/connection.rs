@@ -20,14 +20,14 @@ use tokio::task::JoinHandle;
 /// Requests in flight. `None` once the shim has closed the connection.
 type Pending = Arc<Mutex<Option<BTreeMap<u64, oneshot::Sender<Reply>>>>>;
 
-pub(super) struct Link {
+pub(super) struct ShimConnection {
     writer: tokio::sync::Mutex<OwnedWriteHalf>,
     pending: Pending,
     last_id: AtomicU64,
     reader: JoinHandle<()>,
 }
 
-impl Link {
+impl ShimConnection {
     /// Connects to the shim of a pod. `on_event` is called for each event in order, and `on_close`
     /// once when the shim closes the connection.
     pub(super) async fn connect(
@@ -42,16 +42,16 @@ impl Link {
         let stream = UnixStream::connect(path).await?;
         let (read, write) = stream.into_split();
         let pending: Pending = Arc::new(Mutex::new(Some(BTreeMap::new())));
-        let answers = pending.clone();
+        let in_flight = pending.clone();
         let reader = tokio::spawn(async move {
-            if let Err(error) = read_all(read, &answers, on_event).await {
+            if let Err(error) = read_all(read, &in_flight, on_event).await {
                 tracing::debug!(%error, "connection to a shim closed");
             }
-            answers.lock().take();
+            in_flight.lock().take();
             on_close();
         });
         let writer = tokio::sync::Mutex::new(write);
-        Ok(Arc::new(Link { writer, pending, last_id: AtomicU64::new(0), reader }))
+        Ok(Arc::new(ShimConnection { writer, pending, last_id: AtomicU64::new(0), reader }))
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -64,10 +64,10 @@ impl Link {
         let lost = || RuntimeError::Unavailable("lost the connection to the pod's shim: retry".to_owned());
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
         let frame = wire::encode(id, request).map_err(|e| RuntimeError::Refused(e.to_string()))?;
-        let (answer, answered) = oneshot::channel();
-        self.pending.lock().as_mut().ok_or_else(lost)?.insert(id, answer);
+        let (sender, receiver) = oneshot::channel();
+        self.pending.lock().as_mut().ok_or_else(lost)?.insert(id, sender);
         self.send(frame).await.map_err(|_| lost())?;
-        answered.await.map_err(|_| lost())
+        receiver.await.map_err(|_| lost())
     }
 
     /// Sends a whole frame, even if the caller is dropped halfway: a partial frame would corrupt
@@ -77,7 +77,7 @@ impl Link {
         let mut sent = 0;
         // One frame nearly always fits into the socket's buffer. If a write is partial and this
         // future is dropped, the guard closes the connection.
-        let mut guard = HalfSent { link: self, armed: false };
+        let mut guard = PartialFrameGuard { connection: self, armed: false };
         while sent < frame.len() {
             sent += writer.write(&frame[sent..]).await?;
             guard.armed = sent < frame.len();
@@ -87,21 +87,21 @@ impl Link {
 }
 
 /// Closes a connection after a partial frame.
-struct HalfSent<'a> {
-    link: &'a Link,
+struct PartialFrameGuard<'a> {
+    connection: &'a ShimConnection,
     armed: bool,
 }
 
-impl Drop for HalfSent<'_> {
+impl Drop for PartialFrameGuard<'_> {
     fn drop(&mut self) {
         if self.armed {
-            self.link.pending.lock().take();
-            self.link.reader.abort();
+            self.connection.pending.lock().take();
+            self.connection.reader.abort();
         }
     }
 }
 
-impl Drop for Link {
+impl Drop for ShimConnection {
     fn drop(&mut self) {
         self.reader.abort();
     }
@@ -113,9 +113,9 @@ async fn read_all(mut stream: OwnedReadHalf, pending: &Pending, on_event: impl F
         while let Some(frame) = wire::decode::<Reply>(&mut buffer)? {
             if frame.id == 0 {
                 on_event(frame.body);
-            } else if let Some(answer) = pending.lock().as_mut().and_then(|p| p.remove(&frame.id)) {
+            } else if let Some(sender) = pending.lock().as_mut().and_then(|p| p.remove(&frame.id)) {
                 // The caller may have been dropped.
-                let _dropped = answer.send(frame.body);
+                let _dropped = sender.send(frame.body);
             }
         }
     }
