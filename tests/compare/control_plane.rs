@@ -60,7 +60,7 @@ impl ControlPlane {
             ],
         ));
         let kubeconfig = data.path().join("kubeconfig");
-        std::fs::write(&kubeconfig, access(port)).expect("written");
+        std::fs::write(&kubeconfig, kubeconfig_yaml(port)).expect("written");
         let started = Self { kubeconfig, servers, _data: data };
         let kubectl = Kubectl::new(&bin.join("kubectl"), &started.kubeconfig);
         eventually(START_TIMEOUT, "kube-apiserver has the namespace default", || {
@@ -96,7 +96,7 @@ fn signing_key(bin: &Path, dir: &Path) {
     assert!(command.status().expect("openssl starts").success(), "openssl made no key");
 }
 
-fn access(port: u16) -> String {
+fn kubeconfig_yaml(port: u16) -> String {
     format!(
         "apiVersion: v1
 kind: Config

@@ -32,7 +32,7 @@ fn main() -> ExitCode {
     let programs =
         programs.expect("STEERSMAN_KUBERNETES names the folder of kube-apiserver: run `cargo xtask compare`");
     let given: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
-    let files = if given.is_empty() { own_files() } else { given };
+    let files = if given.is_empty() { default_files() } else { given };
     let kubernetes = ControlPlane::start(&programs);
     // No pod needs to run, since only the responses matter.
     let steer = SteerUp::start_with(Options::with(&["--default-runtime", "simulated", "--simulated-nodes", "1"]));
@@ -52,10 +52,10 @@ const PROCESS_CLASS: &str =
     "{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: process}, handler: process}";
 
 /// Returns the default manifests for the comparison.
-fn own_files() -> Vec<PathBuf> {
+fn default_files() -> Vec<PathBuf> {
     let root = tree::root();
     let folders = [root.join("docs/examples"), root.join("tests/compare/manifests")];
-    let entries = folders.iter().flat_map(|folder| std::fs::read_dir(folder).expect("a folder of manifests"));
+    let entries = folders.iter().flat_map(|dir| std::fs::read_dir(dir).expect("a folder of manifests"));
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "yaml"));
     files.sort();
@@ -68,28 +68,28 @@ fn compare(file: &Path, servers: &[Kubectl; 2], report: &mut Report) {
     let documents: Vec<Value> =
         serde_saphyr::from_multiple(&text).unwrap_or_else(|error| panic!("{} is not YAML: {error}", file.display()));
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let mut made: Vec<String> = Vec::new();
+    let mut created: Vec<String> = Vec::new();
     for document in documents.iter().filter(|document| !document.is_null()) {
         let mut document = document.clone();
-        name_images(&mut document);
+        default_images(&mut document);
         let text = document.to_string();
-        let answers = match (document["patch"].as_str(), made.last()) {
+        let responses = match (document["patch"].as_str(), created.last()) {
             (Some(kind), Some(object)) => {
                 let body = document["body"].to_string();
-                let words = ["patch", object.as_str(), "--type", kind, "--patch", &body, "--output", "json"];
-                servers.each_ref().map(|server| without_status(answer(&server.run(&words))))
+                let args = ["patch", object.as_str(), "--type", kind, "--patch", &body, "--output", "json"];
+                servers.each_ref().map(|server| without_status(parse_response(&server.run(&args))))
             }
             (Some(_), None) => panic!("{name}: a patch has no object before it"),
             (None, _) => {
-                made.push(address(&document));
-                let words = ["create", "--validate=false", "-f", "-", "--output", "json"];
-                servers.each_ref().map(|server| answer(&server.run_with(&words, &text, &[])))
+                created.push(object_ref(&document));
+                let args = ["create", "--validate=false", "-f", "-", "--output", "json"];
+                servers.each_ref().map(|server| parse_response(&server.run_with(&args, &text, &[])))
             }
         };
         let request = document["patch"].as_str().map_or("create", |_| "patch");
-        report.add(&format!("{name}: {request} {}", made.last().map_or("", String::as_str)), answers);
+        report.add(&format!("{name}: {request} {}", created.last().map_or("", String::as_str)), responses);
     }
-    for object in made.iter().rev() {
+    for object in created.iter().rev() {
         for server in servers {
             // Rejected objects do not exist.
             let _missing =
@@ -100,7 +100,7 @@ fn compare(file: &Path, servers: &[Kubectl; 2], report: &mut Report) {
 
 /// Sets the image `none` for containers without one, since Kubernetes requires an image. `steer`
 /// treats both the same.
-fn name_images(value: &mut Value) {
+fn default_images(value: &mut Value) {
     match value {
         Value::Object(map) => {
             for (name, value) in map {
@@ -110,23 +110,23 @@ fn name_images(value: &mut Value) {
                         container.entry("image").or_insert_with(|| "none".into());
                     }
                 }
-                name_images(value);
+                default_images(value);
             }
         }
-        Value::Array(list) => list.iter_mut().for_each(name_images),
+        Value::Array(list) => list.iter_mut().for_each(default_images),
         _ => {}
     }
 }
 
 /// Removes the status from a response. The controllers of `steer` have written one before a patch,
 /// while this Kubernetes has no controllers.
-fn without_status(mut answer: Value) -> Value {
-    answer.as_object_mut().map(|object| object.remove("status"));
-    answer
+fn without_status(mut response: Value) -> Value {
+    response.as_object_mut().map(|object| object.remove("status"));
+    response
 }
 
 /// Formats the name of an object for kubectl.
-fn address(object: &Value) -> String {
+fn object_ref(object: &Value) -> String {
     let field = |pointer| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
     let group =
         field("/apiVersion").split_once('/').map_or(String::new(), |(group, version)| format!(".{version}.{group}"));
@@ -134,16 +134,16 @@ fn address(object: &Value) -> String {
 }
 
 /// Returns the object or the error from a response.
-fn answer(output: &Output) -> Value {
+fn parse_response(output: &Output) -> Value {
     match output.status {
         Some(0) => serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("no JSON ({error}): {output}")),
-        _ => Value::Array(refusals(&output.stderr).into_iter().map(Value::String).collect()),
+        _ => Value::Array(field_errors(&output.stderr).into_iter().map(Value::String).collect()),
     }
 }
 
 /// Returns the rejected fields with their error types, in order, or the whole message if there are
 /// none. Other words and the order may differ.
-fn refusals(message: &str) -> Vec<String> {
+fn field_errors(message: &str) -> Vec<String> {
     let text = message.split_once("is invalid: ").map_or(message, |(_, errors)| errors);
     let mut lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with("Warning: ")).peekable();
     // A single error follows the colon and may have many lines; several errors have one line each.
@@ -159,10 +159,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_are_compared_by_field_and_kind() {
+    fn errors_are_compared_by_field_and_type() {
         let message =
             "Warning: w\nThe Pod \"a\" is invalid: \n* spec.b: Required value\n* spec.a: Invalid value: 1: why\n";
-        assert_eq!(refusals(message), ["spec.a: Invalid value", "spec.b: Required value"]);
-        assert_eq!(refusals("Error from server (NotFound): gone"), ["Error from server (NotFound): gone"]);
+        assert_eq!(field_errors(message), ["spec.a: Invalid value", "spec.b: Required value"]);
+        assert_eq!(field_errors("Error from server (NotFound): gone"), ["Error from server (NotFound): gone"]);
     }
 }

@@ -16,9 +16,9 @@ use crate::steer::{SteerUp, binary};
 pub fn token(up: &SteerUp) -> String {
     let mut command = Command::new(binary());
     command.args(["token", "create", "--data-dir"]).arg(up.data().path());
-    let made = command.stdin(Stdio::null()).output().expect("steer starts");
-    assert!(made.status.success(), "no token: {}", String::from_utf8_lossy(&made.stderr));
-    String::from_utf8(made.stdout).expect("a token is text").trim().to_owned()
+    let output = command.stdin(Stdio::null()).output().expect("steer starts");
+    assert!(output.status.success(), "no token: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("a token is text").trim().to_owned()
 }
 
 /// A running agent. Dropping it stops the agent and all processes in its directory.
@@ -126,10 +126,10 @@ impl Agent {
         let _waited = self.child.wait();
         let (data, name, token) = (Arc::clone(&self.data), self.name.clone(), self.token.clone());
         move |up| {
-            let again = Self::launch(up.url(), (&token, &name, None), data);
+            let restarted = Self::launch(up.url(), (&token, &name, None), data);
             // The new agent holds the directory lock, so this drop keeps the processes there.
             drop(self);
-            again
+            restarted
         }
     }
 }
@@ -140,7 +140,7 @@ impl Drop for Agent {
         let _killed = self.child.kill();
         let _waited = self.child.wait();
         if Arc::strong_count(&self.data) == 1 {
-            for pid in process::around(self.data.path()) {
+            for pid in process::using_dir(self.data.path()) {
                 let _sent = process::signal(pid, Signal::KILL);
             }
         }

@@ -17,18 +17,18 @@ const LOSE_POWER: &str =
 /// A mounted disk. Dropping it unmounts and removes it.
 #[derive(Debug)]
 pub struct Disk {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     megabytes: u32,
 }
 
 /// Runs a program and returns its output.
-fn run(program: &str, words: &[&str]) -> String {
+fn run(program: &str, args: &[&str]) -> String {
     let mut command = Command::new(program);
     // Otherwise the journal and the inode tables would be sparse, and there might be no space for
     // them later.
-    let output = command.args(words).env("UNIX_IO_NOZEROOUT", "1").stdin(Stdio::null()).output();
+    let output = command.args(args).env("UNIX_IO_NOZEROOUT", "1").stdin(Stdio::null()).output();
     let output = output.unwrap_or_else(|error| panic!("the program {program} is needed: {error}"));
-    assert!(output.status.success(), "{program} {words:?}: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
@@ -39,32 +39,34 @@ impl Disk {
     /// When the system does not allow it.
     #[must_use]
     pub fn new(megabytes: u32) -> Self {
-        let disk = Disk { folder: tempfile::tempdir().expect("a temporary folder"), megabytes };
+        let disk = Disk { dir: tempfile::tempdir().expect("a temporary folder"), megabytes };
         for name in ["sectors", "mounted"] {
-            std::fs::create_dir(disk.folder.path().join(name)).expect("made");
+            std::fs::create_dir(disk.dir.path().join(name)).expect("made");
         }
         disk.mount_sectors();
-        File::create(disk.at("sectors/disk")).and_then(|file| file.set_len(u64::from(megabytes) << 20)).expect("made");
+        File::create(disk.path_of("sectors/disk"))
+            .and_then(|file| file.set_len(u64::from(megabytes) << 20))
+            .expect("made");
         let features = "lazy_itable_init=0,lazy_journal_init=0,nodiscard";
-        run("mkfs.ext4", &["-q", "-F", "-m", "0", "-E", features, &disk.at("sectors/disk")]);
+        run("mkfs.ext4", &["-q", "-F", "-m", "0", "-E", features, &disk.path_of("sectors/disk")]);
         disk.mount();
         disk
     }
 
-    fn at(&self, name: &str) -> String {
-        self.folder.path().join(name).display().to_string()
+    fn path_of(&self, name: &str) -> String {
+        self.dir.path().join(name).display().to_string()
     }
 
     /// Mounts the tmpfs that contains the image.
     fn mount_sectors(&self) {
         // Exactly enough space for the image.
         let size = format!("size={}m,mode=700", self.megabytes + 1);
-        run("mount", &["-t", "tmpfs", "-o", &size, "steersman-test", &self.at("sectors")]);
+        run("mount", &["-t", "tmpfs", "-o", &size, "steersman-test", &self.path_of("sectors")]);
     }
 
     fn mount(&self) {
-        let device = run("losetup", &["--find", "--show", &self.at("sectors/disk")]);
-        run("mount", &["-o", "errors=continue", &device, &self.at("mounted")]);
+        let device = run("losetup", &["--find", "--show", &self.path_of("sectors/disk")]);
+        run("mount", &["-o", "errors=continue", &device, &self.path_of("mounted")]);
         // The loop device is released with the mount.
         run("losetup", &["--detach", &device]);
     }
@@ -72,7 +74,7 @@ impl Disk {
     /// Returns the mount point.
     #[must_use]
     pub fn path(&self) -> PathBuf {
-        self.folder.path().join("mounted")
+        self.dir.path().join("mounted")
     }
 
     /// Simulates a power failure: nothing more reaches the disk, and unsynced data is lost.
@@ -80,7 +82,7 @@ impl Disk {
     /// # Panics
     /// When the file system does not support it.
     pub fn lose_power(&self) {
-        run("perl", &["-e", LOSE_POWER, &self.at("mounted")]);
+        run("perl", &["-e", LOSE_POWER, &self.path_of("mounted")]);
     }
 
     /// Mounts the disk again after a power failure. No process may still use it.
@@ -88,14 +90,14 @@ impl Disk {
     /// # Panics
     /// When the disk is in use, or the file system is damaged.
     pub fn restore(&self) {
-        run("umount", &[&self.at("mounted")]);
+        run("umount", &[&self.path_of("mounted")]);
         // Other tests may have mount namespaces with a copy of the old mount. When the last one
         // ends, the kernel still writes its dirty data to the old image, so this one is a new file.
-        let former = File::open(self.at("sectors/disk")).expect("it is there");
-        run("umount", &["-l", &self.at("sectors")]);
+        let former = File::open(self.path_of("sectors/disk")).expect("it is there");
+        run("umount", &["-l", &self.path_of("sectors")]);
         self.mount_sectors();
         let former = format!("/proc/{}/fd/{}", std::process::id(), former.as_raw_fd());
-        run("cp", &[&former, &self.at("sectors/disk")]);
+        run("cp", &[&former, &self.path_of("sectors/disk")]);
         self.mount();
     }
 
@@ -105,7 +107,7 @@ impl Disk {
     /// # Panics
     /// When the space does not run out.
     pub fn exhaust(&self) {
-        let mut ballast = File::create(self.at("sectors/ballast")).expect("made");
+        let mut ballast = File::create(self.path_of("sectors/ballast")).expect("made");
         let full = (0..).find_map(|_| ballast.write_all(&[1; 4096]).err()).expect("it ends by an error");
         assert_eq!(full.kind(), std::io::ErrorKind::StorageFull, "{full}");
     }
@@ -114,14 +116,14 @@ impl Disk {
     ///
     /// # Panics
     /// When they were not used up.
-    pub fn relieve(&self) {
-        std::fs::remove_file(self.at("sectors/ballast")).expect("it was exhausted");
+    pub fn free_sectors(&self) {
+        std::fs::remove_file(self.path_of("sectors/ballast")).expect("it was exhausted");
     }
 }
 
 /// Limits the writes of a process to a disk. Dropping it removes the limit.
 #[derive(Debug)]
-pub struct Brake {
+pub struct Throttle {
     group: PathBuf,
     before: PathBuf,
     pid: u32,
@@ -133,7 +135,7 @@ impl Disk {
     /// # Panics
     /// When the system has no such control group.
     #[must_use]
-    pub fn slow(&self, pid: u32, writes: u32) -> Brake {
+    pub fn throttle(&self, pid: u32, writes: u32) -> Throttle {
         let device = std::fs::metadata(self.path()).expect("it is mounted").dev();
         let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
         let old = PathBuf::from("/sys/fs/cgroup/blkio");
@@ -145,39 +147,39 @@ impl Disk {
             (root, "io.max", format!("{device} wiops={writes}"))
         };
         let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).expect("it runs");
-        let own = groups.lines().find_map(|line| {
+        let current = groups.lines().find_map(|line| {
             let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
             (controllers.split(',').any(|name| name == "blkio") || limit == "io.max").then_some(path)
         });
-        let before = root.join(own.unwrap_or("/").trim_start_matches('/'));
+        let before = root.join(current.unwrap_or("/").trim_start_matches('/'));
         let group = root.join(format!("steersman-brake-{pid}"));
         std::fs::create_dir(&group).expect("a control group");
-        let brake = Brake { group, before, pid };
-        std::fs::write(brake.group.join(limit), line).expect("disks can be slowed down");
-        std::fs::write(brake.group.join("cgroup.procs"), pid.to_string()).expect("it can be moved");
-        brake
+        let throttle = Throttle { group, before, pid };
+        std::fs::write(throttle.group.join(limit), line).expect("disks can be slowed down");
+        std::fs::write(throttle.group.join("cgroup.procs"), pid.to_string()).expect("it can be moved");
+        throttle
     }
 }
 
-impl Brake {
+impl Throttle {
     /// Measures the time to write a block under the limit.
     ///
     /// # Panics
     /// When the write fails.
     #[must_use]
-    pub fn proof(&self, disk: &Disk) -> Duration {
+    pub fn write_latency(&self, disk: &Disk) -> Duration {
         let file = disk.path().join("proof").display().to_string();
         let script = format!(
             "echo $$ > {}/cgroup.procs && dd if=/dev/zero of={file} bs=4k count=5 oflag=dsync status=none && rm {file}",
             self.group.display()
         );
-        let begun = Instant::now();
+        let started = Instant::now();
         run("sh", &["-c", &script]);
-        begun.elapsed() / 5
+        started.elapsed() / 5
     }
 }
 
-impl Drop for Brake {
+impl Drop for Throttle {
     fn drop(&mut self) {
         // The process may have ended; the group is removed with its last process.
         let _moved = std::fs::write(self.before.join("cgroup.procs"), self.pid.to_string());
@@ -189,7 +191,7 @@ impl Drop for Disk {
     fn drop(&mut self) {
         for name in ["mounted", "sectors"] {
             // Lazy unmount, since a failed test may have left processes that use it.
-            let _unmounted = Command::new("umount").args(["-l", &self.at(name)]).stderr(Stdio::null()).status();
+            let _unmounted = Command::new("umount").args(["-l", &self.path_of(name)]).stderr(Stdio::null()).status();
         }
     }
 }

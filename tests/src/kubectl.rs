@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use crate::wait::eventually;
 
 /// Timeout of a command; kubectl's own waits are shorter.
-const COMMAND: Duration = Duration::from_secs(90);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Result of a command.
 #[derive(Debug, Clone)]
@@ -110,7 +110,7 @@ impl Kubectl {
         std::thread::spawn(move || {
             let _unread = stdin.write_all(input.as_bytes());
         });
-        running.finish(COMMAND)
+        running.finish(COMMAND_TIMEOUT)
     }
 
     /// Runs a command that must succeed and returns its standard output.
@@ -178,8 +178,8 @@ impl Kubectl {
     pub fn json(&self, args: &[&str]) -> serde_json::Value {
         let mut words = args.to_vec();
         words.extend(["--output", "json"]);
-        let answer = self.ok(&words);
-        serde_json::from_str(&answer).unwrap_or_else(|error| panic!("no JSON ({error}): {answer}"))
+        let stdout = self.ok(&words);
+        serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("no JSON ({error}): {stdout}"))
     }
 
     /// Waits until a JSONPath of an object prints `wanted`.
@@ -187,7 +187,7 @@ impl Kubectl {
     /// # Panics
     /// After `deadline`, with the last output.
     #[track_caller]
-    pub fn becomes(&self, deadline: Duration, object: &str, path: &str, wanted: &str) {
+    pub fn wait_for(&self, deadline: Duration, object: &str, path: &str, wanted: &str) {
         let output = format!("jsonpath={path}");
         eventually(deadline, &format!("{object} {path} is {wanted:?}"), || {
             let seen = self.run(&["get", object, "--output", &output]);
@@ -251,7 +251,7 @@ impl Running {
     /// # Panics
     /// After `deadline`.
     #[track_caller]
-    pub fn prints(&self, deadline: Duration, words: &str) {
+    pub fn wait_for_output(&self, deadline: Duration, words: &str) {
         eventually(deadline, &format!("`{}` prints {words:?}", self.command), || {
             let seen = self.stdout();
             if seen.contains(words) { Ok(()) } else { Err(format!("{seen}{}", self.stderr.text())) }
@@ -276,8 +276,8 @@ impl Running {
         Output {
             command: self.command.clone(),
             status: status.code(),
-            stdout: self.stdout.whole(),
-            stderr: self.stderr.whole(),
+            stdout: self.stdout.finish(),
+            stderr: self.stderr.finish(),
         }
     }
 }
@@ -315,7 +315,7 @@ impl Stream {
     }
 
     /// Returns the complete stream after the command has ended.
-    fn whole(&mut self) -> String {
+    fn finish(&mut self) -> String {
         if let Some(reader) = self.reader.take() {
             reader.join().expect("the reader does not panic");
         }
@@ -346,17 +346,17 @@ pub fn binaries() -> &'static [PathBuf] {
 
 /// Returns the minor version of a kubectl binary, cached per binary to save processes.
 fn minor_version(binary: &Path) -> u32 {
-    static KNOWN: Mutex<Vec<(PathBuf, u32)>> = Mutex::new(Vec::new());
-    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, minor)) = known.iter().find(|(path, _)| path == binary) {
+    static CACHE: Mutex<Vec<(PathBuf, u32)>> = Mutex::new(Vec::new());
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, minor)) = cache.iter().find(|(path, _)| path == binary) {
         return *minor;
     }
-    let mut ask = Command::new(binary);
-    let output = ask.args(["version", "--client", "--output", "json"]).stdin(Stdio::null()).output();
+    let mut command = Command::new(binary);
+    let output = command.args(["version", "--client", "--output", "json"]).stdin(Stdio::null()).output();
     let output = output.unwrap_or_else(|error| panic!("cannot start {}: {error}", binary.display()));
     let text = String::from_utf8_lossy(&output.stdout);
-    let minor = read_minor(&text).unwrap_or_else(|| panic!("{} tells no version: {text}", binary.display()));
-    known.push((binary.to_path_buf(), minor));
+    let minor = read_minor(&text).unwrap_or_else(|| panic!("{} prints no version: {text}", binary.display()));
+    cache.push((binary.to_path_buf(), minor));
     minor
 }
 
@@ -364,7 +364,7 @@ fn minor_version(binary: &Path) -> u32 {
 fn read_minor(version: &str) -> Option<u32> {
     let version: serde_json::Value = serde_json::from_str(version).ok()?;
     let minor = version.pointer("/clientVersion/minor")?.as_str()?;
-    minor.trim_end_matches(|sign: char| !sign.is_ascii_digit()).parse().ok()
+    minor.trim_end_matches(|ch: char| !ch.is_ascii_digit()).parse().ok()
 }
 
 #[cfg(test)]
@@ -374,7 +374,7 @@ mod tests {
     use super::*;
 
     /// Creates a fake kubectl that prints a version and otherwise runs `script`.
-    fn stand_in(script: &str) -> (tempfile::TempDir, Kubectl) {
+    fn fake_kubectl(script: &str) -> (tempfile::TempDir, Kubectl) {
         let dir = tempfile::tempdir().expect("temporary folder");
         let path = dir.path().join("kubectl");
         let text = format!(
@@ -396,7 +396,7 @@ mod tests {
 
     #[test]
     fn a_command_has_its_streams_status_home_and_namespace() {
-        let (_dir, kubectl) = stand_in("cat; echo \"$@\" \"$KUBECONFIG\"; echo oops >&2; test \"$HOME\" && exit 3");
+        let (_dir, kubectl) = fake_kubectl("cat; echo \"$@\" \"$KUBECONFIG\"; echo oops >&2; test \"$HOME\" && exit 3");
         let kubectl = Kubectl { namespace: Some("n".to_owned()), ..kubectl };
         let output = kubectl.run_with(&["get", "pods"], "input\n", &[]);
         assert_eq!(output.stdout, "input\n--namespace n get pods /nonexistent/kubeconfig\n");
@@ -406,24 +406,24 @@ mod tests {
     }
 
     #[test]
-    fn an_unexpected_end_panics_with_what_was_said() {
-        let (_dir, kubectl) = stand_in("echo why >&2; exit 1");
+    fn an_unexpected_exit_status_panics_with_the_output() {
+        let (_dir, kubectl) = fake_kubectl("echo why >&2; exit 1");
         let message = |work: &(dyn Fn() + std::panic::RefUnwindSafe)| {
             *std::panic::catch_unwind(work).expect_err("panics").downcast::<String>().expect("a message")
         };
         assert!(message(&|| drop(kubectl.ok(&["get"]))).contains("why"));
         assert!(message(&|| drop(kubectl.fails(&["get"], &["other"]))).contains("must say \"other\""));
-        let (_dir, kubectl) = stand_in("exit 0");
+        let (_dir, kubectl) = fake_kubectl("exit 0");
         assert!(message(&|| drop(kubectl.fails(&["get"], &[]))).contains("must fail"));
     }
 
     #[test]
     fn a_running_command_is_read_and_ended() {
-        let (_dir, kubectl) = stand_in("echo one; exec sleep 98770.25");
+        let (_dir, kubectl) = fake_kubectl("echo one; exec sleep 98770.25");
         let running = kubectl.start(&["get", "--watch"]);
-        running.prints(Duration::from_secs(10), "one");
+        running.wait_for_output(Duration::from_secs(10), "one");
         let pid = running.child.id();
         drop(running);
-        assert!(!crate::process::runs(pid));
+        assert!(!crate::process::is_running(pid));
     }
 }

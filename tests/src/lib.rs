@@ -1,6 +1,6 @@
 //! Fixtures for the system tests of Steersman.
 //!
-//! - [`arrows`], [`circles`], [`links`], [`messages`] and [`tree`]: the rules for crates, documents and files as
+//! - [`dependencies`], [`cycles`], [`links`], [`messages`] and [`tree`]: the rules for crates, documents and files as
 //!   functions over data
 //! - [`steer`]: starts the real binary with a new data directory
 //! - [`kubectl`]: drives it like users do
@@ -18,8 +18,8 @@
 //! an error.
 
 pub mod agent;
-pub mod arrows;
-pub mod circles;
+pub mod cycles;
+pub mod dependencies;
 pub mod disk;
 pub mod kubectl;
 mod linearizable;

@@ -24,7 +24,7 @@ pub(crate) trait Model {
     type Output;
 
     /// Returns the initial state.
-    fn start(&self) -> Self::State;
+    fn initial(&self) -> Self::State;
 
     /// Returns the state after a request with this response, or with an unknown one. `None` if the
     /// response is impossible.
@@ -34,19 +34,19 @@ pub(crate) trait Model {
 /// An operation with its times. Times are unique, increasing numbers.
 #[derive(Clone, Debug)]
 pub(crate) struct Operation<I, O> {
-    pub(crate) asked: u64,
+    pub(crate) invoked_at: u64,
     pub(crate) input: I,
     /// Time and value of the response; `None` if the outcome is unknown.
-    pub(crate) answered: Option<(u64, O)>,
+    pub(crate) response: Option<(u64, O)>,
 }
 
 /// Result of the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Linearizable in this order; missing operations never took effect.
-    Holds(Vec<usize>),
+    Linearizable(Vec<usize>),
     /// Not linearizable: after the longest valid order, the response to `wrong` is impossible.
-    Broken { after: Vec<usize>, wrong: usize },
+    Violation { after: Vec<usize>, wrong: usize },
     /// The step limit was reached.
     Unknown,
 }
@@ -55,94 +55,94 @@ pub(crate) enum Verdict {
 #[derive(Clone, Copy)]
 struct Event {
     operation: usize,
-    is_answer: bool,
+    is_response: bool,
     next: usize,
-    before: usize,
+    prev: usize,
 }
 
 /// The remaining events as a linked list in a vector; the first element is the head.
 struct Events {
     list: Vec<Event>,
     /// Positions of the request and the response of each operation; 0 without a response.
-    places: Vec<(usize, usize)>,
+    positions: Vec<(usize, usize)>,
     /// Number of remaining responses.
-    answers: usize,
+    responses: usize,
 }
 
 impl Events {
     fn new<I, O>(operations: &[Operation<I, O>]) -> Self {
-        let asked = operations.iter().enumerate().map(|(at, operation)| (operation.asked, at, false));
-        let told = operations.iter().enumerate();
-        let told = told.filter_map(|(at, operation)| Some((operation.answered.as_ref()?.0, at, true)));
-        let mut moments: Vec<_> = asked.chain(told).collect();
+        let calls = operations.iter().enumerate().map(|(at, operation)| (operation.invoked_at, at, false));
+        let returns = operations.iter().enumerate();
+        let returns = returns.filter_map(|(at, operation)| Some((operation.response.as_ref()?.0, at, true)));
+        let mut moments: Vec<_> = calls.chain(returns).collect();
         moments.sort_unstable();
-        let mut list = vec![Event { operation: 0, is_answer: false, next: 1, before: 0 }];
-        let mut places = vec![(0, 0); operations.len()];
-        for (_, operation, is_answer) in moments {
+        let mut list = vec![Event { operation: 0, is_response: false, next: 1, prev: 0 }];
+        let mut positions = vec![(0, 0); operations.len()];
+        for (_, operation, is_response) in moments {
             let at = list.len();
-            let place = &mut places[operation];
-            if is_answer {
-                place.1 = at
+            let position = &mut positions[operation];
+            if is_response {
+                position.1 = at
             } else {
-                place.0 = at
+                position.0 = at
             }
-            list.push(Event { operation, is_answer, next: at + 1, before: at - 1 });
+            list.push(Event { operation, is_response, next: at + 1, prev: at - 1 });
         }
-        let answers = operations.iter().filter(|operation| operation.answered.is_some()).count();
-        Events { list, places, answers }
+        let responses = operations.iter().filter(|operation| operation.response.is_some()).count();
+        Events { list, positions, responses }
     }
 
     /// Returns the event at a position, or `None` after the last.
-    fn at(&self, place: usize) -> Option<Event> {
-        self.list.get(place).copied()
+    fn at(&self, position: usize) -> Option<Event> {
+        self.list.get(position).copied()
     }
 
     fn first(&self) -> usize {
         self.list[0].next
     }
 
-    fn unlink(&mut self, place: usize) {
-        let Event { next, before, .. } = self.list[place];
-        self.list[before].next = next;
+    fn unlink(&mut self, position: usize) {
+        let Event { next, prev, .. } = self.list[position];
+        self.list[prev].next = next;
         if let Some(next) = self.list.get_mut(next) {
-            next.before = before;
+            next.prev = prev;
         }
     }
 
-    fn link(&mut self, place: usize) {
-        let Event { next, before, .. } = self.list[place];
-        self.list[before].next = place;
+    fn link(&mut self, position: usize) {
+        let Event { next, prev, .. } = self.list[position];
+        self.list[prev].next = position;
         if let Some(next) = self.list.get_mut(next) {
-            next.before = place;
+            next.prev = position;
         }
     }
 
     /// Removes a completed operation.
     fn take(&mut self, operation: usize) {
-        let (question, answer) = self.places[operation];
-        self.unlink(question);
-        if answer > 0 {
-            self.unlink(answer);
-            self.answers -= 1;
+        let (request, response) = self.positions[operation];
+        self.unlink(request);
+        if response > 0 {
+            self.unlink(response);
+            self.responses -= 1;
         }
     }
 
     /// Restores the operation that was removed last.
-    fn put_back(&mut self, operation: usize) {
-        let (question, answer) = self.places[operation];
-        if answer > 0 {
-            self.link(answer);
-            self.answers += 1;
+    fn restore(&mut self, operation: usize) {
+        let (request, response) = self.positions[operation];
+        if response > 0 {
+            self.link(response);
+            self.responses += 1;
         }
-        self.link(question);
+        self.link(request);
     }
 }
 
 /// Set of completed operations as bits.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Done(Box<[u64]>);
+struct CompletedSet(Box<[u64]>);
 
-impl Done {
+impl CompletedSet {
     fn flip(&mut self, operation: usize) {
         self.0[operation / 64] ^= 1 << (operation % 64);
     }
@@ -151,30 +151,30 @@ impl Done {
 /// Searches for an order; gives up after `steps` steps.
 pub(crate) fn check<M: Model>(model: &M, operations: &[Operation<M::Input, M::Output>], steps: usize) -> Verdict {
     let mut events = Events::new(operations);
-    let mut done = Done(vec![0; operations.len().div_ceil(64)].into());
-    let (mut state, mut tried) = (model.start(), HashSet::new());
+    let mut done = CompletedSet(vec![0; operations.len().div_ceil(64)].into());
+    let (mut state, mut tried) = (model.initial(), HashSet::new());
     // Operations in the current order, each with the state before it.
     let mut order: Vec<(usize, M::State)> = Vec::new();
     let mut furthest: (Vec<usize>, usize) = (Vec::new(), 0);
     let in_order = |order: &[(usize, M::State)]| order.iter().map(|(operation, _)| *operation).collect::<Vec<_>>();
-    let mut place = events.first();
+    let mut position = events.first();
     for _ in 0..steps {
-        if events.answers == 0 {
-            return Verdict::Holds(in_order(&order));
+        if events.responses == 0 {
+            return Verdict::Linearizable(in_order(&order));
         }
-        let event = events.at(place).expect("an answer is left, and nobody passes one");
-        if !event.is_answer {
+        let event = events.at(position).expect("a response remains, and the search never skips one");
+        if !event.is_response {
             let operation = &operations[event.operation];
-            let output = operation.answered.as_ref().map(|(_, output)| output);
+            let output = operation.response.as_ref().map(|(_, output)| output);
             let next = model.step(&state, &operation.input, output);
             done.flip(event.operation);
             if let Some(next) = next.filter(|next| tried.insert((done.clone(), next.clone()))) {
                 order.push((event.operation, std::mem::replace(&mut state, next)));
                 events.take(event.operation);
-                place = events.first();
+                position = events.first();
             } else {
                 done.flip(event.operation);
-                place = event.next;
+                position = event.next;
             }
             continue;
         }
@@ -184,12 +184,12 @@ pub(crate) fn check<M: Model>(model: &M, operations: &[Operation<M::Input, M::Ou
             furthest = (in_order(&order), event.operation);
         }
         let Some((operation, before)) = order.pop() else {
-            return Verdict::Broken { after: furthest.0, wrong: furthest.1 };
+            return Verdict::Violation { after: furthest.0, wrong: furthest.1 };
         };
         state = before;
         done.flip(operation);
-        events.put_back(operation);
-        place = events.list[events.places[operation].0].next;
+        events.restore(operation);
+        position = events.list[events.positions[operation].0].next;
     }
     Verdict::Unknown
 }

@@ -10,20 +10,20 @@ use crate::tree::File;
 #[must_use]
 pub fn broken_links(files: &[File], exists: impl Fn(&str) -> bool) -> Vec<String> {
     let pages = || files.iter().filter(|file| file.path.ends_with(".md"));
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for page in pages() {
         for link in links(&page.text) {
             let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
             let target = if path.is_empty() { page.path.clone() } else { resolve(&page.path, path) };
             let found = pages().find(|other| other.path == target);
             if found.is_none() && !exists(&target) {
-                wrong.push(format!("{}: {link}: {target} does not exist", page.path));
+                errors.push(format!("{}: {link}: {target} does not exist", page.path));
             } else if !anchor.is_empty() && found.is_some_and(|other| !anchors(&other.text).contains(anchor)) {
-                wrong.push(format!("{}: {link}: {target} has no such heading", page.path));
+                errors.push(format!("{}: {link}: {target} has no such heading", page.path));
             }
         }
     }
-    wrong
+    errors
 }
 
 /// Returns the lines outside of code blocks.
@@ -47,8 +47,8 @@ fn anchors(text: &str) -> BTreeSet<String> {
     let headings =
         prose(text).filter_map(|line| line.strip_prefix('#')).map(|line| line.trim_start_matches('#').trim());
     let anchor = |heading: &str| {
-        let kept = heading.to_lowercase().replace(' ', "-");
-        kept.chars().filter(|sign| sign.is_alphanumeric() || matches!(sign, '-' | '_')).collect()
+        let slug = heading.to_lowercase().replace(' ', "-");
+        slug.chars().filter(|ch| ch.is_alphanumeric() || matches!(ch, '-' | '_')).collect()
     };
     headings.map(anchor).collect()
 }

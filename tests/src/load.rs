@@ -15,13 +15,13 @@ use tokio::net::TcpStream;
 
 /// Timeout of an exchange, above any drain or restart in these tests: a delayed request is not
 /// lost.
-const EXCHANGE: Duration = Duration::from_secs(15);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum length of a header or chunk size line; the tested servers send a few hundred bytes.
 const MAX_LINE: usize = 16 * 1024;
 
 /// Settings of a [`Load`].
 #[derive(Debug, Clone, Copy)]
-pub struct Shape {
+pub struct LoadConfig {
     /// Number of concurrent clients.
     pub clients: usize,
     /// True to reuse connections; otherwise each request opens a new one.
@@ -30,7 +30,7 @@ pub struct Shape {
     pub pause: Duration,
 }
 
-impl Default for Shape {
+impl Default for LoadConfig {
     /// Eight clients with a new connection per request, about 1,000 requests per second in total.
     fn default() -> Self {
         Self { clients: 8, keep_alive: false, pause: Duration::from_millis(8) }
@@ -45,29 +45,29 @@ pub enum Phase {
     /// The request could not be sent.
     Send,
     /// The request was sent, but no complete response arrived.
-    Answer,
+    Response,
     /// The response had a status other than 200.
     Refused,
 }
 
 /// A lost request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Lost {
+pub struct LostRequest {
     /// Start of the request, relative to the start of the load.
     pub at: Duration,
     /// Phase of the failure.
     pub phase: Phase,
     /// Error message.
-    pub why: String,
+    pub reason: String,
 }
 
 /// Result of a load.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
     /// Number of responses with status 200.
-    pub answered: u64,
+    pub succeeded: u64,
     /// Lost requests in any order.
-    pub lost: Vec<Lost>,
+    pub lost: Vec<LostRequest>,
     /// Number of responses by the first line of their body.
     pub lines: BTreeMap<String, u64>,
 }
@@ -82,10 +82,10 @@ impl Report {
 
 impl std::fmt::Display for Report {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(to, "{} answered, {} lost; answers: {:?}", self.answered, self.lost.len(), self.lines)?;
+        write!(to, "{} answered, {} lost; answers: {:?}", self.succeeded, self.lost.len(), self.lines)?;
         // Twenty are enough to show the pattern.
         for lost in self.lost.iter().take(20) {
-            write!(to, "\n  at {:.3} s in {:?}: {}", lost.at.as_secs_f64(), lost.phase, lost.why)?;
+            write!(to, "\n  at {:.3} s in {:?}: {}", lost.at.as_secs_f64(), lost.phase, lost.reason)?;
         }
         Ok(())
     }
@@ -95,7 +95,7 @@ impl std::fmt::Display for Report {
 #[derive(Debug)]
 pub struct Load {
     stop: Arc<AtomicBool>,
-    answered: Arc<AtomicU64>,
+    succeeded: Arc<AtomicU64>,
     report: Arc<Mutex<Report>>,
     thread: Option<std::thread::JoinHandle<()>>,
 }
@@ -106,28 +106,28 @@ impl Load {
     /// # Panics
     /// When the runtime cannot be created.
     #[must_use]
-    pub fn start(address: SocketAddr, shape: Shape) -> Self {
-        let (stop, answered, report) = (Arc::default(), Arc::default(), Arc::default());
-        let client = Client { address, shape, start: Instant::now(), stop, answered, report };
-        let (stop, answered, report) =
-            (Arc::clone(&client.stop), Arc::clone(&client.answered), Arc::clone(&client.report));
+    pub fn start(address: SocketAddr, config: LoadConfig) -> Self {
+        let (stop, succeeded, report) = (Arc::default(), Arc::default(), Arc::default());
+        let client = Client { address, config, start: Instant::now(), stop, succeeded, report };
+        let (stop, succeeded, report) =
+            (Arc::clone(&client.stop), Arc::clone(&client.succeeded), Arc::clone(&client.report));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let thread = std::thread::spawn(move || {
             runtime.block_on(async move {
-                let clients: Vec<_> = (0..shape.clients).map(|_| tokio::spawn(client.clone().ask_on())).collect();
+                let clients: Vec<_> = (0..config.clients).map(|_| tokio::spawn(client.clone().run())).collect();
                 for client in clients {
                     client.await.expect("a client does not panic");
                 }
             });
         });
-        Self { stop, answered, report, thread: Some(thread) }
+        Self { stop, succeeded, report, thread: Some(thread) }
     }
 
     /// Returns the number of successful requests so far. Tests wait for it, so that they act under
     /// load.
     #[must_use]
-    pub fn answered(&self) -> u64 {
-        self.answered.load(Ordering::Relaxed)
+    pub fn succeeded(&self) -> u64 {
+        self.succeeded.load(Ordering::Relaxed)
     }
 
     /// Returns the number of responses so far by their first line.
@@ -163,7 +163,7 @@ impl Drop for Load {
 ///
 /// # Errors
 /// The phase and the reason of a failure.
-pub fn ask(address: SocketAddr) -> Result<String, (Phase, String)> {
+pub fn fetch(address: SocketAddr) -> Result<String, (Phase, String)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -178,21 +178,21 @@ pub fn ask(address: SocketAddr) -> Result<String, (Phase, String)> {
 #[derive(Clone)]
 struct Client {
     address: SocketAddr,
-    shape: Shape,
+    config: LoadConfig,
     start: Instant,
     stop: Arc<AtomicBool>,
-    answered: Arc<AtomicU64>,
+    succeeded: Arc<AtomicU64>,
     report: Arc<Mutex<Report>>,
 }
 
 impl Client {
-    async fn ask_on(self) {
+    async fn run(self) {
         let mut connection = None;
         while !self.stop.load(Ordering::Relaxed) {
             let at = self.start.elapsed();
-            let outcome = exchange(self.address, &mut connection, self.shape.keep_alive).await;
+            let outcome = exchange(self.address, &mut connection, self.config.keep_alive).await;
             self.count(at, outcome);
-            tokio::time::sleep(self.shape.pause).await;
+            tokio::time::sleep(self.config.pause).await;
         }
     }
 
@@ -200,12 +200,12 @@ impl Client {
         let mut report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
         match outcome {
             Ok(body) => {
-                report.answered += 1;
-                self.answered.fetch_add(1, Ordering::Relaxed);
+                report.succeeded += 1;
+                self.succeeded.fetch_add(1, Ordering::Relaxed);
                 let line = body.lines().next().unwrap_or_default().to_owned();
                 *report.lines.entry(line).or_default() += 1;
             }
-            Err((phase, why)) => report.lost.push(Lost { at, phase, why }),
+            Err((phase, reason)) => report.lost.push(LostRequest { at, phase, reason }),
         }
     }
 }
@@ -219,20 +219,20 @@ async fn exchange(
     connection: &mut Option<Connection>,
     keep_alive: bool,
 ) -> Result<String, (Phase, String)> {
-    let deadline = tokio::time::sleep(EXCHANGE);
+    let deadline = tokio::time::sleep(EXCHANGE_TIMEOUT);
     let mut phase = Phase::Connect;
     let result = {
         let work = attempt(address, connection, keep_alive, &mut phase);
         tokio::select! {
             biased;
             result = work => result,
-            () = deadline => Err(format!("no answer within {} s", EXCHANGE.as_secs())),
+            () = deadline => Err(format!("no answer within {} s", EXCHANGE_TIMEOUT.as_secs())),
         }
     };
     if result.is_err() || !keep_alive {
         *connection = None;
     }
-    result.map_err(|why| (phase, why))
+    result.map_err(|reason| (phase, reason))
 }
 
 async fn attempt(
@@ -245,7 +245,7 @@ async fn attempt(
         *connection = None;
     }
     let stream = match connection.take() {
-        Some(kept) => kept,
+        Some(idle) => idle,
         None => BufReader::new(TcpStream::connect(address).await.map_err(|error| error.to_string())?),
     };
     let stream = connection.insert(stream);
@@ -253,16 +253,16 @@ async fn attempt(
     let keep = if keep_alive { "keep-alive" } else { "close" };
     let request = format!("GET / HTTP/1.1\r\nHost: {address}\r\nConnection: {keep}\r\n\r\n");
     stream.get_mut().write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
-    *phase = Phase::Answer;
-    let answer = read_answer(stream).await?;
-    if answer.closes {
+    *phase = Phase::Response;
+    let response = read_response(stream).await?;
+    if response.closes {
         *connection = None;
     }
-    if answer.status != 200 {
+    if response.status != 200 {
         *phase = Phase::Refused;
-        return Err(format!("status {}: {}", answer.status, answer.body.trim_end()));
+        return Err(format!("status {}: {}", response.status, response.body.trim_end()));
     }
-    Ok(answer.body)
+    Ok(response.body)
 }
 
 /// Returns whether the server has closed an idle connection or sent unexpected data.
@@ -275,13 +275,13 @@ fn closed(connection: &mut Connection) -> bool {
 }
 
 /// The relevant parts of a response.
-struct Answer {
+struct Response {
     status: u16,
     closes: bool,
     body: String,
 }
 
-async fn read_answer(stream: &mut Connection) -> Result<Answer, String> {
+async fn read_response(stream: &mut Connection) -> Result<Response, String> {
     let head = read_line(stream).await?;
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
     let status = status.ok_or_else(|| format!("no status line: {head:?}"))?;
@@ -310,7 +310,7 @@ async fn read_answer(stream: &mut Connection) -> Result<Answer, String> {
             body
         }
     };
-    Ok(Answer { status, closes, body: String::from_utf8_lossy(&body).into_owned() })
+    Ok(Response { status, closes, body: String::from_utf8_lossy(&body).into_owned() })
 }
 
 async fn read_chunks(stream: &mut Connection) -> Result<Vec<u8>, String> {

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn every_manifest_is_yaml_and_says_what_it_was_told() {
+    fn every_manifest_is_valid_yaml_with_the_given_values() {
         let web = read(&Web { replicas: 3, version: "v7", ..Web::named("shop") }.yaml());
         assert_eq!(web[0]["kind"], "Service");
         assert_eq!(web[1]["spec"]["replicas"], 3);

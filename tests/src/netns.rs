@@ -7,7 +7,7 @@ use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use crate::unpacked::at_home;
+use crate::unpacked::set_library_path;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// Two hosts with their own loopback interfaces, connected by a virtual cable. Dropping it removes
@@ -19,21 +19,21 @@ pub struct Hosts {
     names: [String; 2],
 }
 
-fn ip(words: &[&str]) {
-    let output = Command::new("ip").args(words).stdin(Stdio::null()).output();
+fn ip(args: &[&str]) {
+    let output = Command::new("ip").args(args).stdin(Stdio::null()).output();
     let output = output.unwrap_or_else(|error| panic!("the program `ip` (package iproute2) is needed: {error}"));
-    assert!(output.status.success(), "ip {words:?}: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "ip {args:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Changes or lists the packet filters in the namespace of this thread.
-fn nft(words: &[&str]) -> String {
+fn nft(args: &[&str]) -> String {
     let root = PathBuf::from(std::env::var_os("STEERSMAN_NFTABLES").unwrap_or_else(|| "/".into()));
     let mut command = Command::new(root.join("usr/sbin/nft"));
-    at_home(&mut command, &root);
-    let output = command.args(words).stdin(Stdio::null()).output();
+    set_library_path(&mut command, &root);
+    let output = command.args(args).stdin(Stdio::null()).output();
     let output =
         output.unwrap_or_else(|error| panic!("there is no `nft` ({error}): run `cargo xtask test`, which fetches it"));
-    assert!(output.status.success(), "nft {words:?}: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "nft {args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -76,16 +76,16 @@ impl Hosts {
     /// # Panics
     /// When `run` panics, or the namespace cannot be entered.
     pub fn on<T: Send>(&self, side: usize, run: impl FnOnce() -> T + Send) -> T {
-        within(&self.names[side], run)
+        in_namespace(&self.names[side], run)
     }
 }
 
 /// Runs a closure in a namespace.
-fn within<T: Send>(name: &str, run: impl FnOnce() -> T + Send) -> T {
+fn in_namespace<T: Send>(name: &str, run: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {
         let entered = scope.spawn(|| {
-            let place = File::open(format!("/run/netns/{name}")).expect("the namespace is there");
-            move_into_link_name_space(place.as_fd(), Some(LinkNameSpaceType::Network)).expect("it can be entered");
+            let namespace = File::open(format!("/run/netns/{name}")).expect("the namespace is there");
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network)).expect("it can be entered");
             run()
         });
         entered.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -117,7 +117,7 @@ impl Lan {
     /// When the system does not allow it.
     #[must_use]
     pub fn new(tag: &str, count: usize) -> Self {
-        let name = |what: &str| format!("steer-{tag}-{}-{what}", std::process::id());
+        let name = |suffix: &str| format!("steer-{tag}-{}-{suffix}", std::process::id());
         let lan = Lan { switch: name("switch"), hosts: (0..count).map(|host| name(&host.to_string())).collect() };
         ip(&["netns", "add", &lan.switch]);
         ip(&["-n", &lan.switch, "link", "add", "switch", "type", "bridge"]);
@@ -151,7 +151,7 @@ impl Lan {
     }
 
     /// Reverts [`Lan::cut`] and returns the number of dropped packets.
-    pub fn mend(&self, from: usize, to: usize) -> u64 {
+    pub fn heal(&self, from: usize, to: usize) -> u64 {
         let table = format!("from-{from}");
         self.on(to, || {
             let rules = nft(&["list", "table", "ip", &table]);
@@ -166,7 +166,7 @@ impl Lan {
     /// # Panics
     /// As there.
     pub fn on<T: Send>(&self, host: usize, run: impl FnOnce() -> T + Send) -> T {
-        within(&self.hosts[host], run)
+        in_namespace(&self.hosts[host], run)
     }
 }
 

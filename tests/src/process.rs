@@ -12,30 +12,30 @@ use rustix::process::{Pid, kill_process, kill_process_group};
 /// Sends a signal to a process; returns whether it exists.
 #[must_use]
 pub fn signal(pid: u32, signal: Signal) -> bool {
-    number(pid).is_some_and(|pid| kill_process(pid, signal).is_ok())
+    to_pid(pid).is_some_and(|pid| kill_process(pid, signal).is_ok())
 }
 
 /// Sends a signal to the process group of `leader`; returns whether it exists.
 #[must_use]
 pub fn signal_group(leader: u32, signal: Signal) -> bool {
-    number(leader).is_some_and(|pid| kill_process_group(pid, signal).is_ok())
+    to_pid(leader).is_some_and(|pid| kill_process_group(pid, signal).is_ok())
 }
 
 /// Returns whether a process exists and is not a zombie.
 #[must_use]
-pub fn runs(pid: u32) -> bool {
+pub fn is_running(pid: u32) -> bool {
     stat(pid).is_some_and(|stat| !matches!(stat.state, 'Z' | 'X'))
 }
 
 /// Returns running processes whose arguments (`argv`) satisfy `wanted`, sorted by ID.
 #[must_use]
-pub fn with_words(wanted: impl Fn(&[String]) -> bool) -> Vec<u32> {
-    all().into_iter().filter(|pid| runs(*pid) && wanted(&words(*pid))).collect()
+pub fn find_by_args(wanted: impl Fn(&[String]) -> bool) -> Vec<u32> {
+    all().into_iter().filter(|pid| is_running(*pid) && wanted(&args(*pid))).collect()
 }
 
 /// Returns the arguments of a process; empty if it has ended.
 #[must_use]
-pub fn words(pid: u32) -> Vec<String> {
+pub fn args(pid: u32) -> Vec<String> {
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     line.split(|byte| *byte == 0)
         .filter(|word| !word.is_empty())
@@ -47,25 +47,25 @@ pub fn words(pid: u32) -> Vec<String> {
 /// all their children. This finds the shims and pods of a crashed `steer`, which have nothing else
 /// in common.
 #[must_use]
-pub fn around(dir: &Path) -> Vec<u32> {
-    let own = std::process::id();
+pub fn using_dir(dir: &Path) -> Vec<u32> {
+    let self_pid = std::process::id();
     let all = all();
-    let mut found: BTreeSet<u32> = all.iter().copied().filter(|pid| *pid != own && touches(*pid, dir)).collect();
+    let mut found: BTreeSet<u32> = all.iter().copied().filter(|pid| *pid != self_pid && uses_dir(*pid, dir)).collect();
     loop {
         let before = found.len();
         for pid in &all {
-            if *pid != own && stat(*pid).is_some_and(|stat| found.contains(&stat.parent)) {
+            if *pid != self_pid && stat(*pid).is_some_and(|stat| found.contains(&stat.parent)) {
                 found.insert(*pid);
             }
         }
         if found.len() == before {
-            return found.into_iter().filter(|pid| runs(*pid)).collect();
+            return found.into_iter().filter(|pid| is_running(*pid)).collect();
         }
     }
 }
 
 /// Returns whether a process has the directory as an argument, working directory or open file.
-fn touches(pid: u32, dir: &Path) -> bool {
+fn uses_dir(pid: u32, dir: &Path) -> bool {
     let needle = dir.as_os_str().as_bytes();
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     if needle.is_empty() {
@@ -103,7 +103,7 @@ fn all() -> Vec<u32> {
     pids
 }
 
-fn number(pid: u32) -> Option<Pid> {
+fn to_pid(pid: u32) -> Option<Pid> {
     // 0 and 1 would mean the own process group and init.
     i32::try_from(pid).ok().filter(|pid| *pid > 1).and_then(Pid::from_raw)
 }
@@ -117,26 +117,26 @@ mod tests {
     use super::*;
     use crate::wait::until;
 
-    const SOON: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     fn sleeper(seconds: &str) -> Child {
         Command::new("sleep").arg(seconds).process_group(0).stdin(Stdio::null()).spawn().expect("sleep starts")
     }
 
     #[test]
-    fn a_process_is_found_by_its_words_and_killed_by_its_number() {
+    fn a_process_is_found_by_its_arguments_and_killed_by_pid() {
         let mut child = sleeper("98765.25");
-        let find = || with_words(|words| words.iter().any(|word| word == "98765.25"));
-        until(SOON, "the sleeper is found", || find() == [child.id()], || format!("{:?}", find()));
-        assert!(runs(child.id()));
+        let find = || find_by_args(|words| words.iter().any(|word| word == "98765.25"));
+        until(TIMEOUT, "the sleeper is found", || find() == [child.id()], || format!("{:?}", find()));
+        assert!(is_running(child.id()));
         assert!(signal(child.id(), Signal::KILL));
-        until(SOON, "it no longer runs, though nobody waited", || !runs(child.id()), String::new);
+        until(TIMEOUT, "a zombie does not count as running", || !is_running(child.id()), String::new);
         assert_eq!(find(), Vec::<u32>::new());
         child.wait().expect("wait");
     }
 
     #[test]
-    fn whoever_has_to_do_with_a_folder_is_found_with_children() {
+    fn processes_that_use_a_directory_are_found_with_their_children() {
         let dir = tempfile::tempdir().expect("temporary folder");
         let mut shell = Command::new("sh")
             .args(["-c", "cd / && sleep 98766.25 & wait"])
@@ -145,30 +145,40 @@ mod tests {
             .stdin(Stdio::null())
             .spawn()
             .expect("sh starts");
-        until(SOON, "both are found", || around(dir.path()).len() == 2, || format!("{:?}", around(dir.path())));
-        let found = around(dir.path());
+        until(
+            TIMEOUT,
+            "both are found",
+            || using_dir(dir.path()).len() == 2,
+            || format!("{:?}", using_dir(dir.path())),
+        );
+        let found = using_dir(dir.path());
         assert!(found.contains(&shell.id()) && !found.contains(&std::process::id()), "{found:?}");
         assert!(signal_group(shell.id(), Signal::KILL));
         shell.wait().expect("wait");
-        until(SOON, "both are gone", || around(dir.path()).is_empty(), || format!("{:?}", around(dir.path())));
+        until(TIMEOUT, "both are gone", || using_dir(dir.path()).is_empty(), || format!("{:?}", using_dir(dir.path())));
     }
 
     #[test]
-    fn an_open_file_gives_a_process_away() {
+    fn a_process_is_found_by_an_open_file() {
         let dir = tempfile::tempdir().expect("temporary folder");
         let file = std::fs::File::create(dir.path().join("log")).expect("file");
         let mut child =
             Command::new("sleep").arg("98767.25").stdin(Stdio::null()).stdout(file).spawn().expect("sleep starts");
-        until(SOON, "it is found", || around(dir.path()) == [child.id()], || format!("{:?}", around(dir.path())));
+        until(
+            TIMEOUT,
+            "it is found",
+            || using_dir(dir.path()) == [child.id()],
+            || format!("{:?}", using_dir(dir.path())),
+        );
         child.kill().expect("kill");
         child.wait().expect("wait");
     }
 
     #[test]
-    fn nobody_is_signalled_by_mistake() {
+    fn invalid_pids_are_not_signalled() {
         assert!(!signal(0, Signal::KILL) && !signal(1, Signal::KILL) && !signal(u32::MAX, Signal::KILL));
         assert!(!signal_group(0, Signal::KILL) && !signal_group(1, Signal::KILL));
-        assert!(!runs(u32::MAX));
-        assert_eq!(words(u32::MAX), Vec::<String>::new());
+        assert!(!is_running(u32::MAX));
+        assert_eq!(args(u32::MAX), Vec::<String>::new());
     }
 }

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::steer::{free_port, guardian};
+use crate::steer::{free_port, watchdog};
 use crate::wait::eventually;
 
 /// Startup timeout on a machine that is busy with other tests.
-const START: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a program of the Debian package `prometheus`.
 ///
@@ -31,9 +31,9 @@ pub fn program(name: &str) -> PathBuf {
 #[derive(Debug)]
 pub struct Prometheus {
     child: Child,
-    guardian: Child,
+    watchdog: Child,
     port: u16,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Prometheus {
@@ -43,50 +43,50 @@ impl Prometheus {
     /// When it does not start, with its output.
     #[must_use]
     pub fn start(scrape_configs: &Value) -> Self {
-        let (folder, port) = (tempfile::tempdir().expect("a temporary folder"), free_port());
+        let (dir, port) = (tempfile::tempdir().expect("a temporary folder"), free_port());
         let config = serde_json::json!({"global": {"scrape_interval": "1s", "scrape_timeout": "1s"},
             "scrape_configs": scrape_configs});
         // JSON is YAML.
-        std::fs::write(folder.path().join("config.yaml"), config.to_string()).expect("written");
-        let said = std::fs::File::create(folder.path().join("said")).expect("made");
+        std::fs::write(dir.path().join("config.yaml"), config.to_string()).expect("written");
+        let log = std::fs::File::create(dir.path().join("said")).expect("made");
         let mut command = Command::new(program("prometheus"));
         command
             .arg("--config.file=config.yaml")
             .arg("--storage.tsdb.path=data")
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
-            .current_dir(folder.path())
+            .current_dir(dir.path())
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(said);
+            .stderr(log);
         let child = command.spawn().unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
-        let guardian = guardian(child.id());
-        let mut started = Self { child, guardian, port, folder };
-        eventually(START, "Prometheus is ready", || {
+        let watchdog = watchdog(child.id());
+        let mut started = Self { child, watchdog, port, dir };
+        eventually(START_TIMEOUT, "Prometheus is ready", || {
             if let Ok(Some(status)) = started.child.try_wait() {
-                panic!("Prometheus ended with {status}:\n{}", started.said());
+                panic!("Prometheus ended with {status}:\n{}", started.log());
             }
-            started.get("/-/ready").map_err(|why| format!("{why}\n{}", started.said()))
+            started.get("/-/ready").map_err(|reason| format!("{reason}\n{}", started.log()))
         });
         started
     }
 
-    fn said(&self) -> String {
-        std::fs::read_to_string(self.folder.path().join("said")).unwrap_or_default()
+    fn log(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("said")).unwrap_or_default()
     }
 
     fn get(&self, path: &str) -> Result<String, String> {
-        let ask = || {
+        let fetch = || {
             let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port))?;
-            stream.set_read_timeout(Some(START))?;
+            stream.set_read_timeout(Some(START_TIMEOUT))?;
             write!(stream, "GET {path} HTTP/1.0\r\n\r\n")?;
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer)?;
-            std::io::Result::Ok(answer)
+            let mut response = String::new();
+            stream.read_to_string(&mut response)?;
+            std::io::Result::Ok(response)
         };
-        let answer = ask().map_err(|error| error.to_string())?;
-        let (head, body) = answer.split_once("\r\n\r\n").ok_or("half an answer")?;
-        if head.split(' ').nth(1) == Some("200") { Ok(body.to_owned()) } else { Err(answer) }
+        let response = fetch().map_err(|error| error.to_string())?;
+        let (head, body) = response.split_once("\r\n\r\n").ok_or("incomplete response")?;
+        if head.split(' ').nth(1) == Some("200") { Ok(body.to_owned()) } else { Err(response) }
     }
 
     /// Evaluates an expression and returns the labels and the value of each series.
@@ -101,8 +101,8 @@ impl Prometheus {
         for byte in expression.bytes() {
             path.push_str(&format!("%{byte:02X}"));
         }
-        let answer: Value = serde_json::from_str(&self.get(&path)?).expect("answers are JSON");
-        let series = answer["data"]["result"].as_array().expect("an instant vector");
+        let response: Value = serde_json::from_str(&self.get(&path)?).expect("responses are JSON");
+        let series = response["data"]["result"].as_array().expect("an instant vector");
         let value = |one: &Value| one["value"][1].as_str().and_then(|text| text.parse().ok()).expect("a number");
         Ok(series.iter().map(|one| (one["metric"].clone(), value(one))).collect())
     }
@@ -112,7 +112,7 @@ impl Prometheus {
     /// # Panics
     /// After `deadline`, with the last result.
     #[track_caller]
-    pub fn becomes(&self, deadline: Duration, expression: &str, wanted: impl Fn(f64) -> bool) {
+    pub fn wait_for(&self, deadline: Duration, expression: &str, wanted: impl Fn(f64) -> bool) {
         eventually(deadline, expression, || match self.query(expression)?.as_slice() {
             [(_, value)] if wanted(*value) => Ok(()),
             other => Err(format!("{other:?}")),
@@ -123,7 +123,7 @@ impl Prometheus {
 impl Drop for Prometheus {
     fn drop(&mut self) {
         // Errors mean that they have already ended.
-        for child in [&mut self.guardian, &mut self.child] {
+        for child in [&mut self.watchdog, &mut self.child] {
             let _killed = child.kill();
             let _waited = child.wait();
         }

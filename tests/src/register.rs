@@ -7,7 +7,7 @@ use steersman_domain::Revision;
 
 /// A request for an object. Every value is written only once, so that a read identifies the write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum ClientOp {
     /// Reads the object.
     Read,
     /// Writes unconditionally.
@@ -22,7 +22,7 @@ pub enum Ask {
 
 /// A response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum OpResult {
     /// Result of a read: the value and its revision.
     Found(Option<(u64, Revision)>),
     /// Applied at this revision.
@@ -46,13 +46,14 @@ struct Object {
 }
 
 impl Object {
-    fn new(history: &[Operation<Ask, Told>]) -> Self {
+    fn new(history: &[Operation<ClientOp, OpResult>]) -> Self {
         let known =
-            history.iter().filter_map(|Operation { input, answered, .. }| match (input, answered.as_ref()?.1) {
-                (_, Told::Found(found)) => found,
-                (Ask::Put(value) | Ask::Create(value) | Ask::Replace(_, value), Told::Done(revision)) => {
-                    Some((*value, revision))
-                }
+            history.iter().filter_map(|Operation { input, response, .. }| match (input, response.as_ref()?.1) {
+                (_, OpResult::Found(found)) => found,
+                (
+                    ClientOp::Put(value) | ClientOp::Create(value) | ClientOp::Replace(_, value),
+                    OpResult::Done(revision),
+                ) => Some((*value, revision)),
                 _ => None,
             });
         Object { revisions: known.collect() }
@@ -70,46 +71,52 @@ impl Object {
 
     /// Returns whether the object has this revision, which a client must know from its value.
     fn is_at(&self, state: Content, revision: Revision) -> bool {
-        state.is_some_and(|(_, own)| own == Some(revision))
+        state.is_some_and(|(_, current)| current == Some(revision))
     }
 
     /// Adds a reported revision to the object; `None` if it has another one.
-    fn learn(&self, (value, known): (u64, Option<Revision>), told: Revision) -> Option<Content> {
-        let of_another = || self.revisions.iter().any(|(other, revision)| *other != value && *revision == told);
-        let fits = known.map_or_else(|| !of_another(), |known| known == told);
-        fits.then_some(Some((value, Some(told))))
+    fn learn(&self, (value, known): (u64, Option<Revision>), reported: Revision) -> Option<Content> {
+        let of_another = || self.revisions.iter().any(|(other, revision)| *other != value && *revision == reported);
+        let fits = known.map_or_else(|| !of_another(), |known| known == reported);
+        fits.then_some(Some((value, Some(reported))))
     }
 }
 
 impl Model for Object {
     type State = Content;
-    type Input = Ask;
-    type Output = Told;
+    type Input = ClientOp;
+    type Output = OpResult;
 
-    fn start(&self) -> Content {
+    fn initial(&self) -> Content {
         None
     }
 
-    fn step(&self, state: &Content, input: &Ask, output: Option<&Told>) -> Option<Content> {
+    fn step(&self, state: &Content, input: &ClientOp, output: Option<&OpResult>) -> Option<Content> {
         let state = *state;
-        let Some(told) = output else {
+        let Some(result) = output else {
             return Some(match *input {
-                Ask::Put(value) => self.written(value),
-                Ask::Create(value) if state.is_none() => self.written(value),
-                Ask::Replace(at, value) if self.is_at(state, at) => self.written(value),
-                Ask::Remove(at) if self.is_at(state, at) => None,
-                Ask::Read | Ask::Create(_) | Ask::Replace(..) | Ask::Remove(_) => state,
+                ClientOp::Put(value) => self.written(value),
+                ClientOp::Create(value) if state.is_none() => self.written(value),
+                ClientOp::Replace(at, value) if self.is_at(state, at) => self.written(value),
+                ClientOp::Remove(at) if self.is_at(state, at) => None,
+                ClientOp::Read | ClientOp::Create(_) | ClientOp::Replace(..) | ClientOp::Remove(_) => state,
             });
         };
-        match (*input, *told, state) {
-            (Ask::Read, Told::Found(None), None) => Some(None),
-            (Ask::Read, Told::Found(Some((value, revision))), Some(now)) if now.0 == value => self.learn(now, revision),
-            (Ask::Put(value), Told::Done(at), _) | (Ask::Create(value), Told::Done(at), None) => self.done(value, at),
-            (Ask::Create(_), Told::Exists, Some(_)) => Some(state),
-            (Ask::Replace(before, value), Told::Done(at), _) if self.is_at(state, before) => self.done(value, at),
-            (Ask::Remove(at), Told::Done(_), _) if self.is_at(state, at) => Some(None),
-            (Ask::Replace(..) | Ask::Remove(_), Told::Missing, None) => Some(None),
-            (Ask::Replace(at, _) | Ask::Remove(at), Told::Conflict(found), Some(now)) if at != found => {
+        match (*input, *result, state) {
+            (ClientOp::Read, OpResult::Found(None), None) => Some(None),
+            (ClientOp::Read, OpResult::Found(Some((value, revision))), Some(now)) if now.0 == value => {
+                self.learn(now, revision)
+            }
+            (ClientOp::Put(value), OpResult::Done(at), _) | (ClientOp::Create(value), OpResult::Done(at), None) => {
+                self.done(value, at)
+            }
+            (ClientOp::Create(_), OpResult::Exists, Some(_)) => Some(state),
+            (ClientOp::Replace(before, value), OpResult::Done(at), _) if self.is_at(state, before) => {
+                self.done(value, at)
+            }
+            (ClientOp::Remove(at), OpResult::Done(_), _) if self.is_at(state, at) => Some(None),
+            (ClientOp::Replace(..) | ClientOp::Remove(_), OpResult::Missing, None) => Some(None),
+            (ClientOp::Replace(at, _) | ClientOp::Remove(at), OpResult::Conflict(found), Some(now)) if at != found => {
                 self.learn(now, found)
             }
             _ => None,
@@ -119,13 +126,13 @@ impl Model for Object {
 
 /// Step limit, hundreds of times above any previous need. A longer search means more concurrency
 /// than a run has clients.
-const STEPS: usize = 2_000_000;
+const MAX_STEPS: usize = 2_000_000;
 
 /// All requests and responses by object.
 #[derive(Debug, Default)]
 pub struct Record {
     events: u64,
-    objects: BTreeMap<String, Vec<Operation<Ask, Told>>>,
+    objects: BTreeMap<String, Vec<Operation<ClientOp, OpResult>>>,
 }
 
 impl Record {
@@ -135,31 +142,31 @@ impl Record {
     }
 
     /// Records a request and returns its number for this object.
-    pub fn asks(&mut self, name: &str, input: Ask) -> usize {
-        let asked = self.now();
+    pub fn invoke(&mut self, name: &str, input: ClientOp) -> usize {
+        let invoked_at = self.now();
         let operations = self.objects.entry(name.into()).or_default();
-        operations.push(Operation { asked, input, answered: None });
+        operations.push(Operation { invoked_at, input, response: None });
         operations.len() - 1
     }
 
     /// Records the response to a request.
-    pub fn told(&mut self, name: &str, number: usize, output: Told) {
+    pub fn complete(&mut self, name: &str, number: usize, output: OpResult) {
         let now = self.now();
         let operation = self.objects.get_mut(name).and_then(|operations| operations.get_mut(number));
-        operation.into_iter().for_each(|operation| operation.answered = Some((now, output)));
+        operation.into_iter().for_each(|operation| operation.response = Some((now, output)));
     }
 
     /// Records that a request was definitely not applied, without information about the object.
-    pub fn refused(&mut self, name: &str, number: usize) {
+    pub fn fail(&mut self, name: &str, number: usize) {
         let operation = self.objects.get_mut(name).and_then(|operations| operations.get_mut(number));
         // Equivalent to a read without a response, which has no effect.
-        operation.into_iter().for_each(|operation| operation.input = Ask::Read);
+        operation.into_iter().for_each(|operation| operation.input = ClientOp::Read);
     }
 
     /// Returns the number of responses.
     #[must_use]
-    pub fn answers(&self) -> usize {
-        self.objects.values().flatten().filter(|operation| operation.answered.is_some()).count()
+    pub fn responses(&self) -> usize {
+        self.objects.values().flatten().filter(|operation| operation.response.is_some()).count()
     }
 
     /// Returns the names of the objects.
@@ -170,25 +177,25 @@ impl Record {
 
     /// Returns the violations of all objects.
     #[must_use]
-    pub fn wrong(&self) -> Vec<String> {
-        let tells = |operation: &&Operation<Ask, Told>| operation.input != Ask::Read || operation.answered.is_some();
-        let telling =
-            self.objects.iter().map(|(name, all)| (name, all.iter().filter(tells).cloned().collect::<Vec<_>>()));
-        telling.filter_map(|(name, operations)| wrong(name, &operations)).collect()
+    pub fn violations(&self) -> Vec<String> {
+        let is_relevant = |operation: &&Operation<ClientOp, OpResult>| {
+            operation.input != ClientOp::Read || operation.response.is_some()
+        };
+        let relevant =
+            self.objects.iter().map(|(name, all)| (name, all.iter().filter(is_relevant).cloned().collect::<Vec<_>>()));
+        relevant.filter_map(|(name, operations)| violation(name, &operations)).collect()
     }
 }
 
-fn wrong(name: &str, operations: &[Operation<Ask, Told>]) -> Option<String> {
-    match check(&Object::new(operations), operations, STEPS) {
-        Verdict::Holds(_) => None,
-        Verdict::Unknown => {
-            Some(format!("nobody knows whether the answers about {name} can have been: {operations:?}"))
-        }
-        Verdict::Broken { after, wrong } => {
-            let Operation { asked, input, answered } = &operations[wrong];
+fn violation(name: &str, operations: &[Operation<ClientOp, OpResult>]) -> Option<String> {
+    match check(&Object::new(operations), operations, MAX_STEPS) {
+        Verdict::Linearizable(_) => None,
+        Verdict::Unknown => Some(format!("the linearizability check of {name} reached its step limit: {operations:?}")),
+        Verdict::Violation { after, wrong } => {
+            let Operation { invoked_at, input, response } = &operations[wrong];
             let before: Vec<_> = after.iter().rev().take(4).rev().map(|one| &operations[*one]).collect();
             Some(format!(
-                "no order explains what clients were told of {name}: {input:?}, asked at {asked}, was answered by {answered:?}, \
+                "no order explains the responses for {name}: {input:?}, invoked at {invoked_at}, returned {response:?}, \
                  after {before:?}"
             ))
         }
@@ -204,61 +211,62 @@ mod tests {
     }
 
     /// Records sequential operations; `None` stands for a lost response.
-    fn record(said: &[(Ask, Option<Told>)]) -> Vec<String> {
+    fn record(history: &[(ClientOp, Option<OpResult>)]) -> Vec<String> {
         let mut record = Record::default();
-        for (ask, told) in said {
-            let number = record.asks("it", *ask);
-            told.iter().for_each(|told| record.told("it", number, *told));
+        for (op, result) in history {
+            let number = record.invoke("it", *op);
+            result.iter().for_each(|result| record.complete("it", number, *result));
         }
-        record.wrong()
+        record.violations()
     }
 
     #[test]
-    fn what_a_store_does_holds() {
-        let said = [
-            (Ask::Read, Some(Told::Found(None))),
-            (Ask::Remove(at(9)), Some(Told::Missing)),
-            (Ask::Create(1), Some(Told::Done(at(3)))),
-            (Ask::Create(2), Some(Told::Exists)),
-            (Ask::Replace(at(2), 3), Some(Told::Conflict(at(3)))),
-            (Ask::Replace(at(3), 4), Some(Told::Done(at(5)))),
-            (Ask::Put(5), None),
-            (Ask::Remove(at(5)), Some(Told::Conflict(at(7)))),
-            (Ask::Read, Some(Told::Found(Some((5, at(7)))))),
-            (Ask::Remove(at(7)), None),
-            (Ask::Read, Some(Told::Found(None))),
+    fn a_valid_history_passes() {
+        let history = [
+            (ClientOp::Read, Some(OpResult::Found(None))),
+            (ClientOp::Remove(at(9)), Some(OpResult::Missing)),
+            (ClientOp::Create(1), Some(OpResult::Done(at(3)))),
+            (ClientOp::Create(2), Some(OpResult::Exists)),
+            (ClientOp::Replace(at(2), 3), Some(OpResult::Conflict(at(3)))),
+            (ClientOp::Replace(at(3), 4), Some(OpResult::Done(at(5)))),
+            (ClientOp::Put(5), None),
+            (ClientOp::Remove(at(5)), Some(OpResult::Conflict(at(7)))),
+            (ClientOp::Read, Some(OpResult::Found(Some((5, at(7)))))),
+            (ClientOp::Remove(at(7)), None),
+            (ClientOp::Read, Some(OpResult::Found(None))),
         ];
-        assert_eq!(record(&said), Vec::<String>::new());
+        assert_eq!(record(&history), Vec::<String>::new());
     }
 
     #[test]
-    fn what_a_store_does_not_do_is_found() {
-        let begun = [(Ask::Create(1), Some(Told::Done(at(3)))), (Ask::Put(2), Some(Told::Done(at(4))))];
-        for (ask, told) in [
-            (Ask::Read, Told::Found(None)),
-            (Ask::Read, Told::Found(Some((1, at(3))))),
-            (Ask::Read, Told::Found(Some((2, at(3))))),
-            (Ask::Read, Told::Found(Some((9, at(9))))),
-            (Ask::Create(5), Told::Done(at(5))),
-            (Ask::Replace(at(3), 5), Told::Done(at(5))),
-            (Ask::Replace(at(4), 5), Told::Conflict(at(3))),
-            (Ask::Remove(at(4)), Told::Missing),
+    fn impossible_responses_are_reported() {
+        let prefix =
+            [(ClientOp::Create(1), Some(OpResult::Done(at(3)))), (ClientOp::Put(2), Some(OpResult::Done(at(4))))];
+        for (op, result) in [
+            (ClientOp::Read, OpResult::Found(None)),
+            (ClientOp::Read, OpResult::Found(Some((1, at(3))))),
+            (ClientOp::Read, OpResult::Found(Some((2, at(3))))),
+            (ClientOp::Read, OpResult::Found(Some((9, at(9))))),
+            (ClientOp::Create(5), OpResult::Done(at(5))),
+            (ClientOp::Replace(at(3), 5), OpResult::Done(at(5))),
+            (ClientOp::Replace(at(4), 5), OpResult::Conflict(at(3))),
+            (ClientOp::Remove(at(4)), OpResult::Missing),
         ] {
-            let wrong = record(&[begun.as_slice(), &[(ask, Some(told))]].concat());
-            assert_eq!(wrong.len(), 1, "{ask:?} {told:?}");
-            assert!(wrong[0].starts_with("no order explains what clients were told of it"), "{wrong:?}");
+            let wrong = record(&[prefix.as_slice(), &[(op, Some(result))]].concat());
+            assert_eq!(wrong.len(), 1, "{op:?} {result:?}");
+            assert!(wrong[0].starts_with("no order explains the responses for it"), "{wrong:?}");
         }
     }
 
     #[test]
-    fn each_object_is_by_itself() {
+    fn objects_are_checked_independently() {
         let mut record = Record::default();
         for (name, value) in [("a", 1), ("b", 2)] {
-            let number = record.asks(name, Ask::Put(value));
-            record.told(name, number, Told::Done(at(value)));
-            let number = record.asks(name, Ask::Read);
-            record.told(name, number, Told::Found(Some((1, at(1)))));
+            let number = record.invoke(name, ClientOp::Put(value));
+            record.complete(name, number, OpResult::Done(at(value)));
+            let number = record.invoke(name, ClientOp::Read);
+            record.complete(name, number, OpResult::Found(Some((1, at(1)))));
         }
-        assert_eq!((record.answers(), record.wrong().len()), (4, 1));
+        assert_eq!((record.responses(), record.violations().len()), (4, 1));
     }
 }

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 /// Returns the files below a directory that contain a text. Mounts are excluded, since they are not
 /// part of the disk. Unreadable and removed files are skipped.
 #[must_use]
-pub fn holders(folder: &Path, text: &str) -> Vec<PathBuf> {
+pub fn files_containing(dir: &Path, text: &str) -> Vec<PathBuf> {
     let device = |path: &Path| path.symlink_metadata().map(|found| found.dev()).ok();
-    let (disk, mut open, mut found) = (device(folder), vec![folder.to_path_buf()], Vec::new());
-    while let Some(path) = open.pop() {
+    let (disk, mut pending, mut found) = (device(dir), vec![dir.to_path_buf()], Vec::new());
+    while let Some(path) = pending.pop() {
         if device(&path) != disk {
             continue;
         }
         if path.is_dir() && !path.is_symlink() {
-            open.extend(std::fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
+            pending.extend(std::fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
         } else if path.is_file() && std::fs::read(&path).is_ok_and(|bytes| contains(&bytes, text.as_bytes())) {
             found.push(path);
         }
@@ -32,11 +32,11 @@ mod tests {
 
     #[test]
     fn texts_are_found_at_any_depth() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let deep = folder.path().join("a/b");
+        let dir = tempfile::tempdir().expect("a folder");
+        let deep = dir.path().join("a/b");
         std::fs::create_dir_all(&deep).expect("writable");
         std::fs::write(deep.join("c"), b"\0\xffneedle\0").expect("writable");
-        assert_eq!(holders(folder.path(), "needle"), [deep.join("c")]);
-        assert!(holders(folder.path(), "needles").is_empty());
+        assert_eq!(files_containing(dir.path(), "needle"), [deep.join("c")]);
+        assert!(files_containing(dir.path(), "needles").is_empty());
     }
 }

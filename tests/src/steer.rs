@@ -15,9 +15,9 @@ use crate::process::{self, Signal};
 use crate::wait::eventually;
 
 /// Startup timeout, for a debug build on a machine that is busy with other tests.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a graceful shutdown: the longest grace period of pods in these tests, plus a margin.
-const STOP: Duration = Duration::from_secs(45);
+const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Start options of `steer up`.
 #[derive(Debug, Clone, Default)]
@@ -44,7 +44,7 @@ impl Options {
 #[derive(Debug)]
 pub struct SteerUp {
     child: Child,
-    guardian: Option<Child>,
+    watchdog: Option<Child>,
     data: Arc<tempfile::TempDir>,
     output: Arc<Mutex<String>>,
     url: String,
@@ -119,10 +119,10 @@ impl SteerUp {
         let output = Arc::new(Mutex::new(String::new()));
         collect(child.stdout.take().expect("stdout is piped"), &output);
         collect(child.stderr.take().expect("stderr is piped"), &output);
-        let guardian = guardian(child.id());
+        let watchdog = watchdog(child.id());
         let mut started =
-            Self { child, guardian: Some(guardian), data, output, url: String::new(), kubeconfig: PathBuf::new() };
-        let (url, kubeconfig) = eventually(START, "steer up prints `ready:`", || {
+            Self { child, watchdog: Some(watchdog), data, output, url: String::new(), kubeconfig: PathBuf::new() };
+        let (url, kubeconfig) = eventually(START_TIMEOUT, "steer up prints `ready:`", || {
             if let Some(ready) = ready_line(&started.output()) {
                 return Ok(ready);
             }
@@ -188,19 +188,19 @@ impl SteerUp {
     ///
     /// # Panics
     /// When it does not exit within the longest grace period.
-    pub fn end(&mut self, signal: Signal) -> ExitStatus {
+    pub fn stop(&mut self, signal: Signal) -> ExitStatus {
         // Before the process is reaped, since its ID may be reused afterwards.
-        self.dismiss_guardian();
+        self.stop_watchdog();
         let _gone = process::signal(self.child.id(), signal);
-        self.ended(STOP)
+        self.wait_for_exit(STOP_TIMEOUT)
     }
 
     /// Waits until `steer` exits by itself.
     ///
     /// # Panics
     /// After the deadline.
-    pub fn ended(&mut self, deadline: Duration) -> ExitStatus {
-        self.dismiss_guardian();
+    pub fn wait_for_exit(&mut self, deadline: Duration) -> ExitStatus {
+        self.stop_watchdog();
         let output = Arc::clone(&self.output);
         eventually(deadline, "steer up ends", || match self.child.try_wait() {
             Ok(Some(status)) => Ok(status),
@@ -209,26 +209,26 @@ impl SteerUp {
         })
     }
 
-    fn dismiss_guardian(&mut self) {
-        if let Some(mut guardian) = self.guardian.take() {
+    fn stop_watchdog(&mut self) {
+        if let Some(mut watchdog) = self.watchdog.take() {
             // An error means that it has already ended, as desired.
-            let _killed = guardian.kill();
-            let _waited = guardian.wait();
+            let _killed = watchdog.kill();
+            let _waited = watchdog.wait();
         }
     }
 
     /// Returns whether another instance holds the data directory, and thereby its processes.
-    fn succeeded(&self) -> bool {
+    fn has_successor(&self) -> bool {
         Arc::strong_count(&self.data) > 1
     }
 }
 
 impl Drop for SteerUp {
     fn drop(&mut self) {
-        self.dismiss_guardian();
+        self.stop_watchdog();
         if matches!(self.child.try_wait(), Ok(None)) {
             let _sent = process::signal(self.child.id(), Signal::TERM);
-            let end = std::time::Instant::now() + STOP;
+            let end = std::time::Instant::now() + STOP_TIMEOUT;
             while matches!(self.child.try_wait(), Ok(None)) && std::time::Instant::now() < end {
                 std::thread::sleep(Duration::from_millis(20));
             }
@@ -237,9 +237,9 @@ impl Drop for SteerUp {
                 let _waited = self.child.wait();
             }
         }
-        if !self.succeeded() {
+        if !self.has_successor() {
             let _sent = process::signal_group(self.child.id(), Signal::KILL);
-            for pid in process::around(self.data.path()) {
+            for pid in process::using_dir(self.data.path()) {
                 let _sent = process::signal(pid, Signal::KILL);
             }
         }
@@ -306,7 +306,7 @@ fn collect(stream: impl Read + Send + 'static, into: &Arc<Mutex<String>>) {
 
 /// Starts a shell that stops `pid` when the test process ends for any reason, which closes its
 /// standard input. Shared clusters are never dropped, and a killed test run drops nothing.
-pub fn guardian(pid: u32) -> Child {
+pub fn watchdog(pid: u32) -> Child {
     let script = format!(
         "read _; kill -TERM {pid} && for i in $(seq 300); do sleep 0.1; kill -0 {pid} || exit; done; kill -KILL -{pid}"
     );
@@ -320,10 +320,10 @@ mod tests {
     use super::*;
     use crate::wait::until;
 
-    const SOON: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     /// Creates a fake `steer up` that runs a script.
-    fn stand_in(script: &str) -> SteerUp {
+    fn fake_steer(script: &str) -> SteerUp {
         let data = Arc::new(tempfile::tempdir().expect("temporary folder"));
         let mut command = Command::new("sh");
         command.args(["-c", script, "steer"]).arg(data.path());
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ready_line_is_read_once_it_is_whole() {
+    fn the_ready_line_is_parsed_only_when_complete() {
         let line = "starting\nready: https://127.0.0.1:6443 kubeconfig: /tmp/a b/kubeconfig";
         assert_eq!(ready_line(line), None, "the path may still be growing");
         let whole = ready_line(&format!("{line}\n")).expect("whole");
@@ -341,38 +341,43 @@ mod tests {
 
     #[test]
     fn a_start_is_awaited_and_a_drop_stops_everything() {
-        let up = stand_in("echo noise >&2; echo ready: https://h:1 kubeconfig: $1/k; sleep 98768.25 & wait");
+        let up = fake_steer("echo noise >&2; echo ready: https://h:1 kubeconfig: $1/k; sleep 98768.25 & wait");
         assert_eq!((up.url(), up.kubeconfig()), ("https://h:1", up.data().path().join("k").as_path()));
-        until(SOON, "both streams are collected", || up.output().contains("noise"), || up.output());
-        let child = process::with_words(|words| words.last().is_some_and(|word| word == "98768.25"));
+        until(TIMEOUT, "both streams are collected", || up.output().contains("noise"), || up.output());
+        let child = process::find_by_args(|words| words.last().is_some_and(|word| word == "98768.25"));
         let pid = up.pid();
         drop(up);
-        assert!(!process::runs(pid));
-        until(SOON, "its child is gone too", || child.iter().all(|pid| !process::runs(*pid)), || format!("{child:?}"));
+        assert!(!process::is_running(pid));
+        until(
+            TIMEOUT,
+            "its child is gone too",
+            || child.iter().all(|pid| !process::is_running(*pid)),
+            || format!("{child:?}"),
+        );
     }
 
     #[test]
-    fn a_start_that_fails_is_told_with_its_words() {
-        let failed = std::panic::catch_unwind(|| stand_in("echo cannot listen >&2; exit 3"));
+    fn a_failed_start_panics_with_the_output() {
+        let failed = std::panic::catch_unwind(|| fake_steer("echo cannot listen >&2; exit 3"));
         let message = *failed.expect_err("it ended").downcast::<String>().expect("a message");
         assert!(message.contains("exit status: 3"), "{message}");
     }
 
     #[test]
-    fn an_end_gives_the_status() {
+    fn stop_returns_the_exit_status() {
         let mut up =
-            stand_in("trap 'exit 7' TERM; echo ready: https://h:1 kubeconfig: /k; while :; do sleep 0.02; done");
-        assert_eq!(up.end(Signal::TERM).code(), Some(7));
+            fake_steer("trap 'exit 7' TERM; echo ready: https://h:1 kubeconfig: /k; while :; do sleep 0.02; done");
+        assert_eq!(up.stop(Signal::TERM).code(), Some(7));
     }
 
     #[test]
-    fn the_guardian_stops_what_its_owner_left() {
+    fn the_watchdog_stops_an_orphaned_process() {
         let mut left = Command::new("sleep").arg("98769.25").process_group(0).spawn().expect("sleep starts");
-        let mut guardian = guardian(left.id());
-        assert!(process::runs(left.id()));
-        drop(guardian.stdin.take());
+        let mut watchdog = watchdog(left.id());
+        assert!(process::is_running(left.id()));
+        drop(watchdog.stdin.take());
         left.wait().expect("it is stopped");
-        guardian.wait().expect("the guardian ends");
+        watchdog.wait().expect("the guardian ends");
     }
 
     #[test]

@@ -32,7 +32,7 @@ const TOP: &[&str] = &[
 const MAX_LINES: usize = 800;
 
 /// The only directory that may contain `unsafe`, for kernel interfaces.
-const UNSAFE_HOME: &str = "adapters/runtime";
+const UNSAFE_DIR: &str = "adapters/runtime";
 
 /// A text file in the tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,14 +49,14 @@ pub struct File {
 /// When a directory or file cannot be read; the error names it.
 pub fn files(root: &Path) -> Result<Vec<File>, String> {
     let mut found = Vec::new();
-    let mut open = vec![root.to_path_buf()];
-    while let Some(dir) = open.pop() {
+    let mut pending = vec![root.to_path_buf()];
+    while let Some(dir) = pending.pop() {
         for entry in std::fs::read_dir(&dir).map_err(|error| format!("{}: {error}", dir.display()))? {
             let path = entry.map_err(|error| format!("{}: {error}", dir.display()))?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if path.is_dir() && !path.is_symlink() {
                 if name != "target" && name != ".git" {
-                    open.push(path);
+                    pending.push(path);
                 }
             } else if matches!(path.extension().and_then(|end| end.to_str()), Some("rs" | "toml" | "md" | "yaml")) {
                 let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -86,7 +86,7 @@ pub fn top_names(root: &Path) -> Result<Vec<String>, String> {
 
 /// Returns unexpected names at the top level.
 #[must_use]
-pub fn strangers(names: &[String]) -> Vec<String> {
+pub fn unexpected_names(names: &[String]) -> Vec<String> {
     names.iter().filter(|name| !name.starts_with('.') && !TOP.contains(&name.as_str())).cloned().collect()
 }
 
@@ -106,8 +106,8 @@ pub fn too_long(files: &[File]) -> Vec<String> {
 #[must_use]
 pub fn stray_unsafe(files: &[File]) -> Vec<String> {
     rust(files)
-        .filter(|file| !Path::new(&file.path).starts_with(UNSAFE_HOME))
-        .flat_map(|file| places(file, |word| matches!(word, "unsafe" | "unsafe_code")))
+        .filter(|file| !Path::new(&file.path).starts_with(UNSAFE_DIR))
+        .flat_map(|file| matching_lines(file, |word| matches!(word, "unsafe" | "unsafe_code")))
         .collect()
 }
 
@@ -115,20 +115,20 @@ pub fn stray_unsafe(files: &[File]) -> Vec<String> {
 /// that are not compiled.
 #[must_use]
 pub fn skipped_tests(files: &[File]) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for file in rust(files) {
         let code = code_only(&file.text);
         for (number, (written, code)) in file.text.lines().zip(code.lines()).enumerate() {
-            let left_out = code.contains("#[ignore") && !written.contains("#[ignore = \"needs root\"]");
+            let ignored = code.contains("#[ignore") && !written.contains("#[ignore = \"needs root\"]");
             let comment = written.trim_start();
-            let unread = (comment.starts_with("///") || comment.starts_with("//!"))
+            let uncompiled = (comment.starts_with("///") || comment.starts_with("//!"))
                 && comment.trim_start_matches(['/', '!', ' ']).starts_with("```ignore");
-            if left_out || unread {
-                wrong.push(format!("{}:{}: a test that never runs: {}", file.path, number + 1, written.trim()));
+            if ignored || uncompiled {
+                errors.push(format!("{}:{}: a test that never runs: {}", file.path, number + 1, written.trim()));
             }
         }
     }
-    wrong
+    errors
 }
 
 /// Returns crates whose manifest does not inherit the workspace lints.
@@ -148,35 +148,35 @@ pub fn without_lints(files: &[File]) -> Vec<String> {
 /// Returns errors in the example manifests: invalid YAML, documents that are not objects, or no
 /// manifests at all. Node lists for simulations are skipped.
 #[must_use]
-pub fn wrong_examples(files: &[File]) -> Vec<String> {
+pub fn invalid_examples(files: &[File]) -> Vec<String> {
     let examples: Vec<&File> =
         files.iter().filter(|file| file.path.starts_with("docs/examples/") && file.path.ends_with(".yaml")).collect();
     if examples.is_empty() {
         return vec!["docs/examples holds no manifest".to_owned()];
     }
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for file in examples {
         match serde_saphyr::from_multiple::<serde_json::Value>(&file.text) {
-            Err(error) => wrong.push(format!("{}: {error}", file.path)),
-            Ok(documents) if documents.is_empty() => wrong.push(format!("{}: holds no document", file.path)),
+            Err(error) => errors.push(format!("{}: {error}", file.path)),
+            Ok(documents) if documents.is_empty() => errors.push(format!("{}: holds no document", file.path)),
             Ok(documents) => {
                 let manifests = documents.iter().enumerate().filter(|(_, document)| !document["nodes"].is_array());
                 for (number, document) in manifests {
                     for pointer in ["/apiVersion", "/kind", "/metadata/name"] {
                         if document.pointer(pointer).and_then(serde_json::Value::as_str).is_none() {
-                            wrong.push(format!("{}: document {} has no {pointer}", file.path, number + 1));
+                            errors.push(format!("{}: document {} has no {pointer}", file.path, number + 1));
                         }
                     }
                 }
             }
         }
     }
-    wrong
+    errors
 }
 
 /// Returns missing paths in the first column of the code map, or an error if there is no map.
 #[must_use]
-pub fn untrue_map(map: &str, exists: impl Fn(&str) -> bool) -> Vec<String> {
+pub fn stale_map_paths(map: &str, exists: impl Fn(&str) -> bool) -> Vec<String> {
     let paths: Vec<&str> =
         map.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`')).map(|(path, _)| path).collect();
     if paths.is_empty() {
@@ -196,28 +196,28 @@ fn rust(files: &[File]) -> impl Iterator<Item = &File> {
 }
 
 /// Returns lines with a word that satisfies `wanted`.
-fn places(file: &File, wanted: impl Fn(&str) -> bool) -> Vec<String> {
+fn matching_lines(file: &File, wanted: impl Fn(&str) -> bool) -> Vec<String> {
     let code = code_only(&file.text);
     code.lines()
         .zip(file.text.lines())
         .enumerate()
-        .filter(|(_, (code, _))| code.split(|sign: char| !sign.is_alphanumeric() && sign != '_').any(&wanted))
+        .filter(|(_, (code, _))| code.split(|ch: char| !ch.is_alphanumeric() && ch != '_').any(&wanted))
         .map(|(number, (_, written))| format!("{}:{}: {}", file.path, number + 1, written.trim()))
         .collect()
 }
 
 /// Blanks comments and literals in Rust source, keeping the length of each line.
 fn code_only(text: &str) -> String {
-    let signs: Vec<char> = text.chars().collect();
+    let chars: Vec<char> = text.chars().collect();
     let mut code = String::with_capacity(text.len());
     let mut at = 0;
-    while at < signs.len() {
-        let end = blank_until(&signs, at);
+    while at < chars.len() {
+        let end = blank_until(&chars, at);
         if end == at {
-            code.push(signs[at]);
+            code.push(chars[at]);
             at += 1;
         } else {
-            code.extend(signs[at..end].iter().map(|sign| if *sign == '\n' { '\n' } else { ' ' }));
+            code.extend(chars[at..end].iter().map(|ch| if *ch == '\n' { '\n' } else { ' ' }));
             at = end;
         }
     }
@@ -225,15 +225,15 @@ fn code_only(text: &str) -> String {
 }
 
 /// Returns the end of the comment or literal that starts at `at`, or `at` if there is none.
-fn blank_until(signs: &[char], at: usize) -> usize {
-    let rest = &signs[at..];
-    let word_before = at > 0 && (signs[at - 1].is_alphanumeric() || signs[at - 1] == '_');
+fn blank_until(chars: &[char], at: usize) -> usize {
+    let rest = &chars[at..];
+    let word_before = at > 0 && (chars[at - 1].is_alphanumeric() || chars[at - 1] == '_');
     match rest {
-        ['/', '/', ..] => at + rest.iter().position(|sign| *sign == '\n').unwrap_or(rest.len()),
+        ['/', '/', ..] => at + rest.iter().position(|ch| *ch == '\n').unwrap_or(rest.len()),
         ['/', '*', ..] => at + comment_length(rest),
         ['"', ..] => at + quoted_length(rest),
-        ['r', ..] if !word_before || signs[at - 1] == 'b' => {
-            let hashes = rest[1..].iter().take_while(|sign| **sign == '#').count();
+        ['r', ..] if !word_before || chars[at - 1] == 'b' => {
+            let hashes = rest[1..].iter().take_while(|ch| **ch == '#').count();
             if rest.get(1 + hashes) != Some(&'"') {
                 return at;
             }
@@ -245,19 +245,19 @@ fn blank_until(signs: &[char], at: usize) -> usize {
         }
         // A character literal, not a lifetime: 'x', '\n', '\u{1F600}'.
         ['\'', '\\', _, rest @ ..] => {
-            at + 3 + rest.iter().position(|sign| *sign == '\'').map_or(rest.len(), |length| length + 1)
+            at + 3 + rest.iter().position(|ch| *ch == '\'').map_or(rest.len(), |length| length + 1)
         }
         ['\'', _, '\'', ..] => at + 3,
         _ => at,
     }
-    .min(signs.len())
+    .min(chars.len())
 }
 
 /// Returns the length of a block comment, which may be nested.
-fn comment_length(signs: &[char]) -> usize {
+fn comment_length(chars: &[char]) -> usize {
     let (mut depth, mut at) = (0_usize, 0);
-    while at < signs.len() {
-        match &signs[at..] {
+    while at < chars.len() {
+        match &chars[at..] {
             ['/', '*', ..] => {
                 depth += 1;
                 at += 2;
@@ -276,16 +276,16 @@ fn comment_length(signs: &[char]) -> usize {
 }
 
 /// Returns the length of a string literal with its quotes.
-fn quoted_length(signs: &[char]) -> usize {
+fn quoted_length(chars: &[char]) -> usize {
     let mut at = 1;
-    while at < signs.len() {
-        match signs[at] {
+    while at < chars.len() {
+        match chars[at] {
             '\\' => at += 2,
             '"' => return at + 1,
             _ => at += 1,
         }
     }
-    signs.len()
+    chars.len()
 }
 
 #[cfg(test)]

@@ -6,15 +6,15 @@ use std::process::Command;
 
 /// Configures a program below `root` to use the libraries there. Nothing is needed if `root` is
 /// `/`.
-pub fn at_home(command: &mut Command, root: &Path) {
+pub fn set_library_path(command: &mut Command, root: &Path) {
     if root == Path::new("/") {
         return;
     }
-    let places = ["usr/lib", "lib"].iter().flat_map(|lib| {
+    let dirs = ["usr/lib", "lib"].iter().flat_map(|lib| {
         let lib = root.join(lib);
-        let own = lib.join(format!("{}-linux-gnu", std::env::consts::ARCH));
+        let arch_dir = lib.join(format!("{}-linux-gnu", std::env::consts::ARCH));
         // One library is in a subdirectory.
-        [own.join("pulseaudio"), own, lib]
+        [arch_dir.join("pulseaudio"), arch_dir, lib]
     });
-    command.env("LD_LIBRARY_PATH", std::env::join_paths(places).expect("no colons"));
+    command.env("LD_LIBRARY_PATH", std::env::join_paths(dirs).expect("no colons"));
 }

@@ -3,22 +3,22 @@
 use std::time::{Duration, Instant};
 
 /// Polling interval: short enough not to delay tests, long enough to cost little.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Polls until `probe` succeeds and returns its result.
 ///
 /// # Panics
 /// After `deadline`, with the expected condition and the last error.
 #[track_caller]
-pub fn eventually<T>(deadline: Duration, what: &str, mut probe: impl FnMut() -> Result<T, String>) -> T {
+pub fn eventually<T>(deadline: Duration, description: &str, mut probe: impl FnMut() -> Result<T, String>) -> T {
     let start = Instant::now();
     loop {
         match probe() {
             Ok(found) => return found,
             Err(last) if start.elapsed() >= deadline => {
-                panic!("not within {:.1} s: {what}\nlast seen: {last}", deadline.as_secs_f64())
+                panic!("not within {:.1} s: {description}\nlast seen: {last}", deadline.as_secs_f64())
             }
-            Err(_) => std::thread::sleep(PAUSE),
+            Err(_) => std::thread::sleep(POLL_INTERVAL),
         }
     }
 }
@@ -28,8 +28,8 @@ pub fn eventually<T>(deadline: Duration, what: &str, mut probe: impl FnMut() -> 
 /// # Panics
 /// As [`eventually`].
 #[track_caller]
-pub fn until(deadline: Duration, what: &str, mut holds: impl FnMut() -> bool, state: impl Fn() -> String) {
-    eventually(deadline, what, || if holds() { Ok(()) } else { Err(state()) });
+pub fn until(deadline: Duration, description: &str, mut holds: impl FnMut() -> bool, state: impl Fn() -> String) {
+    eventually(deadline, description, || if holds() { Ok(()) } else { Err(state()) });
 }
 
 #[cfg(test)]
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_comes_true_is_returned() {
+    fn eventually_returns_the_first_success() {
         let mut looks = 0;
         let found = eventually(Duration::from_secs(5), "three looks", || {
             looks += 1;
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "the moon\nlast seen: still 7")]
-    fn what_does_not_come_true_panics_with_the_last_state() {
+    fn eventually_panics_with_the_last_state_on_timeout() {
         eventually(Duration::from_millis(30), "the moon", || Err::<(), _>("still 7".to_owned()));
     }
 

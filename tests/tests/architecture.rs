@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 use steersman_tests::tree::{self, File};
-use steersman_tests::{arrows, circles, links, messages, tree::root};
+use steersman_tests::{cycles, dependencies, links, messages, tree::root};
 
 fn metadata() -> &'static Value {
     static METADATA: OnceLock<Value> = OnceLock::new();
@@ -28,42 +28,42 @@ fn files() -> &'static [File] {
 }
 
 #[track_caller]
-fn assert_none(wrong: &[String]) {
-    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+fn assert_none(errors: &[String]) {
+    assert!(errors.is_empty(), "\n{}", errors.join("\n"));
 }
 
 #[test]
-fn the_crates_keep_the_arrows() {
-    assert_none(&arrows::wrong_arrows(metadata()));
+fn crates_have_only_allowed_dependencies() {
+    assert_none(&dependencies::forbidden_edges(metadata()));
 }
 
 #[test]
-fn no_files_import_each_other_in_a_large_circle() {
+fn there_are_no_large_import_cycles() {
     let roots = files().iter().map(|file| file.path.as_str()).filter(|path| {
         !path.starts_with("tests/") && (path.ends_with("/src/lib.rs") || path.ends_with("/steer/main.rs"))
     });
-    let wrong: Vec<String> = roots.flat_map(|root| circles::import_circles(files(), root)).collect();
-    assert_none(&wrong);
+    let errors: Vec<String> = roots.flat_map(|root| cycles::import_cycles(files(), root)).collect();
+    assert_none(&errors);
 }
 
 #[test]
-fn the_domain_reaches_no_executor_and_no_system() {
-    assert_none(&arrows::domain_reach(metadata()));
+fn the_domain_depends_on_no_executor_or_system_crate() {
+    assert_none(&dependencies::forbidden_in_domain(metadata()));
 }
 
 #[test]
-fn every_crate_has_the_licence_and_says_what_it_is() {
-    assert_none(&arrows::wrong_manifests(metadata()));
+fn every_crate_has_the_licence_and_a_description() {
+    assert_none(&dependencies::invalid_manifests(metadata()));
 }
 
 #[test]
-fn every_crate_takes_the_lints() {
+fn every_crate_inherits_the_lints() {
     assert_none(&tree::without_lints(files()));
 }
 
 #[test]
-fn the_top_level_holds_only_what_the_design_names() {
-    assert_none(&tree::strangers(&tree::top_names(&root()).expect("the root is readable")));
+fn the_top_level_has_only_allowed_names() {
+    assert_none(&tree::unexpected_names(&tree::top_names(&root()).expect("the root is readable")));
 }
 
 #[test]
@@ -72,24 +72,24 @@ fn no_file_is_too_long() {
 }
 
 #[test]
-fn unsafe_stands_only_in_the_runtime() {
+fn unsafe_is_used_only_in_the_runtime() {
     assert_none(&tree::stray_unsafe(files()));
 }
 
 #[test]
-fn no_test_is_left_out_but_for_root() {
+fn only_tests_that_need_root_are_ignored() {
     assert_none(&tree::skipped_tests(files()));
 }
 
 #[test]
 fn every_example_is_a_list_of_objects() {
-    assert_none(&tree::wrong_examples(files()));
+    assert_none(&tree::invalid_examples(files()));
 }
 
 #[test]
-fn the_code_map_is_true() {
+fn paths_in_the_code_map_exist() {
     let map = files().iter().find(|file| file.path == "docs/ARCHITECTURE.md").expect("docs/ARCHITECTURE.md is there");
-    assert_none(&tree::untrue_map(&map.text, |path| root().join(path).exists()));
+    assert_none(&tree::stale_map_paths(&map.text, |path| root().join(path).exists()));
 }
 
 #[test]

@@ -12,23 +12,23 @@ use tokio::sync::mpsc;
 const PODS: usize = 100;
 
 /// Lifecycle events of a pod.
-enum Told {
-    Begins(Instant),
-    Fails(Instant),
+enum PodEvent {
+    Started(Instant),
+    Failed(Instant),
 }
 
 /// Prints the downtime of pods.
 pub(crate) async fn measure() {
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (sender, mut events) = mpsc::unbounded_channel();
     let registry = Registry::new();
-    let tell = Arc::new(tell);
+    let sender = Arc::new(sender);
     let frail = move |mut ctx: Context, (): ()| {
-        let tell = tell.clone();
+        let sender = sender.clone();
         async move {
-            let _gone = tell.send(Told::Begins(Instant::now()));
+            let _gone = sender.send(PodEvent::Started(Instant::now()));
             let Some(_message) = ctx.next().await else { return Ok(()) };
-            let _gone = tell.send(Told::Fails(Instant::now()));
-            Err("as it was told")
+            let _gone = sender.send(PodEvent::Failed(Instant::now()));
+            Err("requested failure")
         }
     };
     registry.register("bench/frail", frail).expect("free");
@@ -43,14 +43,14 @@ pub(crate) async fn measure() {
         let runs = |pod: Option<&Pod>| pod.is_some_and(Pod::is_ready);
         let name = format!("p-{n}");
         cluster.wait_for(("default", name.as_str()), Duration::from_secs(60), runs).await.expect("runs");
-        assert!(matches!(told.recv().await, Some(Told::Begins(_))));
+        assert!(matches!(events.recv().await, Some(PodEvent::Started(_))));
     }
     let mut times = Vec::new();
     for n in 0..PODS {
         let address = cluster.reach(&format!("pod/p-{n}"), "default").expect("an address");
         address.send(()).await.expect("taken");
-        let Some(Told::Fails(end)) = told.recv().await else { panic!("it fails first") };
-        let Some(Told::Begins(next)) = told.recv().await else { panic!("then it begins") };
+        let Some(PodEvent::Failed(end)) = events.recv().await else { panic!("it fails first") };
+        let Some(PodEvent::Started(next)) = events.recv().await else { panic!("then it begins") };
         times.push((next - end).as_secs_f64() * 1e3);
     }
     cluster.stop().await;

@@ -10,14 +10,14 @@ mod autoscalers;
 #[path = "../scheduler/bare.rs"]
 mod bare;
 mod crash;
-mod signs;
+mod heartbeats;
 
 fn main() {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     let parts: [(&str, fn()); 4] = [
         ("autoscalers", autoscalers::measure),
-        ("signs", || run(signs::cost())),
-        ("silence", || run(signs::silence())),
+        ("signs", || run(heartbeats::cost())),
+        ("silence", || run(heartbeats::silence())),
         ("crash", || run(crash::measure())),
     ];
     for (name, part) in parts {

@@ -22,13 +22,13 @@ fn measure(store: &str, args: &[&str]) {
     let target = Target::new(steer.kubeconfig());
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
-    let create = runtime.block_on(many(&target, CREATES, |client, n| {
+    let create = runtime.block_on(request_rate(&target, CREATES, |client, n| {
         let body = format!(
             r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"c{client}-{n}"}},"data":{{"key":"{n:0100}"}}}}"#
         );
         ("POST", "/api/v1/namespaces/default/configmaps".to_owned(), body, 201)
     }));
-    let get = runtime.block_on(many(&target, GETS, |client, n| {
+    let get = runtime.block_on(request_rate(&target, GETS, |client, n| {
         ("GET", format!("/api/v1/namespaces/default/configmaps/c{client}-{}", n % CREATES), String::new(), 200)
     }));
     println!(
@@ -37,7 +37,11 @@ fn measure(store: &str, args: &[&str]) {
 }
 
 /// Total requests per second of all clients.
-async fn many(target: &Target, each: usize, request: fn(usize, usize) -> (&'static str, String, String, u16)) -> f64 {
+async fn request_rate(
+    target: &Target,
+    per_client: usize,
+    request: fn(usize, usize) -> (&'static str, String, String, u16),
+) -> f64 {
     let mut connections = Vec::new();
     for _ in 0..CLIENTS {
         connections.push(target.connect().await);
@@ -48,9 +52,9 @@ async fn many(target: &Target, each: usize, request: fn(usize, usize) -> (&'stat
         .enumerate()
         .map(|(client, mut connection)| {
             tokio::spawn(async move {
-                for n in 0..each {
+                for n in 0..per_client {
                     let (method, path, body, expected) = request(client, n);
-                    assert_eq!(connection.ask(method, &path, &body).await, expected, "{method} {path}");
+                    assert_eq!(connection.request(method, &path, &body).await, expected, "{method} {path}");
                 }
             })
         })
@@ -58,5 +62,5 @@ async fn many(target: &Target, each: usize, request: fn(usize, usize) -> (&'stat
     for task in tasks {
         task.await.expect("a client ends well");
     }
-    (CLIENTS * each) as f64 / start.elapsed().as_secs_f64()
+    (CLIENTS * per_client) as f64 / start.elapsed().as_secs_f64()
 }

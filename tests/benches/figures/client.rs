@@ -69,7 +69,7 @@ impl Target {
             .initial_connection_window_size(1 << 30)
             .handshake(target.connect().await.stream);
         let (sender, connection) = handshake.await.expect("HTTP/2");
-        Streams { sender, connection: Box::pin(connection), answers: Vec::new() }
+        Streams { sender, connection: Box::pin(connection), responses: Vec::new() }
     }
 
     /// Opens a connection.
@@ -94,7 +94,7 @@ pub(crate) struct Connection {
 pub(crate) struct Streams {
     sender: h2::client::SendRequest<bytes::Bytes>,
     connection: Pin<Box<h2::client::Connection<TlsStream<Socket>>>>,
-    answers: Vec<h2::client::ResponseFuture>,
+    responses: Vec<h2::client::ResponseFuture>,
 }
 
 impl Streams {
@@ -106,21 +106,21 @@ impl Streams {
             ended = &mut self.connection => panic!("the server closed the connection: {ended:?}"),
         };
         let request = http::Request::get(format!("https://localhost{path}")).body(()).expect("a request");
-        self.answers.push(self.sender.send_request(request, true).expect("a stream").0);
+        self.responses.push(self.sender.send_request(request, true).expect("a stream").0);
         // Flushes pending output.
         let _pending = tokio::time::timeout(std::time::Duration::ZERO, &mut self.connection).await;
     }
 }
 
 impl Connection {
-    /// Sends a request whose response [`Connection::until`] reads.
-    pub(crate) async fn begin(&mut self, path: &str) {
+    /// Sends a request whose response [`Connection::read_until`] reads.
+    pub(crate) async fn start_request(&mut self, path: &str) {
         let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n");
         self.stream.write_all(request.as_bytes()).await.expect("a request is taken");
     }
 
     /// Reads until this text appears.
-    pub(crate) async fn until(&mut self, text: &str) {
+    pub(crate) async fn read_until(&mut self, text: &str) {
         loop {
             if let Some(at) = String::from_utf8_lossy(&self.read).find(text) {
                 self.read.drain(..at + text.len());
@@ -130,7 +130,7 @@ impl Connection {
             let over = self.read.len().saturating_sub(text.len() - 1);
             self.read.drain(..over);
             let more = self.stream.read(&mut self.buffer).await.expect("an answer comes");
-            assert!(more > 0, "the server closed the connection before it said {text:?}");
+            assert!(more > 0, "the server closed the connection before it sent {text:?}");
             self.read.extend_from_slice(&self.buffer[..more]);
         }
     }
@@ -139,9 +139,9 @@ impl Connection {
     pub(crate) async fn read(mut self, path: &str) -> Vec<u8> {
         let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
         self.stream.write_all(request.as_bytes()).await.expect("a request is taken");
-        let mut answer = Vec::new();
-        self.stream.read_to_end(&mut answer).await.expect("the answer ends");
-        answer
+        let mut response = Vec::new();
+        self.stream.read_to_end(&mut response).await.expect("the answer ends");
+        response
     }
 
     /// Reads and discards a complete response and returns its length.
@@ -157,12 +157,12 @@ impl Connection {
         }
     }
 
-    /// Requests an endless response, reads at least `least` bytes of it, and then stops reading.
-    pub(crate) async fn stream(mut self, path: &str, least: usize) -> Self {
+    /// Requests an endless response, reads at least `min` bytes of it, and then stops reading.
+    pub(crate) async fn stream(mut self, path: &str, min: usize) -> Self {
         let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n");
         self.stream.write_all(request.as_bytes()).await.expect("a request is taken");
         let mut read = 0;
-        while read < least {
+        while read < min {
             let more = self.stream.read(&mut self.buffer).await.expect("an answer comes");
             assert!(more > 0, "the server closed the connection");
             assert!(read > 0 || self.buffer.starts_with(b"HTTP/1.1 200 "), "{:?}", &self.buffer[..more.min(80)]);
@@ -173,7 +173,7 @@ impl Connection {
     }
 
     /// Sends a request, reads the complete response and returns its status.
-    pub(crate) async fn ask(&mut self, method: &str, path: &str, body: &str) -> u16 {
+    pub(crate) async fn request(&mut self, method: &str, path: &str, body: &str) -> u16 {
         let request = format!(
             "{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
@@ -184,7 +184,7 @@ impl Connection {
             let read = self.stream.read(&mut self.buffer[filled..]).await.expect("an answer comes");
             assert!(read > 0, "the server closed the connection");
             filled += read;
-            if let Some((status, length)) = whole(&self.buffer[..filled])
+            if let Some((status, length)) = parse_head(&self.buffer[..filled])
                 && filled >= length
             {
                 return status;
@@ -194,7 +194,7 @@ impl Connection {
 }
 
 /// Returns the status and the length of a response once its headers are complete.
-fn whole(bytes: &[u8]) -> Option<(u16, usize)> {
+fn parse_head(bytes: &[u8]) -> Option<(u16, usize)> {
     let end = bytes.windows(4).position(|w| w == b"\r\n\r\n")? + 4;
     let head = std::str::from_utf8(&bytes[..end]).expect("a head is text");
     let status = head.get(9..12).and_then(|s| s.parse().ok()).expect("a status");

@@ -8,7 +8,7 @@ use steersman_tests::process::{self, Signal};
 use steersman_tests::steer::SteerUp;
 
 /// Timeout for many pods and nodes.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Time from the start of the program to the first successful `/readyz`, five times.
 pub(crate) fn start() {
@@ -18,7 +18,7 @@ pub(crate) fn start() {
         let steer = steer(&[]);
         let target = Target::new(steer.kubeconfig());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let status = runtime.block_on(async { target.connect().await.ask("GET", "/readyz", "").await });
+        let status = runtime.block_on(async { target.connect().await.request("GET", "/readyz", "").await });
         assert_eq!(status, 200);
         times.push(begin.elapsed().as_secs_f64() * 1000.0);
     }
@@ -61,18 +61,18 @@ pub(crate) fn schedule() {
 
 fn schedule_once() -> f64 {
     let mut steer = steer(&["--nodes", "0", "--simulated-nodes", "100"]);
-    let took = bound(&steer, 100, 1000) * 1000.0;
+    let took = time_to_bind(&steer, 100, 1000) * 1000.0;
     // A graceful shutdown of a thousand pods would take as long as their grace period.
-    steer.end(Signal::KILL);
+    steer.stop(Signal::KILL);
     took
 }
 
 /// Creates a Deployment once all nodes are ready. Returns the seconds until the last pod was bound.
-pub(crate) fn bound(steer: &SteerUp, nodes: usize, pods: usize) -> f64 {
+pub(crate) fn time_to_bind(steer: &SteerUp, nodes: usize, pods: usize) -> f64 {
     let kubectl = steer.kubectl();
     let begin = Instant::now();
     while kubectl.ok(&["get", "nodes", "--no-headers"]).matches(" Ready").count() < nodes {
-        assert!(begin.elapsed() < PATIENCE, "not every node is ready");
+        assert!(begin.elapsed() < TIMEOUT, "not every node is ready");
     }
     let body = r#"{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":"many"},"spec":{"replicas":PODS,"selector":{"matchLabels":{"app":"many"}},"template":{"metadata":{"labels":{"app":"many"}},"spec":{"runtimeClassName":"simulated","containers":[{"name":"c","image":"none","resources":{"requests":{"cpu":"10m","memory":"1Mi"}}}]}}}}"#;
     let body = body.replace("PODS", &pods.to_string());
@@ -81,7 +81,7 @@ pub(crate) fn bound(steer: &SteerUp, nodes: usize, pods: usize) -> f64 {
     // Binding events contain timestamps of this machine's clock in microseconds.
     let sent = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
     let status = runtime.block_on(async {
-        target.connect().await.ask("POST", "/apis/apps/v1/namespaces/default/deployments", &body).await
+        target.connect().await.request("POST", "/apis/apps/v1/namespaces/default/deployments", &body).await
     });
     assert_eq!(status, 201);
     let begin = Instant::now();
@@ -96,7 +96,7 @@ pub(crate) fn bound(steer: &SteerUp, nodes: usize, pods: usize) -> f64 {
         if times.len() >= pods {
             break times.into_iter().max().unwrap_or_default().to_owned();
         }
-        assert!(begin.elapsed() < PATIENCE, "{} of {pods} pods are bound", times.len());
+        assert!(begin.elapsed() < TIMEOUT, "{} of {pods} pods are bound", times.len());
     };
     let last: jiff::Timestamp = bound.parse().expect("a time");
     (last.as_microsecond() as f64 - sent.as_micros() as f64) / 1e6
@@ -104,7 +104,7 @@ pub(crate) fn bound(steer: &SteerUp, nodes: usize, pods: usize) -> f64 {
 
 /// Processes of the example server.
 fn servers() -> Vec<u32> {
-    process::with_words(|words| words.get(1..).is_some_and(|rest| rest == ["example", "http", "--port", "8080"]))
+    process::find_by_args(|words| words.get(1..).is_some_and(|rest| rest == ["example", "http", "--port", "8080"]))
 }
 
 /// Time from `kill -9` of a pod's process to its restart, five times, each a first crash.

@@ -12,56 +12,56 @@ const ROUNDS: usize = 15;
 
 /// Responds to probes as configured, and records the time of the first failure.
 #[derive(Default)]
-struct Doctor {
-    unwell: AtomicBool,
-    told: Mutex<Option<Instant>>,
+struct ProbeTarget {
+    unhealthy: AtomicBool,
+    failed_at: Mutex<Option<Instant>>,
 }
 
-impl Doctor {
+impl ProbeTarget {
     fn open(self: &Arc<Self>) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = listener.local_addr().expect("bound").port();
-        let doctor = self.clone();
+        let probed = self.clone();
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let _head = stream.read(&mut [0; 1024]);
-                let unwell = doctor.unwell.load(Ordering::SeqCst);
-                if unwell {
-                    doctor.told.lock().expect("no holder panics").get_or_insert_with(Instant::now);
+                let unhealthy = probed.unhealthy.load(Ordering::SeqCst);
+                if unhealthy {
+                    probed.failed_at.lock().expect("no holder panics").get_or_insert_with(Instant::now);
                 }
-                let status = if unwell { "503 Unwell" } else { "200 OK" };
+                let status = if unhealthy { "503 Unwell" } else { "200 OK" };
                 let _sent = write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
             }
         });
         port
     }
 
-    fn set(&self, unwell: bool) {
-        *self.told.lock().expect("no holder panics") = None;
-        self.unwell.store(unwell, Ordering::SeqCst);
+    fn set(&self, unhealthy: bool) {
+        *self.failed_at.lock().expect("no holder panics") = None;
+        self.unhealthy.store(unhealthy, Ordering::SeqCst);
     }
 
-    fn told(&self) -> Instant {
-        self.told.lock().expect("no holder panics").expect("it answered badly")
+    fn failed_at(&self) -> Instant {
+        self.failed_at.lock().expect("no holder panics").expect("a probe has failed")
     }
 }
 
 /// Returns whether the service responds to a request.
-fn answers(service: SocketAddr) -> bool {
+fn responds(service: SocketAddr) -> bool {
     let ask = || {
         let mut stream = TcpStream::connect(service)?;
         stream.write_all(b"GET / HTTP/1.1\r\nhost: web\r\nconnection: close\r\n\r\n")?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer)?;
-        std::io::Result::Ok(answer.starts_with(b"HTTP/1.1 200"))
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response)?;
+        std::io::Result::Ok(response.starts_with(b"HTTP/1.1 200"))
     };
     ask().unwrap_or(false)
 }
 
-fn until(what: &str, holds: impl Fn() -> bool) -> Instant {
+fn until(description: &str, holds: impl Fn() -> bool) -> Instant {
     let begin = Instant::now();
     while !holds() {
-        assert!(begin.elapsed() < Duration::from_secs(30), "not within 30 s: {what}");
+        assert!(begin.elapsed() < Duration::from_secs(30), "not within 30 s: {description}");
     }
     Instant::now()
 }
@@ -69,8 +69,8 @@ fn until(what: &str, holds: impl Fn() -> bool) -> Instant {
 /// Prints the delay between the failed probe and the removal of the pod from the proxy and the
 /// EndpointSlice.
 pub(crate) fn unready() {
-    let doctor = Arc::new(Doctor::default());
-    let port = doctor.open();
+    let probed = Arc::new(ProbeTarget::default());
+    let port = probed.open();
     let steer = steer(&["--default-runtime", "process"]);
     let kubectl = steer.kubectl();
     let manifest = format!(
@@ -97,26 +97,26 @@ spec: {{selector: {{app: web}}, ports: [{{port: 8080}}]}}
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let (mut proxy, mut slice) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        until("the service answers", || answers(service));
+        until("the service answers", || responds(service));
         let mut watch = runtime.block_on(async { target.connect().await });
-        runtime.block_on(watch.begin("/apis/discovery.k8s.io/v1/endpointslices?watch=1"));
-        runtime.block_on(watch.until("\"ready\":true"));
-        doctor.set(true);
-        let refused = std::thread::spawn(move || until("the service refuses", || !answers(service)));
-        runtime.block_on(watch.until("\"ready\":false"));
+        runtime.block_on(watch.start_request("/apis/discovery.k8s.io/v1/endpointslices?watch=1"));
+        runtime.block_on(watch.read_until("\"ready\":true"));
+        probed.set(true);
+        let refused = std::thread::spawn(move || until("the service refuses", || !responds(service)));
+        runtime.block_on(watch.read_until("\"ready\":false"));
         let written = Instant::now();
         let refused = refused.join().expect("it refuses");
-        proxy.push((refused - doctor.told()).as_secs_f64() * 1000.0);
-        slice.push((written - doctor.told()).as_secs_f64() * 1000.0);
-        doctor.set(false);
+        proxy.push((refused - probed.failed_at()).as_secs_f64() * 1000.0);
+        slice.push((written - probed.failed_at()).as_secs_f64() * 1000.0);
+        probed.set(false);
     }
-    let most = |times: &[f64]| times.iter().copied().fold(0.0, f64::max);
+    let max = |times: &[f64]| times.iter().copied().fold(0.0, f64::max);
     println!(
         "unready: after the failing answer of a probe the proxy leaves the pod out within {:.1} ms ({:.1} at most of \
-         {ROUNDS}), a watch tells its EndpointSlice after {:.1} ms ({:.1} at most)",
+         {ROUNDS}), a watch delivers its EndpointSlice after {:.1} ms ({:.1} at most)",
         median(proxy.clone()),
-        most(&proxy),
+        max(&proxy),
         median(slice.clone()),
-        most(&slice)
+        max(&slice)
     );
 }

@@ -42,14 +42,14 @@ const PARTS: [(&str, fn()); 13] = [
     ("api", api::throughput),
     ("schedule", cluster::schedule),
     ("heal", cluster::heal),
-    ("services", services::beside_direct),
+    ("services", services::versus_direct),
     ("watches", watches::unread),
     ("unready", health::unready),
     ("scrape", scrape::scrape),
     ("watchers", scale::watchers),
     ("list", scale::list),
     ("bind", scale::bind),
-    ("servers", servers::together),
+    ("servers", servers::shared_database),
 ];
 
 /// Starts a new cluster with the release build.

@@ -1,7 +1,7 @@
 //! Scalability benchmarks: cost of watches, lists of many pods, and binding of many pods.
 
 use crate::client::Target;
-use crate::cluster::{bound, resident, ticks};
+use crate::cluster::{resident, ticks, time_to_bind};
 use crate::{median, steer};
 use std::time::{Duration, Instant};
 use steersman_tests::process::Signal;
@@ -28,9 +28,9 @@ pub(crate) fn watchers() {
                 let (mut connection, last) = (target.connect().await, last.clone());
                 // Existing objects are not sent.
                 let watch = "watch=1&sendInitialEvents=false&resourceVersionMatch=NotOlderThan";
-                connection.begin(&format!("{MAPS}?{watch}")).await;
-                connection.until("200 OK").await;
-                open.push(tokio::spawn(async move { connection.until(&last).await }));
+                connection.start_request(&format!("{MAPS}?{watch}")).await;
+                connection.read_until("200 OK").await;
+                open.push(tokio::spawn(async move { connection.read_until(&last).await }));
             }
             let before = ticks(steer.pid());
             let writers = (0..WRITERS).map(|writer| {
@@ -38,14 +38,14 @@ pub(crate) fn watchers() {
                 tokio::spawn(async move {
                     let mut client = target.connect().await;
                     for n in 0..WRITES {
-                        assert_eq!(client.ask("POST", MAPS, &map(&format!("c{round}-{writer}-{n}"))).await, 201);
+                        assert_eq!(client.request("POST", MAPS, &map(&format!("c{round}-{writer}-{n}"))).await, 201);
                     }
                 })
             });
             for writer in writers.collect::<Vec<_>>() {
                 writer.await.expect("a writer ends well");
             }
-            assert_eq!(target.connect().await.ask("POST", MAPS, &map(&format!("last-{round}"))).await, 201);
+            assert_eq!(target.connect().await.request("POST", MAPS, &map(&format!("last-{round}"))).await, 201);
             for watcher in open {
                 watcher.await.expect("a watcher sees the last");
             }
@@ -58,7 +58,7 @@ pub(crate) fn watchers() {
         each.push((used(2 * round + 1, WATCHERS) - alone) / (WATCHERS * WRITERS * WRITES) as f64);
     }
     println!(
-        "watchers: {:.2} µs of processor time for each event that one of {WATCHERS} hears (median of {each:.2?})",
+        "watchers: {:.2} µs of processor time for each event that one of {WATCHERS} receives (median of {each:.2?})",
         median(each.clone())
     );
 }
@@ -74,7 +74,7 @@ const LISTS: usize = 15;
 pub(crate) fn list() {
     let mut steer = steer(&["--nodes", "0", "--simulated-nodes", "500"]);
     let empty = resident(steer.pid());
-    let seconds = bound(&steer, 500, PODS);
+    let seconds = time_to_bind(&steer, 500, PODS);
     println!("list: {PODS} pods on 500 nodes bound in {:.1} s", seconds);
     let (target, runtime) = (Target::new(steer.kubeconfig()), runtime());
     let running = || {
@@ -100,7 +100,7 @@ pub(crate) fn list() {
         median(times.clone()),
         (memory - empty) * 1048.576 / PODS as f64
     );
-    steer.end(Signal::KILL);
+    steer.stop(Signal::KILL);
 }
 
 /// Prints how fast 10,000 pods are created and bound on 5,000 simulated nodes.
@@ -108,8 +108,8 @@ pub(crate) fn bind() {
     let rates: Vec<f64> = (0..3)
         .map(|_| {
             let mut steer = steer(&["--nodes", "0", "--simulated-nodes", "5000"]);
-            let rate = 10_000.0 / bound(&steer, 5_000, 10_000);
-            steer.end(Signal::KILL);
+            let rate = 10_000.0 / time_to_bind(&steer, 5_000, 10_000);
+            steer.stop(Signal::KILL);
             rate
         })
         .collect();

@@ -19,7 +19,7 @@ pub(crate) fn scrape() {
     );
     let path = "/apis/apps/v1/namespaces/default/deployments";
     let ask = async |path: &str| target.connect().await.read(path).await;
-    assert_eq!(runtime.block_on(async { target.connect().await.ask("POST", path, &body).await }), 201);
+    assert_eq!(runtime.block_on(async { target.connect().await.request("POST", path, &body).await }), 201);
     let measured = || {
         let text = runtime.block_on(ask("/metrics"));
         text.split(|byte| *byte == b'\n').filter(|line| line.starts_with(b"container_cpu_usage_seconds_total{")).count()
@@ -29,7 +29,7 @@ pub(crate) fn scrape() {
         assert!(begin.elapsed() < Duration::from_secs(600), "{} of {PODS} pods are measured", measured());
         std::thread::sleep(Duration::from_secs(5));
     }
-    for (what, path) in [("with", "/metrics"), ("without", "/metrics?pods=false")] {
+    for (label, path) in [("with", "/metrics"), ("without", "/metrics?pods=false")] {
         let (mut times, mut bytes) = (Vec::new(), 0);
         let (idle, begin) = (ticks(steer.pid()), Instant::now());
         std::thread::sleep(Duration::from_secs(10));
@@ -42,7 +42,7 @@ pub(crate) fn scrape() {
         }
         let used = (ticks(steer.pid()) - before) as f64 - idle * begin.elapsed().as_secs_f64();
         println!(
-            "scrape: {PODS} pods, {what} the series of each: {:.1} MB in {:.0} ms, {:.0} ms of processor time; {:.0} MiB resident",
+            "scrape: {PODS} pods, {label} the series of each: {:.1} MB in {:.0} ms, {:.0} ms of processor time; {:.0} MiB resident",
             bytes as f64 / 1e6,
             median(times),
             used * 10.0 / SCRAPES as f64,

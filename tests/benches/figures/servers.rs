@@ -14,7 +14,7 @@ const ROUND: Duration = Duration::from_secs(5);
 /// Prints ConfigMap creates per second, with all clients on one of three servers and spread over
 /// all. As in tests, the database does not wait for the disk, so the result shows the overhead
 /// between servers.
-pub(crate) fn together() {
+pub(crate) fn shared_database() {
     let postgres = Postgres::start();
     let url = postgres.url("figures");
     let first = server(&url, None);
@@ -30,7 +30,7 @@ pub(crate) fn together() {
         );
     }
     for server in &mut servers {
-        server.end(Signal::KILL);
+        server.stop(Signal::KILL);
     }
 }
 
@@ -54,7 +54,7 @@ async fn creates(targets: &[Target], round: usize) -> f64 {
                 let body = format!(
                     r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"c{round}-{client}-{made}"}},"data":{{"key":"{made:0100}"}}}}"#
                 );
-                assert_eq!(connection.ask("POST", "/api/v1/namespaces/default/configmaps", &body).await, 201);
+                assert_eq!(connection.request("POST", "/api/v1/namespaces/default/configmaps", &body).await, 201);
                 made += 1;
             }
             made

@@ -28,7 +28,7 @@ spec: {selector: {app: web}, ports: [{port: 8080}]}
 "#;
 
 /// Prints latency and throughput through the service relative to direct connections.
-pub(crate) fn beside_direct() {
+pub(crate) fn versus_direct() {
     let steer = steer(&["--default-runtime", "process"]);
     let kubectl = steer.kubectl();
     kubectl.ok_with(&["apply", "-f", "-"], MANIFEST);
@@ -61,7 +61,7 @@ async fn latency_p50_us(address: &str) -> f64 {
         let mut times = Vec::with_capacity(LATENCY_REQUESTS);
         for _ in 0..LATENCY_REQUESTS {
             let begin = Instant::now();
-            ask(&mut stream).await;
+            round_trip(&mut stream).await;
             times.push(begin.elapsed().as_secs_f64() * 1e6);
         }
         median(times)
@@ -71,7 +71,8 @@ async fn latency_p50_us(address: &str) -> f64 {
 
 async fn throughput(address: &str, keep_alive: bool) -> f64 {
     let begin = Instant::now();
-    let clients: Vec<_> = (0..CLIENTS).map(|_| tokio::spawn(ask_for(WINDOW, address.to_owned(), keep_alive))).collect();
+    let clients: Vec<_> =
+        (0..CLIENTS).map(|_| tokio::spawn(request_for(WINDOW, address.to_owned(), keep_alive))).collect();
     let mut answered = 0_u32;
     for client in clients {
         answered += client.await.expect("no request fails");
@@ -79,14 +80,14 @@ async fn throughput(address: &str, keep_alive: bool) -> f64 {
     f64::from(answered) / begin.elapsed().as_secs_f64()
 }
 
-async fn ask_for(window: Duration, address: String, keep_alive: bool) -> u32 {
+async fn request_for(window: Duration, address: String, keep_alive: bool) -> u32 {
     let (begin, mut answered) = (Instant::now(), 0);
     let mut stream = connect(&address).await;
     while begin.elapsed() < window {
         if keep_alive {
-            ask(&mut stream).await;
+            round_trip(&mut stream).await;
         } else {
-            ask_last(stream).await;
+            request_and_close(stream).await;
             stream = connect(&address).await;
         }
         answered += 1;
@@ -96,11 +97,11 @@ async fn ask_for(window: Duration, address: String, keep_alive: bool) -> u32 {
 
 /// Sends a request after which the server closes the connection. A client that closes first would
 /// soon run out of ports.
-async fn ask_last(mut stream: TcpStream) {
+async fn request_and_close(mut stream: TcpStream) {
     stream.write_all(b"GET / HTTP/1.1\r\nhost: web\r\nconnection: close\r\n\r\n").await.expect("a request is taken");
-    let mut answer = Vec::with_capacity(1024);
-    stream.read_to_end(&mut answer).await.expect("the answer ends");
-    assert!(answer.ends_with(b" v1\n"), "the answer was cut on its way");
+    let mut response = Vec::with_capacity(1024);
+    stream.read_to_end(&mut response).await.expect("the answer ends");
+    assert!(response.ends_with(b" v1\n"), "the answer was cut on its way");
 }
 
 async fn connect(address: &str) -> TcpStream {
@@ -110,11 +111,11 @@ async fn connect(address: &str) -> TcpStream {
 }
 
 /// Sends one request and reads the complete response, which ends with the version.
-async fn ask(stream: &mut TcpStream) {
+async fn round_trip(stream: &mut TcpStream) {
     stream.write_all(b"GET / HTTP/1.1\r\nhost: web\r\n\r\n").await.expect("a request is taken");
-    let (mut answer, mut length) = ([0; 1024], 0);
-    while !answer[..length].ends_with(b" v1\n") {
-        let read = stream.read(&mut answer[length..]).await.expect("an answer comes");
+    let (mut response, mut length) = ([0; 1024], 0);
+    while !response[..length].ends_with(b" v1\n") {
+        let read = stream.read(&mut response[length..]).await.expect("an answer comes");
         assert!(read > 0, "the answer was cut on its way");
         length += read;
     }

@@ -29,8 +29,8 @@ async fn connections() {
     for _ in 0..WATCHES {
         open.push(target.connect().await.stream(WATCH, 1).await);
     }
-    settle().await;
-    tell("each with a connection of its own", before, resident(steer.pid()));
+    wait_for_full_buffers().await;
+    report("each with a connection of its own", before, resident(steer.pid()));
 }
 
 async fn streams() {
@@ -41,8 +41,8 @@ async fn streams() {
     for _ in 0..WATCHES {
         streams.open(WATCH).await;
     }
-    settle().await;
-    tell("all on one connection of HTTP/2", before, resident(steer.pid()));
+    wait_for_full_buffers().await;
+    report("all on one connection of HTTP/2", before, resident(steer.pid()));
 }
 
 /// Prepares a server with the objects. One client reads them first, since their encoded bytes are
@@ -54,21 +54,21 @@ async fn prepared(steer: &SteerUp) -> Target {
         let body = format!(
             r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"c{n}"}},"data":{{"key":"{n:01000}"}}}}"#
         );
-        assert_eq!(client.ask("POST", "/api/v1/namespaces/default/configmaps", &body).await, 201);
+        assert_eq!(client.request("POST", "/api/v1/namespaces/default/configmaps", &body).await, 201);
     }
     drop(target.connect().await.stream(WATCH, OBJECTS * 1000).await);
     target
 }
 
-fn tell(how: &str, before: f64, after: f64) {
+fn report(label: &str, before: f64, after: f64) {
     println!(
-        "watches: {WATCHES} of {OBJECTS} ConfigMaps that nobody reads, {how}: {before:.0} MiB before, {after:.0} MiB after, \
+        "watches: {WATCHES} of {OBJECTS} ConfigMaps that are never read, {label}: {before:.0} MiB before, {after:.0} MiB after, \
          {:.0} KiB for each",
         (after - before) * 1024.0 / WATCHES as f64
     );
 }
 
 /// Waits until the server has filled its buffers.
-async fn settle() {
+async fn wait_for_full_buffers() {
     tokio::time::sleep(Duration::from_secs(5)).await;
 }

@@ -20,11 +20,11 @@ use steersman::{OsEntropy, SystemClock, TokioSpawner};
 use tokio::sync::{mpsc, oneshot};
 
 /// Requests per turn.
-const ASKS: u64 = 20_000;
+const REQUESTS: u64 = 20_000;
 /// Number of turns. The best result counts, since disturbances only slow down.
 const TURNS: usize = 15;
 /// Number of concurrent clients.
-const MANY: u64 = 64;
+const CLIENTS: u64 = 64;
 
 type Bare = mpsc::Sender<(u64, oneshot::Sender<u64>)>;
 
@@ -39,12 +39,12 @@ fn bare() -> Bare {
 }
 
 async fn ask_bare(to: Bare, value: u64) -> u64 {
-    let (sender, answer) = oneshot::channel();
+    let (sender, response) = oneshot::channel();
     to.send((value, sender)).await.expect("it listens");
-    answer.await.expect("it answers")
+    response.await.expect("it answers")
 }
 
-async fn ask_bare_in_time(to: Bare, value: u64) -> u64 {
+async fn ask_bare_with_timeout(to: Bare, value: u64) -> u64 {
     tokio::time::timeout(Duration::from_secs(30), ask_bare(to, value)).await.expect("it answers in time")
 }
 
@@ -100,15 +100,15 @@ async fn function() -> Address {
     board.address(&steersman::domain::ports::Recipient::pod("d", "p"))
 }
 
-/// Returns requests per second of `askers` tasks that each send one request at a time.
-async fn turn<F, Fut>(askers: u64, ask: F) -> f64
+/// Returns requests per second of `clients` tasks that each send one request at a time.
+async fn turn<F, Fut>(clients: u64, ask: F) -> f64
 where
     F: Fn(u64) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = u64> + Send,
 {
-    let each = ASKS / askers;
+    let each = REQUESTS / clients;
     let start = Instant::now();
-    let tasks: Vec<_> = (0..askers)
+    let tasks: Vec<_> = (0..clients)
         .map(|_| {
             let ask = ask.clone();
             tokio::spawn(async move {
@@ -121,7 +121,7 @@ where
     for task in tasks {
         task.await.expect("all are answered");
     }
-    (each * askers) as f64 / start.elapsed().as_secs_f64()
+    (each * clients) as f64 / start.elapsed().as_secs_f64()
 }
 
 type Turn<'a> = Box<dyn Fn(u64) -> std::pin::Pin<Box<dyn Future<Output = f64> + Send>> + 'a>;
@@ -131,43 +131,43 @@ async fn run() {
     let all: Vec<(&str, Turn<'_>)> = vec![
         ("a bare mpsc channel with a oneshot", {
             let channel = channel.clone();
-            Box::new(move |askers| {
+            Box::new(move |clients| {
                 let channel = channel.clone();
-                Box::pin(turn(askers, move |value| ask_bare(channel.clone(), value)))
+                Box::pin(turn(clients, move |value| ask_bare(channel.clone(), value)))
             })
         }),
         ("the same, with a deadline of 30 s", {
             let channel = channel.clone();
-            Box::new(move |askers| {
+            Box::new(move |clients| {
                 let channel = channel.clone();
-                Box::pin(turn(askers, move |value| ask_bare_in_time(channel.clone(), value)))
+                Box::pin(turn(clients, move |value| ask_bare_with_timeout(channel.clone(), value)))
             })
         }),
         ("a function, with a deadline of 30 s", {
             let address = address.clone();
-            Box::new(move |askers| {
+            Box::new(move |clients| {
                 let address = address.clone();
-                Box::pin(turn(askers, move |value| ask_function(address.clone(), value)))
+                Box::pin(turn(clients, move |value| ask_function(address.clone(), value)))
             })
         }),
         ("a function, without a deadline", {
             let address = address.clone().within(Duration::MAX);
-            Box::new(move |askers| {
+            Box::new(move |clients| {
                 let address = address.clone();
-                Box::pin(turn(askers, move |value| ask_function(address.clone(), value)))
+                Box::pin(turn(clients, move |value| ask_function(address.clone(), value)))
             })
         }),
     ];
     #[cfg(feature = "versus")]
     let all = actors::with(all).await;
-    for askers in [1, MANY] {
+    for clients in [1, CLIENTS] {
         let mut best = vec![0.0_f64; all.len()];
         for _ in 0..TURNS {
             for (best, (_, turn)) in best.iter_mut().zip(&all) {
-                *best = best.max(turn(askers).await);
+                *best = best.max(turn(clients).await);
             }
         }
-        println!("{askers} asking at a time:");
+        println!("{clients} asking at a time:");
         for ((name, _), rate) in all.iter().zip(&best) {
             println!("  {name:<42} {rate:>9.0} answers/s  {:.2} of the bare channel", rate / best[0]);
         }

@@ -7,7 +7,7 @@ use steersman_application::client::{Part, Write, WriteOptions};
 use steersman_domain::{Kind, MicroTime, Object, Time};
 
 /// Writes per batch.
-pub(crate) const TOGETHER: usize = 500;
+pub(crate) const BATCH_SIZE: usize = 500;
 
 /// Converts JSON to an object.
 pub(crate) fn object(kind: Kind, value: Value) -> Object {
@@ -21,11 +21,12 @@ pub(crate) fn name(n: usize) -> String {
 
 /// A node with capacity for `pods` pods of up to 4 cores and 4 GiB.
 fn node(n: usize, pods: usize) -> Object {
-    let room = json!({"cpu": (4 * pods).to_string(), "memory": format!("{}Gi", 4 * pods), "pods": pods.to_string()});
+    let capacity =
+        json!({"cpu": (4 * pods).to_string(), "memory": format!("{}Gi", 4 * pods), "pods": pods.to_string()});
     let value = json!({
         "apiVersion": "v1", "kind": "Node", "metadata": {
             "name": name(n), "labels": {"topology.kubernetes.io/zone": format!("zone-{}", n % 10)}},
-        "status": {"capacity": room, "allocatable": room, "runtimeHandlers": [{"name": "simulated"}], "conditions": [
+        "status": {"capacity": capacity, "allocatable": capacity, "runtimeHandlers": [{"name": "simulated"}], "conditions": [
             {"type": "Ready", "status": "True", "reason": "Bench", "message": ""}]},
     });
     object(Kind::Node, value)
@@ -50,8 +51,8 @@ pub(crate) async fn renew(cluster: &Handle, nodes: impl Iterator<Item = usize>) 
 
 /// Performs writes that must all succeed.
 pub(crate) async fn write(cluster: &Handle, writes: Vec<Write>) {
-    for answer in cluster.client().write(writes, &WriteOptions::default()).await {
-        answer.expect("written");
+    for response in cluster.client().write(writes, &WriteOptions::default()).await {
+        response.expect("written");
     }
 }
 
@@ -59,12 +60,12 @@ pub(crate) async fn write(cluster: &Handle, writes: Vec<Write>) {
 pub(crate) async fn create(cluster: &Handle, objects: impl Iterator<Item = Object>) {
     let mut objects = objects.peekable();
     while objects.peek().is_some() {
-        write(cluster, objects.by_ref().take(TOGETHER).map(Write::Create).collect()).await;
+        write(cluster, objects.by_ref().take(BATCH_SIZE).map(Write::Create).collect()).await;
     }
 }
 
 /// Creates ready nodes with capacity for `pods` pods each, and their first heartbeats.
-pub(crate) async fn enter(cluster: &Cluster, nodes: usize, pods: usize) {
+pub(crate) async fn register_nodes(cluster: &Cluster, nodes: usize, pods: usize) {
     create(cluster, (0..nodes).map(|n| node(n, pods))).await;
     write(cluster, (0..nodes).map(|n| Write::Update(node(n, pods), Part::Status)).collect()).await;
     let now = cluster.clock().now();

@@ -2,8 +2,8 @@
 //! queue, scheduler and bindings, with all controllers. The nodes are objects without agents, so
 //! that nothing else is measured.
 
-use super::world;
-use crate::bare::{self, TOGETHER};
+use super::fixture;
+use crate::bare::{self, BATCH_SIZE};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use steersman::domain::{Kind, Pod};
@@ -14,8 +14,8 @@ use steersman_domain::ports::Scope;
 /// Sends the heartbeats of all nodes, which would otherwise count as lost.
 async fn keep_alive(cluster: Handle, nodes: usize) {
     loop {
-        for first in (0..nodes).step_by(TOGETHER) {
-            bare::renew(&cluster, first..nodes.min(first + TOGETHER)).await;
+        for first in (0..nodes).step_by(BATCH_SIZE) {
+            bare::renew(&cluster, first..nodes.min(first + BATCH_SIZE)).await;
         }
         cluster.clock().sleep(Duration::from_secs(10)).await;
     }
@@ -52,13 +52,13 @@ pub(crate) fn measure(nodes: usize, pods: usize) {
 fn measure_in(cluster: ClusterBuilder, nodes: usize, pods: usize) {
     let executor = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     executor.expect("an executor").block_on(async {
-        let room = 2 * pods / nodes;
+        let pods_per_node = 2 * pods / nodes;
         let cluster = cluster.nodes(0).default_runtime("simulated").start().await.expect("starts");
-        bare::enter(&cluster, nodes, room).await;
+        bare::register_nodes(&cluster, nodes, pods_per_node).await;
         let alive = tokio::spawn(keep_alive(Handle::clone(&cluster), nodes));
         let mut watch = cluster.watch::<Pod>(&Query::all()).expect("watched");
         let before = resident();
-        let shapes: Vec<Value> = (0..64).map(|n| world::shape(n, "default-scheduler")).collect();
+        let shapes: Vec<Value> = (0..64).map(|n| fixture::shape(n, "default-scheduler")).collect();
         let named: Vec<_> = (0..pods).map(|n| {
             let mut pod = shapes[n % shapes.len()].clone();
             pod["metadata"]["name"] = json!(format!("pod-{n:07}"));

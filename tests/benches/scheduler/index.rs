@@ -2,7 +2,7 @@
 //! CPU and memory. It records pods by name in a table, so that they can be removed, and returns pod
 //! and node. It has no rules, priorities, scores or reasons.
 
-use crate::world::{Dice, pod};
+use crate::fixture::{Rng, pod};
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 use std::hint::black_box;
@@ -12,7 +12,7 @@ use steersman_domain::{Key, Pod, Resource as _, Str};
 
 struct Index {
     free: BTreeSet<(i64, u32)>,
-    room: Vec<(i64, i64)>,
+    available: Vec<(i64, i64)>,
     names: Vec<Str>,
     placed: HashMap<Key, (u32, i64, i64)>,
 }
@@ -20,21 +20,21 @@ struct Index {
 impl Index {
     /// Creates empty nodes of three sizes.
     fn new(nodes: usize) -> Self {
-        let room: Vec<(i64, i64)> =
+        let available: Vec<(i64, i64)> =
             (0..nodes).map(|n| [(32_000, 128 << 30), (64_000, 256 << 30), (96_000, 384 << 30)][n % 3]).collect();
-        let free = room.iter().zip(0..).map(|((cpu, _), n)| (*cpu, n)).collect();
+        let free = available.iter().zip(0..).map(|((cpu, _), n)| (*cpu, n)).collect();
         let names = (0..nodes).map(|n| format!("node-{n:06}").into()).collect();
-        Index { free, room, names, placed: HashMap::new() }
+        Index { free, available, names, placed: HashMap::new() }
     }
 
-    fn place(&mut self, pod: &Arc<Pod>, (cpu, memory): (i64, i64)) -> Option<(Arc<Pod>, Str)> {
-        let fits = |(_, node): &&(i64, u32)| self.room[*node as usize].1 >= memory;
+    fn schedule(&mut self, pod: &Arc<Pod>, (cpu, memory): (i64, i64)) -> Option<(Arc<Pod>, Str)> {
+        let fits = |(_, node): &&(i64, u32)| self.available[*node as usize].1 >= memory;
         let found = self.free.range((cpu, 0)..).find(fits).copied()?;
-        self.enter(pod, found.1, (cpu, memory));
+        self.insert(pod, found.1, (cpu, memory));
         Some((pod.clone(), self.names[found.1 as usize].clone()))
     }
 
-    fn enter(&mut self, pod: &Pod, node: u32, (cpu, memory): (i64, i64)) {
+    fn insert(&mut self, pod: &Pod, node: u32, (cpu, memory): (i64, i64)) {
         self.change(node, -cpu, -memory);
         self.placed.insert(pod.key(), (node, cpu, memory));
     }
@@ -46,10 +46,10 @@ impl Index {
     }
 
     fn change(&mut self, node: u32, cpu: i64, memory: i64) {
-        let room = &mut self.room[node as usize];
-        self.free.remove(&(room.0, node));
-        *room = (room.0 + cpu, room.1 + memory);
-        self.free.insert((room.0, node));
+        let available = &mut self.available[node as usize];
+        self.free.remove(&(available.0, node));
+        *available = (available.0 + cpu, available.1 + memory);
+        self.free.insert((available.0, node));
     }
 }
 
@@ -58,9 +58,9 @@ pub(crate) struct Reference {
     index: Index,
     templates: Vec<Pod>,
     requests: Vec<(i64, i64)>,
-    dice: Dice,
-    made: usize,
-    there: Vec<Key>,
+    rng: Rng,
+    created: usize,
+    running: Vec<Key>,
     pub(crate) times: Vec<Duration>,
 }
 
@@ -71,12 +71,12 @@ impl Reference {
         let requests = templates.iter().map(Pod::requests).map(|r| (r.cpu_milli, r.memory_bytes)).collect();
         let (index, times) = (Index::new(nodes), Vec::new());
         let mut reference =
-            Reference { index, templates, requests, dice: Dice::new(), made: 0, there: Vec::new(), times };
+            Reference { index, templates, requests, rng: Rng::new(), created: 0, running: Vec::new(), times };
         for node in 0..nodes {
-            let enough = reference.index.room[node].0 / 5;
-            while reference.index.room[node].0 > enough {
+            let enough = reference.index.available[node].0 / 5;
+            while reference.index.available[node].0 > enough {
                 let (pod, which) = reference.pod();
-                reference.index.enter(&pod, u32::try_from(node).expect("few nodes"), reference.requests[which]);
+                reference.index.insert(&pod, u32::try_from(node).expect("few nodes"), reference.requests[which]);
             }
         }
         reference
@@ -84,10 +84,10 @@ impl Reference {
 
     /// The next pod, and its shape.
     fn pod(&mut self) -> (Arc<Pod>, usize) {
-        let which = self.dice.roll(self.templates.len());
+        let which = self.rng.below(self.templates.len());
         let mut pod = self.templates[which].clone();
-        self.made += 1;
-        pod.metadata.name = format!("pod-{:08}", self.made).into();
+        self.created += 1;
+        pod.metadata.name = format!("pod-{:08}", self.created).into();
         (Arc::new(pod), which)
     }
 
@@ -95,12 +95,12 @@ impl Reference {
     pub(crate) fn round(&mut self, count: usize) {
         let batch: Vec<(Arc<Pod>, usize)> = (0..count).map(|_| self.pod()).collect();
         let start = Instant::now();
-        let answers: Vec<_> =
-            batch.iter().filter_map(|(pod, which)| self.index.place(pod, self.requests[*which])).collect();
+        let results: Vec<_> =
+            batch.iter().filter_map(|(pod, which)| self.index.schedule(pod, self.requests[*which])).collect();
         self.times.push(start.elapsed());
-        self.there.extend(black_box(answers).into_iter().map(|(pod, _)| pod.key()));
-        for _ in 0..count.min(self.there.len()) {
-            let key = self.there.swap_remove(self.dice.roll(self.there.len()));
+        self.running.extend(black_box(results).into_iter().map(|(pod, _)| pod.key()));
+        for _ in 0..count.min(self.running.len()) {
+            let key = self.running.swap_remove(self.rng.below(self.running.len()));
             self.index.remove(&key);
         }
     }

@@ -11,11 +11,11 @@
 
 mod bare;
 mod bound;
+mod fixture;
 mod index;
-mod world;
 
+use fixture::BenchCluster;
 use serde_json::{Value, json};
-use world::World;
 
 /// The allocator of `steer`.
 #[global_allocator]
@@ -24,7 +24,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     let parts: [(&str, fn()); 9] = [
-        ("room", room),
+        ("room", resource_fit),
         ("large", large),
         ("rules", rules),
         ("preempt", preempt),
@@ -43,7 +43,7 @@ fn main() {
 
 /// Pods with 64 different resource requests.
 fn shapes(profile: &str) -> Vec<Value> {
-    (0..64).map(|n| world::shape(n, profile)).collect()
+    (0..64).map(|n| fixture::shape(n, profile)).collect()
 }
 
 /// Pods per round.
@@ -51,40 +51,45 @@ const BATCH: usize = 1000;
 
 /// Decisions per second.
 fn measure(name: &str, nodes: usize, shapes: &[Value], rounds: usize) -> f64 {
-    measure_beside(name, nodes, shapes, (rounds, &mut || {}))
+    measure_interleaved(name, nodes, shapes, (rounds, &mut || {}))
 }
 
 /// Like [`measure`], with another function that runs after each round.
-fn measure_beside(name: &str, nodes: usize, shapes: &[Value], (rounds, beside): (usize, &mut dyn FnMut())) -> f64 {
-    let mut world = World::new(nodes, &world::plain());
-    world.fill(80);
-    world.templates(shapes);
+fn measure_interleaved(
+    name: &str,
+    nodes: usize,
+    shapes: &[Value],
+    (rounds, after_round): (usize, &mut dyn FnMut()),
+) -> f64 {
+    let mut cluster = BenchCluster::new(nodes, &fixture::plain());
+    cluster.fill(80);
+    cluster.templates(shapes);
     let (mut decided, mut times, mut placed) = (0, Vec::new(), 0);
     for _ in 0..rounds {
-        let batch = world.batch(BATCH);
-        let (there, time) = world.timed(&batch);
+        let batch = cluster.batch(BATCH);
+        let (there, time) = cluster.timed(&batch);
         placed += there;
         times.push(time);
         decided += batch.len();
-        world.forget_some(batch.len());
-        beside();
+        cluster.end_random(batch.len());
+        after_round();
     }
-    let rate = world::rate(BATCH, times);
+    let rate = fixture::rate(BATCH, times);
     println!(
         "{name:<34} {rate:>10.0} decisions/s  {:>6.2} µs each, {placed} of {decided} placed, checksum {:016x}",
         1e6 / rate,
-        world.checksum
+        cluster.checksum
     );
     rate
 }
 
-fn room() {
+fn resource_fit() {
     for profile in ["default-scheduler", "bin-packing"] {
         let shapes = shapes(profile);
         let mut reference = index::Reference::new(5000, &shapes);
-        let beside = &mut || reference.round(BATCH);
-        let rate = measure_beside(&format!("5,000 nodes, {profile}"), 5000, &shapes, (300, beside));
-        let bare = world::rate(BATCH, reference.times);
+        let after_round = &mut || reference.round(BATCH);
+        let rate = measure_interleaved(&format!("5,000 nodes, {profile}"), 5000, &shapes, (300, after_round));
+        let bare = fixture::rate(BATCH, reference.times);
         println!(
             "{:<34} {bare:>10.0} decisions/s  the scheduler reaches {:.2} of it",
             "  a bare ordered best fit",
@@ -105,62 +110,62 @@ fn large() {
 fn rules() {
     let term = json!([{"labelSelector": {"matchLabels": {"app": "a0"}}, "topologyKey": "kubernetes.io/hostname"}]);
     let anti = json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": term}}});
-    measure("5,000 nodes, anti-affinity", 5000, &[world::with(0, anti)], 4);
+    measure("5,000 nodes, anti-affinity", 5000, &[fixture::with(0, anti)], 4);
     for (key, name) in [("topology.kubernetes.io/zone", "zone"), ("kubernetes.io/hostname", "host")] {
         let spread = json!({"topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": key,
             "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "a0"}}}]});
-        measure(&format!("5,000 nodes, spread over {name}s"), 5000, &[world::with(0, spread)], 20);
+        measure(&format!("5,000 nodes, spread over {name}s"), 5000, &[fixture::with(0, spread)], 20);
     }
 }
 
 /// High-priority pods in a full cluster; their victims end before the next batch.
 fn preempt() {
-    let mut world = World::new(5000, &world::plain());
-    world.fill_up();
+    let mut cluster = BenchCluster::new(5000, &fixture::plain());
+    cluster.fill_up();
     let high: Vec<Value> = (0..16)
         .map(|size| {
-            let mut shape = world::with(size, json!({}));
+            let mut shape = fixture::with(size, json!({}));
             shape["spec"]["priority"] = 1000.into();
             shape
         })
         .collect();
-    world.templates(&high);
+    cluster.templates(&high);
     let (mut decided, mut times, mut preempted, mut victims) = (0, Vec::new(), 0, 0);
     for _ in 0..40 {
-        let batch = world.batch(250);
-        let (ended, time) = world.preempt(&batch);
+        let batch = cluster.batch(250);
+        let (ended, time) = cluster.preempt(&batch);
         times.push(time);
         decided += batch.len();
         preempted += ended.len();
         for preemption in ended {
             victims += preemption.victims.len();
-            world.end(&preemption.victims);
+            cluster.end(&preemption.victims);
         }
     }
-    let rate = world::rate(250, times);
+    let rate = fixture::rate(250, times);
     println!(
         "{:<34} {rate:>10.0} decisions/s, {preempted} of {decided} preempted {victims} pods, checksum {:016x}",
-        "5,000 nodes without room, preempting", world.checksum
+        "5,000 nodes without room, preempting", cluster.checksum
     );
 }
 
 /// Gangs of eight.
 fn gangs() {
-    let mut world = World::new(5000, &world::plain());
-    world.fill(80);
-    world.templates(&(0..16).map(|size| world::with(size, json!({}))).collect::<Vec<_>>());
+    let mut cluster = BenchCluster::new(5000, &fixture::plain());
+    cluster.fill(80);
+    cluster.templates(&(0..16).map(|size| fixture::with(size, json!({}))).collect::<Vec<_>>());
     let (mut decided, mut times, mut placed) = (0, Vec::new(), 0);
     for _ in 0..100 {
-        let batch = world.gangs(BATCH / 8, 8);
-        let (there, time) = world.timed(&batch);
+        let batch = cluster.gangs(BATCH / 8, 8);
+        let (there, time) = cluster.timed(&batch);
         placed += there;
         times.push(time);
         decided += batch.len();
-        world.forget_some(batch.len());
+        cluster.end_random(batch.len());
     }
-    let rate = world::rate(BATCH, times);
+    let rate = fixture::rate(BATCH, times);
     println!(
         "{:<34} {rate:>10.0} decisions/s, {placed} of {decided} placed, checksum {:016x}",
-        "5,000 nodes, gangs of eight", world.checksum
+        "5,000 nodes, gangs of eight", cluster.checksum
     );
 }

@@ -11,10 +11,10 @@ use steersman_tests::process::Signal;
 use steersman_tests::steer::{Options, SteerUp, binary, free_port};
 use steersman_tests::wait::eventually;
 
-/// Far above what anything here takes.
+/// Timeout far above the usual duration of any step.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Which `steer` a process runs.
+/// The release of `steer` that a process runs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Release {
     /// The one that `STEERSMAN_RELEASED` names.
@@ -44,12 +44,12 @@ impl Cluster {
     pub(crate) fn start(releases: [Release; 3]) -> Self {
         let first = server(releases[0], 0, Options::default());
         let join = |number: usize| {
-            let invitation = steer(Release::New, &first, &["cluster", "add", "--token-only"]).expect("a token");
-            server(releases[number], number, Options::with(&["--join", first.url(), "--token", invitation.trim()]))
+            let join_token = steer(Release::New, &first, &["cluster", "add", "--token-only"]).expect("a token");
+            server(releases[number], number, Options::with(&["--join", first.url(), "--token", join_token.trim()]))
         };
         let (second, third) = (join(1), join(2));
         let cluster = Self { agents: BTreeMap::new(), servers: [Some(first), Some(second), Some(third)] };
-        cluster.wait_for_votes();
+        cluster.wait_for_voters();
         cluster
     }
 
@@ -65,15 +65,15 @@ impl Cluster {
         self.servers().map(SteerUp::url).collect::<Vec<_>>().join(",")
     }
 
-    /// Waits until the loss of any server can be borne.
-    fn wait_for_votes(&self) {
+    /// Waits until the cluster tolerates the loss of any server.
+    fn wait_for_voters(&self) {
         for server in self.servers() {
             let kubectl = server.kubectl();
             eventually(TIMEOUT, "two voters follow a leader", || {
                 let seen = kubectl.run(&["get", "--raw", "/apis/steersman.io/v1/servers"]);
-                let whole =
+                let complete =
                     seen.stdout.matches("\"role\":\"voter\"").count() == 2 && seen.stdout.contains("\"leader\"");
-                if whole { Ok(()) } else { Err(seen.to_string()) }
+                if complete { Ok(()) } else { Err(seen.to_string()) }
             });
         }
     }
@@ -86,10 +86,10 @@ impl Cluster {
 
     fn wait_for_node(&self, name: &str) {
         let path = "{.status.conditions[?(@.type==\"Ready\")].status}";
-        self.server(0).kubectl().becomes(TIMEOUT, &format!("node/{name}"), path, "True");
+        self.server(0).kubectl().wait_for(TIMEOUT, &format!("node/{name}"), path, "True");
     }
 
-    /// Has a server lead.
+    /// Transfers the leadership to a server.
     pub(crate) fn transfer_leadership(&self, number: usize) {
         let name = format!("server-{number}");
         eventually(TIMEOUT, &format!("{name} leads"), || {
@@ -101,10 +101,10 @@ impl Cluster {
     pub(crate) fn replace_server(&mut self, number: usize, release: Release) {
         let mut old = self.servers[number].take().expect("it runs");
         let (data, listen) = (Some(old.data()), Some(old.url().trim_start_matches("https://").to_owned()));
-        let status = old.end(Signal::TERM);
+        let status = old.stop(Signal::TERM);
         assert!(status.success(), "{status}: {}", old.output());
         self.servers[number] = Some(server(release, number, Options { data, listen, ..Options::default() }));
-        self.wait_for_votes();
+        self.wait_for_voters();
     }
 
     /// Replaces the agent of a node, whose pods run on.
@@ -118,7 +118,7 @@ impl Cluster {
     pub(crate) fn start_pod(&self, name: &str, node: &str) {
         let kubectl = self.server(0).kubectl();
         start_pod(&kubectl, name, node);
-        kubectl.becomes(TIMEOUT, &format!("pod/{name}"), "{.status.phase}", "Running");
+        kubectl.wait_for(TIMEOUT, &format!("pod/{name}"), "{.status.phase}", "Running");
     }
 
     pub(crate) fn assert_never_restarted(&self, pod: &str) {
@@ -126,14 +126,14 @@ impl Cluster {
         assert_eq!(self.server(0).kubectl().ok(&["get", "pod", pod, "--output", path]), "Running 0");
     }
 
-    /// Writes by each server what all have to read, and runs a pod on every node whose log all serve to clients of both releases.
+    /// Checks writes and reads through every server, and pod logs with clients of both releases.
     pub(crate) fn check(&self, label: &str) {
         let clients: Vec<Kubectl> = self.servers().map(SteerUp::kubectl).collect();
         for (number, writer) in clients.iter().enumerate() {
             let map = format!("{label}-by-{number}");
             writer.ok(&["create", "configmap", &map, "--from-literal", "from=here"]);
             for reader in &clients {
-                reader.becomes(TIMEOUT, &format!("configmap/{map}"), "{.data.from}", "here");
+                reader.wait_for(TIMEOUT, &format!("configmap/{map}"), "{.data.from}", "here");
             }
         }
         for (node, writer) in self.agents.keys().zip(clients.iter().cycle()) {
@@ -162,15 +162,15 @@ impl Cluster {
 
 fn server(release: Release, number: usize, options: Options) -> SteerUp {
     let name = format!("server-{number}");
-    let own = ["--nodes", "0", "--member", &name, "--default-runtime", "process"].map(str::to_owned);
+    let base_args = ["--nodes", "0", "--member", &name, "--default-runtime", "process"].map(str::to_owned);
     let listen = Some(options.listen.unwrap_or_else(|| format!("127.0.0.1:{}", free_port())));
-    let args = own.into_iter().chain(options.args).collect();
+    let args = base_args.into_iter().chain(options.args).collect();
     SteerUp::start_binary(&release.binary(), Options { args, listen, ..options })
 }
 
-/// Returns what a client command of a release prints, or why it fails.
-fn steer(release: Release, server: &SteerUp, words: &[&str]) -> Result<String, String> {
-    let run = |binary: &Path| Command::new(binary).args(words).arg("--kubeconfig").arg(server.kubeconfig()).output();
+/// Returns the output or the error of a client command of a release.
+fn steer(release: Release, server: &SteerUp, args: &[&str]) -> Result<String, String> {
+    let run = |binary: &Path| Command::new(binary).args(args).arg("--kubeconfig").arg(server.kubeconfig()).output();
     let output = run(&release.binary()).expect("steer starts");
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }

@@ -231,7 +231,7 @@ impl Oracle {
         for (name, revision) in std::mem::take(&mut self.written) {
             self.violations.push(format!("{name} was acknowledged at {revision}, but never written"));
         }
-        let violations = self.record.wrong();
+        let violations = self.record.violations();
         self.violations.extend(violations);
     }
 }

@@ -121,7 +121,7 @@ pub fn simulate(plan: Plan) -> Report {
     let (hash, events) = trace.finish();
     let oracle = sim.oracle();
     let (writes, reads, terms, watched) = (oracle.writes, oracle.reads, oracle.terms(), oracle.watched);
-    let (ordered, revisions) = (oracle.record.answers(), oracle.checked().0);
+    let (ordered, revisions) = (oracle.record.responses(), oracle.checked().0);
     Report { hash, events, writes, reads, ordered, watched, revisions, terms, crashes: servers.crashes, violations }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use steersman_domain::ports::{Clock as _, Committed, Op, Precondition, Rejected, RequestId, Store, StoreError, Txn};
 use steersman_domain::{ConfigMap, Key, Kind, Revision, Time};
 use steersman_driver::virtual_time::SeededRng;
-use steersman_tests::register::{Ask, Told};
+use steersman_tests::register::{ClientOp, OpResult};
 
 /// Time for which the same objects are used. It limits the responses per object, so that the
 /// linearizability check stays fast.
@@ -32,16 +32,16 @@ pub(crate) async fn shared_client(sim: Arc<Sim>, number: u64, rng: SeededRng) {
         // No other client writes this value.
         let value = written * 100 + number;
         let operation = match (rng.below(8), known.get(&name)) {
-            (0, _) => Ask::Put(value),
-            (1 | 2, None) => Ask::Create(value),
-            (1 | 2, Some(revision)) => Ask::Replace(*revision, value),
-            (3, Some(revision)) => Ask::Remove(*revision),
-            _ => Ask::Read,
+            (0, _) => ClientOp::Put(value),
+            (1 | 2, None) => ClientOp::Create(value),
+            (1 | 2, Some(revision)) => ClientOp::Replace(*revision, value),
+            (3, Some(revision)) => ClientOp::Remove(*revision),
+            _ => ClientOp::Read,
         };
-        let call = sim.oracle().record.asks(&name, operation);
+        let call = sim.oracle().record.invoke(&name, operation);
         let mut outcome = attempt(&sim, server, &name, (operation, value)).await;
         for _ in 1..MAX_ATTEMPTS {
-            if matches!((&outcome, operation), (Attempt::Completed(_), _) | (_, Ask::Read)) || sim.is_over() {
+            if matches!((&outcome, operation), (Attempt::Completed(_), _) | (_, ClientOp::Read)) || sim.is_over() {
                 break;
             }
             sim.clock.sleep(rng.duration(Duration::from_millis(300))).await;
@@ -55,14 +55,16 @@ pub(crate) async fn shared_client(sim: Arc<Sim>, number: u64, rng: SeededRng) {
         }
         match outcome {
             Attempt::Completed(response) => {
-                sim.oracle().record.told(&name, call, response);
+                sim.oracle().record.complete(&name, call, response);
                 match response {
-                    Told::Found(Some((_, revision))) => drop(known.insert(name, revision)),
-                    Told::Done(revision) if !matches!(operation, Ask::Remove(_)) => drop(known.insert(name, revision)),
+                    OpResult::Found(Some((_, revision))) => drop(known.insert(name, revision)),
+                    OpResult::Done(revision) if !matches!(operation, ClientOp::Remove(_)) => {
+                        known.insert(name, revision);
+                    }
                     _ => {}
                 }
             }
-            Attempt::NotApplied => sim.oracle().record.refused(&name, call),
+            Attempt::NotApplied => sim.oracle().record.fail(&name, call),
             Attempt::Unknown => {}
         }
     }
@@ -70,16 +72,16 @@ pub(crate) async fn shared_client(sim: Arc<Sim>, number: u64, rng: SeededRng) {
 
 /// Reads an object and records the result.
 pub(crate) async fn read_and_record(sim: &Sim, server: Server, name: &str) {
-    let number = sim.oracle().record.asks(name, Ask::Read);
-    if let Attempt::Completed(response) = attempt(sim, server, name, (Ask::Read, 0)).await {
-        sim.oracle().record.told(name, number, response);
+    let number = sim.oracle().record.invoke(name, ClientOp::Read);
+    if let Attempt::Completed(response) = attempt(sim, server, name, (ClientOp::Read, 0)).await {
+        sim.oracle().record.complete(name, number, response);
     }
 }
 
 /// Outcome of a request.
 #[derive(Clone, Copy)]
 enum Attempt {
-    Completed(Told),
+    Completed(OpResult),
     /// The server reports that nothing was changed.
     NotApplied,
     /// The outcome is unknown.
@@ -87,13 +89,13 @@ enum Attempt {
 }
 
 /// Sends a request once.
-async fn attempt(sim: &Sim, server: Server, name: &str, (operation, request): (Ask, u64)) -> Attempt {
+async fn attempt(sim: &Sim, server: Server, name: &str, (operation, request): (ClientOp, u64)) -> Attempt {
     let (id, bug) = (server.id, sim.bug);
     let (key, at) = (Key::new(Kind::ConfigMap, NAMESPACE, name), sim.clock.now());
     let call = async move {
         match (operation, bug) {
-            (Ask::Read, Some(Bug::StaleReads)) => read(&server.member, &key).await,
-            (Ask::Read, _) => {
+            (ClientOp::Read, Some(Bug::StaleReads)) => read(&server.member, &key).await,
+            (ClientOp::Read, _) => {
                 server.member.fresh().await?;
                 read(&server.member, &key).await
             }
@@ -109,23 +111,28 @@ async fn attempt(sim: &Sim, server: Server, name: &str, (operation, request): (A
     }
 }
 
-async fn read(store: &dyn Store, key: &Key) -> Result<Told, StoreError> {
+async fn read(store: &dyn Store, key: &Key) -> Result<OpResult, StoreError> {
     let found = store.get(key, None).await?;
-    Ok(Told::Found(found.map(|stored| {
+    Ok(OpResult::Found(found.map(|stored| {
         let value = stored.typed::<ConfigMap>().and_then(|map| map.data.get("value")?.parse().ok());
         (value.unwrap_or_default(), stored.revision)
     })))
 }
 
-async fn write(store: &dyn Store, key: Key, (operation, request): (Ask, u64), at: Time) -> Result<Told, StoreError> {
+async fn write(
+    store: &dyn Store,
+    key: Key,
+    (operation, request): (ClientOp, u64),
+    at: Time,
+) -> Result<OpResult, StoreError> {
     let (precondition, op) = match operation {
-        Ask::Read => return read(store, &key).await,
-        Ask::Put(value) => (None, object(&key.name, Some(value))),
-        Ask::Create(value) => (Some(Precondition::Absent(key.clone())), object(&key.name, Some(value))),
-        Ask::Replace(revision, value) => {
+        ClientOp::Read => return read(store, &key).await,
+        ClientOp::Put(value) => (None, object(&key.name, Some(value))),
+        ClientOp::Create(value) => (Some(Precondition::Absent(key.clone())), object(&key.name, Some(value))),
+        ClientOp::Replace(revision, value) => {
             (Some(Precondition::Revision(key.clone(), revision)), object(&key.name, Some(value)))
         }
-        Ask::Remove(revision) => (Some(Precondition::Revision(key.clone(), revision)), Op::Delete(key)),
+        ClientOp::Remove(revision) => (Some(Precondition::Revision(key.clone(), revision)), Op::Delete(key)),
     };
     let once = Precondition::Once(RequestId::new(request));
     let preconditions = precondition.into_iter().chain([once]).collect();
@@ -134,14 +141,14 @@ async fn write(store: &dyn Store, key: Key, (operation, request): (Ask, u64), at
     result.map(to_response).ok_or_else(|| StoreError::Unavailable("no response".into()))
 }
 
-fn to_response(result: Result<Committed, Rejected>) -> Told {
+fn to_response(result: Result<Committed, Rejected>) -> OpResult {
     match result {
-        Ok(done) => Told::Done(done.revision()),
-        Err(Rejected::Done { revision, .. }) => Told::Done(revision),
-        Err(Rejected::Exists(_)) => Told::Exists,
-        Err(Rejected::NotFound(_)) => Told::Missing,
-        Err(Rejected::Conflict { found, .. }) => Told::Conflict(found),
+        Ok(done) => OpResult::Done(done.revision()),
+        Err(Rejected::Done { revision, .. }) => OpResult::Done(revision),
+        Err(Rejected::Exists(_)) => OpResult::Exists,
+        Err(Rejected::NotFound(_)) => OpResult::Missing,
+        Err(Rejected::Conflict { found, .. }) => OpResult::Conflict(found),
         // The request had no term, so no valid order explains this response.
-        Err(Rejected::Term { .. }) => Told::Conflict(Revision(0)),
+        Err(Rejected::Term { .. }) => OpResult::Conflict(Revision(0)),
     }
 }

@@ -8,7 +8,7 @@ use steersman_driver::virtual_time::SeededRng;
 struct Number;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Ask {
+enum Request {
     Read,
     Write(u8),
     /// Replaces the first value with the second; returns the old value.
@@ -17,27 +17,27 @@ enum Ask {
 
 impl Model for Number {
     type State = u8;
-    type Input = Ask;
+    type Input = Request;
     type Output = u8;
 
-    fn start(&self) -> u8 {
+    fn initial(&self) -> u8 {
         0
     }
 
-    fn step(&self, state: &u8, input: &Ask, output: Option<&u8>) -> Option<u8> {
-        let (next, told) = match *input {
-            Ask::Read => (*state, *state),
-            Ask::Write(new) => (new, new),
-            Ask::Change(from, to) => (if *state == from { to } else { *state }, *state),
+    fn step(&self, state: &u8, input: &Request, output: Option<&u8>) -> Option<u8> {
+        let (next, result) = match *input {
+            Request::Read => (*state, *state),
+            Request::Write(new) => (new, new),
+            Request::Change(from, to) => (if *state == from { to } else { *state }, *state),
         };
-        output.is_none_or(|output| *output == told).then_some(next)
+        output.is_none_or(|output| *output == result).then_some(next)
     }
 }
 
-type History = Vec<Operation<Ask, u8>>;
+type History = Vec<Operation<Request, u8>>;
 
-fn asked(asked: u64, input: Ask, answered: impl Into<Option<(u64, u8)>>) -> Operation<Ask, u8> {
-    Operation { asked, input, answered: answered.into() }
+fn op(invoked_at: u64, input: Request, response: impl Into<Option<(u64, u8)>>) -> Operation<Request, u8> {
+    Operation { invoked_at, input, response: response.into() }
 }
 
 fn verdict(history: &History) -> Verdict {
@@ -45,47 +45,47 @@ fn verdict(history: &History) -> Verdict {
 }
 
 /// Tries every order of the remaining operations without a cache.
-fn naive(state: u8, left: &[&Operation<Ask, u8>]) -> bool {
-    if left.iter().all(|operation| operation.answered.is_none()) {
+fn naive(state: u8, left: &[&Operation<Request, u8>]) -> bool {
+    if left.iter().all(|operation| operation.response.is_none()) {
         return true;
     }
-    let earliest = left.iter().filter_map(|operation| operation.answered.map(|(at, _)| at)).min().unwrap_or(u64::MAX);
-    left.iter().enumerate().filter(|(_, operation)| operation.asked < earliest).any(|(at, operation)| {
-        let next = Number.step(&state, &operation.input, operation.answered.as_ref().map(|(_, output)| output));
+    let earliest = left.iter().filter_map(|operation| operation.response.map(|(at, _)| at)).min().unwrap_or(u64::MAX);
+    left.iter().enumerate().filter(|(_, operation)| operation.invoked_at < earliest).any(|(at, operation)| {
+        let next = Number.step(&state, &operation.input, operation.response.as_ref().map(|(_, output)| output));
         let others: Vec<_> = left.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, one)| *one).collect();
         next.is_some_and(|next| naive(next, &others))
     })
 }
 
-fn anything(dice: &SeededRng) -> Ask {
-    let value = || dice.below(3) as u8;
-    match dice.below(3) {
-        0 => Ask::Read,
-        1 => Ask::Write(value()),
-        _ => Ask::Change(value(), value()),
+fn random_request(rng: &SeededRng) -> Request {
+    let value = || rng.below(3) as u8;
+    match rng.below(3) {
+        0 => Request::Read,
+        1 => Request::Write(value()),
+        _ => Request::Change(value(), value()),
     }
 }
 
 #[test]
-fn it_says_what_a_naive_search_says() {
+fn the_checker_agrees_with_a_naive_search() {
     let (mut holds, mut broken) = (0, 0);
     for seed in 0..20_000 {
-        let dice = SeededRng::new(seed);
+        let rng = SeededRng::new(seed);
         let mut history: History = Vec::new();
         let mut open: Vec<usize> = Vec::new();
         for now in 0..14 {
-            if open.len() < 3 && dice.below(2) == 0 {
+            if open.len() < 3 && rng.below(2) == 0 {
                 open.push(history.len());
-                history.push(asked(now, anything(&dice), None));
+                history.push(op(now, random_request(&rng), None));
             } else if !open.is_empty() {
-                let one = open.swap_remove(dice.below(open.len()));
+                let one = open.swap_remove(rng.below(open.len()));
                 // Some operations get no response.
-                history[one].answered = (dice.below(5) > 0).then(|| (now, dice.below(3) as u8));
+                history[one].response = (rng.below(5) > 0).then(|| (now, rng.below(3) as u8));
             }
         }
         let expected = naive(0, &history.iter().collect::<Vec<_>>());
         let found = verdict(&history);
-        assert_eq!(matches!(found, Verdict::Holds(_)), expected, "seed {seed}: {found:?} of {history:?}");
+        assert_eq!(matches!(found, Verdict::Linearizable(_)), expected, "seed {seed}: {found:?} of {history:?}");
         assert_ne!(found, Verdict::Unknown);
         if expected { holds += 1 } else { broken += 1 }
     }
@@ -93,77 +93,77 @@ fn it_says_what_a_naive_search_says() {
 }
 
 #[test]
-fn what_one_object_answers_holds_and_the_order_proves_it() {
+fn histories_of_one_object_are_linearizable_in_the_returned_order() {
     for seed in 0..300 {
-        let dice = SeededRng::new(seed);
+        let rng = SeededRng::new(seed);
         let (mut history, mut number): (History, u8) = (Vec::new(), 0);
         // Six clients. Each operation takes effect at some time, and its response arrives later or
         // never.
         let mut clients = [None::<(usize, Option<u8>)>; 6];
         for now in 0..600 {
-            let client = &mut clients[dice.below(6)];
+            let client = &mut clients[rng.below(6)];
             match client {
                 None => {
                     *client = Some((history.len(), None));
-                    history.push(asked(now, anything(&dice), None));
+                    history.push(op(now, random_request(&rng), None));
                 }
                 Some((one, served @ None)) => {
                     let input = history[*one].input;
-                    let told = if let Ask::Write(new) = input { new } else { number };
-                    number = Number.step(&number, &input, Some(&told)).expect("it is right");
-                    *served = Some(told);
-                    if dice.below(20) == 0 {
+                    let result = if let Request::Write(new) = input { new } else { number };
+                    number = Number.step(&number, &input, Some(&result)).expect("it is right");
+                    *served = Some(result);
+                    if rng.below(20) == 0 {
                         *client = None;
                     }
                 }
-                Some((one, Some(told))) => {
-                    history[*one].answered = Some((now, *told));
+                Some((one, Some(result))) => {
+                    history[*one].response = Some((now, *result));
                     *client = None;
                 }
             }
         }
-        let Verdict::Holds(order) = verdict(&history) else { panic!("seed {seed} holds") };
+        let Verdict::Linearizable(order) = verdict(&history) else { panic!("seed {seed} holds") };
         let replay = order.iter().try_fold(0, |state, one| {
-            let Operation { input, answered, .. } = &history[*one];
-            Number.step(&state, input, answered.as_ref().map(|(_, output)| output))
+            let Operation { input, response, .. } = &history[*one];
+            Number.step(&state, input, response.as_ref().map(|(_, output)| output))
         });
         assert!(replay.is_some(), "seed {seed}: the order is wrong");
         for (later, one) in order.iter().enumerate() {
             let before = order[..later]
                 .iter()
-                .all(|other| history[*one].answered.is_none_or(|(answered, _)| history[*other].asked < answered));
-            assert!(before, "seed {seed}: {one} was answered before something was asked that comes first");
+                .all(|other| history[*one].response.is_none_or(|(response, _)| history[*other].invoked_at < response));
+            assert!(before, "seed {seed}: {one} completed before an operation ordered earlier was invoked");
         }
     }
 }
 
 #[test]
-fn a_read_of_the_past_is_wrong_and_is_named() {
+fn a_stale_read_is_reported() {
     let history = vec![
-        asked(0, Ask::Write(1), (1, 1)),
-        asked(2, Ask::Write(2), (3, 2)),
-        asked(4, Ask::Read, (5, 1)),
-        asked(6, Ask::Read, (7, 2)),
+        op(0, Request::Write(1), (1, 1)),
+        op(2, Request::Write(2), (3, 2)),
+        op(4, Request::Read, (5, 1)),
+        op(6, Request::Read, (7, 2)),
     ];
-    assert_eq!(verdict(&history), Verdict::Broken { after: vec![0, 1], wrong: 2 });
+    assert_eq!(verdict(&history), Verdict::Violation { after: vec![0, 1], wrong: 2 });
 }
 
 #[test]
-fn what_nobody_heard_of_may_come_late_once_or_never() {
-    let lost = asked(0, Ask::Write(1), None);
-    let read = |at, value| asked(at, Ask::Read, (at + 1, value));
+fn an_unacknowledged_write_applies_late_once_or_never() {
+    let lost = op(0, Request::Write(1), None);
+    let read = |at, value| op(at, Request::Read, (at + 1, value));
     for (values, holds) in [([0, 0, 0], true), ([0, 1, 1], true), ([1, 1, 1], true), ([0, 1, 0], false)] {
         let mut history = vec![lost.clone()];
         history.extend(values.iter().zip([2, 4, 6]).map(|(value, at)| read(at, *value)));
-        assert_eq!(matches!(verdict(&history), Verdict::Holds(_)), holds, "{values:?}");
+        assert_eq!(matches!(verdict(&history), Verdict::Linearizable(_)), holds, "{values:?}");
     }
 }
 
 #[test]
-fn who_gives_up_says_so() {
-    let history: History = (0..40).map(|at| asked(at, Ask::Write(at as u8), None)).collect();
-    let last = asked(100, Ask::Read, (101, 200));
+fn reaching_the_step_limit_gives_an_unknown_verdict() {
+    let history: History = (0..40).map(|at| op(at, Request::Write(at as u8), None)).collect();
+    let last = op(100, Request::Read, (101, 200));
     let history: History = history.into_iter().chain([last]).collect();
     assert_eq!(check(&Number, &history, 10_000), Verdict::Unknown);
-    assert_eq!(check(&Number, &[], 1), Verdict::Holds(Vec::new()));
+    assert_eq!(check(&Number, &[], 1), Verdict::Linearizable(Vec::new()));
 }

@@ -6,27 +6,27 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
 /// Timeout of a statement.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Protocol version, user and database.
-const OPENING: &[u8] = b"\0\x03\0\0user\0postgres\0database\0postgres\0\0";
+const STARTUP_MESSAGE: &[u8] = b"\0\x03\0\0user\0postgres\0database\0postgres\0\0";
 
 /// Runs statements and returns one text per row, with ` | ` between columns.
 pub(super) fn run(port: u16, statements: &str) -> Result<Vec<String>, Error> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(&sized(OPENING))?;
-    hear(&mut stream)?;
-    stream.write_all(&[b"Q", &*sized(format!("{statements}\0").as_bytes())].concat())?;
-    hear(&mut stream)
+    stream.set_read_timeout(Some(STATEMENT_TIMEOUT))?;
+    stream.write_all(&with_length(STARTUP_MESSAGE))?;
+    read_rows(&mut stream)?;
+    stream.write_all(&[b"Q", &*with_length(format!("{statements}\0").as_bytes())].concat())?;
+    read_rows(&mut stream)
 }
 
 /// Runs a plain dump of `pg_dump`, statement by statement.
 pub(super) fn restore(port: u16, dump: &str) -> Result<(), Error> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(&sized(OPENING))?;
-    hear(&mut stream)?;
+    stream.set_read_timeout(Some(STATEMENT_TIMEOUT))?;
+    stream.write_all(&with_length(STARTUP_MESSAGE))?;
+    read_rows(&mut stream)?;
     let mut lines = dump.lines();
     let mut statement = String::new();
     while let Some(line) = lines.next() {
@@ -39,39 +39,39 @@ pub(super) fn restore(port: u16, dump: &str) -> Result<(), Error> {
         if !line.ends_with(';') {
             continue;
         }
-        stream.write_all(&[b"Q", &*sized(format!("{statement}\0").as_bytes())].concat())?;
+        stream.write_all(&[b"Q", &*with_length(format!("{statement}\0").as_bytes())].concat())?;
         if line.ends_with("FROM stdin;") {
             let rows: String = lines.by_ref().take_while(|row| *row != "\\.").flat_map(|row| [row, "\n"]).collect();
-            stream.write_all(&[b"d", &*sized(rows.as_bytes()), b"c", &*sized(b"")].concat())?;
+            stream.write_all(&[b"d", &*with_length(rows.as_bytes()), b"c", &*with_length(b"")].concat())?;
         }
-        hear(&mut stream)?;
+        read_rows(&mut stream)?;
         statement.clear();
     }
     Ok(())
 }
 
 /// Prefixes a message with its length, which includes the length field.
-fn sized(message: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(message.len() + 4).expect("a test says little");
+fn with_length(message: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(message.len() + 4).expect("test messages are short");
     [&length.to_be_bytes(), message].concat()
 }
 
 /// Returns the rows received until the server is ready for the next query.
-fn hear(stream: &mut TcpStream) -> Result<Vec<String>, Error> {
-    let (mut rows, mut refused) = (Vec::new(), None);
+fn read_rows(stream: &mut TcpStream) -> Result<Vec<String>, Error> {
+    let (mut rows, mut failure) = (Vec::new(), None);
     loop {
         let mut head = [0; 5];
         match stream.read_exact(&mut head) {
             Ok(()) => {}
-            Err(error) => return Err(refused.unwrap_or(error)),
+            Err(error) => return Err(failure.unwrap_or(error)),
         }
         let [kind, length @ ..] = head;
         let mut message = vec![0; (u32::from_be_bytes(length) as usize).saturating_sub(4)];
         stream.read_exact(&mut message)?;
         match kind {
             b'D' => rows.push(row(&message)),
-            b'E' => refused = Some(Error::other(String::from_utf8_lossy(&message).replace('\0', " "))),
-            b'Z' => return refused.map_or(Ok(rows), Err),
+            b'E' => failure = Some(Error::other(String::from_utf8_lossy(&message).replace('\0', " "))),
+            b'Z' => return failure.map_or(Ok(rows), Err),
             _ => {}
         }
     }
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_is_its_columns() {
+    fn a_row_is_parsed_into_columns() {
         assert_eq!(row(b"\0\x03\0\0\0\x02ab\xff\xff\xff\xff\0\0\0\0"), "ab | NULL | ");
     }
 }

@@ -1,7 +1,7 @@
 //! HTTP/1.1 clients over real connections: WebSockets and rejected bodies.
 
-use crate::remote::Served;
-use crate::world::config;
+use crate::fixture::config;
+use crate::remote::TestServer;
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-async fn connect(served: &Served) -> TlsStream<TcpStream> {
+async fn connect(served: &TestServer) -> TlsStream<TcpStream> {
     let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("versions")
@@ -31,7 +31,7 @@ async fn connect(served: &Served) -> TlsStream<TcpStream> {
 async fn head(stream: &mut TlsStream<TcpStream>) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        head.push(stream.read_u8().await.expect("the head goes on"));
+        head.push(stream.read_u8().await.expect("more header bytes"));
     }
     String::from_utf8(head).expect("text")
 }
@@ -41,14 +41,14 @@ where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 {
     let message = tokio::time::timeout(Duration::from_secs(10), socket.next()).await.expect("in time");
-    match message.expect("the watch goes on").expect("a message") {
+    match message.expect("the watch is open").expect("a message") {
         Message::Text(text) => serde_json::from_str(&text).expect("one event a message"),
         other => panic!("{other:?}"),
     }
 }
 
 /// Opens a WebSocket whose bytes are encoded as base64 text.
-pub(crate) async fn websocket(served: &Served, path: &str) -> WebSocketStream<TlsStream<TcpStream>> {
+pub(crate) async fn websocket(served: &TestServer, path: &str) -> WebSocketStream<TlsStream<TcpStream>> {
     let mut stream = connect(served).await;
     let token = "base64url.bearer.authorization.k8s.io.YWRtaW4tdG9rZW4";
     let request = format!(
@@ -66,25 +66,25 @@ pub(crate) async fn websocket(served: &Served, path: &str) -> WebSocketStream<Tl
 
 #[tokio::test]
 async fn a_watch_can_be_a_websocket() {
-    let served = Served::new().await;
-    served.world.create(Kind::ConfigMap, config("a")).await;
-    served.world.create(Kind::ConfigMap, config("b")).await;
+    let served = TestServer::new().await;
+    served.env.create(Kind::ConfigMap, config("a")).await;
+    served.env.create(Kind::ConfigMap, config("b")).await;
     let mut socket = websocket(&served, "/api/v1/namespaces/default/configmaps?watch=true").await;
     for name in ["a", "b"] {
         let event = event(&mut socket).await;
         assert_eq!((&event["type"], &event["object"]["metadata"]["name"]), (&json!("ADDED"), &json!(name)));
     }
     socket.send(Message::Ping("alive?".into())).await.expect("sent");
-    assert_eq!(socket.next().await.expect("goes on").expect("a message"), Message::Pong("alive?".into()));
-    served.world.create(Kind::ConfigMap, config("c")).await;
+    assert_eq!(socket.next().await.expect("still open").expect("a message"), Message::Pong("alive?".into()));
+    served.env.create(Kind::ConfigMap, config("c")).await;
     assert_eq!(event(&mut socket).await["object"]["metadata"]["name"], "c");
-    served.world.service.stop();
+    served.env.service.stop();
     assert!(matches!(socket.next().await, Some(Ok(Message::Close(_)))), "the server says goodbye");
 }
 
 #[tokio::test]
-async fn who_sends_too_much_hears_so() {
-    let served = Served::new().await;
+async fn an_oversized_body_gets_an_error_response() {
+    let served = TestServer::new().await;
     let mut stream = connect(&served).await;
     let body = vec![b'x'; 8 << 20];
     let request = format!(

@@ -8,8 +8,8 @@ use steersman_domain::selector::FieldSelector;
 use steersman_domain::{Key, Kind, Lease, Node, Object, Pod, Resource as _, Stored, Uid};
 use steersman_http::RemoteClient;
 
-use crate::remote::Served;
-use crate::world::{World, key, object, pod};
+use crate::fixture::{TestEnv, key, object, pod};
+use crate::remote::TestServer;
 
 fn secret(name: &str) -> Value {
     json!({"metadata": {"name": name}, "stringData": {"password": "hush"}})
@@ -21,20 +21,20 @@ fn selection(kind: Kind, fields: &str) -> Selection {
 }
 
 /// Creates a pod that uses a Secret in its environment, bound to a node.
-async fn bound(world: &World, name: &str, secret: &str, node: &str) -> Key {
+async fn bound(env: &TestEnv, name: &str, secret: &str, node: &str) -> Key {
     let mut value = pod(name, 1);
     let from = json!({"secretKeyRef": {"name": secret, "key": "password"}});
     value["spec"]["containers"][0]["env"] = json!([{"name": "PASSWORD", "valueFrom": from}]);
-    let pod = world.create(Kind::Pod, value).await.key.clone();
+    let pod = env.create(Kind::Pod, value).await.key.clone();
     let bind = Write::Bind { pod: pod.clone(), uid: Uid::default(), node: node.into() };
-    world.write(vec![bind]).await.pop().expect("an answer").expect("binds");
+    env.write(vec![bind]).await.pop().expect("an answer").expect("binds");
     pod
 }
 
 #[track_caller]
-fn forbidden<T>(answer: Result<T, ApiError>, why: &str) {
-    match answer {
-        Err(ApiError::Forbidden { message, .. }) => assert!(message.contains(why), "{message}"),
+fn forbidden<T>(result: Result<T, ApiError>, reason: &str) {
+    match result {
+        Err(ApiError::Forbidden { message, .. }) => assert!(message.contains(reason), "{message}"),
         Err(other) => panic!("refused for another reason: {other}"),
         Ok(_) => panic!("allowed"),
     }
@@ -50,8 +50,8 @@ async fn rewrite(client: &RemoteClient, change: impl FnOnce(&mut Node)) -> Resul
 
 /// Cluster and node must use the same timeout, since the fencing of unique pods depends on it.
 #[tokio::test]
-async fn a_node_is_told_how_long_it_may_be_silent() {
-    let served = Served::new().await;
+async fn a_renewed_lease_carries_the_grace_period() {
+    let served = TestServer::new().await;
     let client = served.node("n1").await;
     let mut lease = Lease::default();
     (lease.metadata.name, lease.metadata.namespace) = ("n1".into(), "kube-node-lease".into());
@@ -60,64 +60,64 @@ async fn a_node_is_told_how_long_it_may_be_silent() {
     let options = WriteOptions::default();
     let created = client.create(object(&lease), &options).await.expect("taken");
     assert_eq!(holds(&created), Some(50));
-    for (asked, told) in [(None, Some(50)), (Some(90), Some(90)), (None, Some(50))] {
-        lease.spec.lease_duration_seconds = asked;
+    for (requested, granted) in [(None, Some(50)), (Some(90), Some(90)), (None, Some(50))] {
+        lease.spec.lease_duration_seconds = requested;
         let renewed = client.update(object(&lease), Part::Main, &options).await.expect("taken");
-        assert_eq!(holds(&renewed), told);
+        assert_eq!(holds(&renewed), granted);
     }
 }
 
 #[tokio::test]
 async fn a_node_reads_only_what_its_pods_refer_to() {
-    let served = Served::new().await;
-    let world = &served.world;
+    let served = TestServer::new().await;
+    let env = &served.env;
     for name in ["mine", "other", "nobodys"] {
-        world.create(Kind::Secret, secret(name)).await;
+        env.create(Kind::Secret, secret(name)).await;
     }
     let client = served.node("n1").await;
-    world.node("n1", 1000).await;
-    world.node("n2", 1000).await;
-    let why = "no pod on node n1 refers to it";
-    forbidden(client.get(&key(Kind::Secret, "mine")).await, why);
-    let first = bound(world, "a", "mine", "n1").await;
-    let second = bound(world, "b", "mine", "n1").await;
-    bound(world, "c", "other", "n2").await;
+    env.node("n1", 1000).await;
+    env.node("n2", 1000).await;
+    let reason = "no pod on node n1 refers to it";
+    forbidden(client.get(&key(Kind::Secret, "mine")).await, reason);
+    let first = bound(env, "a", "mine", "n1").await;
+    let second = bound(env, "b", "mine", "n1").await;
+    bound(env, "c", "other", "n2").await;
     client.get(&key(Kind::Secret, "mine")).await.expect("its pod refers to it");
-    forbidden(client.get(&key(Kind::Secret, "other")).await, why);
-    forbidden(client.get(&key(Kind::Secret, "nobodys")).await, why);
-    forbidden(client.get(&key(Kind::Secret, "missing")).await, why);
+    forbidden(client.get(&key(Kind::Secret, "other")).await, reason);
+    forbidden(client.get(&key(Kind::Secret, "nobodys")).await, reason);
+    forbidden(client.get(&key(Kind::Secret, "missing")).await, reason);
     forbidden(client.list(&selection(Kind::Secret, "")).await, "one by one");
     forbidden(client.list(&selection(Kind::Secret, "metadata.name!=mine")).await, "one by one");
-    let own = selection(Kind::Secret, "metadata.name=mine");
-    let page = client.list(&own).await.expect("one object");
-    client.watch(&own, page.revision).await.expect("one object");
-    forbidden(client.watch(&selection(Kind::Secret, "metadata.name=other"), page.revision).await, why);
-    forbidden(client.list(&Selection { scope: Scope::kind(Kind::Secret), ..own.clone() }).await, "one by one");
-    forbidden(client.get(&key(Kind::ServiceAccount, "robot")).await, why);
+    let own_secret = selection(Kind::Secret, "metadata.name=mine");
+    let page = client.list(&own_secret).await.expect("one object");
+    client.watch(&own_secret, page.revision).await.expect("one object");
+    forbidden(client.watch(&selection(Kind::Secret, "metadata.name=other"), page.revision).await, reason);
+    forbidden(client.list(&Selection { scope: Scope::kind(Kind::Secret), ..own_secret.clone() }).await, "one by one");
+    forbidden(client.get(&key(Kind::ServiceAccount, "robot")).await, reason);
 
     let now = DeleteOptions { grace_period_seconds: Some(0), ..DeleteOptions::default() };
-    world.api.delete(&first, &now).await.expect("goes");
+    env.api.delete(&first, &now).await.expect("goes");
     client.get(&key(Kind::Secret, "mine")).await.expect("the other pod still refers to it");
-    world.api.delete(&second, &now).await.expect("goes");
+    env.api.delete(&second, &now).await.expect("goes");
     // The changes in between are compacted, so the references are read again.
-    let head = world.api.head().await.expect("a head").revision;
-    steersman_domain::ports::Store::compact(&*world.store, head).await.expect("compacts");
-    forbidden(client.get(&key(Kind::Secret, "mine")).await, why);
-    bound(world, "d", "nobodys", "n1").await;
+    let head = env.api.head().await.expect("a head").revision;
+    steersman_domain::ports::Store::compact(&*env.store, head).await.expect("compacts");
+    forbidden(client.get(&key(Kind::Secret, "mine")).await, reason);
+    bound(env, "d", "nobodys", "n1").await;
     client.get(&key(Kind::Secret, "nobodys")).await.expect("at once, when the pod is bound");
     served.stop().await;
 }
 
 #[tokio::test]
-async fn a_node_writes_only_its_own_and_no_more_of_it_than_it_needs() {
-    let served = Served::new().await;
-    let world = &served.world;
+async fn a_node_writes_only_permitted_fields_of_its_objects() {
+    let served = TestServer::new().await;
+    let env = &served.env;
     let client = served.node("n1").await;
     let options = WriteOptions::default();
-    let room = json!({"cpu": "1", "memory": "1Gi", "pods": "10"});
+    let capacity = json!({"cpu": "1", "memory": "1Gi", "pods": "10"});
     let make = |name: &str, label: &str| {
         let labels = json!({label: "x"});
-        object(Kind::Node, json!({"metadata": {"name": name, "labels": labels}, "status": {"allocatable": room}}))
+        object(Kind::Node, json!({"metadata": {"name": name, "labels": labels}, "status": {"allocatable": capacity}}))
     };
     let restricted = "node-restriction.kubernetes.io/vault";
     forbidden(client.create(make("n1", restricted), &options).await, restricted);
@@ -127,17 +127,17 @@ async fn a_node_writes_only_its_own_and_no_more_of_it_than_it_needs() {
         let taint = json!([{"key": "gpu", "value": "yes", "effect": "NoSchedule"}]);
         node.spec.taints = serde_json::from_value(taint).expect("a taint");
     };
-    world.update::<Node>(&Key::cluster(Kind::Node, "n1"), Part::Main, taint).await.expect("an operator may");
+    env.update::<Node>(&Key::cluster(Kind::Node, "n1"), Part::Main, taint).await.expect("an operator may");
     rewrite(&client, |n| _ = n.metadata.labels.insert("zone", "b".into())).await.expect("a free label");
     forbidden(rewrite(&client, |n| _ = n.metadata.labels.insert(restricted, "b".into())).await, restricted);
     forbidden(rewrite(&client, |n| n.spec.taints.clear()).await, "may not change its taints");
-    let node = world.typed::<Node>(&Key::cluster(Kind::Node, "n1")).await.expect("there");
+    let node = env.typed::<Node>(&Key::cluster(Kind::Node, "n1")).await.expect("there");
     assert_eq!((node.spec.taints.len(), node.metadata.labels.contains_key(restricted)), (1, false));
 
-    world.node("n2", 1000).await;
+    env.node("n2", 1000).await;
     let lift = |node: &mut Node| node.spec.taints.clear();
-    world.update::<Node>(&Key::cluster(Kind::Node, "n1"), Part::Main, lift).await.expect("an operator may");
-    let (mine, other) = (bound(world, "a", "s", "n1").await, bound(world, "b", "s", "n2").await);
+    env.update::<Node>(&Key::cluster(Kind::Node, "n1"), Part::Main, lift).await.expect("an operator may");
+    let (mine, other) = (bound(env, "a", "s", "n1").await, bound(env, "b", "s", "n2").await);
     forbidden(client.get(&other).await, "not bound to node n1");
     forbidden(client.delete(&other, &DeleteOptions::default()).await, "not bound to node n1");
     forbidden(client.list(&selection(Kind::Pod, "")).await, "fieldSelector=spec.nodeName=n1");
@@ -157,8 +157,8 @@ async fn a_node_writes_only_its_own_and_no_more_of_it_than_it_needs() {
 }
 
 #[tokio::test]
-async fn a_node_renews_its_own_certificate_and_shows_it_from_the_next_connection_on() {
-    let mut served = Served::new().await;
+async fn a_node_renews_its_certificate_and_uses_it_for_new_connections() {
+    let mut served = TestServer::new().await;
     let client = served.node("n1").await;
     let (first, second) = (client.renew().await.expect("renewed"), client.renew().await.expect("again"));
     assert!(first.certificate != second.certificate && first.key != second.key);
@@ -167,9 +167,9 @@ async fn a_node_renews_its_own_certificate_and_shows_it_from_the_next_connection
     let other = served.node("n2").await.renew().await.expect("renewed");
     // The server identifies the node by its client certificate.
     for name in ["n1", "n2"] {
-        served.world.node(name, 1000).await;
+        served.env.node(name, 1000).await;
     }
-    let (one, two) = (bound(&served.world, "a", "s", "n1").await, bound(&served.world, "b", "s", "n2").await);
+    let (one, two) = (bound(&served.env, "a", "s", "n1").await, bound(&served.env, "b", "s", "n2").await);
     client.show(served.authority.certificate(), &other).expect("a certificate");
     client.get(&one).await.expect("the connection that stands stays");
     served.restart().await;
@@ -182,12 +182,12 @@ async fn a_node_renews_its_own_certificate_and_shows_it_from_the_next_connection
 }
 
 #[tokio::test]
-async fn a_node_tells_of_ports_that_it_cannot_bind_and_draws_no_traffic() {
-    let served = Served::new().await;
-    let world = &served.world;
+async fn a_node_reports_port_conflicts_but_cannot_redirect_traffic() {
+    let served = TestServer::new().await;
+    let env = &served.env;
     let client = served.node("n1").await;
     let ports = json!([{"port": 80}]);
-    world.create(Kind::Service, json!({"metadata": {"name": "web"}, "spec": {"ports": ports}})).await;
+    env.create(Kind::Service, json!({"metadata": {"name": "web"}, "spec": {"ports": ports}})).await;
     let write = async |status: Value| {
         let stored = client.get(&key(Kind::Service, "web")).await?;
         let mut value: Value = serde_json::from_slice(&stored.json()).expect("JSON");

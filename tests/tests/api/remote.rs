@@ -25,10 +25,10 @@ use tokio::task::JoinHandle;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::connections::websocket;
-use crate::world::{World, config, key, object, pod};
+use crate::fixture::{TestEnv, config, key, object, pod};
 
-pub(crate) struct Served {
-    pub(crate) world: World,
+pub(crate) struct TestServer {
+    pub(crate) env: TestEnv,
     pub(crate) authority: Arc<Authority>,
     pub(crate) server: String,
     stop: Option<oneshot::Sender<()>>,
@@ -36,15 +36,15 @@ pub(crate) struct Served {
     _directory: tempfile::TempDir,
 }
 
-impl Served {
+impl TestServer {
     pub(crate) async fn new() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let authority = Arc::new(Authority::open(directory.path()).expect("an authority"));
-        let world = World::with(Some(authority.clone())).await;
+        let env = TestEnv::with(Some(authority.clone())).await;
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let server = format!("https://{}", listener.local_addr().expect("an address"));
-        let (stop, serving) = listen(listener, &authority, &world);
-        Served { world, authority, server, stop: Some(stop), serving, _directory: directory }
+        let (stop, serving) = listen(listener, &authority, &env);
+        TestServer { env, authority, server, stop: Some(stop), serving, _directory: directory }
     }
 
     /// Closes the listener and all connections, and listens again on the same address.
@@ -55,7 +55,7 @@ impl Served {
         tokio::time::timeout(Duration::from_secs(10), &mut self.serving).await.expect("stops").expect("no panic");
         let address = self.server.trim_start_matches("https://");
         let listener = TcpListener::bind(address).await.expect("the same port");
-        let (stop, serving) = listen(listener, &self.authority, &self.world);
+        let (stop, serving) = listen(listener, &self.authority, &self.env);
         (self.stop, self.serving) = (Some(stop), serving);
     }
 
@@ -74,13 +74,13 @@ impl Served {
     /// Joins a node with a token and returns its client.
     pub(crate) async fn node(&self, name: &str) -> RemoteClient {
         let hour = Duration::from_secs(3600);
-        let token = create_join_token(&self.world.api, &self.authority, (Joins::Node, hour)).await.expect("a token");
+        let token = create_join_token(&self.env.api, &self.authority, (Joins::Node, hour)).await.expect("a token");
         let token = JoinToken::parse(&token.reveal()).expect("reads back");
         RemoteClient::new(&join_cluster(&self.server, &token, name).await.expect("joins")).expect("a client")
     }
 
     pub(crate) async fn stop(mut self) {
-        self.world.service.stop();
+        self.env.service.stop();
         if let Some(stop) = self.stop.take() {
             _ = stop.send(());
         }
@@ -88,27 +88,27 @@ impl Served {
     }
 }
 
-fn listen(listener: TcpListener, authority: &Authority, world: &World) -> (oneshot::Sender<()>, JoinHandle<()>) {
+fn listen(listener: TcpListener, authority: &Authority, env: &TestEnv) -> (oneshot::Sender<()>, JoinHandle<()>) {
     let address = "127.0.0.1".parse().expect("an address");
     let tls = Arc::new(authority.server_config(&["localhost"], &[address]).expect("TLS"));
     let (stop, stopped) = oneshot::channel();
-    let service = world.service.clone();
+    let service = env.service.clone();
     let serving = tokio::spawn(async move {
         let stopped = async { _ = stopped.await };
-        let doors = Arc::new(SniRouter::default());
-        doors.open(tls, service);
-        serve(listener, doors, stopped).await;
+        let router = Arc::new(SniRouter::default());
+        router.open(tls, service);
+        serve(listener, router, stopped).await;
     });
     (stop, serving)
 }
 
 #[tokio::test]
-async fn a_remote_client_is_a_client() {
-    let served = Served::new().await;
+async fn the_remote_client_implements_the_client_port() {
+    let served = TestServer::new().await;
     let client = served.client("admin", "system:masters");
     let options = WriteOptions::default();
     let created = client.create(object(Kind::ConfigMap, config("a")), &options).await.expect("creates");
-    assert_eq!(created.revision, served.world.api.get(&created.key).await.expect("there").revision);
+    assert_eq!(created.revision, served.env.api.get(&created.key).await.expect("there").revision);
     assert!(matches!(
         client.create(object(Kind::ConfigMap, config("a")), &options).await,
         Err(ApiError::AlreadyExists(_))
@@ -117,9 +117,9 @@ async fn a_remote_client_is_a_client() {
     changed.data.insert("x", "y".into());
     let changed = Object::ConfigMap(Arc::new(changed));
     let update = |o: &Object| Write::Update(o.clone(), Part::Main);
-    let answers = client.write(vec![update(&changed), update(&changed)], &options).await;
-    assert!(answers[0].is_ok());
-    let again = answers[1].as_ref().expect_err("the revision has moved on");
+    let results = client.write(vec![update(&changed), update(&changed)], &options).await;
+    assert!(results[0].is_ok());
+    let again = results[1].as_ref().expect_err("the revision has moved on");
     assert!(matches!(again, ApiError::Conflict { .. }), "{again}");
     let fields = FieldSelector::parse("metadata.name=a").expect("parses");
     let selection = Selection { scope: Scope::namespaced(Kind::ConfigMap, "default"), fields, ..Selection::default() };
@@ -132,30 +132,30 @@ async fn a_remote_client_is_a_client() {
 
 /// A partitioned server: it accepts all requests, but can only keep watches waiting.
 #[derive(Clone)]
-struct CutOff;
+struct UnavailableServer;
 
-impl Handler for CutOff {
+impl Handler for UnavailableServer {
     type Body = Body;
 
     async fn handle(&self, _: Option<Arc<Peer>>, request: http::Request<hyper::body::Incoming>) -> Response<Body> {
         if request.uri().query().is_some_and(|query| query.contains("watch=1")) {
             return Response::new(Body::stream(futures_util::stream::pending()));
         }
-        let mut answer = Response::new(Body::whole(r#"{"message":"no majority of the servers has answered"}"#));
-        *answer.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
-        answer
+        let mut response = Response::new(Body::whole(r#"{"message":"no majority of the servers has answered"}"#));
+        *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+        response
     }
 }
 
 #[tokio::test]
-async fn a_server_that_cannot_serve_is_left_for_another() {
-    let served = Served::new().await;
+async fn the_client_fails_over_from_an_unavailable_server() {
+    let served = TestServer::new().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let cut_off = format!("https://{}", listener.local_addr().expect("an address"));
     let tls = served.authority.server_config(&["localhost"], &["127.0.0.1".parse().expect("an address")]);
-    let doors = Arc::new(SniRouter::default());
-    doors.open(Arc::new(tls.expect("TLS")), CutOff);
-    let serving = tokio::spawn(serve(listener, doors, std::future::pending()));
+    let router = Arc::new(SniRouter::default());
+    router.open(Arc::new(tls.expect("TLS")), UnavailableServer);
+    let serving = tokio::spawn(serve(listener, router, std::future::pending()));
 
     let client = served.connect(&format!("{cut_off},{}", served.server), "admin", "system:masters");
     let selection = Selection { scope: Scope::kind(Kind::ConfigMap), ..Selection::default() };
@@ -175,41 +175,41 @@ async fn a_server_that_cannot_serve_is_left_for_another() {
 
 #[tokio::test]
 async fn a_remote_watch_delivers_changes_and_its_end() {
-    let served = Served::new().await;
+    let served = TestServer::new().await;
     let client = served.client("admin", "system:masters");
     let selection = Selection { scope: Scope::kind(Kind::ConfigMap), ..Selection::default() };
     let start = client.list(&selection).await.expect("lists").revision;
     let mut watch = client.watch(&selection, start).await.expect("watches");
-    let a = served.world.create(Kind::ConfigMap, config("a")).await.key.clone();
-    served.world.update::<ConfigMap>(&a, Part::Main, |c| _ = c.data.insert("x", "y".into())).await.expect("updates");
-    served.world.delete(&a).await.expect("goes");
+    let a = served.env.create(Kind::ConfigMap, config("a")).await.key.clone();
+    served.env.update::<ConfigMap>(&a, Part::Main, |c| _ = c.data.insert("x", "y".into())).await.expect("updates");
+    served.env.delete(&a).await.expect("goes");
     let mut seen = Vec::new();
     while seen.len() < 3 {
         let next = tokio::time::timeout(Duration::from_secs(10), watch.next()).await.expect("in time");
-        seen.extend(next.expect("goes on"));
+        seen.extend(next.expect("still open"));
     }
     assert!(matches!(&seen[0], Change::Put { before: None, .. }));
     assert!(matches!(&seen[1], Change::Put { before: Some(before), after } if before.revision < after.revision));
     assert!(matches!(&seen[2], Change::Delete { last, .. } if last.revision == watch.progress()));
-    served.world.service.stop();
+    served.env.service.stop();
     let end = tokio::time::timeout(Duration::from_secs(10), watch.next()).await.expect("in time");
     assert!(matches!(end, Err(StoreError::Unavailable(_))));
-    served.world.store.compact(watch.progress()).await.expect("compacts");
+    served.env.store.compact(watch.progress()).await.expect("compacts");
     let gone = client.watch(&selection, Revision(1)).await.err().expect("too old");
     assert!(matches!(gone, ApiError::Expired(_)), "{gone}");
     served.stop().await;
 }
 
 #[tokio::test]
-async fn a_node_joins_once_and_touches_only_its_own() {
-    let served = Served::new().await;
-    let world = &served.world;
+async fn a_node_joins_once_and_accesses_only_its_objects() {
+    let served = TestServer::new().await;
+    let env = &served.env;
     let hour = Duration::from_secs(3600);
-    let token = create_join_token(&world.api, &served.authority, (Joins::Node, hour)).await.expect("a token");
+    let token = create_join_token(&env.api, &served.authority, (Joins::Node, hour)).await.expect("a token");
     let token = JoinToken::parse(&token.reveal()).expect("reads back");
-    let kept = world.api.get(&Key::new(Kind::Secret, "kube-system", &format!("bootstrap-token-{}", token.id))).await;
-    let kept = kept.expect("kept").json();
-    assert!(!String::from_utf8_lossy(&kept).contains(token.reveal().rsplit('.').next().expect("a secret")));
+    let stored = env.api.get(&Key::new(Kind::Secret, "kube-system", &format!("bootstrap-token-{}", token.id))).await;
+    let stored = stored.expect("kept").json();
+    assert!(!String::from_utf8_lossy(&stored).contains(token.reveal().rsplit('.').next().expect("a secret")));
     let foreign = token.reveal().replace(&token.fingerprint, &"0".repeat(64));
     let foreign = JoinToken::parse(&foreign).expect("reads");
     let error = join_cluster(&served.server, &foreign, "n1").await.expect_err("another cluster");
@@ -217,22 +217,23 @@ async fn a_node_joins_once_and_touches_only_its_own() {
     let joined = join_cluster(&served.server, &token, "n1").await.expect("joins");
     let again = join_cluster(&served.server, &token, "n2").await.expect_err("used");
     assert!(matches!(&again, ClientError::Refused(m) if m.contains("wrong, used or expired")), "{again}");
-    let late = create_join_token(&world.api, &served.authority, (Joins::Node, hour)).await.expect("a token");
-    world.clock.advance(hour);
+    let late = create_join_token(&env.api, &served.authority, (Joins::Node, hour)).await.expect("a token");
+    env.clock.advance(hour);
     let late = join_cluster(&served.server, &late, "n3").await.expect_err("expired");
     assert!(matches!(&late, ClientError::Refused(m) if m.contains("wrong, used or expired")), "{late}");
 
     let node = RemoteClient::new(&joined).expect("a client");
     let options = WriteOptions::default();
-    let room = json!({"cpu": "1", "pods": "10"});
-    let make = |name: &str| object(Kind::Node, json!({"metadata": {"name": name}, "status": {"allocatable": room}}));
+    let capacity = json!({"cpu": "1", "pods": "10"});
+    let make =
+        |name: &str| object(Kind::Node, json!({"metadata": {"name": name}, "status": {"allocatable": capacity}}));
     node.create(make("n1"), &options).await.expect("its own");
     assert!(matches!(node.create(make("n2"), &options).await, Err(ApiError::Forbidden { .. })));
-    world.node("n2", 1000).await;
-    let (mine, other) = (world.pod("mine", 1).await, world.pod("other", 1).await);
+    env.node("n2", 1000).await;
+    let (mine, other) = (env.pod("mine", 1).await, env.pod("other", 1).await);
     for (pod, node) in [(&mine, "n1"), (&other, "n2")] {
         let bind = Write::Bind { pod: pod.clone(), uid: Uid::default(), node: node.into() };
-        world.write(vec![bind]).await.pop().expect("an answer").expect("binds");
+        env.write(vec![bind]).await.pop().expect("an answer").expect("binds");
     }
     node.get(&mine).await.expect("its own");
     assert!(matches!(node.get(&other).await, Err(ApiError::Forbidden { .. })));
@@ -265,14 +266,14 @@ impl LogSource for Agent {
 
 #[tokio::test]
 async fn logs_of_remote_nodes_come_through_their_agent() {
-    let served = Served::new().await;
-    let world = &served.world;
-    world.node("n1", 1000).await;
+    let served = TestServer::new().await;
+    let env = &served.env;
+    env.node("n1", 1000).await;
     let mut value = pod("p", 1);
     value["spec"]["nodeName"] = json!("n1");
     let containers = value["spec"]["containers"].as_array_mut().expect("a list");
     containers.push(json!({"name": "d", "image": "i"}));
-    world.create(Kind::Pod, value).await;
+    env.create(Kind::Pod, value).await;
     let p = key(Kind::Pod, "p");
     let started = |p: &mut Pod| {
         for name in ["c", "d"] {
@@ -281,15 +282,15 @@ async fn logs_of_remote_nodes_come_through_their_agent() {
             p.status.container_statuses.push(status);
         }
     };
-    world.update::<Pod>(&p, Part::Status, started).await.expect("updates");
+    env.update::<Pod>(&p, Part::Status, started).await.expect("updates");
     let request = |container: &str| LogRequest { container: container.into(), ..LogRequest::default() };
-    let early = world.api.logs(&p, &request("c")).await.err().expect("no agent");
+    let early = env.api.logs(&p, &request("c")).await.err().expect("no agent");
     assert!(matches!(early, ApiError::Unavailable(_)), "{early}");
     let client = served.client("system:node:n1", "system:nodes");
     let agent = tokio::spawn(async move { client.serve_logs("n1", Arc::new(Agent)).await });
     let mut log = tokio::time::timeout(Duration::from_secs(10), async {
         loop {
-            match world.api.logs(&p, &request("c")).await {
+            match env.api.logs(&p, &request("c")).await {
                 Ok(log) => return log,
                 Err(_) => tokio::task::yield_now().await,
             }
@@ -308,9 +309,9 @@ async fn logs_of_remote_nodes_come_through_their_agent() {
         text.extend(BASE64_STANDARD.decode(&piece).expect("base64"));
     }
     assert_eq!(text, b"one\ntwo\n");
-    let error = world.api.logs(&p, &request("d")).await.err().expect("refused").to_string();
+    let error = env.api.logs(&p, &request("d")).await.err().expect("refused").to_string();
     assert_eq!(error, "the log has been rotated away");
-    served.world.service.stop();
+    served.env.service.stop();
     let end = tokio::time::timeout(Duration::from_secs(10), agent).await.expect("ends").expect("without a panic");
     assert!(matches!(end, ApiError::Unavailable(_)));
     served.stop().await;

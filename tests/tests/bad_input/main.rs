@@ -18,7 +18,7 @@ use steersman_tests::steer::{SteerUp, binary};
 use steersman_tests::wait::eventually;
 
 /// Timeout for operations that take about a second on an idle machine.
-pub(crate) const SOON: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The cluster shared by most of these tests; it stops when the test process ends.
 pub(crate) fn cluster() -> &'static SteerUp {
@@ -54,7 +54,7 @@ pub(crate) fn steer(kubeconfig: &Path, args: &[&str]) -> Output {
     let mut child = command.spawn().expect("steer starts");
     let text = |name: &str| std::fs::read_to_string(home.path().join(name)).expect("text");
     let status = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        eventually(SOON, &format!("steer {} ends", args.join(" ")), || match child.try_wait() {
+        eventually(TIMEOUT, &format!("steer {} ends", args.join(" ")), || match child.try_wait() {
             Ok(Some(status)) => Ok(status),
             Ok(None) => Err(text("out") + &text("err")),
             Err(error) => Err(error.to_string()),
@@ -75,16 +75,16 @@ pub(crate) fn steer(kubeconfig: &Path, args: &[&str]) -> Output {
 pub(crate) fn steer_fails(kubeconfig: &Path, args: &[&str], words: &[&str]) -> Output {
     let output = steer(kubeconfig, args);
     assert!(output.status.is_some_and(|status| status != 0), "must fail: {output}");
-    says(&output, words);
+    assert_error(&output, words);
     output
 }
 
 /// Asserts that an error message has all of these words, few lines and no panic.
 #[track_caller]
-pub(crate) fn says(output: &Output, words: &[&str]) {
+pub(crate) fn assert_error(output: &Output, words: &[&str]) {
     for word in words {
         assert!(output.stderr.contains(word), "must say {word:?}: {output}");
     }
     assert!(!output.stderr.contains("panicked"), "{output}");
-    assert!(output.stderr.len() < 2000, "nobody reads that much: {output}");
+    assert!(output.stderr.len() < 2000, "the message is too long: {output}");
 }

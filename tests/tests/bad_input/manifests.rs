@@ -6,7 +6,7 @@ use steersman_tests::manifests::Web;
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::until;
 
-use crate::{SOON, cluster, each, kubectl, says, steer, steer_fails};
+use crate::{TIMEOUT, assert_error, cluster, each, kubectl, steer, steer_fails};
 
 /// A temporary file with a text.
 struct File {
@@ -39,8 +39,8 @@ fn starts_nothing(text: &str, words: &[&str], flags: &[&str]) {
     let kubeconfig = cluster().kubeconfig();
     steer_fails(kubeconfig, &["apply", "-f", &file.path()], words);
     let data = file.dir.path().join("data");
-    let place = data.to_str().expect("a path in UTF-8");
-    let up = ["up", "--data-dir", place, "--listen", "127.0.0.1:0", "-f", &file.path()];
+    let data_dir = data.to_str().expect("a path in UTF-8");
+    let up = ["up", "--data-dir", data_dir, "--listen", "127.0.0.1:0", "-f", &file.path()];
     let output = steer_fails(kubeconfig, &[&up[..], flags].concat(), words);
     assert!(!output.stdout.contains("ready:"), "refused before anything starts: {output}");
     assert!(!data.exists(), "no trace is left: {output}");
@@ -59,7 +59,7 @@ fn refused(purpose: &str, text: &str, words: &[&str]) {
 }
 
 #[test]
-fn malformed_yaml_is_refused_with_its_place() {
+fn malformed_yaml_is_refused_with_its_position() {
     let good = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: good}\n";
     let torn = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: torn\n labels: {}\n";
     unreadable(torn, &["bad.yaml", "malformed", "line 5, column 2"]);
@@ -69,7 +69,7 @@ fn malformed_yaml_is_refused_with_its_place() {
 }
 
 #[test]
-fn what_no_cluster_would_take_starts_none_that_is_strict() {
+fn invalid_manifests_prevent_a_strict_start() {
     let good = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: good}\n";
     let bad = |text: &str, words: &[&str]| starts_nothing(&format!("{good}---\n{text}"), words, &["--strict"]);
     bad(
@@ -87,11 +87,11 @@ fn a_cluster_serves_without_the_manifests_that_are_refused_and_names_them_all() 
     let all = [unserved("Shop"), map("first"), map("Not_A_Name"), unserved("Till"), map("last")];
     let file = File::new(&all.join("---\n"));
     let up = SteerUp::start_with(Options::with(&["-f", &file.path()]));
-    let goes_on = "the cluster runs without the rejected objects";
-    until(SOON, "it says so", || up.output().contains(goes_on), || up.output());
-    let said = up.output();
+    let continues = "the cluster runs without the rejected objects";
+    until(TIMEOUT, "it says so", || up.output().contains(continues), || up.output());
+    let log = up.output();
     for word in ["Shop", "Not_A_Name", "document 3", "Till", "document 4"] {
-        assert!(said.contains(word), "no {word:?} in {said}");
+        assert!(log.contains(word), "no {word:?} in {log}");
     }
     up.kubectl().ok(&["get", "configmap", "first", "last"]);
 }
@@ -106,7 +106,7 @@ fn good_documents_of_a_malformed_file_are_not_applied() {
 }
 
 #[test]
-fn what_is_no_object_is_refused() {
+fn documents_that_are_not_objects_are_refused() {
     unreadable("just words\n", &["bad.yaml", "apiVersion", "kind", "metadata"]);
     unreadable("apiVersion: v1\nmetadata: {name: a}\n", &["bad.yaml", "no kind"]);
     unreadable("kind: ConfigMap\nmetadata: {name: a}\n", &["bad.yaml", "no apiVersion"]);
@@ -114,13 +114,13 @@ fn what_is_no_object_is_refused() {
 }
 
 #[test]
-fn a_file_that_is_not_there_is_named() {
+fn a_missing_file_is_named() {
     let gone = PathBuf::from("/nonexistent/manifests/shop.yaml");
     let gone = gone.to_str().expect("UTF-8");
     for command in ["apply", "up", "delete"] {
         let output = steer(cluster().kubeconfig(), &[command, "-f", gone]);
         assert_ne!(output.status, Some(0), "{output}");
-        says(&output, &[gone, "No such file"]);
+        assert_error(&output, &[gone, "No such file"]);
     }
 }
 
@@ -163,13 +163,13 @@ fn unknown_fields_are_refused_by_path() {
 }
 
 #[test]
-fn unknown_fields_are_taken_with_a_warning_when_asked() {
+fn unknown_fields_can_be_accepted_with_a_warning() {
     let kubectl = kubectl("warned");
     let file = File::new("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndatas: {}\n");
     let args = ["apply", "--namespace", kubectl.namespace(), "--validate", "warn", "-f", &file.path()];
     let output = steer(cluster().kubeconfig(), &args);
     assert_eq!(output.status, Some(0), "{output}");
-    says(&output, &["unknown field \"datas\""]);
+    assert_error(&output, &["unknown field \"datas\""]);
 }
 
 #[test]

@@ -7,10 +7,10 @@ use steersman_tests::manifests::Web;
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::until;
 
-use crate::{SOON, steer, steer_fails};
+use crate::{TIMEOUT, steer, steer_fails};
 
 /// Time for the grace period of silent nodes, and the quarantine before their pods are removed.
-const LONG: Duration = Duration::from_secs(120);
+const NODE_LOSS_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn a_node_whose_object_is_deleted_registers_again_and_keeps_its_pods() {
@@ -27,7 +27,7 @@ fn a_node_whose_object_is_deleted_registers_again_and_keeps_its_pods() {
     let uid = k.ok(&["get", "node", &node, "--output", "jsonpath={.metadata.uid}"]);
     k.ok(&["delete", "node", &node]);
     let ready = "{.status.conditions[?(@.type==\"Ready\")].status}";
-    k.becomes(SOON, &format!("node/{node}"), ready, "True");
+    k.wait_for(TIMEOUT, &format!("node/{node}"), ready, "True");
     assert_ne!(k.ok(&["get", "node", &node, "--output", "jsonpath={.metadata.uid}"]), uid, "another object");
     k.ok(&["scale", "deployment/web", "--replicas=3"]);
     k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
@@ -46,15 +46,15 @@ fn token(up: &SteerUp) -> [String; 3] {
 #[track_caller]
 fn cannot_join(up: &SteerUp, token: &str, words: &[&str]) {
     let data = tempfile::tempdir().expect("a temporary folder");
-    let place = data.path().to_str().expect("UTF-8");
-    let args = ["agent", "--server", up.url(), "--token", token, "--data-dir", place, "--name", "third"];
+    let data_dir = data.path().to_str().expect("UTF-8");
+    let args = ["agent", "--server", up.url(), "--token", token, "--data-dir", data_dir, "--name", "third"];
     let output = steer_fails(up.kubeconfig(), &args, words);
     let secret = token.rsplit('.').next().unwrap_or_default();
-    assert!(!output.stderr.contains(secret), "the secret is told: {output}");
+    assert!(!output.stderr.contains(secret), "the secret is leaked: {output}");
 }
 
 #[test]
-fn a_token_that_is_wrong_is_refused_in_words() {
+fn a_wrong_token_is_refused_with_a_reason() {
     let up = SteerUp::start();
     let [fingerprint, id, secret] = token(&up);
     let other = |text: &str| text.chars().rev().collect::<String>();
@@ -86,18 +86,18 @@ fn a_token_is_good_for_one_node() {
     let token = token(&up).join(".");
     let _second = Agent::start(&up, &token, "second");
     let k = up.kubectl();
-    k.becomes(SOON, "node/second", "{.status.conditions[?(@.type==\"Ready\")].status}", "True");
+    k.wait_for(TIMEOUT, "node/second", "{.status.conditions[?(@.type==\"Ready\")].status}", "True");
     cannot_join(&up, &token, &["join token", "wrong, used or expired", "steer token create"]);
     k.fails(&["get", "node", "third"], &["NotFound"]);
 }
 
 #[test]
-fn a_node_that_disappears_is_told_and_its_pods_are_replaced_once_it_is_deleted() {
+fn a_lost_node_is_reported_and_its_pods_are_replaced_once_it_is_deleted() {
     let up = SteerUp::start_with(Options::with(&["--node-grace", "12"]));
     let k = up.kubectl();
     let second = Agent::join(&up, "second");
     let ready = "{.status.conditions[?(@.type==\"Ready\")].status}";
-    k.becomes(SOON, "node/second", ready, "True");
+    k.wait_for(TIMEOUT, "node/second", ready, "True");
     let web = Web { replicas: 4, grace_s: 1, ..Web::named("web") };
     k.ok_with(&["apply", "-f", "-"], &web.deployment());
     k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
@@ -105,12 +105,15 @@ fn a_node_that_disappears_is_told_and_its_pods_are_replaced_once_it_is_deleted()
     assert!(places().contains("second"), "{}", places());
 
     drop(second);
-    k.becomes(LONG, "node/second", ready, "Unknown");
-    let said = k.ok(&["describe", "node", "second"]);
-    assert!(said.contains("stopped posting node status") && said.contains("node.kubernetes.io/unreachable"), "{said}");
-    let why = steer(up.kubeconfig(), &["why", "node/second"]);
-    assert!(why.stdout.contains("stopped posting node status"), "{why}");
+    k.wait_for(NODE_LOSS_TIMEOUT, "node/second", ready, "Unknown");
+    let described = k.ok(&["describe", "node", "second"]);
+    assert!(
+        described.contains("stopped posting node status") && described.contains("node.kubernetes.io/unreachable"),
+        "{described}"
+    );
+    let reason = steer(up.kubeconfig(), &["why", "node/second"]);
+    assert!(reason.stdout.contains("stopped posting node status"), "{reason}");
     k.ok(&["delete", "node", "second"]);
-    until(LONG, "all pods run elsewhere", || !places().contains("second"), places);
+    until(NODE_LOSS_TIMEOUT, "all pods run elsewhere", || !places().contains("second"), places);
     k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
 }

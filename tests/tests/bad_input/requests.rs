@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::{cluster, each, kubectl, says, steer};
+use crate::{assert_error, cluster, each, kubectl, steer};
 
 #[test]
 fn an_update_of_a_stale_object_is_a_conflict() {
@@ -10,10 +10,10 @@ fn an_update_of_a_stale_object_is_a_conflict() {
         k.ok(&["create", "configmap", "a", "--from-literal=x=1"]);
         let read = k.ok(&["get", "configmap", "a", "--output", "json"]);
         k.ok(&["label", "configmap", "a", "changed=yes"]);
-        let said = k.fails_with(&["replace", "-f", "-"], &read, &["Conflict", "modified", "latest version"]);
-        assert!(said.stderr.contains("configmaps \"a\""), "{said}");
+        let output = k.fails_with(&["replace", "-f", "-"], &read, &["Conflict", "modified", "latest version"]);
+        assert!(output.stderr.contains("configmaps \"a\""), "{output}");
         let now = k.json(&["get", "configmap", "a"]);
-        assert_eq!(now["metadata"]["labels"]["changed"], "yes", "what the other wrote stays");
+        assert_eq!(now["metadata"]["labels"]["changed"], "yes", "the other write is preserved");
     });
 }
 
@@ -36,41 +36,44 @@ fn config_map(bytes: usize) -> String {
 #[test]
 fn oversized_bodies_are_refused_with_the_limit() {
     each("large", |k| {
-        let said = k.run_with(&["create", "-f", "-"], &config_map(4 << 20), &[]);
-        assert_ne!(said.status, Some(0), "{}", said.stdout);
-        assert!(said.stderr.contains("too large") && said.stderr.contains("3145728"), "{}", said.stderr);
+        let output = k.run_with(&["create", "-f", "-"], &config_map(4 << 20), &[]);
+        assert_ne!(output.status, Some(0), "{}", output.stdout);
+        assert!(output.stderr.contains("too large") && output.stderr.contains("3145728"), "{}", output.stderr);
         let path = format!("/api/v1/namespaces/{}/configmaps", k.namespace());
-        let said = k.run_with(&["create", "--raw", &path, "-f", "-"], &config_map(4 << 20), &[]);
-        assert_ne!(said.status, Some(0), "{}", said.stdout);
-        assert!(said.stderr.contains("too large"), "{}", said.stderr);
+        let output = k.run_with(&["create", "--raw", &path, "-f", "-"], &config_map(4 << 20), &[]);
+        assert_ne!(output.status, Some(0), "{}", output.stdout);
+        assert!(output.stderr.contains("too large"), "{}", output.stderr);
         // Small enough to be read, but above the limit of the kind.
-        let said = k.run_with(&["create", "-f", "-"], &config_map(2 << 20), &[]);
-        assert_ne!(said.status, Some(0), "{}", said.stdout);
-        assert!(said.stderr.contains("1048576"), "{}", said.stderr);
+        let output = k.run_with(&["create", "-f", "-"], &config_map(2 << 20), &[]);
+        assert_ne!(output.status, Some(0), "{}", output.stdout);
+        assert!(output.stderr.contains("1048576"), "{}", output.stderr);
         k.fails(&["get", "configmap", "large"], &["NotFound"]);
     });
 }
 
 #[test]
-fn bodies_that_are_no_json_are_refused_with_the_place() {
+fn invalid_json_is_refused_with_its_position() {
     let k = kubectl("raw");
     let path = format!("/api/v1/namespaces/{}/configmaps", k.namespace());
     let raw = |body: &str| {
-        let said = k.run_with(&["create", "--raw", &path, "-f", "-"], body, &[]);
-        assert_ne!(said.status, Some(0), "{said}");
-        said
+        let output = k.run_with(&["create", "--raw", &path, "-f", "-"], body, &[]);
+        assert_ne!(output.status, Some(0), "{output}");
+        output
     };
-    says(&raw("{\"apiVersion\": \"v1\",\n \"kind\": oops}"), &["line 2 column"]);
+    assert_error(&raw("{\"apiVersion\": \"v1\",\n \"kind\": oops}"), &["line 2 column"]);
     let mut deep =
         String::from("{\"apiVersion\": \"v1\", \"kind\": \"ConfigMap\", \"metadata\": {\"name\": \"a\"}, \"data\": ");
     write!(deep, "{}{}}}", "[".repeat(200_000), "]".repeat(200_000)).expect("a text grows");
-    says(&raw(&deep), &["recursion limit"]);
-    says(&raw("{\"apiVersion\": \"v1\", \"kind\": \"Pod\", \"metadata\": {\"name\": \"a\"}}"), &["ConfigMap", "Pod"]);
+    assert_error(&raw(&deep), &["recursion limit"]);
+    assert_error(
+        &raw("{\"apiVersion\": \"v1\", \"kind\": \"Pod\", \"metadata\": {\"name\": \"a\"}}"),
+        &["ConfigMap", "Pod"],
+    );
     assert_eq!(k.ok(&["get", "--raw", "/readyz"]).trim_end(), "ok", "the server serves on");
 }
 
 #[test]
-fn nobody_is_told_anything_without_credentials() {
+fn requests_without_credentials_reveal_nothing() {
     let kubeconfig = std::fs::read_to_string(cluster().kubeconfig()).expect("text");
     let dir = tempfile::tempdir().expect("a temporary folder");
     let path = dir.path().join("kubeconfig");
@@ -83,5 +86,5 @@ fn nobody_is_told_anything_without_credentials() {
     std::fs::write(&path, without.join("\n")).expect("written");
     let output = steer(&path, &["get", "pods"]);
     assert_ne!(output.status, Some(0), "{output}");
-    says(&output, &["Unauthorized"]);
+    assert_error(&output, &["Unauthorized"]);
 }

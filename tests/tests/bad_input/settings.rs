@@ -1,7 +1,7 @@
 //! Invalid settings: each is reported with file and line, or with its variable, and nothing is
 //! started.
 
-use super::SOON;
+use super::TIMEOUT;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use steersman_tests::wait::eventually;
 /// Runs `steer` with a `steersman.toml` in its home directory and with environment variables.
 fn steer(settings: &str, variables: &[(&str, &str)], words: &[&str]) -> (Output, String) {
     let home = tempfile::tempdir().expect("a folder");
-    let folder = home.path().join(".config/steersman");
-    std::fs::create_dir_all(&folder).expect("a folder");
-    std::fs::write(folder.join("steersman.toml"), settings).expect("written");
+    let dir = home.path().join(".config/steersman");
+    std::fs::create_dir_all(&dir).expect("a folder");
+    std::fs::write(dir.join("steersman.toml"), settings).expect("written");
     let mut command = Command::new(binary());
     command.args(words).env_clear().env("HOME", home.path()).envs(variables.iter().copied());
     let output = command.output().expect("steer starts");
@@ -23,12 +23,12 @@ fn steer(settings: &str, variables: &[(&str, &str)], words: &[&str]) -> (Output,
 }
 
 #[track_caller]
-fn refused(settings: &str, variables: &[(&str, &str)], said: &[&str]) {
+fn refused(settings: &str, variables: &[(&str, &str)], expected: &[&str]) {
     for words in [&["config", "check"][..], &["up", "--listen", "127.0.0.1:0"]] {
         let (output, text) = steer(settings, variables, words);
         assert!(!output.status.success(), "{words:?} must fail: {text}");
-        for said in said {
-            assert!(text.contains(said), "{words:?} must say {said:?}: {text}");
+        for expected in expected {
+            assert!(text.contains(expected), "{words:?} must say {expected:?}: {text}");
         }
     }
 }
@@ -36,7 +36,8 @@ fn refused(settings: &str, variables: &[(&str, &str)], said: &[&str]) {
 #[test]
 fn wrong_settings_are_named_with_their_line() {
     const AT: &str = "~/.config/steersman/steersman.toml:";
-    let check = |settings: &str, line: usize, said: &str| refused(settings, &[], &[&format!("{AT}{line}: {said}")]);
+    let check =
+        |settings: &str, line: usize, expected: &str| refused(settings, &[], &[&format!("{AT}{line}: {expected}")]);
     check("nodes = 1\nlisen = \"127.0.0.1:1\"", 2, "unknown setting lisen: did you mean listen?");
     check("\nzzz = 1", 2, "unknown setting zzz: `steer config show` lists all settings");
     check("server = \"https://h:1\"", 1, "server belongs in the table [agent]");
@@ -86,7 +87,7 @@ fn settings_that_contradict_each_other_are_named_both() {
 }
 
 #[test]
-fn flags_come_before_variables_and_those_before_the_file() {
+fn flags_override_variables_which_override_the_file() {
     let settings = "nodes = 2\nsimulated-nodes = 2\ntunnel-port = 2\n\n[agent]\ntoken = \"a.b.secret\"\n";
     let variables = [("STEERSMAN_NODES", "3"), ("STEERSMAN_LISTEN", "")];
     let (_, text) = steer(settings, &variables, &["config", "show"]);
@@ -164,7 +165,7 @@ fn pods_tolerate_lost_nodes_as_long_as_the_settings_say() {
 
 /// Settings that only occur in the file apply.
 #[test]
-fn a_cluster_starts_by_its_file() {
+fn a_cluster_starts_from_its_settings_file() {
     let home = tempfile::tempdir().expect("a folder");
     let file = home.path().join("own.toml");
     let state = home.path().join("state");
@@ -174,8 +175,9 @@ fn a_cluster_starts_by_its_file() {
     command.args(["up", "--config"]).arg(&file).env_clear().env("HOME", home.path());
     let mut child = command.stdout(std::process::Stdio::null()).spawn().expect("steer starts");
     let there = |path: &Path| if path.exists() { Ok(()) } else { Err("not there yet".to_owned()) };
-    let started =
-        std::panic::catch_unwind(|| eventually(SOON, "it keeps its state there", || there(&state.join("kubeconfig"))));
+    let started = std::panic::catch_unwind(|| {
+        eventually(TIMEOUT, "it keeps its state there", || there(&state.join("kubeconfig")))
+    });
     child.kill().expect("it runs");
     child.wait().expect("it ends");
     started.expect("in time");
@@ -187,9 +189,9 @@ fn the_store_is_chosen_by_a_flag_a_variable_or_the_file() {
     let data = Arc::new(tempfile::tempdir().expect("a folder"));
     let store = |name: &str| format!("sqlite:{}", data.path().join(name).display());
     // It is also the home directory of the server.
-    let folder = data.path().join(".config/steersman");
-    std::fs::create_dir_all(&folder).expect("a folder");
-    std::fs::write(folder.join("steersman.toml"), format!("store = {:?}\n", store("by-file"))).expect("written");
+    let dir = data.path().join(".config/steersman");
+    std::fs::create_dir_all(&dir).expect("a folder");
+    std::fs::write(dir.join("steersman.toml"), format!("store = {:?}\n", store("by-file"))).expect("written");
     let mut options = Options { data: Some(data.clone()), ..Options::with(&["--nodes", "0"]) };
     for name in ["by-file", "by-variable", "by-flag"] {
         match name {

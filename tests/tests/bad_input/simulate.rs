@@ -14,17 +14,17 @@ fn nowhere() -> &'static Path {
 }
 
 #[test]
-fn a_simulation_answers_in_tables_json_and_a_picture() {
-    let (folder, dir) = (examples(), tempfile::tempdir().expect("a temporary folder"));
+fn a_simulation_outputs_tables_json_and_svg() {
+    let (inputs, dir) = (examples(), tempfile::tempdir().expect("a temporary folder"));
     let picture = dir.path().join("timeline.svg");
-    let file = |name: &str| format!("{folder}/{name}");
+    let file = |name: &str| format!("{inputs}/{name}");
     let (web, nodes, jobs) = (file("web.yaml"), file("nodes.yaml"), file("jobs.csv"));
     let common =
         ["simulate", "-f", &web, "--nodes", &nodes, "--trace", &jobs, "--fail", "large-1@30m+1h", "--seed", "7"];
     let svg = picture.display().to_string();
     let table = steer(nowhere(), &[&common[..], &["--svg", &svg]].concat());
-    for said in ["Simulated   95m", "large-1   30m", "6 Insufficient cpu", "seed 7"] {
-        assert!(table.stdout.contains(said), "{said}: {table}");
+    for expected in ["Simulated   95m", "large-1   30m", "6 Insufficient cpu", "seed 7"] {
+        assert!(table.stdout.contains(expected), "{expected}: {table}");
     }
     let picture = std::fs::read_to_string(&picture).expect("a picture");
     assert!(picture.starts_with("<svg") && picture.ends_with("</svg>\n"), "{picture}");
@@ -36,9 +36,9 @@ fn a_simulation_answers_in_tables_json_and_a_picture() {
 }
 
 #[test]
-fn what_cannot_be_simulated_is_refused_with_its_place() {
-    let (folder, dir) = (examples(), tempfile::tempdir().expect("a temporary folder"));
-    let file = |name: &str| format!("{folder}/{name}");
+fn invalid_input_is_refused_with_its_position() {
+    let (inputs, dir) = (examples(), tempfile::tempdir().expect("a temporary folder"));
+    let file = |name: &str| format!("{inputs}/{name}");
     let (web, nodes, jobs) = (file("web.yaml"), file("nodes.yaml"), file("jobs.csv"));
     let write = |name: &str, text: &str| {
         let path = dir.path().join(name);

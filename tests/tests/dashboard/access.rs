@@ -10,7 +10,7 @@ use steersman_tests::steer::{Options, SteerUp, binary};
 use super::{cluster, origin};
 
 /// Sends a request with additional headers and returns the status, the headers and the body.
-fn ask(origin: &str, line: &str, head: &[&str], body: &str) -> (u16, String, String) {
+fn request(origin: &str, line: &str, head: &[&str], body: &str) -> (u16, String, String) {
     let address = origin.trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
@@ -20,18 +20,18 @@ fn ask(origin: &str, line: &str, head: &[&str], body: &str) -> (u16, String, Str
     let length = body.len();
     write!(stream, "{line} HTTP/1.1\r\n{host}{lines}Content-Length: {length}\r\nConnection: close\r\n\r\n{body}")
         .expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("an answer");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head");
     let code = head.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a code");
     (code, head.to_owned(), body.to_owned())
 }
 
-const OWN: &str = "Sec-Fetch-Site: same-origin";
+const SAME_ORIGIN: &str = "Sec-Fetch-Site: same-origin";
 
 /// Signs in and returns the `Set-Cookie` header line.
 fn sign_in(origin: &str, body: &str) -> Result<String, String> {
-    let (code, head, body) = ask(origin, "POST /session", &[OWN, "Content-Type: application/json"], body);
+    let (code, head, body) = request(origin, "POST /session", &[SAME_ORIGIN, "Content-Type: application/json"], body);
     if code != 201 {
         return Err(body);
     }
@@ -54,7 +54,7 @@ fn key(link: &str) -> &str {
 }
 
 #[test]
-fn only_its_own_pages_use_the_dashboard() {
+fn only_same_origin_requests_are_accepted() {
     let tokens = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(tokens.path(), "look-token,ann,1,steersman:viewers\nother-token,prometheus,2,system:monitoring\n")
         .expect("written");
@@ -63,29 +63,29 @@ fn only_its_own_pages_use_the_dashboard() {
     let site = origin(&link);
 
     // Static files are public, with a restrictive content security policy.
-    let (code, head, page) = ask(site, "GET /", &[], "");
+    let (code, head, page) = request(site, "GET /", &[], "");
     assert!(code == 200 && page.contains("<title>Steersman</title>"), "{head}");
     assert!(
         head.contains("default-src 'none'; script-src 'self'") && head.contains("frame-ancestors 'none'"),
         "{head}"
     );
-    assert_eq!(ask(site, "GET /js/../../Cargo.toml", &[], "").0, 404);
+    assert_eq!(request(site, "GET /js/../../Cargo.toml", &[], "").0, 404);
     // The host name of another site that resolves to this address.
-    assert_eq!(ask(site, "GET /", &["Host: example.com"], "").0, 421);
+    assert_eq!(request(site, "GET /", &["Host: example.com"], "").0, 421);
 
     // There is no session yet, and a link works only once.
-    assert_eq!(ask(site, "GET /api/v1/pods", &[OWN], "").0, 401);
+    assert_eq!(request(site, "GET /api/v1/pods", &[SAME_ORIGIN], "").0, 401);
     let body = format!("{{\"link\":\"{}\"}}", key(&link));
     assert_eq!(
-        ask(site, "POST /session", &["Origin: http://example.com"], &body).0,
+        request(site, "POST /session", &["Origin: http://example.com"], &body).0,
         403,
-        "another site signs nobody in"
+        "cross-site sign-in is rejected"
     );
     let cookie = cookie_of(site, &body).expect("the link is new");
     assert!(sign_in(site, &body).expect_err("it was used").contains("run `steer dashboard` for a new one"));
 
     // The cookie works only here, and only from the dashboard's own pages.
-    assert_eq!(ask(site, "GET /api/v1/pods", &[OWN, &cookie], "").0, 200);
+    assert_eq!(request(site, "GET /api/v1/pods", &[SAME_ORIGIN, &cookie], "").0, 200);
     for foreign in [
         "Sec-Fetch-Site: cross-site",
         "Sec-Fetch-Site: same-site",
@@ -93,8 +93,8 @@ fn only_its_own_pages_use_the_dashboard() {
         "Origin: http://example.com",
         "X-Nothing: said",
     ] {
-        assert_eq!(ask(site, "GET /api/v1/pods", &[foreign, &cookie], "").0, 403, "{foreign}");
-        assert_eq!(ask(site, "GET /cluster", &[foreign, &cookie], "").0, 403, "{foreign}");
+        assert_eq!(request(site, "GET /api/v1/pods", &[foreign, &cookie], "").0, 403, "{foreign}");
+        assert_eq!(request(site, "GET /cluster", &[foreign, &cookie], "").0, 403, "{foreign}");
     }
     let api = format!("{}/api/v1/pods", up.url());
     let curl =
@@ -102,10 +102,10 @@ fn only_its_own_pages_use_the_dashboard() {
     let output = std::process::Command::new("curl").args(curl).output().expect("curl starts");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "401", "the API knows no cookies");
     // A page cannot impersonate another user.
-    let (_, _, who) = ask(
+    let (_, _, who) = request(
         site,
         "POST /apis/authentication.k8s.io/v1/selfsubjectreviews",
-        &[OWN, &cookie, "Impersonate-User: eve", "Content-Type: application/json"],
+        &[SAME_ORIGIN, &cookie, "Impersonate-User: eve", "Content-Type: application/json"],
         "{\"kind\":\"SelfSubjectReview\",\"apiVersion\":\"authentication.k8s.io/v1\"}",
     );
     assert!(who.contains("steersman-admin") && !who.contains("eve"), "{who}");
@@ -115,21 +115,21 @@ fn only_its_own_pages_use_the_dashboard() {
     let by_link = cookie_of(site, &format!("{{\"link\":\"{}\"}}", key(&viewer))).expect("a new link");
     let by_token = cookie_of(site, "{\"token\":\"look-token\"}").expect("a known token");
     for cookie in [&by_link, &by_token] {
-        assert_eq!(ask(site, "GET /api/v1/nodes", &[OWN, cookie], "").0, 200);
-        assert_eq!(ask(site, "GET /api/v1/secrets", &[OWN, cookie], "").0, 403);
-        assert_eq!(ask(site, "GET /apis/steersman.io/v1/state", &[OWN, cookie], "").0, 403);
-        let (code, _, told) = ask(site, "DELETE /api/v1/namespaces/default/pods/a", &[OWN, cookie], "");
-        assert!(code == 403 && told.contains("cannot delete"), "{told}");
-        let (_, _, session) = ask(site, "GET /session", &[OWN, cookie], "");
+        assert_eq!(request(site, "GET /api/v1/nodes", &[SAME_ORIGIN, cookie], "").0, 200);
+        assert_eq!(request(site, "GET /api/v1/secrets", &[SAME_ORIGIN, cookie], "").0, 403);
+        assert_eq!(request(site, "GET /apis/steersman.io/v1/state", &[SAME_ORIGIN, cookie], "").0, 403);
+        let (code, _, message) = request(site, "DELETE /api/v1/namespaces/default/pods/a", &[SAME_ORIGIN, cookie], "");
+        assert!(code == 403 && message.contains("cannot delete"), "{message}");
+        let (_, _, session) = request(site, "GET /session", &[SAME_ORIGIN, cookie], "");
         assert_eq!(serde_json::from_str::<Value>(&session).expect("JSON")["canWrite"], false);
     }
     assert!(sign_in(site, "{\"token\":\"other-token\"}").expect_err("it may not read").contains("steersman:viewers"));
-    assert!(sign_in(site, "{\"token\":\"guess\"}").expect_err("nobody's").contains("invalid token"));
-    assert_eq!(ask(site, "POST /session", &[OWN], "no json").0, 400);
+    assert!(sign_in(site, "{\"token\":\"guess\"}").expect_err("an unknown token").contains("invalid token"));
+    assert_eq!(request(site, "POST /session", &[SAME_ORIGIN], "no json").0, 400);
 
     // After signing out, the cookie is invalid.
-    assert_eq!(ask(site, "DELETE /session", &[OWN, &cookie], "").0, 200);
-    assert_eq!(ask(site, "GET /api/v1/pods", &[OWN, &cookie], "").0, 401);
+    assert_eq!(request(site, "DELETE /session", &[SAME_ORIGIN, &cookie], "").0, 200);
+    assert_eq!(request(site, "GET /api/v1/pods", &[SAME_ORIGIN, &cookie], "").0, 401);
 }
 
 /// Signs in and returns the `Cookie` header for a browser.
@@ -138,7 +138,7 @@ fn cookie_of(origin: &str, body: &str) -> Result<String, String> {
 }
 
 #[test]
-fn a_taken_port_is_a_failure_only_when_it_was_asked_for() {
+fn a_port_in_use_is_an_error_only_if_set_explicitly() {
     let (up, link) = cluster(Options::with(&["--nodes", "0"]));
     let taken = origin(&link).trim_start_matches("http://").to_owned();
     let data = tempfile::tempdir().expect("a folder");
@@ -148,10 +148,13 @@ fn a_taken_port_is_a_failure_only_when_it_was_asked_for() {
         let output = command.output().expect("steer starts");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    let told = start(&["--dashboard", &taken]);
-    assert!(told.contains(&format!("the dashboard cannot listen on {taken}")) && told.contains("`off`"), "{told}");
+    let message = start(&["--dashboard", &taken]);
+    assert!(
+        message.contains(&format!("the dashboard cannot listen on {taken}")) && message.contains("`off`"),
+        "{message}"
+    );
     drop(up);
     let off = SteerUp::start_with(Options::with(&["--nodes", "0", "--dashboard", "off"]));
-    let told = steer(&off, &["dashboard"]);
-    assert!(told.contains("this server has no dashboard") && !off.output().contains("dashboard:"), "{told}");
+    let message = steer(&off, &["dashboard"]);
+    assert!(message.contains("this server has no dashboard") && !off.output().contains("dashboard:"), "{message}");
 }

@@ -8,8 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
-use steersman_tests::steer::guardian;
-use steersman_tests::unpacked::at_home;
+use steersman_tests::steer::watchdog;
+use steersman_tests::unpacked::set_library_path;
 use steersman_tests::wait::eventually;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -18,7 +18,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
 /// Timeout for operations that are immediate on an idle machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a file that `cargo xtask test` has downloaded.
 fn fetched(variable: &str) -> PathBuf {
@@ -29,7 +29,7 @@ fn fetched(variable: &str) -> PathBuf {
 /// A browser with its own profile. Dropping it ends it.
 pub(crate) struct Browser {
     child: Child,
-    guardian: Child,
+    watchdog: Child,
     /// Port and path of the DevTools endpoint.
     devtools: (u16, String),
     _profile: tempfile::TempDir,
@@ -40,7 +40,7 @@ impl Browser {
         let root = fetched("STEERSMAN_CHROMIUM");
         let profile = tempfile::tempdir().expect("a folder");
         let mut command = Command::new(root.join("usr/lib/chromium/chromium"));
-        at_home(&mut command, &root);
+        set_library_path(&mut command, &root);
         command.args([
             "--headless",
             "--disable-gpu",
@@ -58,19 +58,19 @@ impl Browser {
         if rustix::process::geteuid().is_root() {
             command.arg("--no-sandbox");
         }
-        let folder = format!("--user-data-dir={}", profile.path().display());
-        command.arg(folder).arg("about:blank").env("HOME", profile.path()).env("TZ", "UTC");
+        let dir = format!("--user-data-dir={}", profile.path().display());
+        command.arg(dir).arg("about:blank").env("HOME", profile.path()).env("TZ", "UTC");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        let guardian = guardian(child.id());
+        let watchdog = watchdog(child.id());
         let port = profile.path().join("DevToolsActivePort");
-        let devtools = eventually(SOON, "the browser listens", || {
+        let devtools = eventually(TIMEOUT, "the browser listens", || {
             let text = std::fs::read_to_string(&port).map_err(|error| error.to_string())?;
             let mut lines = text.lines();
             let port = lines.next().and_then(|port| port.parse().ok());
             port.zip(lines.next().map(str::to_owned)).ok_or(text)
         });
-        Browser { child, guardian, devtools, _profile: profile }
+        Browser { child, watchdog, devtools, _profile: profile }
     }
 
     /// Opens a page in its own browser context, with separate cookies.
@@ -84,11 +84,11 @@ impl Browser {
         stream.write_all(request.as_bytes()).await.expect("sent");
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
-            head.push(stream.read_u8().await.expect("the head goes on"));
+            head.push(stream.read_u8().await.expect("more header bytes"));
         }
         assert!(head.starts_with(b"HTTP/1.1 101"), "{}", String::from_utf8_lossy(&head));
         let socket = WebSocketStream::from_raw_socket(stream, Role::Client, None).await;
-        let mut page = Page { socket, session: Value::Null, sent: 0, complaints: Vec::new() };
+        let mut page = Page { socket, session: Value::Null, sent: 0, errors: Vec::new() };
         let context = page.call("Target.createBrowserContext", json!({})).await["browserContextId"].take();
         let target = page.call("Target.createTarget", json!({"url": "about:blank", "browserContextId": context})).await;
         let target = json!({"targetId": target["targetId"], "flatten": true});
@@ -104,8 +104,8 @@ impl Browser {
 impl Drop for Browser {
     fn drop(&mut self) {
         // An error means that it has already ended.
-        let _killed = (self.guardian.kill(), self.child.kill());
-        let _waited = (self.guardian.wait(), self.child.wait());
+        let _killed = (self.watchdog.kill(), self.child.kill());
+        let _waited = (self.watchdog.wait(), self.child.wait());
     }
 }
 
@@ -115,7 +115,7 @@ pub(crate) struct Page {
     session: Value,
     sent: u64,
     /// Script errors and warnings of the browser.
-    pub(crate) complaints: Vec<String>,
+    pub(crate) errors: Vec<String>,
 }
 
 impl Page {
@@ -128,19 +128,19 @@ impl Page {
         }
         self.socket.send(Message::text(command.to_string())).await.expect("the browser is there");
         loop {
-            let message = tokio::time::timeout(SOON, self.socket.next()).await;
+            let message = tokio::time::timeout(TIMEOUT, self.socket.next()).await;
             let message = message.unwrap_or_else(|_| panic!("{method} has no answer"));
             let Message::Text(text) = message.expect("the browser is there").expect("a message") else { continue };
             let mut answer: Value = serde_json::from_str(&text).expect("JSON");
             match answer["method"].as_str() {
                 Some("Runtime.exceptionThrown") => {
                     let details = &answer["params"]["exceptionDetails"];
-                    self.complaints.push(format!("{} {}", details["text"], details["exception"]["description"]));
+                    self.errors.push(format!("{} {}", details["text"], details["exception"]["description"]));
                 }
                 // Rejected requests are no error of the page.
                 Some("Log.entryAdded") if answer["params"]["entry"]["source"] != "network" => {
                     let entry = &answer["params"]["entry"];
-                    self.complaints.push(format!("{} {} {}", entry["level"], entry["text"], entry["url"]));
+                    self.errors.push(format!("{} {} {}", entry["level"], entry["text"], entry["url"]));
                 }
                 _ => {}
             }
@@ -177,9 +177,9 @@ impl Page {
                 if !matches!(value, Value::Null | Value::Bool(false)) && value != json!(0) && value != json!("") {
                     return value;
                 }
-                if began.elapsed() > SOON {
+                if began.elapsed() > TIMEOUT {
                     let text = self.eval("document.body.innerText").await;
-                    panic!("{caller}: not in time: {expression}\ncomplaints: {:?}\nthe page: {text}", self.complaints);
+                    panic!("{caller}: not in time: {expression}\ncomplaints: {:?}\nthe page: {text}", self.errors);
                 }
                 tokio::time::sleep(Duration::from_millis(15)).await;
             }
@@ -188,15 +188,15 @@ impl Page {
 
     /// Waits until a text is visible on the page.
     #[track_caller]
-    pub(crate) fn sees<'a>(&'a mut self, text: &str) -> impl Future<Output = ()> + 'a {
+    pub(crate) fn wait_text<'a>(&'a mut self, text: &str) -> impl Future<Output = ()> + 'a {
         let expression = format!("document.body?.innerText.includes({})", json!(text));
         let caller = std::panic::Location::caller();
         async move {
             let began = Instant::now();
             while self.eval(&expression).await != json!(true) {
-                if began.elapsed() > SOON {
+                if began.elapsed() > TIMEOUT {
                     let text = self.eval("document.body.innerText").await;
-                    panic!("{caller}: not in time: {expression}\ncomplaints: {:?}\nthe page: {text}", self.complaints);
+                    panic!("{caller}: not in time: {expression}\ncomplaints: {:?}\nthe page: {text}", self.errors);
                 }
                 tokio::time::sleep(Duration::from_millis(15)).await;
             }
@@ -209,7 +209,7 @@ impl Page {
     }
 
     /// Opens another page of the dashboard.
-    pub(crate) async fn go(&mut self, hash: &str) {
+    pub(crate) async fn navigate(&mut self, hash: &str) {
         self.eval(&format!("void (location.hash = {})", json!(hash))).await;
     }
 
@@ -220,13 +220,13 @@ impl Page {
              .find(one => one.textContent.trim() === {} && !one.disabled && one.checkVisibility())",
             json!(text)
         );
-        let place = format!(
+        let center = format!(
             "(() => {{ const one = {found}; if (!one) return null; one.scrollIntoView({{block: 'center'}}); \
              const box = one.getBoundingClientRect(); return [box.x + box.width / 2, box.y + box.height / 2]; }})()"
         );
-        let place = self.until(&place).await;
+        let center = self.until(&center).await;
         for kind in ["mousePressed", "mouseReleased"] {
-            let params = json!({"type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1});
+            let params = json!({"type": kind, "x": center[0], "y": center[1], "button": "left", "clickCount": 1});
             self.call("Input.dispatchMouseEvent", params).await;
         }
     }
@@ -258,7 +258,7 @@ impl Page {
     }
 
     /// Types into the focused element.
-    pub(crate) async fn write(&mut self, text: &str) {
+    pub(crate) async fn type_text(&mut self, text: &str) {
         self.call("Input.insertText", json!({"text": text})).await;
     }
 
@@ -267,29 +267,29 @@ impl Page {
         self.call("Emulation.setDeviceMetricsOverride", size).await;
     }
 
-    pub(crate) async fn prefer(&mut self, theme: &str) {
+    pub(crate) async fn set_theme(&mut self, theme: &str) {
         let features = json!({"features": [{"name": "prefers-color-scheme", "value": theme}, {"name": "prefers-reduced-motion", "value": "reduce"}]});
         self.call("Emulation.setEmulatedMedia", features).await;
     }
 
     /// Saves a screenshot as a test artefact.
-    pub(crate) async fn picture(&mut self, name: &str) {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("dashboard");
-        std::fs::create_dir_all(&folder).expect("a folder");
+    pub(crate) async fn screenshot(&mut self, name: &str) {
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("dashboard");
+        std::fs::create_dir_all(&dir).expect("a folder");
         let data = self.call("Page.captureScreenshot", json!({"format": "png"})).await;
         let bytes = STANDARD.decode(data["data"].as_str().expect("a picture")).expect("base64");
-        std::fs::write(folder.join(format!("{name}.png")), bytes).expect("written");
+        std::fs::write(dir.join(format!("{name}.png")), bytes).expect("written");
     }
 
     /// Returns the accessibility violations that axe finds with these rules, one line per element.
-    pub(crate) async fn barriers(&mut self, rules: &str) -> Vec<String> {
+    pub(crate) async fn axe_violations(&mut self, rules: &str) -> Vec<String> {
         if self.eval("typeof axe").await == "undefined" {
             let axe = std::fs::read_to_string(fetched("STEERSMAN_AXE")).expect("axe is there");
             self.eval(&format!("void (() => {{ {axe}\n }})()")).await;
         }
-        let told = "({violations}) => violations.flatMap(({id, nodes}) => \
+        let summarize = "({violations}) => violations.flatMap(({id, nodes}) => \
             nodes.map(({target, failureSummary}) => `${id} ${target}: ${failureSummary}`))";
-        let run = format!("axe.run({{runOnly: {rules}}}).then({told})");
+        let run = format!("axe.run({{runOnly: {rules}}}).then({summarize})");
         let found = self.eval(&run).await;
         found.as_array().expect("a list").iter().map(|one| one.as_str().unwrap_or_default().to_owned()).collect()
     }

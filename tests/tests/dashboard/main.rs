@@ -2,9 +2,9 @@
 
 mod access;
 mod browser;
-mod many;
-mod people;
-mod trouble;
+mod interaction;
+mod large_cluster;
+mod outages;
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Embedded clusters: several in one process, and no leftovers after a drop.
 
-use crate::{SOON, WEB};
+use crate::{TIMEOUT, WEB};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -12,22 +12,22 @@ use steersman::functions::Context;
 use steersman::{Autoscaling, Cluster, Metrics};
 use tokio::runtime::Handle;
 
-/// Waits until the executor has at most `most` tasks.
-async fn tasks_at_most(most: usize) {
+/// Waits until the executor has at most `max` tasks.
+async fn tasks_at_most(max: usize) {
     let alive = || Handle::current().metrics().num_alive_tasks();
     for _ in 0..1000 {
-        if alive() <= most {
+        if alive() <= max {
             return;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    panic!("{} tasks are alive, {most} were before", alive());
+    panic!("{} tasks are alive, {max} were before", alive());
 }
 
 async fn with_pods(cluster: &Cluster) {
     cluster.apply(WEB).await.expect("applied");
     let ready = |web: Option<&Deployment>| web.is_some_and(|web| web.status.ready_replicas == 3);
-    cluster.wait_for(("", "web"), SOON, ready).await.expect("in time");
+    cluster.wait_for(("", "web"), TIMEOUT, ready).await.expect("in time");
 }
 
 #[tokio::test]
@@ -41,7 +41,7 @@ async fn dropping_a_cluster_stops_all_of_it() {
     let handle = dropped.handle().clone();
     drop(dropped);
     tasks_at_most(before).await;
-    tokio::net::TcpStream::connect(address).await.expect_err("nobody listens");
+    tokio::net::TcpStream::connect(address).await.expect_err("the listener is closed");
     // The handle still returns data, but no controller runs.
     assert_eq!(handle.list::<Pod>(&Default::default()).await.expect("listed").len(), 3);
 
@@ -64,19 +64,20 @@ async fn nodes_offer_and_measure_what_the_host_chooses() {
     for (offered, metrics, is_measured) in
         [(&["process", "task"][..], Metrics::Processes, true), (&["process"], Metrics::Off, false)]
     {
-        let home = tempfile::tempdir().expect("a directory");
-        let builder = Cluster::builder().data_dir(home.path()).shim(crate::shim()).runtimes(offered).metrics(metrics);
+        let data_dir = tempfile::tempdir().expect("a directory");
+        let builder =
+            Cluster::builder().data_dir(data_dir.path()).shim(crate::shim()).runtimes(offered).metrics(metrics);
         let cluster = builder.autoscaling(Autoscaling::default().window(second)).start().await.expect("starts");
         cluster.apply(SLEEPS).await.expect("applied");
         let runs = |pod: Option<&Pod>| pod.is_some_and(Pod::is_ready);
-        cluster.wait_for(("", "sleeps"), SOON, runs).await.expect("in time");
+        cluster.wait_for(("", "sleeps"), TIMEOUT, runs).await.expect("in time");
         let since = cluster.clock().now();
-        let usage = |world: &Snapshot| world.all::<Lease>().find_map(|lease| NodeUsage::of(lease));
+        let usage = |snapshot: &Snapshot| snapshot.all::<Lease>().find_map(|lease| NodeUsage::of(lease));
         // Two windows plus a margin, since usage appears after one.
-        let measured = |world: &Snapshot| usage(world).is_some_and(|usage| usage.at.0 >= since.after(second * 3));
-        let world = cluster.until("there are measurements", SOON, measured).await.expect("in time");
-        assert_eq!(usage(&world).is_some_and(|usage| usage.pods.len() == 1), is_measured);
-        let handlers = world.all::<Node>().flat_map(|node| &node.status.runtime_handlers);
+        let measured = |snapshot: &Snapshot| usage(snapshot).is_some_and(|usage| usage.at.0 >= since.after(second * 3));
+        let snapshot = cluster.until("there are measurements", TIMEOUT, measured).await.expect("in time");
+        assert_eq!(usage(&snapshot).is_some_and(|usage| usage.pods.len() == 1), is_measured);
+        let handlers = snapshot.all::<Node>().flat_map(|node| &node.status.runtime_handlers);
         assert_eq!(handlers.map(|handler| handler.name.as_str()).collect::<Vec<_>>(), offered);
         cluster.stop().await;
     }
@@ -84,10 +85,10 @@ async fn nodes_offer_and_measure_what_the_host_chooses() {
 
 /// A custom metrics source that panics once, which ends a task of the node's agent.
 #[derive(Default)]
-struct FallsOnce(AtomicU32);
+struct PanicsOnce(AtomicU32);
 
 #[async_trait::async_trait]
-impl MetricsSource for FallsOnce {
+impl MetricsSource for PanicsOnce {
     async fn usage(&self) -> Vec<PodReading> {
         let before = self.0.fetch_add(1, Ordering::Relaxed);
         assert!(before != 2, "the meter of this test falls over");
@@ -96,9 +97,9 @@ impl MetricsSource for FallsOnce {
 }
 
 #[tokio::test]
-async fn an_agent_that_panics_is_followed_by_another_that_takes_over_its_pods() {
+async fn an_agent_that_panics_is_restarted_and_adopts_its_pods() {
     let second = Duration::from_secs(1);
-    let meter = Arc::new(FallsOnce::default());
+    let meter = Arc::new(PanicsOnce::default());
     let builder = Cluster::builder().metrics(Metrics::Source(meter.clone()));
     let cluster = builder.autoscaling(Autoscaling::default().window(second)).start().await.expect("starts");
     let lives = Arc::new(AtomicU32::new(0));
@@ -113,38 +114,44 @@ async fn an_agent_that_panics_is_followed_by_another_that_takes_over_its_pods() 
     let pod =
         "{apiVersion: v1, kind: Pod, metadata: {name: stays}, spec: {containers: [{name: main, image: works/on}]}}";
     cluster.apply(pod).await.expect("applied");
-    cluster.wait_for(("", "stays"), SOON, |pod: Option<&Pod>| pod.is_some_and(Pod::is_ready)).await.expect("in time");
+    cluster
+        .wait_for(("", "stays"), TIMEOUT, |pod: Option<&Pod>| pod.is_some_and(Pod::is_ready))
+        .await
+        .expect("in time");
     let measured = |_: &Snapshot| meter.0.load(Ordering::Relaxed) > 5;
-    cluster.until("the next agent measures", SOON, measured).await.expect("in time");
+    cluster.until("the next agent measures", TIMEOUT, measured).await.expect("in time");
     assert_eq!(cluster.reach("stays", "default").expect("a name").ask::<u32>(()).await.expect("answered"), 7);
     assert_eq!(lives.load(Ordering::Relaxed), 1, "it went on");
     // Only an agent can end it.
     cluster.delete::<Pod>("", "stays").await.expect("deleted");
-    cluster.wait_for::<Pod>(("", "stays"), SOON, |pod| pod.is_none()).await.expect("gone");
+    cluster.wait_for::<Pod>(("", "stays"), TIMEOUT, |pod| pod.is_none()).await.expect("gone");
 }
 
 #[tokio::test]
-async fn clusters_side_by_side_know_nothing_of_each_other() {
+async fn clusters_in_one_process_are_isolated() {
     let start = async |name: &'static str| {
         let cluster = Cluster::builder().start().await.expect("starts");
-        let answer = move |mut ctx: Context, (): ()| async move {
+        let response = move |mut ctx: Context, (): ()| async move {
             ctx.answer_each(|(): ()| async move { Ok::<String, String>(name.to_owned()) }).await;
         };
-        cluster.functions().register("who/am_i", answer).expect("free");
+        cluster.functions().register("who/am_i", response).expect("free");
         cluster
     };
     let (one, two) = (start("one").await, start("two").await);
     let pod = "{apiVersion: v1, kind: Pod, metadata: {name: who}, spec: {containers: [{name: main, image: who/am_i}]}}";
     for cluster in [&one, &two] {
         cluster.apply(pod).await.expect("applied");
-        cluster.wait_for(("", "who"), SOON, |pod: Option<&Pod>| pod.is_some_and(Pod::is_ready)).await.expect("in time");
+        cluster
+            .wait_for(("", "who"), TIMEOUT, |pod: Option<&Pod>| pod.is_some_and(Pod::is_ready))
+            .await
+            .expect("in time");
     }
     for (cluster, name) in [(&one, "one"), (&two, "two")] {
-        let answer: String = cluster.reach("who", "default").expect("a name").ask(()).await.expect("answered");
-        assert_eq!(answer, name);
+        let response: String = cluster.reach("who", "default").expect("a name").ask(()).await.expect("answered");
+        assert_eq!(response, name);
     }
     one.delete::<Pod>("", "who").await.expect("deleted");
-    one.wait_for::<Pod>(("", "who"), SOON, |pod| pod.is_none()).await.expect("gone");
+    one.wait_for::<Pod>(("", "who"), TIMEOUT, |pod| pod.is_none()).await.expect("gone");
     assert!(two.get::<Pod>("", "who").await.expect("there").is_ready());
 }
 
@@ -165,19 +172,19 @@ async fn two_clusters_cannot_have_one_directory() {
     let first = builder().start().await.expect("starts");
     let error = builder().start().await.expect_err("in use").to_string();
     assert!(error.contains("in use") && error.contains(&std::process::id().to_string()), "{error}");
-    with_nothing_lost(&first).await;
+    assert_nothing_lost(&first).await;
     first.stop().await;
     let again = builder().start().await.expect("free again");
-    assert!(again.find::<Deployment>("", "web").await.expect("asked").is_some());
+    assert!(again.find::<Deployment>("", "web").await.expect("the query succeeds").is_some());
 }
 
-async fn with_nothing_lost(cluster: &Cluster) {
+async fn assert_nothing_lost(cluster: &Cluster) {
     cluster.apply(WEB).await.expect("applied");
-    assert!(cluster.find::<Deployment>("", "web").await.expect("asked").is_some());
+    assert!(cluster.find::<Deployment>("", "web").await.expect("the query succeeds").is_some());
 }
 
 #[tokio::test]
-async fn a_server_that_is_alone_leads_and_remembers_its_log() {
+async fn a_single_server_leads_and_persists_its_log() {
     let directory = tempfile::tempdir().expect("a directory");
     for start in 1..=2 {
         let cluster = Cluster::builder().data_dir(directory.path()).nodes(0).start().await.expect("starts");

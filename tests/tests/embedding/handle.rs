@@ -1,6 +1,6 @@
 //! Create, read, watch and wait, with the same code for a live and a simulated cluster.
 
-use crate::{SOON, WEB};
+use crate::{TIMEOUT, WEB};
 use std::time::Duration;
 use steersman::application::client::ApiError;
 use steersman::domain::{ConfigMap, Deployment, Namespace, Node, ObjectMeta, Pod};
@@ -18,7 +18,7 @@ async fn live() -> Cluster {
 }
 
 /// A sequence of operations that must behave the same in every cluster.
-async fn converse(cluster: &Handle) {
+async fn exercise_api(cluster: &Handle) {
     let made = cluster.create(config("a", "web")).await.expect("created");
     assert_eq!((made.metadata.namespace.as_str(), made.metadata.uid.0.is_empty()), ("default", false));
     let again = cluster.create(config("a", "web")).await.expect_err("it is there");
@@ -47,7 +47,7 @@ async fn converse(cluster: &Handle) {
     assert_eq!(now.metadata.labels.get("tier").expect("labelled"), "api");
 
     cluster.delete::<ConfigMap>("", "a").await.expect("deleted");
-    assert!(cluster.find::<ConfigMap>("", "a").await.expect("asked").is_none());
+    assert!(cluster.find::<ConfigMap>("", "a").await.expect("the query succeeds").is_none());
     let gone = cluster.get::<ConfigMap>("", "a").await.expect_err("gone");
     assert_eq!(gone.to_string(), "configmaps \"a\" not found");
     assert!(cluster.delete::<ConfigMap>("", "a").await.is_err());
@@ -59,38 +59,39 @@ async fn roll_out(cluster: &Handle) {
     let applied = cluster.apply(WEB).await.expect("applied");
     assert_eq!(applied[0].object.kind().to_string(), "Deployment");
     let ready = |web: Option<&Deployment>| web.is_some_and(|web| web.status.ready_replicas == 3);
-    let web = cluster.wait_for(("default", "web"), SOON, ready).await.expect("in time").expect("there");
+    let web = cluster.wait_for(("default", "web"), TIMEOUT, ready).await.expect("in time").expect("there");
     assert_eq!(web.status.available_replicas, 3);
-    let world = cluster.until("two nodes", SOON, |world| world.all::<Node>().count() >= 2).await.expect("in time");
-    assert_eq!(world.all::<Pod>().filter(|pod| pod.is_ready()).count(), 3);
+    let snapshot =
+        cluster.until("two nodes", TIMEOUT, |snapshot| snapshot.all::<Node>().count() >= 2).await.expect("in time");
+    assert_eq!(snapshot.all::<Pod>().filter(|pod| pod.is_ready()).count(), 3);
 
     let mut pods = cluster.watch::<Pod>(&Query::namespace("default").label("app=web")).expect("watched");
     for _ in 0..3 {
-        let event = pods.next().await.expect("told");
+        let event = pods.next().await.expect("an event");
         assert!(matches!(&event, WatchEvent::Applied(pod) if pod.is_ready()), "{event:?}");
     }
     cluster.delete::<Deployment>("", "web").await.expect("deleted");
     let mut left = 3;
     while left > 0 {
-        left -= usize::from(matches!(pods.next().await.expect("told"), WatchEvent::Deleted(_)));
+        left -= usize::from(matches!(pods.next().await.expect("an event"), WatchEvent::Deleted(_)));
     }
-    cluster.wait_for::<Deployment>(("", "web"), SOON, |web| web.is_none()).await.expect("gone");
+    cluster.wait_for::<Deployment>(("", "web"), TIMEOUT, |web| web.is_none()).await.expect("gone");
 }
 
 #[tokio::test]
-async fn a_live_cluster_converses() {
+async fn the_handle_works_on_a_live_cluster() {
     let cluster = live().await;
-    converse(&cluster).await;
+    exercise_api(&cluster).await;
     roll_out(&cluster).await;
     cluster.stop().await;
 }
 
 #[test]
-fn a_simulated_cluster_converses() {
+fn the_handle_works_on_a_simulated_cluster() {
     let mut simulation = Cluster::builder().simulated_nodes(2).simulated_time(7).start().expect("starts");
     simulation
         .run(async |cluster| {
-            converse(cluster).await;
+            exercise_api(cluster).await;
             roll_out(cluster).await;
         })
         .expect("ends");
@@ -98,13 +99,14 @@ fn a_simulated_cluster_converses() {
 }
 
 #[tokio::test]
-async fn waiting_in_vain_says_what_is_the_matter() {
+async fn a_timed_out_wait_reports_the_cause() {
     let cluster = Cluster::builder().start().await.expect("starts");
     cluster.apply(&WEB.replace("{containers", "{runtimeClassName: process, containers")).await.expect("applied");
-    let told = |world: &steersman::application::driver::world::Snapshot| {
-        world.all::<Pod>().filter(|pod| pod.status.conditions.iter().any(|c| c.reason == "Unschedulable")).count() == 3
+    let has_status = |snapshot: &steersman::application::driver::world::Snapshot| {
+        snapshot.all::<Pod>().filter(|pod| pod.status.conditions.iter().any(|c| c.reason == "Unschedulable")).count()
+            == 3
     };
-    cluster.until("the pods are told", SOON, told).await.expect("in time");
+    cluster.until("the pods have a status", TIMEOUT, has_status).await.expect("in time");
     let brief = Duration::from_millis(1);
     let error = cluster.until("pods serve", brief, |_| false).await.expect_err("in vain");
     let text = error.to_string();
@@ -115,7 +117,7 @@ async fn waiting_in_vain_says_what_is_the_matter() {
 }
 
 #[tokio::test]
-async fn bad_manifests_are_refused_with_words() {
+async fn bad_manifests_are_refused_with_a_reason() {
     let cluster = Cluster::builder().start().await.expect("starts");
     let cases = [
         ("a: [", "not YAML"),
@@ -133,7 +135,7 @@ async fn bad_manifests_are_refused_with_words() {
 }
 
 #[test]
-fn what_needs_the_machine_is_not_simulated() {
+fn a_simulation_rejects_features_that_need_the_host() {
     let directory = tempfile::tempdir().expect("a directory");
     let error = Cluster::builder().data_dir(directory.path()).simulated_time(1).start().expect_err("refused");
     assert!(matches!(error, StartError::NeedsMachine(_)));

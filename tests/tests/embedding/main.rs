@@ -15,7 +15,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 /// Timeout far above the usual duration.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 const WEB: &str = "
 apiVersion: apps/v1

@@ -2,7 +2,7 @@
 //! ConfigMap with the label `greeting` it maintains a Deployment with the requested number of pods,
 //! and writes back how many are ready.
 
-use crate::SOON;
+use crate::TIMEOUT;
 use futures_util::StreamExt as _;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -71,22 +71,22 @@ async fn an_operator_runs_against_a_cluster_in_its_own_process() {
     );
     maps.create(&PostParams::default(), &map.expect("a map")).await.expect("created");
 
-    let told = |ready: &'static str| {
+    let reports_ready = |ready: &'static str| {
         move |map: Option<&domain::ConfigMap>| {
             map.is_some_and(|map| map.metadata.annotations.get("greeters-ready").is_some_and(|n| n == ready))
         }
     };
-    cluster.wait_for(("", "hello"), SOON, told("2")).await.expect("two greet");
+    cluster.wait_for(("", "hello"), TIMEOUT, reports_ready("2")).await.expect("two greet");
     let patch = json!({"data": {"greeters": "5"}});
     maps.patch("hello", &PatchParams::default(), &Patch::Merge(&patch)).await.expect("patched");
-    cluster.wait_for(("", "hello"), SOON, told("5")).await.expect("five greet");
+    cluster.wait_for(("", "hello"), TIMEOUT, reports_ready("5")).await.expect("five greet");
 
     // The ConfigMap owns the Deployment, so the cluster's garbage collection removes it.
     maps.delete("hello", &Default::default()).await.expect("deleted");
-    let nothing = |world: &steersman::application::driver::world::Snapshot| {
-        world.all::<domain::Deployment>().count() + world.all::<domain::Pod>().count() == 0
+    let nothing = |snapshot: &steersman::application::driver::world::Snapshot| {
+        snapshot.all::<domain::Deployment>().count() + snapshot.all::<domain::Pod>().count() == 0
     };
-    cluster.until("nothing is left", SOON, nothing).await.expect("in time");
+    cluster.until("nothing is left", TIMEOUT, nothing).await.expect("in time");
     operator.abort();
     cluster.stop().await;
 }

@@ -11,6 +11,6 @@ fn workers_are_supervised() {
 }
 
 #[test]
-fn a_lost_node_is_made_up_for() {
+fn the_cluster_recovers_from_a_lost_node() {
     lose_a_node::main().expect("it ends well");
 }

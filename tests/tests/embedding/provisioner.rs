@@ -17,21 +17,21 @@ use steersman::http::JoinToken;
 use steersman::{Cluster, Healing, JoinedNode, Metrics, NodeOptions, Provisioner, RecoveryRules};
 use tokio::sync::watch;
 
-use super::{SOON, shim};
+use super::{TIMEOUT, shim};
 
 /// Start number and agent of a node; `None` after the agent has ended.
-type Made = (u32, Option<JoinedNode>);
+type NodeEntry = (u32, Option<JoinedNode>);
 
-struct Tasks {
-    home: PathBuf,
-    made: Mutex<BTreeMap<String, Made>>,
+struct TaskProvisioner {
+    data_dir: PathBuf,
+    made: Mutex<BTreeMap<String, NodeEntry>>,
     turn: watch::Sender<u64>,
     /// If true, all starts fail.
     broken: AtomicBool,
 }
 
-impl Tasks {
-    fn put(&self, name: &str, made: Option<Made>) {
+impl TaskProvisioner {
+    fn put(&self, name: &str, made: Option<NodeEntry>) {
         let mut all = self.made.lock().expect("no holder panics");
         match made {
             Some(made) => drop(all.insert(name.to_owned(), made)),
@@ -45,35 +45,35 @@ impl Tasks {
         self.put(name, Some((start, None)));
     }
 
-    async fn start(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
+    async fn start(&self, request: &NodeRequest) -> Result<(), ProvisionError> {
         if self.broken.load(Ordering::Relaxed) {
             return Err(ProvisionError::Unavailable("the host has no room".into()));
         }
-        let invitation = order.invitation.clone().expect("nodes join over the network");
+        let invitation = request.invitation.clone().expect("nodes join over the network");
         let options = NodeOptions {
             server: invitation.server.to_string(),
             token: invitation.token.map(|token| JoinToken::parse(&token).expect("a token")),
             machine_parts: 2,
             address: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)),
             tunnel_port: 0,
-            name: Some(order.name.to_string()),
-            data_dir: self.home.join(&order.name),
+            name: Some(request.name.to_string()),
+            data_dir: self.data_dir.join(&request.name),
             shim: shim(),
             usage_window: Duration::from_secs(10),
             metrics: Metrics::Runtimes,
         };
         let node = JoinedNode::join(options).await.map_err(|error| ProvisionError::Unavailable(error.to_string()))?;
-        self.put(&order.name, Some((order.start, Some(node))));
+        self.put(&request.name, Some((request.start, Some(node))));
         Ok(())
     }
 }
 
 #[async_trait::async_trait]
-impl NodeProvisioner for Tasks {
+impl NodeProvisioner for TaskProvisioner {
     async fn nodes(&self) -> Result<Fleet, ProvisionError> {
         let turn = *self.turn.borrow();
         let made = self.made.lock().expect("no holder panics");
-        let node = |(name, (start, node)): (&String, &Made)| ProvisionedNode {
+        let node = |(name, (start, node)): (&String, &NodeEntry)| ProvisionedNode {
             name: name.as_str().into(),
             start: *start,
             ended: node.is_none().then(|| "is gone".into()),
@@ -86,14 +86,14 @@ impl NodeProvisioner for Tasks {
         let _moved = turns.wait_for(|now| *now != turn).await;
     }
 
-    async fn provision(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
-        self.remove(&order.name).await?;
-        self.start(order).await
+    async fn provision(&self, request: &NodeRequest) -> Result<(), ProvisionError> {
+        self.remove(&request.name).await?;
+        self.start(request).await
     }
 
-    async fn restart(&self, order: &NodeRequest) -> Result<(), ProvisionError> {
-        self.crash(&order.name);
-        self.start(order).await
+    async fn restart(&self, request: &NodeRequest) -> Result<(), ProvisionError> {
+        self.crash(&request.name);
+        self.start(request).await
     }
 
     async fn remove(&self, name: &str) -> Result<(), ProvisionError> {
@@ -103,10 +103,10 @@ impl NodeProvisioner for Tasks {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_makes_nodes_itself_and_the_founding_interface_shows_how_they_are() {
-    let home = tempfile::tempdir().expect("a directory");
-    let tasks = Arc::new(Tasks {
-        home: home.path().to_owned(),
+async fn a_custom_provisioner_creates_nodes_and_the_compat_api_reports_them() {
+    let data_dir = tempfile::tempdir().expect("a directory");
+    let tasks = Arc::new(TaskProvisioner {
+        data_dir: data_dir.path().to_owned(),
         made: Mutex::default(),
         turn: watch::Sender::new(0),
         broken: AtomicBool::new(false),
@@ -123,7 +123,7 @@ async fn a_host_makes_nodes_itself_and_the_founding_interface_shows_how_they_are
         let is = |node: Option<&Node>| {
             node.and_then(Node::recovery).is_some_and(|recovery| (recovery.state, recovery.start) == (life, start))
         };
-        cluster.wait_for(("", "host-2"), SOON, is).await.unwrap_or_else(|error| panic!("not {life}: {error}"));
+        cluster.wait_for(("", "host-2"), TIMEOUT, is).await.unwrap_or_else(|error| panic!("not {life}: {error}"));
     };
     let state = async || k8s.get_node_status("host-2").await.expect("it is there").state;
 
@@ -137,11 +137,12 @@ async fn a_host_makes_nodes_itself_and_the_founding_interface_shows_how_they_are
     becomes(NodeLife::PermanentlyFailed, 3).await;
     assert_eq!(state().await, NodeState::NotReady);
     // Events follow shortly after the decisions.
-    let told = |world: &Snapshot| world.all::<Event>().filter(|event| HealingEvent::of(event).is_some()).count() == 4;
-    cluster.until("all is told", SOON, told).await.expect("told");
+    let recorded =
+        |snapshot: &Snapshot| snapshot.all::<Event>().filter(|event| HealingEvent::of(event).is_some()).count() == 4;
+    cluster.until("all events are recorded", TIMEOUT, recorded).await.expect("in time");
     let events = k8s.get_healing_events(100).await;
-    let told: Vec<&str> = events.iter().map(|event| event.event_type.as_str()).collect();
-    assert_eq!(told, ["node_restart", "node_recovery", "node_restart", "node_failure"], "{events:?}");
+    let recorded: Vec<&str> = events.iter().map(|event| event.event_type.as_str()).collect();
+    assert_eq!(recorded, ["node_restart", "node_recovery", "node_restart", "node_failure"], "{events:?}");
     assert!(events.iter().all(|event| event.node_id == "host-2" && event.pod_id.is_empty()), "{events:?}");
     cluster.stop().await;
 }
@@ -149,7 +150,7 @@ async fn a_host_makes_nodes_itself_and_the_founding_interface_shows_how_they_are
 #[tokio::test]
 async fn nodes_that_could_not_join_are_refused_before_anything_starts() {
     let agent = || Provisioner::Processes(vec!["false".into()]);
-    let silent = Cluster::builder().provisioned_nodes(1, agent()).start().await.expect_err("nobody could join");
+    let silent = Cluster::builder().provisioned_nodes(1, agent()).start().await.expect_err("no node could join");
     assert!(silent.to_string().contains("set a listen address"), "{silent}");
     let homeless = Cluster::builder().listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).provisioned_nodes(1, agent());
     let homeless = homeless.start().await.expect_err("they keep state");

@@ -1,6 +1,6 @@
 //! Several servers in one process, and the status that the program sees when they fail.
 
-use crate::SOON;
+use crate::TIMEOUT;
 use std::time::Duration;
 use steersman::domain::{ConfigMap, Deployment, ObjectMeta};
 use steersman::{Cluster, Handle};
@@ -28,16 +28,16 @@ async fn written(handle: &Handle, name: &str) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(SOON, write).await.unwrap_or_else(|_| panic!("{name} is not written"));
+    tokio::time::timeout(TIMEOUT, write).await.unwrap_or_else(|_| panic!("{name} is not written"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_minority_of_servers_is_not_missed() {
+async fn the_loss_of_a_minority_of_servers_is_tolerated() {
     let mut servers = Cluster::builder().nodes(0).simulated_nodes(1).servers(3).start().await.expect("they start");
     let first = servers.led().await;
     servers.handle().apply(WEB).await.expect("applied");
     let ready = |web: Option<&Deployment>| web.is_some_and(|web| web.status.ready_replicas == 3);
-    servers.handle().wait_for(("", "web"), SOON, ready).await.expect("in time");
+    servers.handle().wait_for(("", "web"), TIMEOUT, ready).await.expect("in time");
 
     // The leader is partitioned: it cannot write, and the others continue.
     servers.cut_off(&[first]);
@@ -46,13 +46,13 @@ async fn a_minority_of_servers_is_not_missed() {
     assert_ne!(servers.led().await, first);
     servers.cut_off(&[]);
     let there = |map: Option<&ConfigMap>| map.is_some();
-    servers.server(first).wait_for(("", "without-it"), SOON, there).await.expect("it hears of it");
+    servers.server(first).wait_for(("", "without-it"), TIMEOUT, there).await.expect("it catches up");
 
     // The new leader crashes and returns with its data.
     let second = servers.led().await;
     servers.crash(second).await;
     written(servers.handle(), "without-the-next").await;
     servers.start(second).await.expect("it starts again");
-    servers.server(second).wait_for(("", "without-the-next"), SOON, there).await.expect("it catches up");
+    servers.server(second).wait_for(("", "without-the-next"), TIMEOUT, there).await.expect("it catches up");
     servers.stop_all().await;
 }

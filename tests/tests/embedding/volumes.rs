@@ -1,6 +1,6 @@
 //! Volumes of functions: persistent data and mounted configuration.
 
-use crate::SOON;
+use crate::TIMEOUT;
 use std::io::Write as _;
 use steersman::Cluster;
 use steersman::domain::Pod;
@@ -51,17 +51,17 @@ async fn diary(mut ctx: Context, (): ()) -> Result<(), String> {
 }
 
 #[tokio::test]
-async fn a_function_finds_again_what_the_one_before_it_kept() {
+async fn a_function_reads_the_data_of_its_predecessor() {
     let directory = tempfile::tempdir().expect("a directory");
     let cluster = Cluster::builder().data_dir(directory.path()).shim(crate::shim()).start().await.expect("starts");
     cluster.functions().register("diary", diary).expect("free");
     for expected in ["dear day\n", "dear day\ndear day\n"] {
         cluster.apply(DIARY).await.expect("applied");
         let address = cluster.reach("pod/diary", "default").expect("a name");
-        address.ready(SOON).await.expect("in time");
+        address.ready(TIMEOUT).await.expect("in time");
         assert_eq!(address.ask::<String>("day").await.as_deref(), Ok(expected));
         cluster.delete::<Pod>("default", "diary").await.expect("deleted");
-        cluster.wait_for(("default", "diary"), SOON, |pod: Option<&Pod>| pod.is_none()).await.expect("in time");
+        cluster.wait_for(("default", "diary"), TIMEOUT, |pod: Option<&Pod>| pod.is_none()).await.expect("in time");
     }
     cluster.stop().await;
 }

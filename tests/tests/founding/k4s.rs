@@ -14,7 +14,7 @@ use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::eventually;
 
 /// Timeout for operations that take about a second on an idle machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cluster shared by the tests in this file.
 fn cluster() -> &'static SteerUp {
@@ -27,13 +27,13 @@ fn root() -> PathBuf {
 }
 
 /// A namespace of the cluster.
-struct Space(&'static str);
+struct TestNamespace(&'static str);
 
-impl Space {
+impl TestNamespace {
     fn new(name: &'static str) -> Self {
-        let space = Space(name);
-        space.says(&["apply", "-f", "-"], &format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}}}}}"));
-        space
+        let ns = TestNamespace(name);
+        ns.ok(&["apply", "-f", "-"], &format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}}}}}"));
+        ns
     }
 
     /// Runs `steer` with these arguments and this input. Returns whether it succeeded, with its
@@ -51,29 +51,29 @@ impl Space {
     }
 
     #[track_caller]
-    fn says(&self, words: &[&str], input: &str) -> String {
+    fn ok(&self, words: &[&str], input: &str) -> String {
         let (is_well, text) = self.run(words, input);
         assert!(is_well, "{words:?}: {text}");
         text.trim().to_owned()
     }
 
     #[track_caller]
-    fn refuses(&self, words: &[&str], input: &str, expected: &str) {
+    fn fails(&self, words: &[&str], input: &str, expected: &str) {
         let (is_well, text) = self.run(words, input);
         assert!(!is_well && text.contains(expected), "{words:?}: no {expected:?} in {text}");
     }
 
     /// Sends requests until the worker has started and returns this response.
-    fn answers(&self, to: &str, value: &str, expected: &str) {
-        eventually(SOON, &format!("{to} answers {expected}"), || match self.run(&["ask", to, value], "") {
+    fn wait_for_reply(&self, to: &str, value: &str, expected: &str) {
+        eventually(TIMEOUT, &format!("{to} answers {expected}"), || match self.run(&["ask", to, value], "") {
             (true, text) if text.trim() == expected => Ok(()),
             (_, text) => Err(text),
         });
     }
 
     /// Waits until a worker has printed this text.
-    fn prints(&self, pod: &str, expected: &str) {
-        eventually(SOON, expected, || match self.run(&["logs", pod], "") {
+    fn wait_for_log(&self, pod: &str, expected: &str) {
+        eventually(TIMEOUT, expected, || match self.run(&["logs", pod], "") {
             (true, text) if text.contains(expected) => Ok(()),
             (_, text) => Err(text),
         });
@@ -91,49 +91,49 @@ fn yaml(section: &str) -> String {
 
 #[test]
 fn resource_types() {
-    let space = Space::new("k4s-types");
-    let applied = space.says(&["apply", "-f", "-"], &yaml("Resource types"));
+    let ns = TestNamespace::new("k4s-types");
+    let applied = ns.ok(&["apply", "-f", "-"], &yaml("Resource types"));
     let expected = "container/my-worker created: function workers/echo_worker\n\
                     replicaset/my-replicaset created: function workers/echo_worker\n\
                     service/my-service created: messages to containers by name";
     assert_eq!(applied, expected);
-    space.answers("service/my-service", "there", "HELLO: there");
-    space.answers("my-replicaset-2", "two", "HELLO: two");
-    let again = space.says(&["apply", "-f", "-"], &yaml("Resource types"));
+    ns.wait_for_reply("service/my-service", "there", "HELLO: there");
+    ns.wait_for_reply("my-replicaset-2", "two", "HELLO: two");
+    let again = ns.ok(&["apply", "-f", "-"], &yaml("Resource types"));
     assert_eq!(again, expected.replace("created", "unchanged"));
-    space.says(&["delete", "-f", "-"], &yaml("Resource types"));
-    eventually(SOON, "all pods are gone", || {
-        let pods = space.says(&["get", "pods", "-o", "name"], "");
+    ns.ok(&["delete", "-f", "-"], &yaml("Resource types"));
+    eventually(TIMEOUT, "all pods are gone", || {
+        let pods = ns.ok(&["get", "pods", "-o", "name"], "");
         if pods.contains("my-") { Err(pods) } else { Ok(()) }
     });
 }
 
 #[test]
 fn example_2_a_scalable_service() {
-    let space = Space::new("k4s-scalable");
-    space.says(&["apply", "-f", "-"], &yaml("Example 2"));
-    space.answers("service/processors", "message", "MESSAGE");
-    space.answers("processor-rs-4", "last", "LAST");
+    let ns = TestNamespace::new("k4s-scalable");
+    ns.ok(&["apply", "-f", "-"], &yaml("Example 2"));
+    ns.wait_for_reply("service/processors", "message", "MESSAGE");
+    ns.wait_for_reply("processor-rs-4", "last", "LAST");
 }
 
 #[test]
 fn example_3_a_calculator() {
-    let space = Space::new("k4s-calculator");
-    space.says(&["apply", "-f", "-"], &yaml("Example 3"));
-    space.answers("service/calculator", r#"{"operation": "sum", "operands": [1, 2, 3, 4, 5]}"#, "15");
+    let ns = TestNamespace::new("k4s-calculator");
+    ns.ok(&["apply", "-f", "-"], &yaml("Example 3"));
+    ns.wait_for_reply("service/calculator", r#"{"operation": "sum", "operands": [1, 2, 3, 4, 5]}"#, "15");
 }
 
 #[test]
 fn example_4_a_pipeline() {
-    let space = Space::new("k4s-pipeline");
-    space.says(&["apply", "-f", "-"], &yaml("Example 4"));
-    space.prints("aggregator", "\"count\":5");
+    let ns = TestNamespace::new("k4s-pipeline");
+    ns.ok(&["apply", "-f", "-"], &yaml("Example 4"));
+    ns.wait_for_log("aggregator", "\"count\":5");
 }
 
 #[test]
 fn workers_in_any_language() {
-    let space = Space::new("k4s-language");
-    let applied = space.says(&["apply", "-f", "-"], &yaml("Workers in any language"));
+    let ns = TestNamespace::new("k4s-language");
+    let applied = ns.ok(&["apply", "-f", "-"], &yaml("Workers in any language"));
     assert_eq!(applied, "container/upper created: process python3");
     let others = "
 kind: Service
@@ -144,18 +144,18 @@ kind: Container
 metadata: {name: chain}
 spec: {module: workers, function: processor_worker, parameters: {operation: reverse, forward_to: upper}}
 ";
-    space.says(&["apply", "-f", "-"], others);
-    space.answers("upper", "plain", "PLAIN");
-    space.answers("service/uppers", "by name", "BY NAME");
-    space.answers("chain", "on", "no");
+    ns.ok(&["apply", "-f", "-"], others);
+    ns.wait_for_reply("upper", "plain", "PLAIN");
+    ns.wait_for_reply("service/uppers", "by name", "BY NAME");
+    ns.wait_for_reply("chain", "on", "no");
     // A number has no upper(): the worker fails with the request and is restarted.
-    space.refuses(&["ask", "upper", "7"], "", "without a response");
-    space.answers("upper", "again", "AGAIN");
+    ns.fails(&["ask", "upper", "7"], "", "without a response");
+    ns.wait_for_reply("upper", "again", "AGAIN");
 }
 
 #[test]
 fn mistakes_name_their_cause() {
-    let space = Space::new("k4s-mistakes");
+    let ns = TestNamespace::new("k4s-mistakes");
     let container = |spec: &str| format!("kind: Container\nmetadata: {{name: a}}\nspec: {spec}\n");
     for (manifest, expected) in [
         (container("{module: workers, function: ecko_worker}"), "there is no function workers/ecko_worker"),
@@ -165,47 +165,45 @@ fn mistakes_name_their_cause() {
         ("kind: Pod\nmetadata: {name: a}".into(), "has no apiVersion"),
         ("kind: Service\nmetadata: {name: a}\nspec: {selector: {a: b}}".into(), "has no apiVersion"),
     ] {
-        space.refuses(&["apply", "-f", "-"], &manifest, expected);
+        ns.fails(&["apply", "-f", "-"], &manifest, expected);
     }
-    space.says(&["apply", "-f", "-"], "kind: Service\nmetadata: {name: lonely}\nspec: {selector: 'none-*'}");
-    space.refuses(&["ask", "service/lonely", "x"], "", "lonely");
-    space.refuses(&["send", "nobody", "x"], "", "nobody");
-    eventually(SOON, "an event tells that it selects nothing", || {
-        let events = space.says(&["events"], "");
+    ns.ok(&["apply", "-f", "-"], "kind: Service\nmetadata: {name: lonely}\nspec: {selector: 'none-*'}");
+    ns.fails(&["ask", "service/lonely", "x"], "", "lonely");
+    ns.fails(&["send", "nobody", "x"], "", "nobody");
+    eventually(TIMEOUT, "an event reports that it selects nothing", || {
+        let events = ns.ok(&["events"], "");
         if events.contains("no pod has a matching name") { Ok(()) } else { Err(events) }
     });
-    space.says(&["apply", "-f", "-"], "kind: ReplicaSet\nmetadata: {name: early}\nspec: {container: late}");
+    ns.ok(&["apply", "-f", "-"], "kind: ReplicaSet\nmetadata: {name: early}\nspec: {container: late}");
     assert!(
-        space
-            .says(&["events"], "")
-            .contains("container \"late\" not found: the replicas are created once it is applied")
+        ns.ok(&["events"], "").contains("container \"late\" not found: the replicas are created once it is applied")
     );
-    space.says(
+    ns.ok(
         &["apply", "-f", "-"],
         &container("{module: workers, function: echo_worker}").replace("name: a", "name: late"),
     );
-    space.answers("early-0", "now", "ECHO: now");
+    ns.wait_for_reply("early-0", "now", "ECHO: now");
 }
 
 #[test]
 fn workers_on_other_hosts() {
-    let space = Space::new("k4s-hosts");
+    let ns = TestNamespace::new("k4s-hosts");
     let _agent = Agent::join(cluster(), "elsewhere");
     let manifest = yaml("Workers in any language")
         .replace("spec:\n", "spec:\n  nodeSelector: {kubernetes.io/hostname: elsewhere}\n");
-    space.says(&["apply", "-f", "-"], &manifest);
-    space.answers("upper", "far", "FAR");
+    ns.ok(&["apply", "-f", "-"], &manifest);
+    ns.wait_for_reply("upper", "far", "FAR");
     let near = "kind: Container\nmetadata: {name: near}\nspec: {module: workers, function: echo_worker}";
-    space.says(&["apply", "-f", "-"], near);
-    space.answers("near", "x", "ECHO: x");
+    ns.ok(&["apply", "-f", "-"], near);
+    ns.wait_for_reply("near", "x", "ECHO: x");
     // A request to a function in this process and back.
     let caller = manifest.replace("name: upper", "name: caller").replace(
         "answer = {\"answer\": message[\"value\"].upper(), \"to\": message[\"id\"]}",
         "print(json.dumps({\"ask\": \"near\", \"value\": \"from afar\", \"id\": 1}), file=lines, flush=True); \
          answer = {\"answer\": json.loads(lines.readline())[\"answer\"], \"to\": message[\"id\"]}",
     );
-    space.says(&["apply", "-f", "-"], &caller);
-    space.answers("caller", "go", "ECHO: from afar");
+    ns.ok(&["apply", "-f", "-"], &caller);
+    ns.wait_for_reply("caller", "go", "ECHO: from afar");
 }
 
 #[test]

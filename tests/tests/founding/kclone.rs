@@ -12,24 +12,24 @@ use steersman_tests::steer::binary;
 use steersman_tests::wait::{eventually, until};
 
 /// Timeout for operations that take about a second on an idle machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A directory with the `kclone` program, as in its documentation.
-struct Folder(tempfile::TempDir);
+struct WorkDir(tempfile::TempDir);
 
 /// Exit code and output of a command.
 #[derive(Debug)]
-struct Ended {
+struct CommandOutput {
     code: Option<i32>,
     stdout: String,
     stderr: String,
 }
 
-impl Folder {
+impl WorkDir {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a temporary folder");
         std::os::unix::fs::symlink(binary(), dir.path().join("kclone")).expect("a link");
-        Folder(dir)
+        WorkDir(dir)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -48,16 +48,16 @@ impl Folder {
     }
 
     /// Runs `./kclone` with these arguments.
-    fn run(&self, line: &str) -> Ended {
+    fn run(&self, line: &str) -> CommandOutput {
         let words: Vec<&str> = line.split_whitespace().collect();
         let output = self.command(&self.path("kclone")).args(words).output().expect("kclone starts");
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-        Ended { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
+        CommandOutput { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
     }
 
     /// Runs a command that must succeed and returns its output.
     #[track_caller]
-    fn says(&self, line: &str) -> String {
+    fn ok(&self, line: &str) -> String {
         let ended = self.run(line);
         assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
         ended.stdout
@@ -90,38 +90,35 @@ fn rows(table: &str) -> Vec<Vec<&str>> {
 
 #[test]
 fn quick_start() {
-    let folder = Folder::new();
+    let dir = WorkDir::new();
     for line in ["", "--help"] {
-        let help = folder.says(line);
+        let help = dir.ok(line);
         assert!(help.contains("node-add") && help.contains("control-loop"), "{help}");
     }
-    let banner = folder.says("--up");
-    assert_eq!((banner.lines().count(), folder.says("up")), (22, banner));
-    assert!(!folder.path("golang_cluster.db").exists(), "nothing was to be kept");
+    let banner = dir.ok("--up");
+    assert_eq!((banner.lines().count(), dir.ok("up")), (22, banner));
+    assert!(!dir.path("golang_cluster.db").exists(), "nothing was to be kept");
 }
 
 #[test]
 fn go_command_reference() {
-    let folder = Folder::new();
-    assert_eq!(folder.says("--db my.db node-add node-a --cpu 4 --mem 4096"), "Added node node-a\n");
-    assert_eq!(folder.says("nodes"), "No nodes present\n", "the default database is another");
+    let dir = WorkDir::new();
+    assert_eq!(dir.ok("--db my.db node-add node-a --cpu 4 --mem 4096"), "Added node node-a\n");
+    assert_eq!(dir.ok("nodes"), "No nodes present\n", "the default database is another");
+    assert_eq!(dir.ok("pod-create nginx-1 --image nginx:latest --cpu 1 --mem 128"), "Created pod pod-1 -> Pending\n");
+    assert_eq!(dir.ok("n node-a -c 4 -m 4096 -l zone=b,disk=ssd"), "Added node node-a\n");
     assert_eq!(
-        folder.says("pod-create nginx-1 --image nginx:latest --cpu 1 --mem 128"),
-        "Created pod pod-1 -> Pending\n"
-    );
-    assert_eq!(folder.says("n node-a -c 4 -m 4096 -l zone=b,disk=ssd"), "Added node node-a\n");
-    assert_eq!(
-        folder.says("deploy-create web --image nginx:latest --replicas 3"),
+        dir.ok("deploy-create web --image nginx:latest --replicas 3"),
         "Created deployment web with 3 replicas\n"
     );
-    assert_eq!(folder.says("services"), "No services present\n");
-    assert_eq!(folder.says("state-save state.json"), "Saved state to state.json\n");
-    assert_eq!(folder.says("p big -i x -c 5 -m 1"), "Created pod pod-5 -> Pending\n");
+    assert_eq!(dir.ok("services"), "No services present\n");
+    assert_eq!(dir.ok("state-save state.json"), "Saved state to state.json\n");
+    assert_eq!(dir.ok("p big -i x -c 5 -m 1"), "Created pod pod-5 -> Pending\n");
     let status = "  cpu_used    cpu_total    mem_used    mem_total
 ----------  -----------  ----------  -----------
          4            4         512         4096
 ";
-    assert_eq!(folder.says("status"), status);
+    assert_eq!(dir.ok("status"), status);
     let pods = "\
 uid    name     image         phase    node      cpu    mem  labels
 -----  -------  ------------  -------  ------  -----  -----  --------
@@ -131,86 +128,83 @@ pod-3  web-2    nginx:latest  Running  node-a      1    128  app=web
 pod-4  web-3    nginx:latest  Running  node-a      1    128  app=web
 pod-5  big      x             Pending              5      1
 ";
-    assert_eq!(folder.says("pods"), pods);
-    assert_eq!(folder.says("rm-node node-a"), "Removed node node-a\n");
-    assert!(rows(&folder.says("pods")).iter().all(|row| row[3] == "Pending"));
-    assert_eq!(folder.says("node node-b --cpu 8"), "Added node node-b\n");
-    assert_eq!(rows(&folder.says("nodes")), [["node-b", "4", "8", "512", "4096"]]);
-    assert_eq!(rows(&folder.says("pods"))[4][3], "Pending", "only the last one has to wait");
+    assert_eq!(dir.ok("pods"), pods);
+    assert_eq!(dir.ok("rm-node node-a"), "Removed node node-a\n");
+    assert!(rows(&dir.ok("pods")).iter().all(|row| row[3] == "Pending"));
+    assert_eq!(dir.ok("node node-b --cpu 8"), "Added node node-b\n");
+    assert_eq!(rows(&dir.ok("nodes")), [["node-b", "4", "8", "512", "4096"]]);
+    assert_eq!(rows(&dir.ok("pods"))[4][3], "Pending", "only the last one has to wait");
 }
 
 #[test]
-fn services_take_turns_between_calls() {
-    let folder = Folder::new();
-    folder.says("node-add a");
-    folder.says("deploy-create web --image nginx --replicas 2");
-    assert_eq!(
-        folder.says("service-create web --selector app=web --port 80"),
-        "Created service web with VIP 10.96.0.1\n"
-    );
-    assert_eq!(folder.says("service-create db"), "Created service db with VIP 10.96.0.2\n");
+fn services_round_robin_across_calls() {
+    let dir = WorkDir::new();
+    dir.ok("node-add a");
+    dir.ok("deploy-create web --image nginx --replicas 2");
+    assert_eq!(dir.ok("service-create web --selector app=web --port 80"), "Created service web with VIP 10.96.0.1\n");
+    assert_eq!(dir.ok("service-create db"), "Created service db with VIP 10.96.0.2\n");
     let table = "\
 name    vip          port  targets      selector
 ------  ---------  ------  -----------  ----------
 web     10.96.0.1      80  pod-1,pod-2  app=web
 db      10.96.0.2      80               app=db
 ";
-    assert_eq!(folder.says("services"), table);
+    assert_eq!(dir.ok("services"), table);
     for uid in ["pod-1", "pod-2", "pod-1"] {
-        assert_eq!(folder.says("service-route web"), format!("Service web routed to pod {uid}\n"));
+        assert_eq!(dir.ok("service-route web"), format!("Service web routed to pod {uid}\n"));
     }
-    assert_eq!(folder.says("pod-delete pod-1"), "Deleted pod pod-1\n");
-    assert_eq!(folder.says("service-route web"), "Service web routed to pod pod-2\n");
-    assert_eq!(folder.says("deploy-scale web --replicas 3"), "Scaled web to 3 replicas\n");
-    let pods = folder.says("pods");
+    assert_eq!(dir.ok("pod-delete pod-1"), "Deleted pod pod-1\n");
+    assert_eq!(dir.ok("service-route web"), "Service web routed to pod pod-2\n");
+    assert_eq!(dir.ok("deploy-scale web --replicas 3"), "Scaled web to 3 replicas\n");
+    let pods = dir.ok("pods");
     let names: Vec<_> = rows(&pods).into_iter().map(|row| (row[0], row[1])).collect();
     assert_eq!(names, [("pod-2", "web-2"), ("pod-3", "web-2"), ("pod-4", "web-3")]);
-    folder.fails("service-route db", 1, &["service db has no ready pods"]);
+    dir.fails("service-route db", 1, &["service db has no ready pods"]);
 }
 
 #[test]
-fn the_control_loop_runs_processes_and_starts_them_again() {
-    let folder = Folder::new();
-    folder.says("--db my.db node-add a");
-    folder.says("--db my.db deploy-create web --image nginx --replicas 2");
-    folder.says("--db my.db pod-delete pod-1");
-    let log = std::fs::File::create(folder.path("log")).expect("a file");
-    let mut command = folder.command(&folder.path("kclone"));
+fn the_control_loop_runs_and_restarts_processes() {
+    let dir = WorkDir::new();
+    dir.ok("--db my.db node-add a");
+    dir.ok("--db my.db deploy-create web --image nginx --replicas 2");
+    dir.ok("--db my.db pod-delete pod-1");
+    let log = std::fs::File::create(dir.path("log")).expect("a file");
+    let mut command = dir.command(&dir.path("kclone"));
     command.args(["control-loop", "my.db", "--interval", "1"]).stdout(log.try_clone().expect("a file")).stderr(log);
     let mut control = Loop(command.spawn().expect("kclone starts"));
-    let printed = || std::fs::read_to_string(folder.path("log")).expect("text");
-    until(SOON, "the deployment is whole", || rows(&folder.says("--db my.db pods")).len() == 2, printed);
+    let printed = || std::fs::read_to_string(dir.path("log")).expect("text");
+    until(TIMEOUT, "the deployment is whole", || rows(&dir.ok("--db my.db pods")).len() == 2, printed);
     assert_eq!(printed(), "Starting control loop with DB my.db (ctrl-c to stop)\n");
 
     // The duration identifies the process.
     let seconds = format!("9{}.5", std::process::id());
-    folder.says("--db my.db service-create job --port 81 --target-port 8081");
-    let created = folder.says(&format!("--db my.db pod-create job --image busybox -- sleep {seconds}"));
+    dir.ok("--db my.db service-create job --port 81 --target-port 8081");
+    let created = dir.ok(&format!("--db my.db pod-create job --image busybox -- sleep {seconds}"));
     assert_eq!(created, "Created pod pod-4 -> Running\n");
-    let find = || process::with_words(|words| words == ["sleep", seconds.as_str()]);
+    let find = || process::find_by_args(|words| words == ["sleep", seconds.as_str()]);
     let running = || find().first().copied().ok_or_else(printed);
-    let first = eventually(SOON, "the process runs", running);
+    let first = eventually(TIMEOUT, "the process runs", running);
     let environment = std::fs::read(format!("/proc/{first}/environ")).expect("it runs");
     let environment = String::from_utf8_lossy(&environment);
     assert!(environment.contains("JOB_SERVICE_PORT=81\0"), "{environment}");
     assert!(process::signal(first, Signal::KILL));
     let again = || running().and_then(|pid| if pid == first { Err(printed()) } else { Ok(pid) });
-    eventually(SOON, "it is started again", again);
+    eventually(TIMEOUT, "it is started again", again);
     let restarted = || {
-        let pods = folder.says("--db my.db pods --wide");
+        let pods = dir.ok("--db my.db pods --wide");
         rows(&pods).iter().any(|row| row[0] == "pod-4" && row[7..9] == ["process", "1"])
     };
-    until(SOON, "its restart is counted", restarted, printed);
+    until(TIMEOUT, "its restart is counted", restarted, printed);
 
     assert!(process::signal(control.0.id(), Signal::INT));
-    let ended = eventually(SOON, "the loop ends", || control.0.try_wait().expect("a child").ok_or_else(printed));
+    let ended = eventually(TIMEOUT, "the loop ends", || control.0.try_wait().expect("a child").ok_or_else(printed));
     assert_eq!((ended.code(), find()), (Some(0), vec![]), "{}", printed());
-    assert!(!folder.path("my.db.pods").exists());
+    assert!(!dir.path("my.db.pods").exists());
 }
 
 #[test]
-fn mistakes_in_the_command_line_end_with_2() {
-    let folder = Folder::new();
+fn usage_errors_exit_with_2() {
+    let dir = WorkDir::new();
     for (line, words) in [
         ("node-add", &["<NAME>"][..]),
         ("node-add a --cpu four", &["four", "--cpu"]),
@@ -227,17 +221,17 @@ fn mistakes_in_the_command_line_end_with_2() {
         ("control-loop my.db --interval 0", &["0"]),
         ("destroy", &["destroy"]),
     ] {
-        folder.fails(line, 2, words);
+        dir.fails(line, 2, words);
     }
 }
 
 #[test]
-fn unknown_and_repeated_names_end_with_1() {
-    let folder = Folder::new();
+fn unknown_and_duplicate_names_exit_with_1() {
+    let dir = WorkDir::new();
     for line in ["node-add a", "pod-create web --image x", "deploy-create web --image x", "service-create web"] {
-        folder.says(line);
+        dir.ok(line);
     }
-    let before = std::fs::read(folder.path("golang_cluster.db")).expect("a database");
+    let before = std::fs::read(dir.path("golang_cluster.db")).expect("a database");
     for (line, words) in [
         ("node-add a", "node a already exists"),
         ("remove-node b", "node b not found"),
@@ -247,25 +241,25 @@ fn unknown_and_repeated_names_end_with_1() {
         ("service-create web", "service web already exists"),
         ("service-route db", "service db not found"),
     ] {
-        folder.fails(line, 1, &[words]);
+        dir.fails(line, 1, &[words]);
     }
-    assert!(std::fs::read(folder.path("golang_cluster.db")).expect("a database") == before);
+    assert!(std::fs::read(dir.path("golang_cluster.db")).expect("a database") == before);
     // Pod names need not be unique.
-    assert_eq!(folder.says("pod-create web --image x"), "Created pod pod-3 -> Running\n");
+    assert_eq!(dir.ok("pod-create web --image x"), "Created pod pod-3 -> Running\n");
 }
 
 #[test]
-fn two_commands_at_once_both_count() {
-    let folder = Folder::new();
-    folder.says("node-add a --cpu 100 --mem 100000");
+fn concurrent_commands_both_take_effect() {
+    let dir = WorkDir::new();
+    dir.ok("node-add a --cpu 100 --mem 100000");
     let words = |number: i32| ["pod-create".to_owned(), format!("p{number}"), "--image".to_owned(), "x".to_owned()];
-    let start = |number| folder.command(&folder.path("kclone")).args(words(number)).spawn().expect("kclone starts");
+    let start = |number| dir.command(&dir.path("kclone")).args(words(number)).spawn().expect("kclone starts");
     let children: Vec<Child> = (0..8).map(start).collect();
     for child in children {
         let output = child.wait_with_output().expect("it ends");
         assert!(output.status.success(), "{output:?}");
     }
-    let pods = folder.says("pods");
+    let pods = dir.ok("pods");
     let uids: Vec<&str> = rows(&pods).into_iter().map(|row| row[0]).collect();
     assert_eq!(uids, ["pod-1", "pod-2", "pod-3", "pod-4", "pod-5", "pod-6", "pod-7", "pod-8"], "{pods}");
 }

@@ -16,7 +16,7 @@ use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::{eventually, until};
 
 /// Timeout for operations that take about a second on an idle machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(args: &[&str]) -> SteerUp {
     SteerUp::start_command("kube9", Options::with(args))
@@ -33,26 +33,26 @@ fn address(up: &SteerUp) -> &str {
 }
 
 /// Status, headers and body of a response.
-type Answer = (u16, String, String);
+type Response = (u16, String, String);
 
 /// Sends a request with these headers.
-fn exchange(address: &str, first: &str, lines: &[&str], body: &[u8]) -> Answer {
+fn exchange(address: &str, first: &str, lines: &[&str], body: &[u8]) -> Response {
     let mut stream = TcpStream::connect(address).expect("the service listens");
-    stream.set_read_timeout(Some(SOON * 2)).expect("a limit");
+    stream.set_read_timeout(Some(TIMEOUT * 2)).expect("a limit");
     let mut head = format!("{first} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n", body.len());
     lines.iter().for_each(|line| head.push_str(&format!("{line}\r\n")));
     stream.write_all(format!("{head}\r\n").as_bytes()).expect("sent");
     // A server that rejects a body may close the connection early.
     let _cut = stream.write_all(body);
-    let mut answer = Vec::new();
-    let read = stream.read_to_end(&mut answer);
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{first}: {answer:?} ({read:?})"));
+    let mut response = Vec::new();
+    let read = stream.read_to_end(&mut response);
+    let response = String::from_utf8_lossy(&response).into_owned();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{first}: {response:?} ({read:?})"));
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status");
     (status, head.to_owned(), body.to_owned())
 }
 
-fn ask_at(address: &str, method: &str, path: &str, body: Option<&Value>) -> (u16, Value) {
+fn request_at(address: &str, method: &str, path: &str, body: Option<&Value>) -> (u16, Value) {
     let host = format!("Host: {address}");
     let mut lines = vec![host.as_str()];
     lines.extend(body.map(|_| "Content-Type: application/json"));
@@ -62,14 +62,14 @@ fn ask_at(address: &str, method: &str, path: &str, body: Option<&Value>) -> (u16
 }
 
 fn get(up: &SteerUp, path: &str) -> Value {
-    let (status, value) = ask_at(address(up), "GET", path, None);
+    let (status, value) = request_at(address(up), "GET", path, None);
     assert_eq!(status, 200, "{path}: {value}");
     value
 }
 
 #[track_caller]
 fn send(up: &SteerUp, method: &str, path: &str, body: Option<Value>, wanted: u16) -> Value {
-    let (status, value) = ask_at(address(up), method, path, body.as_ref());
+    let (status, value) = request_at(address(up), method, path, body.as_ref());
     assert_eq!(status, wanted, "{method} {path}: {value}");
     value
 }
@@ -84,9 +84,9 @@ fn pod_of(name: &str, cores: u32, command: Value) -> Value {
 }
 
 #[track_caller]
-fn becomes(up: &SteerUp, path: &str, field: &str, wanted: &Value) -> Value {
-    eventually(SOON, &format!("{field} of {path} is {wanted}"), || {
-        let (_, value) = ask_at(address(up), "GET", path, None);
+fn wait_for(up: &SteerUp, path: &str, field: &str, wanted: &Value) -> Value {
+    eventually(TIMEOUT, &format!("{field} of {path} is {wanted}"), || {
+        let (_, value) = request_at(address(up), "GET", path, None);
         if value.pointer(field) == Some(wanted) { Ok(value) } else { Err(value.to_string()) }
     })
 }
@@ -100,7 +100,7 @@ fn has_fields(value: &Value, fields: &str) {
 
 /// Sections 2 and 3: models and routes.
 #[test]
-fn every_route_answers_with_its_fields() {
+fn every_route_returns_its_fields() {
     let up = shared();
     assert_eq!(get(up, "/"), "Kube_9 API is running!");
     assert_eq!(get(up, "/test_db"), "Database Connected!");
@@ -174,9 +174,9 @@ fn the_openapi_document_has_exactly_the_routes_that_are_served() {
     for operation in &operations {
         let (method, path) = operation.split_once(' ').expect("two words");
         let path = path.replace("{id}", "999999");
-        let (status, answer) = ask_at(address(up), &method.to_uppercase(), &path, None);
-        let is_route = !answer["error"].as_str().is_some_and(|error| error.starts_with("no route "));
-        assert!(status != 405 && is_route, "{operation}: {status} {answer}");
+        let (status, response) = request_at(address(up), &method.to_uppercase(), &path, None);
+        let is_route = !response["error"].as_str().is_some_and(|error| error.starts_with("no route "));
+        assert!(status != 405 && is_route, "{operation}: {status} {response}");
     }
     let node = &document["paths"]["/nodes/"]["post"]["requestBody"]["content"]["application/json"]["schema"];
     assert_eq!(node["required"], json!(["name", "cpu_cores_avail"]));
@@ -194,14 +194,16 @@ fn a_node_serves_its_own_routes_and_runs_pods_as_processes() {
     let up = start(&[]);
     node(&up, "own", 2);
     let port = get(&up, "/nodes/1")["container"]["port"].clone();
-    let own = format!("127.0.0.1:{port}");
-    let at = |method: &str, path: &str, body: Value| ask_at(&own, method, path, Some(&body).filter(|b| !b.is_null()));
+    let node_address = format!("127.0.0.1:{port}");
+    let at = |method: &str, path: &str, body: Value| {
+        request_at(&node_address, method, path, Some(&body).filter(|b| !b.is_null()))
+    };
     let status = at("GET", "/status", Value::Null).1;
     has_fields(&status, "id name node_type cpu_cores_total cpu_cores_avail health_status pod_ids components");
     assert!(at("GET", "/", Value::Null).1.as_str().is_some_and(|text| text.contains("running")));
 
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("said").display().to_string();
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("said").display().to_string();
     let spec = json!({
         "name": "direct", "cpu_cores_req": 1, "environment": {"WORD": "a $HOME <b>"},
         "containers": [{"command": format!("printf %s \"$WORD\" > {file}; exec sleep 1000")}],
@@ -211,8 +213,8 @@ fn a_node_serves_its_own_routes_and_runs_pods_as_processes() {
         (code, &ran["status"], &ran["pod_status"]["containers"][0]["status"]),
         (200, &json!("success"), &json!("running"))
     );
-    eventually(SOON, "the command has run", || match std::fs::read_to_string(&file) {
-        Ok(said) if said == "a $HOME <b>" => Ok(()),
+    eventually(TIMEOUT, "the command has run", || match std::fs::read_to_string(&file) {
+        Ok(content) if content == "a $HOME <b>" => Ok(()),
         other => Err(format!("{other:?}")),
     });
     assert_eq!(get(&up, "/pods/7")["name"], "direct", "the service knows it, too");
@@ -257,14 +259,14 @@ fn a_node_recovers_three_times_and_then_its_pods_move() {
         } else {
             send(&up, "POST", "/nodes/1/simulate/failure", None, 200);
         }
-        becomes(&up, "/nodes/1", "/recovery_attempts", &json!(attempt));
-        becomes(&up, "/nodes/1", "/health_status", &json!("healthy"));
+        wait_for(&up, "/nodes/1", "/recovery_attempts", &json!(attempt));
+        wait_for(&up, "/nodes/1", "/health_status", &json!("healthy"));
     }
     assert_eq!(get(&up, "/pods/1/health")["status"], "running", "pods outlive the process of their node");
     send(&up, "POST", "/nodes/1/force_cleanup", None, 400);
     send(&up, "POST", "/nodes/1/simulate/failure", None, 200);
-    becomes(&up, "/nodes/1", "/health_status", &json!("permanently_failed"));
-    let pods = eventually(SOON, "one pod moves, and one waits", || {
+    wait_for(&up, "/nodes/1", "/health_status", &json!("permanently_failed"));
+    let pods = eventually(TIMEOUT, "one pod moves, and one waits", || {
         let pods = get(&up, "/pods/");
         let states: BTreeSet<String> = pods
             .as_array()
@@ -278,10 +280,10 @@ fn a_node_recovers_three_times_and_then_its_pods_move() {
     let waits =
         pods.as_array().into_iter().flatten().find(|pod| pod["node"].is_null()).expect("one waits")["id"].clone();
     node(&up, "c", 2);
-    becomes(&up, &format!("/pods/{waits}"), "/node/name", &json!("c"));
+    wait_for(&up, &format!("/pods/{waits}"), "/node/name", &json!("c"));
 
-    let told = send(&up, "POST", "/nodes/1/heartbeat", Some(json!({})), 200);
-    assert_eq!((&told["should_stop_heartbeat"], &told["should_terminate"]), (&json!(true), &json!(true)));
+    let reply = send(&up, "POST", "/nodes/1/heartbeat", Some(json!({})), 200);
+    assert_eq!((&reply["should_stop_heartbeat"], &reply["should_terminate"]), (&json!(true), &json!(true)));
     send(&up, "POST", "/nodes/1/force_cleanup", None, 200);
     send(&up, "DELETE", "/nodes/1", None, 200);
     let gone = send(&up, "POST", "/nodes/1/heartbeat", Some(json!({"pod_ids": []})), 404);
@@ -294,8 +296,13 @@ fn a_node_that_falls_silent_is_started_again() {
     node(&up, "silent", 1);
     let process = get(&up, "/nodes/1")["container"]["id"].as_str().and_then(|id| id.parse().ok()).expect("a process");
     assert!(process::signal(process, Signal::STOP));
-    until(SOON, "another process takes its place", || !process::runs(process), || get(&up, "/nodes/1").to_string());
-    becomes(&up, "/nodes/1", "/health_status", &json!("healthy"));
+    until(
+        TIMEOUT,
+        "another process takes its place",
+        || !process::is_running(process),
+        || get(&up, "/nodes/1").to_string(),
+    );
+    wait_for(&up, "/nodes/1", "/health_status", &json!("healthy"));
     assert_ne!(get(&up, "/nodes/1")["recovery_attempts"], 0);
 }
 
@@ -307,36 +314,36 @@ fn nodes_and_pods_survive_a_restart_and_nothing_is_left_behind() {
     let mark = format!("kube9-{}", std::process::id());
     let command = format!(": {mark}; while :; do sleep 0.2; done");
     send(&up, "POST", "/pods/", Some(pod_of("kept", 1, json!(command))), 200);
-    let running = || process::with_words(|words| words.iter().any(|word| word.contains(&mark)));
+    let running = || process::find_by_args(|words| words.iter().any(|word| word.contains(&mark)));
     assert!(!running().is_empty());
     let data = up.data();
-    assert!(up.end(Signal::INT).success(), "{}", up.output());
+    assert!(up.stop(Signal::INT).success(), "{}", up.output());
     assert!(running().is_empty(), "{:?} are left", running());
-    assert!(process::around(data.path()).is_empty(), "{:?} are left", process::around(data.path()));
+    assert!(process::using_dir(data.path()).is_empty(), "{:?} are left", process::using_dir(data.path()));
 
     let up = SteerUp::start_command("kube9", Options { data: Some(data), ..Options::default() });
-    becomes(&up, "/nodes/1", "/health_status", &json!("healthy"));
-    until(SOON, "the pod runs again", || !running().is_empty(), || get(&up, "/pods/1").to_string());
+    wait_for(&up, "/nodes/1", "/health_status", &json!("healthy"));
+    until(TIMEOUT, "the pod runs again", || !running().is_empty(), || get(&up, "/pods/1").to_string());
     assert_eq!(get(&up, "/nodes/1")["recovery_attempts"], 0, "a restart is no failure");
     assert_eq!(node(&up, "new", 1)["id"], 2);
 
     // After a crash the pod processes keep running, and the next start adopts them.
     let (mut up, before) = (up, running());
     let data = up.data();
-    up.end(Signal::KILL);
+    up.stop(Signal::KILL);
     let up = SteerUp::start_command("kube9", Options { data: Some(data), ..Options::default() });
-    becomes(&up, "/nodes/1", "/health_status", &json!("healthy"));
+    wait_for(&up, "/nodes/1", "/health_status", &json!("healthy"));
     assert_eq!(running().first(), before.first(), "the same process");
 }
 
 #[test]
-fn a_pod_that_ends_tells_its_code_and_gives_its_cores_back() {
+fn a_finished_pod_reports_its_exit_code_and_releases_its_cores() {
     let up = shared();
     let made = node(up, "ending", 50);
     let ended = |name: &str, command: Value| {
         let made = send(up, "POST", "/pods/", Some(pod_of(name, 50, command)), 200)["pod_details"]["id"].clone();
         let path = format!("/pods/{made}");
-        eventually(SOON, "it ends", || {
+        eventually(TIMEOUT, "it ends", || {
             let pod = get(up, &path);
             if pod["containers"][0]["exit_code"].is_null() { Err(pod.to_string()) } else { Ok(pod) }
         })
@@ -349,12 +356,12 @@ fn a_pod_that_ends_tells_its_code_and_gives_its_cores_back() {
     let program = "/no/such/\u{1b}]0;<b>\u{7}";
     let refused = send(up, "POST", "/pods/", Some(pod_of("refused", 50, json!([program]))), 500);
     assert!(refused["error"].as_str().is_some_and(|error| error.contains("the node rejects pod")), "{refused}");
-    assert!(!up.output().contains(['\u{1b}', '\u{7}']), "what others wrote steers no terminal: {:?}", up.output());
+    assert!(!up.output().contains(['\u{1b}', '\u{7}']), "untrusted text has no control characters: {:?}", up.output());
     let pods = get(up, "/pods/");
     let stays = pods.as_array().into_iter().flatten().find(|pod| pod["name"] == "refused").expect("it stays");
     assert_eq!(stays["health_status"], "failed");
     until(
-        SOON,
+        TIMEOUT,
         "all cores are free",
         || get(up, &format!("/nodes/{}", made["id"]))["cpu_cores_avail"] == 50,
         String::new,

@@ -9,9 +9,9 @@ use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::{Kubectl, binaries};
 use steersman_tests::steer::{Options, SteerUp};
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
-fn may(k: &Kubectl, args: &[&str]) {
+fn assert_allowed(k: &Kubectl, args: &[&str]) {
     let all: Vec<&str> = ["auth", "can-i"].iter().chain(args).copied().collect();
     assert_eq!(k.ok(&all).trim(), "yes", "{args:?}");
 }
@@ -19,11 +19,11 @@ fn may(k: &Kubectl, args: &[&str]) {
 #[test]
 fn an_administrator_may_do_everything() {
     each("may", |k| {
-        may(k, &["get", "pods"]);
-        may(k, &["delete", "deployments.apps/web", "--namespace", "kube-system"]);
-        may(k, &["get", "pods", "--subresource", "log"]);
-        may(k, &["*", "*", "--all-namespaces"]);
-        may(k, &["get", "/version"]);
+        assert_allowed(k, &["get", "pods"]);
+        assert_allowed(k, &["delete", "deployments.apps/web", "--namespace", "kube-system"]);
+        assert_allowed(k, &["get", "pods", "--subresource", "log"]);
+        assert_allowed(k, &["*", "*", "--all-namespaces"]);
+        assert_allowed(k, &["get", "/version"]);
         let list = k.ok(&["auth", "can-i", "--list"]);
         has(&list, "*.*");
         has(&list, "[*]");
@@ -31,7 +31,7 @@ fn an_administrator_may_do_everything() {
 }
 
 #[test]
-fn whoami_tells_the_user_and_the_groups() {
+fn whoami_prints_the_user_and_the_groups() {
     each("whoami", |k| {
         if k.minor() < 28 {
             return;
@@ -46,8 +46,8 @@ fn whoami_tells_the_user_and_the_groups() {
 /// Writes a kubeconfig with the stored identity of a node.
 fn kubeconfig(agent: &Agent, server: &str, into: &Path) {
     let text = std::fs::read_to_string(agent.data().join("membership.json")).expect("the node has joined");
-    let kept: Value = serde_json::from_str(&text).expect("JSON");
-    let data = |field: &str| STANDARD.encode(kept[field].as_str().expect("PEM"));
+    let identity: Value = serde_json::from_str(&text).expect("JSON");
+    let data = |field: &str| STANDARD.encode(identity[field].as_str().expect("PEM"));
     let cluster = json!({"server": server, "certificate-authority-data": data("authority")});
     let user = json!({"client-certificate-data": data("certificate"), "client-key-data": data("key")});
     let config = json!({"apiVersion": "v1", "kind": "Config", "current-context": "c",
@@ -61,7 +61,7 @@ fn the_agent_of_a_joined_node_gets_what_its_pods_need_and_no_more() {
     let up = SteerUp::start_with(Options::with(&["--default-runtime", "process", "--nodes", "0"]));
     let agent = Agent::join(&up, "second");
     let k = up.kubectl();
-    k.becomes(SOON, "node/second", "{.status.conditions[?(@.type==\"Ready\")].status}", "True");
+    k.wait_for(TIMEOUT, "node/second", "{.status.conditions[?(@.type==\"Ready\")].status}", "True");
     for name in ["mine", "other"] {
         k.ok(&["create", "secret", "generic", name, "--from-literal=password=hush"]);
         k.ok(&["create", "configmap", name, "--from-literal=file=text"]);
@@ -75,7 +75,7 @@ fn the_agent_of_a_joined_node_gets_what_its_pods_need_and_no_more() {
             "env": [{"name": "FILES", "value": "/files"},
                 {"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "mine", "key": "password"}}}]}]}});
     apply(&k, &pod.to_string());
-    k.becomes(SOON, "pod/p", "{.status.phase}", "Succeeded");
+    k.wait_for(TIMEOUT, "pod/p", "{.status.phase}", "Succeeded");
     assert_eq!(k.ok(&["logs", "p"]).trim(), "text hush");
     has(&k.ok(&["get", "events"]), "Started");
 
@@ -83,9 +83,9 @@ fn the_agent_of_a_joined_node_gets_what_its_pods_need_and_no_more() {
     kubeconfig(&agent, up.url(), &file);
     for binary in binaries() {
         let node = Kubectl::new(binary, &file);
-        may(&node, &["get", "secret/mine"]);
-        may(&node, &["get", "configmap/mine"]);
-        may(&node, &["delete", "pod/p"]);
+        assert_allowed(&node, &["get", "secret/mine"]);
+        assert_allowed(&node, &["get", "configmap/mine"]);
+        assert_allowed(&node, &["delete", "pod/p"]);
         for not in [["get", "secret/other"], ["list", "secrets"], ["create", "pods"], ["delete", "node/second"]] {
             let output = node.run(&["auth", "can-i", not[0], not[1]]);
             assert_eq!((output.stdout.split_whitespace().next(), output.status), (Some("no"), Some(1)), "{output}");

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use steersman_tests::manifests::Web;
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
 /// Two measurement windows, one evaluation of the autoscaler, and a margin.
-const SCALED: Duration = Duration::from_secs(90);
+const SCALE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A workload that keeps a thread busy and requests a fifth of a core.
 fn busy(name: &str) -> String {
@@ -22,29 +22,34 @@ fn busy(name: &str) -> String {
 }
 
 #[test]
-fn a_busy_workload_grows_as_far_as_it_may() {
+fn a_busy_workload_scales_to_max_replicas() {
     each("autoscale", |k| {
         apply(k, &busy("busy"));
         has(&k.ok(&["autoscale", "deployment", "busy", "--cpu-percent=50", "--min=1", "--max=3"]), "autoscaled");
-        k.becomes(SOON, "hpa/busy", "{.spec.maxReplicas}", "3");
-        k.becomes(SCALED, "deployment/busy", "{.spec.replicas}", "3");
+        k.wait_for(TIMEOUT, "hpa/busy", "{.spec.maxReplicas}", "3");
+        k.wait_for(SCALE_TIMEOUT, "deployment/busy", "{.spec.replicas}", "3");
         let table = k.ok(&["get", "hpa", "busy"]);
         has(&table, "Deployment/busy");
         has(&table, "%/50%");
         let active = "{.status.conditions[?(@.type=='ScalingActive')].reason}";
-        k.becomes(SOON, "horizontalpodautoscalers.v2.autoscaling/busy", active, "ValidMetricFound");
+        k.wait_for(TIMEOUT, "horizontalpodautoscalers.v2.autoscaling/busy", active, "ValidMetricFound");
         let described = k.ok(&["describe", "hpa", "busy"]);
         has(&described, "New size: 3; reason: cpu resource utilization (percentage of request) above target");
         let old = k.json(&["get", "horizontalpodautoscalers.v1.autoscaling", "busy"]);
         assert_eq!(old["spec"]["targetCPUUtilizationPercentage"], 50);
         assert_eq!(old["apiVersion"], "autoscaling/v1");
         k.ok(&["delete", "deployment", "busy"]);
-        k.becomes(SCALED, "hpa/busy", "{.status.conditions[?(@.type=='AbleToScale')].reason}", "FailedGetScale");
+        k.wait_for(
+            SCALE_TIMEOUT,
+            "hpa/busy",
+            "{.status.conditions[?(@.type=='AbleToScale')].reason}",
+            "FailedGetScale",
+        );
     });
 }
 
 #[test]
-fn what_cannot_be_is_refused_and_what_cannot_be_measured_is_told() {
+fn invalid_autoscalers_are_refused_and_missing_metrics_are_reported() {
     each("autoscaler", |k| {
         let hpa = |spec: &str| {
             format!(
@@ -63,9 +68,9 @@ spec:
         apply_fails("  maxReplicas: 2\n  metrics: [{type: Wrong}]\n", "Unsupported value: \"Wrong\"");
         apply(k, &Web { replicas: 1, ..Web::named("web") }.deployment());
         apply(k, &hpa("  maxReplicas: 4\n"));
-        k.becomes(SOON, "hpa/web", "{.spec.metrics[0].resource.target.averageUtilization}", "80");
+        k.wait_for(TIMEOUT, "hpa/web", "{.spec.metrics[0].resource.target.averageUtilization}", "80");
         let active = "{.status.conditions[?(@.type=='ScalingActive')].reason}";
-        k.becomes(SCALED, "hpa/web", active, "FailedGetResourceMetric");
-        k.becomes(SOON, "deployment/web", "{.spec.replicas}", "1");
+        k.wait_for(SCALE_TIMEOUT, "hpa/web", active, "FailedGetResourceMetric");
+        k.wait_for(TIMEOUT, "deployment/web", "{.spec.replicas}", "1");
     });
 }

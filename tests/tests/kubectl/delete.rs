@@ -4,7 +4,7 @@ use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::{Web, config_map, example_pod};
 use steersman_tests::wait::{eventually, until};
 
-use crate::{SOON, apply, cluster, each, has};
+use crate::{TIMEOUT, apply, cluster, each, has};
 
 /// Returns the names of the selected objects.
 fn names(kubectl: &Kubectl, kind: &str) -> String {
@@ -36,17 +36,17 @@ fn objects_are_deleted_by_name_file_and_selector() {
 }
 
 #[test]
-fn the_background_takes_what_was_owned() {
+fn background_deletion_removes_dependents() {
     each("background", |k| {
         running(k);
         k.ok(&["delete", "deployment", "web"]);
         let left = || format!("{}{}", names(k, "replicasets"), names(k, "pods"));
-        until(SOON, "nothing is left", || left().is_empty(), left);
+        until(TIMEOUT, "nothing is left", || left().is_empty(), left);
     });
 }
 
 #[test]
-fn the_foreground_goes_last() {
+fn foreground_deletion_removes_the_owner_last() {
     each("foreground", |k| {
         running(k);
         k.ok(&["delete", "deployment", "web", "--cascade=foreground", "--timeout=60s"]);
@@ -78,7 +78,7 @@ fn a_finalizer_holds_an_object() {
         k.fails(&["delete", "configmap", "c", "--timeout=1s"], &["timed out waiting"]);
         assert_ne!(k.ok(&["get", "configmap", "c", "--output", "jsonpath={.metadata.deletionTimestamp}"]), "");
         k.ok(&["patch", "configmap", "c", "--type", "merge", "--patch", r#"{"metadata":{"finalizers":null}}"#]);
-        eventually(SOON, "it goes once nothing holds it", || {
+        eventually(TIMEOUT, "it goes once nothing holds it", || {
             let seen = k.run(&["get", "configmap", "c"]);
             if seen.stderr.contains("NotFound") { Ok(()) } else { Err(seen.to_string()) }
         });
@@ -86,7 +86,7 @@ fn a_finalizer_holds_an_object() {
 }
 
 #[test]
-fn grace_is_kept_and_can_be_cut() {
+fn the_grace_period_is_honoured_and_can_be_shortened() {
     each("grace", |k| {
         for (name, flags) in [("short", &["--grace-period=1"][..]), ("none", &["--grace-period=0", "--force"])] {
             apply(k, &example_pod(name, &["ignore-sigterm"], "Always"));
@@ -100,7 +100,7 @@ fn grace_is_kept_and_can_be_cut() {
 }
 
 #[test]
-fn a_namespace_takes_everything_with_it() {
+fn deleting_a_namespace_deletes_its_objects() {
     for kubectl in cluster().kubectls() {
         let k = kubectl.in_new_namespace("doomed");
         running(&k);
@@ -108,7 +108,7 @@ fn a_namespace_takes_everything_with_it() {
         kubectl.ok(&["delete", "namespace", k.namespace(), "--timeout=60s"]);
         kubectl.fails(&["get", "namespace", k.namespace()], &["NotFound"]);
         k.fails_with(&["create", "-f", "-"], &config_map("late", &[]), &["not found"]);
-        eventually(SOON, "no pod of it is left", || {
+        eventually(TIMEOUT, "no pod of it is left", || {
             let pods = kubectl.ok(&["get", "pods", "--all-namespaces", "--output", "wide"]);
             if pods.contains(k.namespace()) { Err(pods) } else { Ok(()) }
         });

@@ -90,7 +90,7 @@ fn explain_knows_fields_and_their_types() {
 }
 
 #[test]
-fn health_answers() {
+fn health_endpoints_respond() {
     each("health", |k| {
         for path in ["/healthz", "/livez", "/readyz"] {
             assert_eq!(k.ok(&["get", "--raw", path]).trim_end(), "ok", "{path}");
@@ -99,7 +99,7 @@ fn health_answers() {
 }
 
 #[test]
-fn a_stranger_is_not_served() {
+fn an_unauthenticated_client_is_rejected() {
     each("stranger", |k| {
         let server = format!("--server={}", cluster().url());
         let stranger = ["--kubeconfig=/dev/null", &server, "--insecure-skip-tls-verify", "--token=wrong"];

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::{Web, config_map};
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
 /// Creates ConfigMaps c0 to c4; even ones have tier a, odd ones tier b.
-fn five(kubectl: &Kubectl) {
+fn create_five_maps(kubectl: &Kubectl) {
     let maps: Vec<String> = (0..5)
         .map(|number| {
             let tier = if number % 2 == 0 { "a" } else { "b" };
@@ -20,9 +20,9 @@ fn five(kubectl: &Kubectl) {
 }
 
 #[test]
-fn selectors_choose() {
+fn selectors_filter_lists() {
     each("selectors", |k| {
-        five(k);
+        create_five_maps(k);
         let names = |args: &[&str]| {
             let mut words = vec!["get", "configmaps", "--output", "name"];
             words.extend(args);
@@ -42,7 +42,7 @@ fn selectors_choose() {
 #[test]
 fn a_list_comes_in_chunks() {
     each("chunks", |k| {
-        five(k);
+        create_five_maps(k);
         let names = k.ok(&["get", "configmaps", "-l", "tier", "--chunk-size=2", "--output", "name"]);
         assert_eq!(names.lines().collect::<Vec<_>>(), (0..5).map(|n| format!("configmap/c{n}")).collect::<Vec<_>>());
         let first = k.ok(&["get", "--raw", &format!("/api/v1/namespaces/{}/configmaps?limit=2", k.namespace())]);
@@ -55,7 +55,7 @@ fn a_list_comes_in_chunks() {
 #[test]
 fn every_output_is_printed() {
     each("outputs", |k| {
-        five(k);
+        create_five_maps(k);
         let all = ["get", "configmaps", "-l", "tier"];
         let print = |args: &[&str]| k.ok(&[&all[..], args].concat());
         let header = print(&[]).lines().next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
@@ -77,7 +77,7 @@ fn every_output_is_printed() {
 }
 
 #[test]
-fn what_is_not_there_is_said() {
+fn missing_objects_are_reported() {
     each("absent", |k| {
         k.fails(&["get", "configmap", "nope"], &["NotFound", "configmaps \"nope\" not found"]);
         k.fails(&["get", "nosuchkind"], &["the server doesn't have a resource type \"nosuchkind\""]);
@@ -93,11 +93,11 @@ fn a_watch_shows_every_change() {
     each("watch", |k| {
         apply(k, &config_map("before", &[("a", "1")]));
         let watch = k.start(&["get", "configmaps", "--watch", "--output-watch-events"]);
-        watch.prints(SOON, "before");
+        watch.wait_for_output(TIMEOUT, "before");
         apply(k, &config_map("watched", &[("a", "1")]));
         apply(k, &config_map("watched", &[("a", "2")]));
         k.ok(&["delete", "configmap", "watched"]);
-        watch.prints(SOON, "DELETED");
+        watch.wait_for_output(TIMEOUT, "DELETED");
         let events: Vec<String> = watch
             .stdout()
             .lines()
@@ -108,7 +108,7 @@ fn a_watch_shows_every_change() {
         let only = k.start(&["get", "configmaps", "--watch-only", "--output", "name"]);
         // Applies changes until one is delivered, since the start of the watch is not visible.
         let mut round = 0;
-        steersman_tests::wait::eventually(SOON, "the watch shows a change", || {
+        steersman_tests::wait::eventually(TIMEOUT, "the watch shows a change", || {
             round += 1;
             apply(k, &config_map("later", &[("round", &round.to_string())]));
             let seen = only.stdout();
@@ -119,7 +119,7 @@ fn a_watch_shows_every_change() {
 }
 
 #[test]
-fn tables_have_the_columns_that_people_know() {
+fn tables_have_the_standard_columns() {
     each("tables", |k| {
         apply(k, &Web::named("web").yaml());
         k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
@@ -153,7 +153,7 @@ fn tables_have_the_columns_that_people_know() {
 }
 
 #[test]
-fn describe_tells_about_every_kind() {
+fn describe_works_for_every_kind() {
     each("describe", |k| {
         apply(k, &Web::named("web").yaml());
         apply(k, &config_map("settings", &[("colour", "blue")]));

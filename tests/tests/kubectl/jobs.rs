@@ -2,7 +2,7 @@
 
 use steersman_tests::kubectl::Kubectl;
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
 fn job(name: &str, script: &str, more: &str) -> String {
     format!(
@@ -11,8 +11,8 @@ fn job(name: &str, script: &str, more: &str) -> String {
     )
 }
 
-fn field(k: &Kubectl, what: &str, path: &str) -> String {
-    k.ok(&["get", what, "--output", &format!("jsonpath={path}")])
+fn field(k: &Kubectl, object: &str, path: &str) -> String {
+    k.ok(&["get", object, "--output", &format!("jsonpath={path}")])
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn a_job_is_waited_for_read_and_deleted() {
         }
         has(&k.ok(&["describe", "job/parts"]), "Succeeded");
         k.ok(&["delete", "job/parts", "--timeout=30s"]);
-        k.becomes(SOON, "pods", "{.items[*].metadata.name}", "");
+        k.wait_for(TIMEOUT, "pods", "{.items[*].metadata.name}", "");
     });
 }
 
@@ -55,12 +55,12 @@ fn a_failed_job_says_why() {
 fn a_job_made_by_hand_runs_and_can_be_suspended() {
     each("jobs-made", |k| {
         apply(k, &job("hand", "sleep 300", ""));
-        k.becomes(SOON, "job/hand", "{.status.active}", "1");
+        k.wait_for(TIMEOUT, "job/hand", "{.status.active}", "1");
         k.ok(&["patch", "job/hand", "--patch", r#"{"spec":{"suspend":true}}"#]);
         k.ok(&["wait", "--for=condition=suspended", "job/hand", "--timeout=30s"]);
-        k.becomes(SOON, "pods", "{.items[*].metadata.name}", "");
+        k.wait_for(TIMEOUT, "pods", "{.items[*].metadata.name}", "");
         k.ok(&["patch", "job/hand", "--patch", r#"{"spec":{"suspend":false}}"#]);
-        k.becomes(SOON, "job/hand", "{.status.active}", "1");
+        k.wait_for(TIMEOUT, "job/hand", "{.status.active}", "1");
     });
 }
 
@@ -90,6 +90,6 @@ fn a_cron_job_is_made_shown_and_run_by_hand() {
         k.ok(&["create", "cronjob", "often", "--image=i", "--schedule=*/5 * * * *", "--", "true"]);
         has(&k.ok(&["describe", "cronjob/often"]), "*/5 * * * *");
         k.ok(&["delete", "cronjob", "night", "often", "--timeout=30s"]);
-        k.becomes(SOON, "jobs", "{.items[*].metadata.name}", "");
+        k.wait_for(TIMEOUT, "jobs", "{.items[*].metadata.name}", "");
     });
 }

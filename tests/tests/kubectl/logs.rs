@@ -3,7 +3,7 @@
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::wait::eventually;
 
-use crate::{SOON, each, has};
+use crate::{TIMEOUT, each, has};
 
 /// Creates a pod that runs a shell script, with the label `app=NAME`.
 fn script(kubectl: &Kubectl, name: &str, restart: &str, text: &str) {
@@ -13,8 +13,8 @@ fn script(kubectl: &Kubectl, name: &str, restart: &str, text: &str) {
 }
 
 /// Waits until the log of a pod ends with these words.
-fn ends(kubectl: &Kubectl, name: &str, words: &str) {
-    eventually(SOON, &format!("the log of {name} ends with {words:?}"), || {
+fn wait_for_log_end(kubectl: &Kubectl, name: &str, words: &str) {
+    eventually(TIMEOUT, &format!("the log of {name} ends with {words:?}"), || {
         let seen = kubectl.run(&["logs", name]);
         if seen.stdout.trim_end().ends_with(words) { Ok(()) } else { Err(seen.to_string()) }
     });
@@ -24,7 +24,7 @@ fn ends(kubectl: &Kubectl, name: &str, words: &str) {
 fn a_log_is_read_whole_and_in_part() {
     each("logs", |k| {
         script(k, "talk", "Never", "for i in 1 2 3; do echo line $i; done; echo aside >&2; sleep 600");
-        ends(k, "talk", "aside");
+        wait_for_log_end(k, "talk", "aside");
         assert_eq!(k.ok(&["logs", "talk"]), "line 1\nline 2\nline 3\naside\n");
         assert_eq!(k.ok(&["logs", "talk", "--tail=2"]), "line 3\naside\n");
         assert_eq!(k.ok(&["logs", "talk", "--limit-bytes=6"]), "line 1");
@@ -45,39 +45,39 @@ fn a_log_is_followed_to_its_end() {
         let go = dir.path().join("go");
         let text = format!("echo first; until [ -e {} ]; do sleep 0.1; done; echo second", go.display());
         script(k, "slow", "Never", &text);
-        ends(k, "slow", "first");
+        wait_for_log_end(k, "slow", "first");
         let follow = k.start(&["logs", "--follow", "slow"]);
-        follow.prints(SOON, "first");
+        follow.wait_for_output(TIMEOUT, "first");
         assert!(!follow.stdout().contains("second"));
         std::fs::write(&go, "").expect("write");
-        let end = follow.finish(SOON);
+        let end = follow.finish(TIMEOUT);
         assert_eq!((end.status, end.stdout.as_str()), (Some(0), "first\nsecond\n"), "{end}");
     });
 }
 
 #[test]
-fn the_run_before_can_be_read() {
+fn the_log_of_the_previous_run_can_be_read() {
     each("previous", |k| {
         let dir = tempfile::tempdir().expect("temporary folder");
         let seen = dir.path().join("seen");
         let seen = seen.display();
         let text = format!("if [ -e {seen} ]; then echo second; sleep 600; fi; touch {seen}; echo first; exit 3");
         script(k, "twice", "Always", &text);
-        ends(k, "twice", "second");
+        wait_for_log_end(k, "twice", "second");
         assert_eq!(k.ok(&["logs", "twice", "--previous"]), "first\n");
         assert_eq!(k.ok(&["logs", "twice"]), "second\n");
         script(k, "once", "Never", "echo only; sleep 600");
-        ends(k, "once", "only");
+        wait_for_log_end(k, "once", "only");
         k.fails(&["logs", "once", "--previous"], &["previous terminated container"]);
     });
 }
 
 #[test]
-fn a_log_that_is_not_there_is_said() {
+fn a_missing_log_is_reported() {
     each("nologs", |k| {
         k.fails(&["logs", "nope"], &["NotFound", "pods \"nope\" not found"]);
         script(k, "talk", "Never", "echo here; sleep 600");
-        ends(k, "talk", "here");
+        wait_for_log_end(k, "talk", "here");
         let other = k.fails(&["logs", "talk", "--container", "other"], &["other"]);
         has(&other.stderr, "talk");
     });

@@ -4,9 +4,9 @@
 
 mod auth;
 mod autoscale;
+mod compat;
 mod delete;
 mod discovery;
-mod founding;
 mod functions;
 mod get;
 mod jobs;
@@ -16,11 +16,11 @@ mod objects;
 mod probes;
 mod quotas;
 mod rebalance;
-mod refused;
 mod rollout;
 mod services;
 mod sets;
 mod top;
+mod unsupported;
 mod volumes;
 mod why;
 
@@ -31,7 +31,7 @@ use steersman_tests::kubectl::Kubectl;
 use steersman_tests::steer::SteerUp;
 
 /// Timeout for operations that take about a second on an idle machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The cluster shared by the tests in this file; it stops when the test process ends.
 fn cluster() -> &'static SteerUp {

@@ -6,7 +6,7 @@ use steersman_tests::manifests::Web;
 use steersman_tests::steer::{Options, SteerUp};
 
 use crate::sets::set;
-use crate::{SOON, apply, has};
+use crate::{TIMEOUT, apply, has};
 
 /// Runs a test with every kubectl on a cluster with two nodes.
 fn with_two_nodes(test: impl Fn(&Kubectl, &str)) {
@@ -23,7 +23,7 @@ fn with_two_nodes(test: impl Fn(&Kubectl, &str)) {
 }
 
 /// Returns the node of each `web` pod.
-fn places(kubectl: &Kubectl) -> Vec<String> {
+fn pod_nodes(kubectl: &Kubectl) -> Vec<String> {
     let pods = ["get", "pods", "--selector", "app=web", "--output", "jsonpath={.items[*].spec.nodeName}"];
     kubectl.ok(&pods).split_whitespace().map(str::to_owned).collect()
 }
@@ -36,7 +36,7 @@ fn a_cordoned_node_takes_no_new_pods() {
         has(&k.ok(&["cordon", node]), "already cordoned");
         apply(k, &Web { replicas: 4, ..Web::named("web") }.deployment());
         k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
-        assert!(!places(k).contains(&node.to_owned()), "{:?}", places(k));
+        assert!(!pod_nodes(k).contains(&node.to_owned()), "{:?}", pod_nodes(k));
         has(&k.ok(&["uncordon", node]), "uncordoned");
         assert!(!k.ok(&["get", "node", node]).contains("SchedulingDisabled"));
     });
@@ -49,7 +49,7 @@ fn a_taint_keeps_pods_away_until_it_goes() {
         k.fails(&["taint", "node", node, "gpu=yes:NoSchedule"], &["already has"]);
         apply(k, &Web { replicas: 4, ..Web::named("web") }.deployment());
         k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
-        assert!(!places(k).contains(&node.to_owned()), "{:?}", places(k));
+        assert!(!pod_nodes(k).contains(&node.to_owned()), "{:?}", pod_nodes(k));
         has(&k.ok(&["taint", "node", node, "gpu:NoSchedule-"]), "untainted");
     });
 }
@@ -59,7 +59,7 @@ fn a_drain_moves_every_pod() {
     with_two_nodes(|k, node| {
         apply(k, &Web { replicas: 4, ..Web::named("web") }.deployment());
         k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
-        assert!(places(k).contains(&node.to_owned()), "least allocated spreads: {:?}", places(k));
+        assert!(pod_nodes(k).contains(&node.to_owned()), "least allocated spreads: {:?}", pod_nodes(k));
         apply(k, &set("DaemonSet", "agent", "red", ""));
         k.ok(&["rollout", "status", "daemonset/agent", "--timeout=60s"]);
         apply(
@@ -67,11 +67,11 @@ fn a_drain_moves_every_pod() {
             "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec:\n  maxUnavailable: 1\n  \
              selector: {matchLabels: {app: web}}\n",
         );
-        k.becomes(SOON, "poddisruptionbudgets/web", "{.status.disruptionsAllowed}", "1");
+        k.wait_for(TIMEOUT, "poddisruptionbudgets/web", "{.status.disruptionsAllowed}", "1");
         k.ok(&["drain", node, "--ignore-daemonsets", "--force", "--timeout=60s"]);
-        assert!(!places(k).contains(&node.to_owned()), "{:?}", places(k));
-        k.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "4");
-        k.becomes(SOON, "daemonset/agent", "{.status.numberReady}", "2");
+        assert!(!pod_nodes(k).contains(&node.to_owned()), "{:?}", pod_nodes(k));
+        k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "4");
+        k.wait_for(TIMEOUT, "daemonset/agent", "{.status.numberReady}", "2");
         k.ok(&["uncordon", node]);
     });
 }

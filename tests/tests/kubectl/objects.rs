@@ -93,7 +93,7 @@ fn edit_writes_what_the_editor_left() {
 }
 
 #[test]
-fn replace_keeps_to_the_version_it_read() {
+fn replace_checks_the_resource_version() {
     each("replace", |k| {
         k.ok_with(&["create", "-f", "-"], &config_map("c", &[("a", "1")]));
         let first = k.ok(&["get", "configmap", "c", "--output", "yaml"]);
@@ -105,13 +105,13 @@ fn replace_keeps_to_the_version_it_read() {
         let uid = path(k, "configmap/c", "{.metadata.uid}");
         k.ok_with(&["replace", "--force", "-f", "-"], &config_map("c", &[("a", "4")]));
         assert_eq!(path(k, "configmap/c", "{.data.a}"), "4");
-        assert_ne!(path(k, "configmap/c", "{.metadata.uid}"), uid, "replaced by force is deleted and made anew");
+        assert_ne!(path(k, "configmap/c", "{.metadata.uid}"), uid, "a forced replace recreates the object");
         k.fails_with(&["replace", "-f", "-"], &config_map("nope", &[]), &["NotFound"]);
     });
 }
 
 #[test]
-fn patch_knows_three_kinds() {
+fn patch_supports_three_types() {
     each("patch", |k| {
         idle(k);
         let env = r#"{"spec":{"template":{"spec":{"containers":[{"name":"web","env":[{"name":"A","value":"1"}]}]}}}}"#;
@@ -131,7 +131,7 @@ fn patch_knows_three_kinds() {
 }
 
 #[test]
-fn labels_and_annotations_come_and_go() {
+fn labels_and_annotations_are_added_and_removed() {
     each("label", |k| {
         apply(k, &config_map("c", &[]));
         for (verb, field) in [("label", "labels"), ("annotate", "annotations")] {
@@ -178,7 +178,7 @@ fn scale_is_a_subresource_with_a_precondition() {
 }
 
 #[test]
-fn what_is_wrong_is_refused_with_its_field() {
+fn validation_errors_name_the_field() {
     each("invalid", |k| {
         let good = Web { replicas: 0, ..Web::named("web") }.deployment();
         for (from, to, words) in [

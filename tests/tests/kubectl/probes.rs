@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use steersman_tests::kubectl::Kubectl;
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
 const READY: &str = "{.status.conditions[?(@.type=='Ready')].status}";
 const RESTARTS: &str = "{.status.containerStatuses[0].restartCount}";
@@ -39,7 +39,7 @@ spec:
 
 /// Waits until an event of a pod contains these words.
 #[track_caller]
-fn told(k: &Kubectl, pod: &str, words: &str) {
+fn wait_for_event(k: &Kubectl, pod: &str, words: &str) {
     let of = format!("involvedObject.name={pod}");
     let began = Instant::now();
     loop {
@@ -47,7 +47,7 @@ fn told(k: &Kubectl, pod: &str, words: &str) {
         if events.contains(words) {
             return;
         }
-        assert!(began.elapsed() < SOON, "no {words:?} in:\n{events}");
+        assert!(began.elapsed() < TIMEOUT, "no {words:?} in:\n{events}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -61,33 +61,33 @@ fn a_command_decides_whether_a_pod_is_ready() {
       failureThreshold: 1
 ";
         apply(k, &pod("web", "other", probe));
-        k.becomes(SOON, "pod/web", "{.status.phase}", "Running");
-        k.becomes(SOON, "pod/web", READY, "False");
-        told(k, "web", "Readiness probe failed: the command exited with code 1");
+        k.wait_for(TIMEOUT, "pod/web", "{.status.phase}", "Running");
+        k.wait_for(TIMEOUT, "pod/web", READY, "False");
+        wait_for_event(k, "web", "Readiness probe failed: the command exited with code 1");
         k.ok(&["delete", "pod", "web"]);
         apply(k, &pod("web", "ready", probe));
-        k.becomes(SOON, "pod/web", READY, "True");
+        k.wait_for(TIMEOUT, "pod/web", READY, "True");
         has(&k.ok(&["describe", "pod", "web"]), "Readiness:");
     });
 }
 
 #[test]
-fn a_port_that_nobody_opens_is_named() {
+fn a_failed_probe_names_the_closed_port() {
     each("dead-port", |k| {
         let probe = "    readinessProbe:
       tcpSocket: {port: 9}
       periodSeconds: 1
 ";
         apply(k, &pod("web", "file", probe));
-        told(k, "web", "Readiness probe failed: cannot connect to 127.");
-        told(k, "web", ":9: Connection refused");
-        k.becomes(SOON, "pod/web", READY, "False");
-        k.becomes(SOON, "pod/web", RESTARTS, "0");
+        wait_for_event(k, "web", "Readiness probe failed: cannot connect to 127.");
+        wait_for_event(k, "web", ":9: Connection refused");
+        k.wait_for(TIMEOUT, "pod/web", READY, "False");
+        k.wait_for(TIMEOUT, "pod/web", RESTARTS, "0");
     });
 }
 
 #[test]
-fn one_that_is_unwell_is_started_again() {
+fn a_failed_liveness_probe_restarts_the_container() {
     each("liveness", |k| {
         let probes = "    livenessProbe:
       httpGet: {path: /work, port: 8080}
@@ -100,11 +100,11 @@ fn one_that_is_unwell_is_started_again() {
 ";
         apply(k, &pod("well", "file", probes));
         apply(k, &pod("ill", "file", probes).replace("'8080']", "'8080', --delay-ms, '60000']"));
-        k.becomes(SOON, "pod/well", READY, "True");
-        k.becomes(SOON, "pod/ill", RESTARTS, "1");
-        told(k, "ill", "Liveness probe failed: no response within 1 s");
-        told(k, "ill", "Container main failed liveness probe, will be restarted");
-        k.becomes(SOON, "pod/well", RESTARTS, "0");
-        k.becomes(SOON, "pod/well", "{.status.containerStatuses[0].started}", "true");
+        k.wait_for(TIMEOUT, "pod/well", READY, "True");
+        k.wait_for(TIMEOUT, "pod/ill", RESTARTS, "1");
+        wait_for_event(k, "ill", "Liveness probe failed: no response within 1 s");
+        wait_for_event(k, "ill", "Container main failed liveness probe, will be restarted");
+        k.wait_for(TIMEOUT, "pod/well", RESTARTS, "0");
+        k.wait_for(TIMEOUT, "pod/well", "{.status.containerStatuses[0].started}", "true");
     });
 }

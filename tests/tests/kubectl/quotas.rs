@@ -2,7 +2,7 @@
 
 use steersman_tests::manifests::Web;
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
 /// A workload whose pods request a tenth of a core.
 fn web(replicas: u32) -> String {
@@ -12,19 +12,19 @@ fn web(replicas: u32) -> String {
 }
 
 #[test]
-fn a_quota_bounds_a_workload_and_tells_what_is_used() {
+fn a_quota_limits_a_workload_and_reports_usage() {
     each("quota", |k| {
         has(
             &k.ok(&["create", "quota", "small", "--hard=requests.cpu=200m,pods=5,count/deployments.apps=1"]),
             "created",
         );
         apply(k, &web(3));
-        k.becomes(SOON, "quota/small", "{.status.used.pods}", "2");
+        k.wait_for(TIMEOUT, "quota/small", "{.status.used.pods}", "2");
         k.ok(&["wait", "--for=condition=ReplicaFailure", "deployment/web", "--timeout=30s"]);
         let failure = "{.status.conditions[?(@.type=='ReplicaFailure')].message}";
-        let told = k.ok(&["get", "deployment", "web", &format!("--output=jsonpath={failure}")]);
+        let message = k.ok(&["get", "deployment", "web", &format!("--output=jsonpath={failure}")]);
         has(
-            &told,
+            &message,
             "exceeded quota: small, requested: requests.cpu=100m, used: requests.cpu=200m, limited: requests.cpu=200m",
         );
         has(&k.ok(&["describe", "replicaset"]), "FailedCreate");
@@ -40,19 +40,19 @@ fn a_quota_bounds_a_workload_and_tells_what_is_used() {
             &["deployments.apps \"other\" is forbidden: exceeded quota: small"],
         );
         k.ok(&["patch", "quota", "small", "--patch", r#"{"spec":{"hard":{"requests.cpu":"1"}}}"#]);
-        k.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "3");
+        k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "3");
         k.ok(&["delete", "deployment", "web"]);
-        k.becomes(SOON, "quota/small", "{.status.used.pods}", "0");
+        k.wait_for(TIMEOUT, "quota/small", "{.status.used.pods}", "0");
     });
 }
 
 #[test]
-fn a_limit_range_gives_and_refuses() {
+fn a_limit_range_sets_defaults_and_enforces_limits() {
     each("limits", |k| {
         let range = "apiVersion: v1\nkind: LimitRange\nmetadata: {name: sizes}\nspec:\n  limits:\n  - {type: Container, max: {cpu: 500m}, defaultRequest: {cpu: 50m}}\n";
         apply(k, range);
         apply(k, &Web { replicas: 1, ..Web::named("web") }.deployment());
-        k.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "1");
+        k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "1");
         let requests = "{.items[0].spec.containers[0].resources.requests.cpu}";
         assert_eq!(k.ok(&["get", "pods", &format!("--output=jsonpath={requests}")]), "50m");
         let described = k.ok(&["describe", "limits", "sizes"]);

@@ -6,7 +6,7 @@ use std::process::Command;
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::eventually;
 
-use crate::{SOON, apply, has};
+use crate::{TIMEOUT, apply, has};
 
 const WEB: &str = "
 apiVersion: apps/v1
@@ -21,7 +21,7 @@ spec:
 ";
 
 #[test]
-fn pods_move_to_a_node_that_is_free_again_and_it_is_told_why() {
+fn pods_are_rebalanced_to_a_free_node_with_an_explanation() {
     let up = SteerUp::start_with(Options::with(&[
         "--nodes",
         "0",
@@ -34,22 +34,22 @@ fn pods_move_to_a_node_that_is_free_again_and_it_is_told_why() {
         "1",
     ]));
     let k = up.kubectl();
-    k.becomes(SOON, "node/simulated-0002", "{.status.conditions[?(@.type=='Ready')].status}", "True");
+    k.wait_for(TIMEOUT, "node/simulated-0002", "{.status.conditions[?(@.type=='Ready')].status}", "True");
     k.ok(&["cordon", "simulated-0002"]);
     apply(&k, WEB);
-    k.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "4");
+    k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "4");
     k.ok(&["uncordon", "simulated-0002"]);
-    eventually(SOON, "each node has its half", || {
+    eventually(TIMEOUT, "each node has its half", || {
         let nodes = k.ok(&["get", "pods", "-o", "jsonpath={.items[*].spec.nodeName}"]);
         let mut counts = BTreeMap::<&str, usize>::new();
         nodes.split_whitespace().for_each(|node| *counts.entry(node).or_default() += 1);
         if counts.into_values().eq([2, 2]) { Ok(()) } else { Err(nodes) }
     });
-    let mut why = Command::new(binary());
-    why.args(["why", "node/simulated-0001"]).env("KUBECONFIG", up.kubeconfig());
-    let told = why.output().expect("steer starts");
-    let told = String::from_utf8_lossy(&told.stdout).into_owned();
-    has(&told, "Rebalanced");
-    has(&told, "is evicted for rebalancing: simulated-0001 is");
+    let mut command = Command::new(binary());
+    command.args(["why", "node/simulated-0001"]).env("KUBECONFIG", up.kubeconfig());
+    let output = command.output().expect("steer starts");
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
+    has(&output, "Rebalanced");
+    has(&output, "is evicted for rebalancing: simulated-0001 is");
     has(&k.ok(&["get", "events"]), "Evicted for rebalancing: simulated-0001 is");
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::Web;
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
 const COLOUR: &str = "{.spec.template.spec.containers[0].env[0].value}";
 
@@ -31,10 +31,10 @@ fn a_deployment_rolls_out_scales_and_is_available() {
         assert_eq!(pods(k).len(), 2);
         k.ok(&["scale", "deployment/web", "--replicas=3"]);
         rolled_out(k);
-        k.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "3");
+        k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "3");
         k.ok(&["wait", "--for=condition=Available", "deployment/web", "--timeout=30s"]);
         k.ok(&["scale", "deployment/web", "--replicas=1"]);
-        k.becomes(SOON, "deployment/web", "{.status.replicas}", "1");
+        k.wait_for(TIMEOUT, "deployment/web", "{.status.replicas}", "1");
         k.fails(&["wait", "--for=condition=Nosuch", "deployment/web", "--timeout=1s"], &["timed out waiting"]);
     });
 }
@@ -56,11 +56,11 @@ fn history_is_kept_and_undone() {
         has(&k.ok(&["rollout", "history", "deployment/web", "--revision=2"]), "COLOUR:");
         has(&k.ok(&["rollout", "undo", "deployment/web"]), "deployment.apps/web rolled back");
         rolled_out(k);
-        k.becomes(SOON, "deployment/web", COLOUR, "");
+        k.wait_for(TIMEOUT, "deployment/web", COLOUR, "");
         assert_eq!(replica_sets(k), 2, "the first set serves again");
         k.ok(&["rollout", "undo", "deployment/web", "--to-revision=2"]);
         rolled_out(k);
-        k.becomes(SOON, "deployment/web", COLOUR, "blue");
+        k.wait_for(TIMEOUT, "deployment/web", COLOUR, "blue");
         k.fails(&["rollout", "undo", "deployment/web", "--to-revision=77"], &["77"]);
     });
 }
@@ -75,7 +75,7 @@ fn a_paused_deployment_waits() {
         k.ok(&["set", "env", "deployment/web", "COLOUR=blue"]);
         // Once the controllers have observed the change, no further pods will appear.
         let generation = k.ok(&["get", "deployment", "web", "--output", "jsonpath={.metadata.generation}"]);
-        k.becomes(SOON, "deployment/web", "{.status.observedGeneration}", &generation);
+        k.wait_for(TIMEOUT, "deployment/web", "{.status.observedGeneration}", &generation);
         assert_eq!(replica_sets(k), 1);
         has(&k.ok(&["rollout", "resume", "deployment/web"]), "deployment.apps/web resumed");
         rolled_out(k);
@@ -92,7 +92,7 @@ fn a_restart_replaces_every_pod() {
         has(&k.ok(&["rollout", "restart", "deployment/web"]), "deployment.apps/web restarted");
         rolled_out(k);
         steersman_tests::wait::until(
-            SOON,
+            TIMEOUT,
             "every pod is new",
             || pods(k).is_disjoint(&before),
             || format!("{before:?} then {:?}", pods(k)),
@@ -101,7 +101,7 @@ fn a_restart_replaces_every_pod() {
 }
 
 #[test]
-fn a_rollout_that_cannot_go_on_says_so() {
+fn a_stuck_rollout_is_reported() {
     each("stuck", |k| {
         apply(k, &Web::named("web").deployment());
         rolled_out(k);
@@ -109,7 +109,7 @@ fn a_rollout_that_cannot_go_on_says_so() {
         let broken = Web::named("web").deployment().replace("[steer, example, http]", "[/nonexistent/program]");
         apply(k, &broken.replace("  replicas: 2\n", "  replicas: 2\n  progressDeadlineSeconds: 2\n"));
         k.fails(&["rollout", "status", "deployment/web", "--timeout=60s"], &["exceeded its progress deadline"]);
-        assert!(pods(k).is_superset(&before), "what served still serves");
+        assert!(pods(k).is_superset(&before), "the old pods still serve");
         let reasons = "jsonpath={.items[*].status.containerStatuses[0].state.waiting.reason}";
         let reasons = k.ok(&["get", "pods", "--selector", "app=web", "--output", reasons]);
         assert!(reasons.contains("Error") || reasons.contains("CrashLoopBackOff"), "{reasons:?}");

@@ -1,19 +1,20 @@
 //! Manual use of services and pods: expose, run, endpoints, environment, events.
 
-use steersman_tests::load::{Phase, ask};
+use steersman_tests::load::{Phase, fetch};
 use steersman_tests::manifests::{Web, example_pod};
 use steersman_tests::wait::{eventually, until};
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
 #[test]
-fn an_exposed_deployment_answers_at_its_address() {
+fn an_exposed_deployment_responds_at_its_address() {
     each("expose", |k| {
         apply(k, &Web { version: "v5", ..Web::named("web") }.deployment());
         has(&k.ok(&["expose", "deployment", "web", "--name=front", "--port=9090", "--target-port=8080"]), "exposed");
         k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
         let address = k.service_address("front", 9090);
-        let body = eventually(SOON, "the service answers", || ask(address).map_err(|why| format!("{why:?}")));
+        let body =
+            eventually(TIMEOUT, "the service answers", || fetch(address).map_err(|reason| format!("{reason:?}")));
         let pod = body.split_whitespace().next().unwrap_or_default();
         assert!(pod.starts_with("web-") && body.trim_end().ends_with(" v5"), "{body:?}");
         k.ok(&["get", "pod", pod]);
@@ -29,7 +30,7 @@ fn an_exposed_deployment_answers_at_its_address() {
 }
 
 #[test]
-fn a_node_port_answers_on_every_address_of_the_host() {
+fn a_node_port_listens_on_every_address_of_the_host() {
     each("node-port", |k| {
         apply(k, &Web { version: "v7", ..Web::named("web") }.deployment());
         k.ok(&["expose", "deployment", "web", "--name=front", "--type=NodePort", "--port=9090", "--target-port=8080"]);
@@ -40,7 +41,8 @@ fn a_node_port_answers_on_every_address_of_the_host() {
         has(&k.ok(&["describe", "service", "front"]), "NodePort");
         for host in ["127.0.0.1", "127.0.7.7"] {
             let address = format!("{host}:{given}").parse().expect("an address");
-            let body = eventually(SOON, "the node port answers", || ask(address).map_err(|why| format!("{why:?}")));
+            let body =
+                eventually(TIMEOUT, "the node port answers", || fetch(address).map_err(|reason| format!("{reason:?}")));
             assert!(body.trim_end().ends_with(" v7"), "{body:?}");
         }
         let taken = format!("--node-port={given}");
@@ -53,7 +55,7 @@ fn a_node_port_answers_on_every_address_of_the_host() {
         k.ok(&["patch", "service", "front", "--patch", r#"{"spec":{"type":"ClusterIP"}}"#]);
         assert_eq!(port(), "", "given back with the type");
         let address = format!("127.0.0.1:{given}").parse().expect("an address");
-        until(SOON, "nobody listens any more", || ask(address).is_err(), || format!("{:?}", ask(address)));
+        until(TIMEOUT, "the port is closed", || fetch(address).is_err(), || format!("{:?}", fetch(address)));
         k.ok(&same);
         k.ok(&["delete", "service", "other"]);
     });
@@ -65,13 +67,13 @@ fn a_service_without_endpoints_refuses() {
         apply(k, &Web::named("web").service());
         let address = k.service_address("web", 8080);
         // An HTTP port responds with an HTTP error.
-        let (phase, why) = ask(address).expect_err("nobody serves");
-        assert_eq!(phase, Phase::Refused, "{why}");
-        has(&why, "has no ready endpoints for port 8080");
+        let (phase, reason) = fetch(address).expect_err("no endpoints");
+        assert_eq!(phase, Phase::Refused, "{reason}");
+        has(&reason, "has no ready endpoints for port 8080");
         // Other ports close the connection immediately.
         apply(k, &Web::named("raw").service().replace(", appProtocol: http", ""));
-        let (phase, why) = ask(k.service_address("raw", 8080)).expect_err("nobody serves");
-        assert!(phase < Phase::Refused, "no answer may come from nobody: {phase:?} {why}");
+        let (phase, reason) = fetch(k.service_address("raw", 8080)).expect_err("no endpoints");
+        assert!(phase < Phase::Refused, "no response without endpoints: {phase:?} {reason}");
     });
 }
 
@@ -84,38 +86,38 @@ fn run_makes_a_pod_that_serves() {
         k.ok(&["wait", "--for=condition=Ready", "pod/solo", "--timeout=30s"]);
         k.ok(&["expose", "pod", "solo", "--port=8080"]);
         let address = k.service_address("solo", 8080);
-        let body = eventually(SOON, "the pod answers", || ask(address).map_err(|why| format!("{why:?}")));
+        let body = eventually(TIMEOUT, "the pod answers", || fetch(address).map_err(|reason| format!("{reason:?}")));
         assert_eq!(body.lines().next(), Some("solo v9"));
         assert_ne!(k.ok(&["get", "pod", "solo", "--output", "jsonpath={.status.podIP}"]), "");
     });
 }
 
 #[test]
-fn containers_are_told_of_services_and_of_themselves() {
+fn containers_get_service_and_pod_environment_variables() {
     each("environment", |k| {
         apply(k, &Web::named("back-end").service());
         let address = k.service_address("back-end", 8080);
         // The harness sets RUST_BACKTRACE for `steer`; pods must not inherit its environment.
         let script = "echo $BACK_END_SERVICE_HOST:$BACK_END_SERVICE_PORT; echo [$RUST_BACKTRACE]; sleep 600";
-        let run = ["run", "told", "--image=none", "--restart=Never", "--command", "--", "sh", "-c", script];
+        let run = ["run", "env", "--image=none", "--restart=Never", "--command", "--", "sh", "-c", script];
         k.ok(&run);
-        k.ok(&["wait", "--for=condition=Ready", "pod/told", "--timeout=30s"]);
-        eventually(SOON, "the pod has printed", || {
-            let log = k.ok(&["logs", "told"]);
+        k.ok(&["wait", "--for=condition=Ready", "pod/env", "--timeout=30s"]);
+        eventually(TIMEOUT, "the pod has printed", || {
+            let log = k.ok(&["logs", "env"]);
             if log == format!("{address}\n[]\n") { Ok(()) } else { Err(log) }
         });
     });
 }
 
 #[test]
-fn an_end_is_told_with_its_code() {
+fn a_terminated_container_reports_its_exit_code() {
     each("codes", |k| {
         apply(k, &example_pod("seven", &["crash", "--after", "0", "--code", "7"], "Never"));
-        k.becomes(SOON, "pod/seven", "{.status.phase}", "Failed");
-        k.becomes(SOON, "pod/seven", "{.status.containerStatuses[0].state.terminated.exitCode}", "7");
+        k.wait_for(TIMEOUT, "pod/seven", "{.status.phase}", "Failed");
+        k.wait_for(TIMEOUT, "pod/seven", "{.status.containerStatuses[0].state.terminated.exitCode}", "7");
         let absent = example_pod("absent", &[], "Never").replace("[steer, example, ]", "[/nonexistent/program]");
         apply(k, &absent);
-        eventually(SOON, "the pod says that its program is not there", || {
+        eventually(TIMEOUT, "the pod says that its program is not there", || {
             let pod = k.ok(&["describe", "pod", "absent"]);
             if pod.contains("/nonexistent/program") && pod.to_lowercase().contains("no such file") {
                 Ok(())
@@ -127,25 +129,25 @@ fn an_end_is_told_with_its_code() {
 }
 
 #[test]
-fn a_crash_is_healed_and_remembered() {
+fn a_crashed_container_is_restarted_and_keeps_its_last_state() {
     each("crash", |k| {
         apply(k, &example_pod("crash", &["crash", "--after", "0", "--code", "3"], "Always"));
-        eventually(SOON, "it was restarted", || {
+        eventually(TIMEOUT, "it was restarted", || {
             let restarts = "jsonpath={.status.containerStatuses[0].restartCount}";
             let count = k.ok(&["get", "pod", "crash", "--output", restarts]);
             if count.parse::<u32>().is_ok_and(|count| count >= 1) { Ok(()) } else { Err(count) }
         });
-        k.becomes(SOON, "pod/crash", "{.status.containerStatuses[0].lastState.terminated.exitCode}", "3");
+        k.wait_for(TIMEOUT, "pod/crash", "{.status.containerStatuses[0].lastState.terminated.exitCode}", "3");
     });
 }
 
 #[test]
-fn events_tell_what_happened() {
+fn lifecycle_events_are_recorded() {
     each("events", |k| {
         apply(k, &Web::named("web").deployment());
         k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
         let by_field = ["get", "events", "--field-selector", "involvedObject.kind=Deployment,involvedObject.name=web"];
-        eventually(SOON, "the deployment's event is told", || {
+        eventually(TIMEOUT, "the deployment's event is recorded", || {
             let events = k.ok(&by_field);
             if events.contains("ScalingReplicaSet") { Ok(()) } else { Err(events) }
         });

@@ -2,7 +2,7 @@
 
 use steersman_tests::kubectl::Kubectl;
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
 pub(crate) fn set(kind: &str, name: &str, colour: &str, more: &str) -> String {
     format!(
@@ -13,8 +13,8 @@ pub(crate) fn set(kind: &str, name: &str, colour: &str, more: &str) -> String {
     )
 }
 
-fn rolled_out(k: &Kubectl, what: &str) {
-    k.ok(&["rollout", "status", what, "--timeout=60s"]);
+fn rolled_out(k: &Kubectl, object: &str) {
+    k.ok(&["rollout", "status", object, "--timeout=60s"]);
 }
 
 fn colours(k: &Kubectl, app: &str) -> String {
@@ -31,17 +31,17 @@ fn a_daemon_set_is_rolled_out_and_undone() {
         has(&k.ok(&["get", "daemonsets"]), "NODE SELECTOR");
         k.ok(&["set", "env", "daemonset/agent", "COLOUR=blue"]);
         rolled_out(k, "daemonset/agent");
-        k.becomes(SOON, "pods", "{.items[*].spec.containers[0].env[0].value}", "blue");
+        k.wait_for(TIMEOUT, "pods", "{.items[*].spec.containers[0].env[0].value}", "blue");
         has(&k.ok(&["rollout", "history", "daemonset/agent"]), "2");
         has(&k.ok(&["rollout", "history", "daemonset/agent", "--revision=1"]), "red");
         has(&k.ok(&["rollout", "undo", "daemonset/agent"]), "rolled back");
         rolled_out(k, "daemonset/agent");
-        k.becomes(SOON, "pods", "{.items[*].spec.containers[0].env[0].value}", "red");
+        k.wait_for(TIMEOUT, "pods", "{.items[*].spec.containers[0].env[0].value}", "red");
         k.ok(&["rollout", "restart", "daemonset/agent"]);
         rolled_out(k, "daemonset/agent");
         k.ok(&["delete", "daemonset/agent", "--timeout=30s"]);
-        k.becomes(SOON, "pods", "{.items[*].metadata.name}", "");
-        k.becomes(SOON, "controllerrevisions", "{.items[*].metadata.name}", "");
+        k.wait_for(TIMEOUT, "pods", "{.items[*].metadata.name}", "");
+        k.wait_for(TIMEOUT, "controllerrevisions", "{.items[*].metadata.name}", "");
     });
 }
 
@@ -50,7 +50,7 @@ fn a_stateful_set_scales_in_order_and_is_undone() {
     each("stateful", |k| {
         apply(k, &set("StatefulSet", "db", "red", "  replicas: 2\n  serviceName: db\n"));
         rolled_out(k, "statefulset/db");
-        k.becomes(SOON, "pods", "{.items[*].metadata.name}", "db-0 db-1");
+        k.wait_for(TIMEOUT, "pods", "{.items[*].metadata.name}", "db-0 db-1");
         has(&k.ok(&["get", "statefulset/db"]), "2/2");
         k.ok(&["scale", "statefulset/db", "--replicas=3"]);
         rolled_out(k, "statefulset/db");
@@ -59,9 +59,9 @@ fn a_stateful_set_scales_in_order_and_is_undone() {
         assert_eq!(colours(k, "db"), "blue blue blue");
         k.ok(&["rollout", "undo", "statefulset/db"]);
         rolled_out(k, "statefulset/db");
-        k.becomes(SOON, "pods", "{.items[*].spec.containers[0].env[0].value}", "red red red");
+        k.wait_for(TIMEOUT, "pods", "{.items[*].spec.containers[0].env[0].value}", "red red red");
         k.ok(&["scale", "statefulset/db", "--replicas=1"]);
-        k.becomes(SOON, "pods", "{.items[*].metadata.name}", "db-0");
+        k.wait_for(TIMEOUT, "pods", "{.items[*].metadata.name}", "db-0");
         let claims = set("StatefulSet", "kept", "red", "  volumeClaimTemplates: [{metadata: {name: data}}]\n");
         let problem = ["spec.volumeClaimTemplates[0].spec.accessModes", "at least 1 access mode is required"];
         k.fails_with(&["apply", "--filename", "-"], &claims, &problem);
@@ -77,7 +77,7 @@ fn a_budget_shows_what_it_allows_and_holds_evictions_back() {
         }
         apply(k, &set("StatefulSet", "db", "red", "  replicas: 2\n  podManagementPolicy: Parallel\n"));
         k.ok(&["create", "poddisruptionbudget", "db", "--selector=app=db", "--min-available=2"]);
-        k.becomes(SOON, "pdb/db", "{.status.currentHealthy} {.status.disruptionsAllowed}", "2 0");
+        k.wait_for(TIMEOUT, "pdb/db", "{.status.currentHealthy} {.status.disruptionsAllowed}", "2 0");
         has(&k.ok(&["get", "pdb"]), "ALLOWED DISRUPTIONS");
         let eviction = format!(
             r#"{{"apiVersion":"policy/v1","kind":"Eviction","metadata":{{"name":"db-0","namespace":"{}"}}}}"#,
@@ -87,8 +87,8 @@ fn a_budget_shows_what_it_allows_and_holds_evictions_back() {
         let evict = ["create", "--raw", path.as_str(), "--filename", "-"];
         k.fails_with(&evict, &eviction, &["Cannot evict pod as it would violate the pod's disruption budget"]);
         k.ok(&["patch", "pdb/db", "--type=merge", "--patch", r#"{"spec":{"minAvailable":1}}"#]);
-        k.becomes(SOON, "pdb/db", "{.status.disruptionsAllowed}", "1");
+        k.wait_for(TIMEOUT, "pdb/db", "{.status.disruptionsAllowed}", "1");
         k.ok_with(&evict, &eviction);
-        k.becomes(SOON, "pdb/db", "{.status.currentHealthy} {.status.disruptionsAllowed}", "2 1");
+        k.wait_for(TIMEOUT, "pdb/db", "{.status.currentHealthy} {.status.disruptionsAllowed}", "2 1");
     });
 }

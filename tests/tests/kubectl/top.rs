@@ -8,7 +8,7 @@ use steersman_tests::manifests::example_pod;
 use crate::{apply, each};
 
 /// Two measurement windows and a margin.
-const MEASURED: Duration = Duration::from_secs(60);
+const METRICS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns thousandths of a core and MiB from the line of `kubectl top` that starts with `name`.
 fn top(k: &Kubectl, args: &[&str], name: &str) -> Option<(u64, u64)> {
@@ -22,14 +22,14 @@ fn top(k: &Kubectl, args: &[&str], name: &str) -> Option<(u64, u64)> {
 }
 
 #[track_caller]
-fn becomes(k: &Kubectl, args: &[&str], name: &str, holds: impl Fn(u64, u64) -> bool) {
+fn wait_for_usage(k: &Kubectl, args: &[&str], name: &str, holds: impl Fn(u64, u64) -> bool) {
     let began = Instant::now();
     loop {
         let seen = top(k, args, name);
         if seen.is_some_and(|(cpu, memory)| holds(cpu, memory)) {
             return;
         }
-        assert!(began.elapsed() < MEASURED, "kubectl top {args:?}: {name} shows {seen:?}");
+        assert!(began.elapsed() < METRICS_TIMEOUT, "kubectl top {args:?}: {name} shows {seen:?}");
         std::thread::sleep(Duration::from_millis(500));
     }
 }
@@ -40,12 +40,12 @@ fn pods_and_nodes_show_what_they_really_use() {
         apply(k, &example_pod("busy", &["burn-cpu", "--threads", "1"], "Always"));
         apply(k, &example_pod("large", &["eat-memory", "--mb", "64", "--hold"], "Always"));
         // Other processes share the two cores of a test machine.
-        becomes(k, &["pods"], "busy", |cpu, _| cpu >= 200);
-        becomes(k, &["pods"], "large", |_, memory| memory >= 64);
-        becomes(k, &["pods", "busy", "--containers"], "busy", |cpu, _| cpu >= 200);
-        becomes(k, &["pods", "--selector", "app=large"], "large", |cpu, _| cpu < 1000);
+        wait_for_usage(k, &["pods"], "busy", |cpu, _| cpu >= 200);
+        wait_for_usage(k, &["pods"], "large", |_, memory| memory >= 64);
+        wait_for_usage(k, &["pods", "busy", "--containers"], "busy", |cpu, _| cpu >= 200);
+        wait_for_usage(k, &["pods", "--selector", "app=large"], "large", |cpu, _| cpu < 1000);
         let node = k.ok(&["get", "nodes", "--output", "jsonpath={.items[0].metadata.name}"]);
-        becomes(k, &["nodes"], &node, |cpu, memory| cpu >= 200 && memory >= 64);
+        wait_for_usage(k, &["nodes"], &node, |cpu, memory| cpu >= 200 && memory >= 64);
         k.fails(&["top", "pod", "none"], &["not found"]);
     });
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::wait::eventually;
 
-use crate::{SOON, apply, each, has};
+use crate::{TIMEOUT, apply, each, has};
 
 /// The example with two pods.
 fn example() -> String {
@@ -13,8 +13,8 @@ fn example() -> String {
 }
 
 /// Waits until the log of a pod equals this text.
-fn says(k: &Kubectl, pod: &str, wanted: &str) {
-    eventually(SOON, &format!("the log of {pod} is {wanted:?}"), || {
+fn wait_for_log(k: &Kubectl, pod: &str, wanted: &str) {
+    eventually(TIMEOUT, &format!("the log of {pod} is {wanted:?}"), || {
         let seen = k.run(&["logs", pod]);
         if seen.stdout == wanted { Ok(()) } else { Err(seen.to_string()) }
     });
@@ -27,30 +27,30 @@ fn directory(k: &Kubectl, claim: &str) -> PathBuf {
 }
 
 #[test]
-fn pods_of_a_set_read_what_those_before_them_wrote() {
+fn stateful_set_pods_read_the_data_of_their_predecessors() {
     each("volumes", |k| {
         apply(k, &example());
-        says(k, "diary-0", "a day of diary-0\n");
-        says(k, "diary-1", "a day of diary-1\n");
+        wait_for_log(k, "diary-0", "a day of diary-0\n");
+        wait_for_log(k, "diary-1", "a day of diary-1\n");
         has(&k.ok(&["get", "pvc"]), "page-diary-1");
         k.ok(&["delete", "pod/diary-1", "--timeout=30s"]);
-        says(k, "diary-1", "a day of diary-1\na day of diary-1\n");
+        wait_for_log(k, "diary-1", "a day of diary-1\na day of diary-1\n");
 
         // After scaling down, one volume is deleted and the other stays.
-        let (kept, given_up) = (directory(k, "pvc/page-diary-0"), directory(k, "pvc/page-diary-1"));
-        assert!(kept.join("log").is_file() && given_up.join("log").is_file(), "{kept:?} {given_up:?}");
+        let (retained, released) = (directory(k, "pvc/page-diary-0"), directory(k, "pvc/page-diary-1"));
+        assert!(retained.join("log").is_file() && released.join("log").is_file(), "{retained:?} {released:?}");
         k.ok(&["scale", "statefulset/diary", "--replicas=1"]);
-        k.becomes(SOON, "pvc", "{.items[*].metadata.name}", "notes page-diary-0");
-        eventually(SOON, "its directory is removed", || {
-            if given_up.exists() { Err(format!("{given_up:?}")) } else { Ok(()) }
+        k.wait_for(TIMEOUT, "pvc", "{.items[*].metadata.name}", "notes page-diary-0");
+        eventually(TIMEOUT, "its directory is removed", || {
+            if released.exists() { Err(format!("{released:?}")) } else { Ok(()) }
         });
 
         // The set is deleted, and its claim stays for the next set with the same name.
         k.ok(&["delete", "statefulset/diary", "--timeout=30s"]);
-        k.becomes(SOON, "pods", "{.items[*].metadata.name}", "notes");
-        assert!(kept.join("log").is_file());
+        k.wait_for(TIMEOUT, "pods", "{.items[*].metadata.name}", "notes");
+        assert!(retained.join("log").is_file());
         apply(k, &example());
-        says(k, "diary-0", "a day of diary-0\na day of diary-0\n");
-        says(k, "diary-1", "a day of diary-1\n");
+        wait_for_log(k, "diary-0", "a day of diary-0\na day of diary-0\n");
+        wait_for_log(k, "diary-1", "a day of diary-1\n");
     });
 }

@@ -1,4 +1,4 @@
-//! A cluster in the background, the user's kubeconfig, and what the service manager is told.
+//! A cluster in the background, the user's kubeconfig, and notifications to the service manager.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,7 +11,7 @@ use steersman_tests::process::{self, Signal};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::until;
 
-use super::SOON;
+use super::TIMEOUT;
 
 /// A user with a home of its own. Whatever still runs there at the end is killed.
 struct User(tempfile::TempDir);
@@ -25,7 +25,7 @@ impl User {
         self.0.path()
     }
 
-    /// Runs `steer`; whether it succeeded, and all that it printed.
+    /// Runs `steer` and returns its success and its output.
     fn steer(&self, words: &[&str]) -> (bool, String) {
         let mut command = Command::new(binary());
         command.args(words).env_clear().env("HOME", self.home()).env("PATH", std::env::var_os("PATH").expect("set"));
@@ -36,18 +36,18 @@ impl User {
 
     #[track_caller]
     fn ok(&self, words: &[&str]) -> String {
-        let (done, said) = self.steer(words);
-        assert!(done, "steer {words:?}: {said}");
-        said
+        let (success, output) = self.steer(words);
+        assert!(success, "steer {words:?}: {output}");
+        output
     }
 
-    /// As users do it whose ports are taken.
+    /// Starts on a free port, since the default one may be in use.
     const UP: [&str; 4] = ["up", "--detach", "--listen", "127.0.0.1:0"];
 }
 
 impl Drop for User {
     fn drop(&mut self) {
-        for pid in process::around(self.home()) {
+        for pid in process::using_dir(self.home()) {
             let _sent = process::signal(pid, Signal::KILL);
         }
     }
@@ -56,20 +56,23 @@ impl Drop for User {
 #[test]
 fn a_cluster_runs_in_the_background_until_it_is_stopped() {
     let user = User::new();
-    let said = user.ok(&User::UP);
-    let lines: Vec<&str> = said.lines().map(|line| line.split(' ').next().unwrap_or_default()).collect();
-    assert_eq!(lines, ["ready:", "dashboard:", "next:", "log:", "stop"], "{said}");
-    assert!(said.contains("\nnext: steer apply -f FILE\n") && said.ends_with("\nstop it with: steer down\n"), "{said}");
+    let output = user.ok(&User::UP);
+    let lines: Vec<&str> = output.lines().map(|line| line.split(' ').next().unwrap_or_default()).collect();
+    assert_eq!(lines, ["ready:", "dashboard:", "next:", "log:", "stop"], "{output}");
+    assert!(
+        output.contains("\nnext: steer apply -f FILE\n") && output.ends_with("\nstop it with: steer down\n"),
+        "{output}"
+    );
     assert!(user.ok(&["get", "nodes"]).contains("Ready"));
     let sleeper =
         "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec: {containers: [{name: a, command: [sleep, '98741.5']}]}";
     std::fs::write(user.home().join("a.yaml"), sleeper).expect("written");
     user.ok(&["apply", "-f", user.home().join("a.yaml").to_str().expect("UTF-8")]);
-    let sleeps = || process::with_words(|words| words.last().is_some_and(|word| word == "98741.5"));
-    until(SOON, "the pod runs", || !sleeps().is_empty(), || user.ok(&["get", "pods"]));
+    let sleeps = || process::find_by_args(|words| words.last().is_some_and(|word| word == "98741.5"));
+    until(TIMEOUT, "the pod runs", || !sleeps().is_empty(), || user.ok(&["get", "pods"]));
 
-    let (done, again) = user.steer(&User::UP);
-    assert!(!done && again.contains("in use by another process"), "{again}");
+    let (success, again) = user.steer(&User::UP);
+    assert!(!success && again.contains("in use by another process"), "{again}");
     let log = user.home().join(".local/state/steersman/steer.log");
     assert!(std::fs::read_to_string(&log).expect("the log is that of the first").contains("ready: "));
 
@@ -77,7 +80,7 @@ fn a_cluster_runs_in_the_background_until_it_is_stopped() {
     assert!(down.contains("has stopped") && sleeps().is_empty(), "{down}");
     assert!(user.ok(&["down"]).starts_with("nothing is running in "));
     user.ok(&[&User::UP[..], &["--leave-pods"]].concat());
-    until(SOON, "the pod runs again", || !sleeps().is_empty(), || user.ok(&["get", "pods"]));
+    until(TIMEOUT, "the pod runs again", || !sleeps().is_empty(), || user.ok(&["get", "pods"]));
     let down = user.ok(&["down", "--grace", "1s"]);
     assert!(down.contains("pod default/a ended") && sleeps().is_empty(), "{down}");
 }
@@ -86,13 +89,13 @@ fn a_cluster_runs_in_the_background_until_it_is_stopped() {
 fn a_start_in_the_background_that_fails_is_reported() {
     let user = User::new();
     let missing = user.home().join("missing.yaml");
-    let (done, said) = user.steer(&[&User::UP[..], &["-f", missing.to_str().expect("UTF-8")]].concat());
-    assert!(!done && said.contains("missing.yaml") && said.contains("ended before it was ready"), "{said}");
+    let (success, output) = user.steer(&[&User::UP[..], &["-f", missing.to_str().expect("UTF-8")]].concat());
+    assert!(!success && output.contains("missing.yaml") && output.contains("ended before it was ready"), "{output}");
     let job = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: j}\nspec: {backoffLimit: 0, template: {spec: \
                {restartPolicy: Never, containers: [{name: a, command: ['false']}]}}}";
     std::fs::write(&missing, job).expect("written");
-    let (done, said) = user.steer(&[&User::UP[..], &["--wait", "-f", missing.to_str().expect("UTF-8")]].concat());
-    assert!(!done && said.contains("not all workloads became ready: job/j"), "{said}");
+    let (success, output) = user.steer(&[&User::UP[..], &["--wait", "-f", missing.to_str().expect("UTF-8")]].concat());
+    assert!(!success && output.contains("not all workloads became ready: job/j"), "{output}");
     assert!(user.ok(&["down"]).starts_with("nothing is running in "));
 }
 
@@ -100,8 +103,8 @@ fn a_start_in_the_background_that_fails_is_reported() {
 fn the_users_kubeconfig_gets_the_cluster_and_keeps_the_others() {
     let user = User::new();
     user.ok(&User::UP);
-    let own = user.ok(&["kubeconfig"]);
-    assert!(own.starts_with("apiVersion: v1\nkind: Config\n"), "{own}");
+    let printed = user.ok(&["kubeconfig"]);
+    assert!(printed.starts_with("apiVersion: v1\nkind: Config\n"), "{printed}");
 
     let others = "# mine\napiVersion: v1\nkind: Config\nclusters:\n- name: prod\n  cluster: {server: 'https://127.0.0.1:9'}\n\
                   contexts:\n- name: prod\n  context: {cluster: prod, user: me}\ncurrent-context: prod\nusers:\n\
@@ -110,8 +113,8 @@ fn the_users_kubeconfig_gets_the_cluster_and_keeps_the_others() {
     std::fs::create_dir(user.home().join(".kube")).expect("made");
     std::fs::write(&path, others).expect("written");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).expect("changed");
-    let said = user.ok(&["kubeconfig", "--merge"]);
-    assert!(said.ends_with("next: kubectl config use-context steersman\n"), "{said}");
+    let output = user.ok(&["kubeconfig", "--merge"]);
+    assert!(output.ends_with("next: kubectl config use-context steersman\n"), "{output}");
     let merged = std::fs::read_to_string(&path).expect("readable");
     assert!(others.lines().all(|line| merged.lines().any(|new| new == line)), "{merged}");
     assert_eq!(std::fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
@@ -128,25 +131,25 @@ fn the_users_kubeconfig_gets_the_cluster_and_keeps_the_others() {
     assert_eq!(std::fs::read_to_string(&path).expect("readable"), merged, "a second merge changes nothing");
 
     std::fs::write(&path, "clusters: [").expect("written");
-    let (done, said) = user.steer(&["kubeconfig", "--merge"]);
-    assert!(!done && said.contains("is unchanged") && said.contains("line 1"), "{said}");
+    let (success, output) = user.steer(&["kubeconfig", "--merge"]);
+    assert!(!success && output.contains("is unchanged") && output.contains("line 1"), "{output}");
     user.ok(&["down"]);
     std::fs::remove_dir_all(user.home().join(".local")).expect("removed");
-    let (done, said) = user.steer(&["kubeconfig"]);
-    assert!(!done && said.contains("start a cluster with `steer up`"), "{said}");
+    let (success, output) = user.steer(&["kubeconfig"]);
+    assert!(!success && output.contains("start a cluster with `steer up`"), "{output}");
 }
 
 #[test]
-fn the_service_manager_hears_of_the_start_the_life_and_the_end() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("notify");
+fn the_service_manager_is_notified_of_start_liveness_and_stop() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a socket");
-    socket.set_read_timeout(Some(SOON)).expect("a time");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("a time");
     let next = || {
         let mut message = [0; 4096];
         match socket.recv(&mut message) {
             Ok(length) => String::from_utf8_lossy(&message[..length]).into_owned(),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => panic!("nothing was said"),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => panic!("no notification arrived"),
             Err(error) => panic!("{error}"),
         }
     };
@@ -155,7 +158,7 @@ fn the_service_manager_hears_of_the_start_the_life_and_the_end() {
     let ready = next();
     assert_eq!(ready, format!("READY=1\nSTATUS=the API listens on {}\n", up.url()));
     assert_eq!([next(), next()], ["WATCHDOG=1\n", "WATCHDOG=1\n"]);
-    assert!(up.end(Signal::TERM).success());
+    assert!(up.stop(Signal::TERM).success());
     let last = std::iter::repeat_with(next).find(|message| message != "WATCHDOG=1\n").expect("endless");
     assert_eq!(last, "STOPPING=1\nSTATUS=stopping; pods keep running\n");
 }

@@ -1,7 +1,7 @@
 //! Scheduled backups, and restores into every store, also after an interruption.
 
-use super::SOON;
-use super::servers::{Together, invitation};
+use super::TIMEOUT;
+use super::servers::{Backend, server_token};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
@@ -23,34 +23,38 @@ fn command(up: &SteerUp, words: &[&str]) -> Command {
     command
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
 #[track_caller]
 fn ok(output: &Output) -> String {
-    assert!(output.status.success(), "{}", said(output));
-    said(output)
+    assert!(output.status.success(), "{}", output_text(output));
+    output_text(output)
 }
 
 #[track_caller]
-fn refused(output: &Output, why: &str) {
-    assert!(!output.status.success() && said(output).contains(why), "it must say {why:?}: {}", said(output));
+fn refused(output: &Output, reason: &str) {
+    assert!(
+        !output.status.success() && output_text(output).contains(reason),
+        "it must say {reason:?}: {}",
+        output_text(output)
+    );
 }
 
 fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-fn names(folder: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+fn names(dir: &Path) -> Vec<String> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let mut names: Vec<_> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     names.sort();
     names
 }
 
 /// Starts a cluster without nodes on an existing data directory.
-fn again(data: Arc<tempfile::TempDir>, more: &[&str]) -> SteerUp {
+fn restart(data: Arc<tempfile::TempDir>, more: &[&str]) -> SteerUp {
     let options = Options::with(&[&["--nodes", "0", "--backup-schedule-cron", "off"], more].concat());
     SteerUp::start_with(Options { data: Some(data), ..options })
 }
@@ -61,13 +65,13 @@ fn with_backup(up: &SteerUp) -> String {
     k.ok(&["create", "configmap", "early"]);
     k.ok(&["create", "secret", "generic", "egg", "--from-literal=name=canary"]);
     let data = up.data();
-    let told = ok(&backup(up, &["save", "--backup-dir", &text(&data.path().join("copies"))]));
+    let printed = ok(&backup(up, &["save", "--backup-dir", &text(&data.path().join("copies"))]));
     k.ok(&["create", "configmap", "late"]);
-    told.trim().rsplit_once(" saved to ").expect("it prints the path").1.to_owned()
+    printed.trim().rsplit_once(" saved to ").expect("it prints the path").1.to_owned()
 }
 
 #[track_caller]
-fn is_restored(k: &Kubectl) {
+fn assert_restored(k: &Kubectl) {
     k.ok(&["get", "configmap", "early"]);
     k.fails(&["get", "configmap", "late"], &["not found"]);
     assert_eq!(k.ok(&["get", "secret", "egg", "--output", "jsonpath={.data.name}"]), "Y2FuYXJ5");
@@ -77,11 +81,11 @@ fn is_restored(k: &Kubectl) {
 fn backups_run_on_schedule_and_failures_are_reported() {
     let every = ["--nodes", "0", "--backup-schedule-cron", "@every 1s"];
     let up = SteerUp::start_with(Options::with(&[&every[..], &["--backup-retention", "2"]].concat()));
-    let folder = up.data().path().join("backups");
-    let first = eventually(SOON, "a backup", || names(&folder).first().cloned().ok_or("there is none yet".to_owned()));
-    let there = || names(&folder);
+    let dir = up.data().path().join("backups");
+    let first = eventually(TIMEOUT, "a backup", || names(&dir).first().cloned().ok_or("there is none yet".to_owned()));
+    let there = || names(&dir);
     until(
-        SOON,
+        TIMEOUT,
         "the first one goes when there are two newer ones",
         || !there().contains(&first),
         || format!("{:?}", there()),
@@ -97,13 +101,13 @@ fn backups_run_on_schedule_and_failures_are_reported() {
     let file = text(&up.data().path().join("ca.crt"));
     let up = SteerUp::start_with(Options::with(&[&every[..], &["--backup-dir", &file]].concat()));
     until(
-        SOON,
+        TIMEOUT,
         "the log has the error",
         || up.output().contains("backup to ") && up.output().contains("failed: "),
         || up.output(),
     );
     let metrics = || up.kubectl().ok(&["get", "--raw", "/metrics"]);
-    until(SOON, "it is counted", || !metrics().contains("steersman_backup_failures_total 0"), metrics);
+    until(TIMEOUT, "it is counted", || !metrics().contains("steersman_backup_failures_total 0"), metrics);
 }
 
 #[test]
@@ -122,7 +126,7 @@ fn backups_are_listed_pruned_and_restored() {
 
     let restore = ["restore", &name, "--backup-dir", &copies, "--data-dir", &dir];
     refused(&backup(&up, &restore), "in use by another process");
-    up.end(Signal::KILL);
+    up.stop(Signal::KILL);
     let before = names(data.path());
     let half = data.path().join("half");
     let whole = std::fs::read(file).expect("there");
@@ -132,21 +136,21 @@ fn backups_are_listed_pruned_and_restored() {
     let other = tempfile::tempdir().expect("a folder");
     refused(&backup(&up, &["restore", file, "--data-dir", &text(other.path())]), "restore the key file of this store");
     refused(&backup(&up, &[&restore[..], &["--store", "memory"]].concat()), "this store does not persist");
-    assert_eq!(names(data.path()), before, "what cannot work has changed nothing");
+    assert_eq!(names(data.path()), before, "a rejected command changes nothing");
 
-    let told = ok(&backup(&up, &restore));
-    let former = told.lines().find_map(|line| line.strip_prefix("the old state is kept in "));
-    let former = Path::new(former.unwrap_or_else(|| panic!("{told}"))).to_owned();
+    let printed = ok(&backup(&up, &restore));
+    let former = printed.lines().find_map(|line| line.strip_prefix("the old state is kept in "));
+    let former = Path::new(former.unwrap_or_else(|| panic!("{printed}"))).to_owned();
     assert!(former.join("raft").is_dir() && former.join("member.json").is_file());
-    let mut up = again(data.clone(), &[]);
-    is_restored(&up.kubectl());
-    up.end(Signal::KILL);
+    let mut up = restart(data.clone(), &[]);
+    assert_restored(&up.kubectl());
+    up.stop(Signal::KILL);
     // Undo the restore.
     for name in ["raft", "member.json", "peers"] {
         std::fs::rename(data.path().join(name), former.join(format!("{name}.restored"))).expect("it is there");
         std::fs::rename(former.join(name), data.path().join(name)).expect("it was kept");
     }
-    again(data, &[]).kubectl().ok(&["get", "configmap", "early", "late"]);
+    restart(data, &[]).kubectl().ok(&["get", "configmap", "early", "late"]);
 }
 
 /// Kills the restore once it has begun to change files, until one attempt was really interrupted.
@@ -155,7 +159,7 @@ fn an_interrupted_restore_blocks_the_start_and_can_be_repeated() {
     let mut up = SteerUp::start_with(Options::with(&["--nodes", "0", "--backup-schedule-cron", "off"]));
     let file = with_backup(&up);
     let (data, dir) = (up.data(), text(up.data().path()));
-    up.end(Signal::KILL);
+    up.stop(Signal::KILL);
     let restore = ["restore", file.as_str(), "--data-dir", &dir];
     let note = data.path().join("restore.unfinished");
     let caught = || {
@@ -175,7 +179,7 @@ fn an_interrupted_restore_blocks_the_start_and_can_be_repeated() {
     refused(&early.expect("it starts"), "was interrupted: run `steer backup restore` again");
     ok(&backup(&up, &restore));
     assert!(!note.exists());
-    is_restored(&again(data, &[]).kubectl());
+    assert_restored(&restart(data, &[]).kubectl());
 }
 
 #[test]
@@ -184,7 +188,7 @@ fn databases_are_restored_and_keep_the_old_state() {
     let home = tempfile::tempdir().expect("a folder");
     let sqlite = format!("sqlite:{}", text(&home.path().join("objects.db")));
     for store in [sqlite, postgres.url("restored")] {
-        let mut up = again(Arc::new(tempfile::tempdir().expect("a folder")), &["--store", &store]);
+        let mut up = restart(Arc::new(tempfile::tempdir().expect("a folder")), &["--store", &store]);
         let file = with_backup(&up);
         let (data, dir) = (up.data(), text(up.data().path()));
         // The server has the store.
@@ -193,15 +197,15 @@ fn databases_are_restored_and_keep_the_old_state() {
         let elsewhere = ["restore", &file, "--data-dir", &text(other.path()), "--store", &store].map(str::to_owned);
         let elsewhere: Vec<&str> = elsewhere.iter().map(String::as_str).collect();
         refused(&backup(&up, &elsewhere), "in use by another server");
-        up.end(Signal::KILL);
+        up.stop(Signal::KILL);
         let restore = ["restore", &file, "--data-dir", &dir, "--store", &store];
-        let told = eventually(SOON, "the server is forgotten", || {
+        let printed = eventually(TIMEOUT, "the server is forgotten", || {
             let done = backup(&up, &restore);
-            if done.status.success() { Ok(said(&done)) } else { Err(said(&done)) }
+            if done.status.success() { Ok(output_text(&done)) } else { Err(output_text(&done)) }
         });
-        assert!(told.contains("the old state is kept in"), "{told}");
-        let up = again(data, &["--store", &store]);
-        is_restored(&up.kubectl());
+        assert!(printed.contains("the old state is kept in"), "{printed}");
+        let up = restart(data, &["--store", &store]);
+        assert_restored(&up.kubectl());
         up.kubectl().ok(&["create", "configmap", "later"]);
     }
 }
@@ -209,32 +213,35 @@ fn databases_are_restored_and_keep_the_old_state() {
 /// The other two servers have a majority of the old group, but cannot replicate to the restored one.
 #[test]
 fn a_restored_server_starts_a_new_group_that_the_old_one_cannot_overwrite() {
-    let together = Together::Raft;
+    let together = Backend::Raft;
     let mut first = together.first(&[]);
     let others = [0, 1].map(|_| together.another(&first, &[]));
-    together.settle(&first.kubectl());
+    together.wait_for_voters(&first.kubectl());
     let file = with_backup(&first);
     let (data, listen) = (first.data(), first.url().trim_start_matches("https://").to_owned());
     let former = others.map(|mut other| {
-        other.end(Signal::KILL);
+        other.stop(Signal::KILL);
         (other.data(), other.url().trim_start_matches("https://").to_owned())
     });
-    first.end(Signal::KILL);
-    let told = ok(&backup(&first, &["restore", &file, "--data-dir", &text(data.path())]));
-    assert!(told.contains("have the old state: do not start them") && told.contains("steer cluster add"), "{told}");
+    first.stop(Signal::KILL);
+    let printed = ok(&backup(&first, &["restore", &file, "--data-dir", &text(data.path())]));
+    assert!(
+        printed.contains("have the old state: do not start them") && printed.contains("steer cluster add"),
+        "{printed}"
+    );
     let at = |(data, listen): (Arc<tempfile::TempDir>, String)| {
         let options = Options::with(&["--nodes", "0"]);
         SteerUp::start_with(Options { data: Some(data), listen: Some(listen), ..options })
     };
     let first = at((data, listen));
-    is_restored(&first.kubectl());
+    assert_restored(&first.kubectl());
     // An operator starts them by mistake.
     let stale = former.map(|server| std::thread::spawn(move || at(server)));
     let stale = stale.map(|server| server.join().expect("they are the former group"));
     stale[0].kubectl().ok(&["get", "configmap", "late"]);
-    is_restored(&first.kubectl());
+    assert_restored(&first.kubectl());
     drop(stale);
-    let joins = ["--join", first.url(), "--token", &invitation(&first), "--nodes", "0"];
+    let joins = ["--join", first.url(), "--token", &server_token(&first), "--nodes", "0"];
     let second = SteerUp::start_with(Options::with(&joins));
-    is_restored(&second.kubectl());
+    assert_restored(&second.kubectl());
 }

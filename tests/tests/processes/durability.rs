@@ -1,7 +1,7 @@
 //! Acknowledged writes survive when `steer` is killed during writes, except with the in-memory
 //! store.
 
-use super::{SOON, serve, serving, version};
+use super::{TIMEOUT, serve, serving, version};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use tokio::sync::watch::{self, Receiver};
 const CRASHES: usize = 6;
 const WRITERS: usize = 16;
 /// Responses between two crashes.
-const ANSWERS: usize = 400;
+const ACKS_PER_CRASH: usize = 400;
 
 const QUOTA: &str = "
 apiVersion: v1
@@ -31,31 +31,31 @@ spec: {hard: {configmaps: 100k}}
 
 /// Store of a single server.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum By {
+pub(crate) enum Backend {
     Raft,
     Sqlite,
 }
 
-impl By {
+impl Backend {
     /// Starts a server with this data directory.
     pub(crate) fn server(self, data: Arc<tempfile::TempDir>) -> SteerUp {
         let file = format!("sqlite:{}", data.path().join("objects.db").display());
         let options = match self {
-            By::Raft => Options::default(),
-            By::Sqlite => Options::with(&["--store", &file]),
+            Backend::Raft => Options::default(),
+            Backend::Sqlite => Options::with(&["--store", &file]),
         };
         SteerUp::start_with(Options { data: Some(data), ..options })
     }
 
     /// Starts a server whose data is in a new directory below `within`.
     pub(crate) fn start(self, within: &Path) -> SteerUp {
-        self.server(Arc::new(tempfile::tempdir_in(within).expect("there is room")))
+        self.server(Arc::new(tempfile::tempdir_in(within).expect("enough space")))
     }
 
     /// Restarts the server with the same data.
-    pub(crate) fn again(self, mut up: SteerUp, between: impl FnOnce()) -> SteerUp {
+    pub(crate) fn restart(self, mut up: SteerUp, between: impl FnOnce()) -> SteerUp {
         let data = up.data();
-        up.end(Signal::KILL);
+        up.stop(Signal::KILL);
         between();
         self.server(data)
     }
@@ -63,11 +63,11 @@ impl By {
 
 /// The writer's knowledge about an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Known {
+enum ObjectState {
     At(Revision),
     Gone,
     /// The server was killed before its response.
-    Nothing,
+    Unknown,
 }
 
 /// Returns a client with administrator rights.
@@ -79,7 +79,7 @@ pub(crate) fn client(up: &SteerUp) -> Arc<RemoteClient> {
 }
 
 /// Returns the result of a call, or `None` if the server ends first.
-async fn answer<T>(call: impl Future<Output = Result<T, ApiError>>, ended: &mut Receiver<bool>) -> Option<T> {
+async fn unless_ended<T>(call: impl Future<Output = Result<T, ApiError>>, ended: &mut Receiver<bool>) -> Option<T> {
     tokio::select! {
         biased;
         answer = call => answer.ok(),
@@ -91,9 +91,9 @@ async fn answer<T>(call: impl Future<Output = Result<T, ApiError>>, ended: &mut 
 async fn write(
     client: Arc<RemoteClient>,
     of: String,
-    answers: Arc<AtomicUsize>,
+    results: Arc<AtomicUsize>,
     mut ended: Receiver<bool>,
-) -> Vec<(Key, Known)> {
+) -> Vec<(Key, ObjectState)> {
     let mut all = Vec::new();
     for number in 0.. {
         let metadata =
@@ -101,11 +101,11 @@ async fn write(
         let map = ConfigMap { metadata, ..ConfigMap::default() };
         let key = map.key();
         let (object, options) = (ConfigMap::into_object(Arc::new(map)), WriteOptions::default());
-        let made = answer(client.create(object, &options), &mut ended).await;
-        all.push((key.clone(), made.as_ref().map_or(Known::Nothing, |made| Known::At(made.revision))));
+        let made = unless_ended(client.create(object, &options), &mut ended).await;
+        all.push((key.clone(), made.as_ref().map_or(ObjectState::Unknown, |made| ObjectState::At(made.revision))));
         if made.is_some() && number % 3 == 0 {
-            let gone = answer(client.delete(&key, &DeleteOptions::default()), &mut ended).await;
-            all.push((key, gone.as_ref().map_or(Known::Nothing, |_| Known::Gone)));
+            let gone = unless_ended(client.delete(&key, &DeleteOptions::default()), &mut ended).await;
+            all.push((key, gone.as_ref().map_or(ObjectState::Unknown, |_| ObjectState::Gone)));
             if gone.is_none() {
                 break;
             }
@@ -113,31 +113,31 @@ async fn write(
         if made.is_none() {
             break;
         }
-        answers.fetch_add(1, Ordering::Relaxed);
+        results.fetch_add(1, Ordering::Relaxed);
     }
     all
 }
 
 /// Repeatedly ends the server during writes and checks the data after a restart.
-pub(crate) async fn survives(by: By, within: &Path, crashes: usize, end: impl Fn(&mut SteerUp)) {
-    let mut up = by.start(within);
+pub(crate) async fn check_durability(backend: Backend, within: &Path, crashes: usize, end: impl Fn(&mut SteerUp)) {
+    let mut up = backend.start(within);
     up.kubectl().ok_with(&["apply", "-f", "-"], QUOTA);
     let (mut known, mut newest) = (BTreeMap::new(), Revision(0));
     for number in 0..crashes {
-        let (client_now, answers) = (client(&up), Arc::<AtomicUsize>::default());
+        let (client_now, results) = (client(&up), Arc::<AtomicUsize>::default());
         let ended = watch::Sender::new(false);
         let write =
-            |writer| write(client_now.clone(), format!("c{number}-{writer}"), answers.clone(), ended.subscribe());
+            |writer| write(client_now.clone(), format!("c{number}-{writer}"), results.clone(), ended.subscribe());
         let writers: Vec<_> = (0..WRITERS).map(|writer| tokio::spawn(write(writer))).collect();
-        let count = || answers.load(Ordering::Relaxed);
-        until(SOON, "there are enough answers", || count() >= ANSWERS, || count().to_string());
+        let count = || results.load(Ordering::Relaxed);
+        until(TIMEOUT, "there are enough answers", || count() >= ACKS_PER_CRASH, || count().to_string());
         let data = up.data();
         end(&mut up);
         ended.send_replace(true);
         for writer in writers {
             known.extend(writer.await.expect("it ends by an error, not a panic"));
         }
-        up = by.server(data);
+        up = backend.server(data);
 
         let selection = |kind| Selection { scope: Scope::namespaced(kind, "default"), ..Selection::default() };
         let client = client(&up);
@@ -147,9 +147,9 @@ pub(crate) async fn survives(by: By, within: &Path, crashes: usize, end: impl Fn
         let wrong = known.iter().filter_map(|(key, known)| {
             let found = found.get(key).copied();
             let wanted = match known {
-                Known::At(revision) => Some(*revision),
-                Known::Gone => None,
-                Known::Nothing => found,
+                ObjectState::At(revision) => Some(*revision),
+                ObjectState::Gone => None,
+                ObjectState::Unknown => found,
             };
             (found != wanted).then(|| format!("{key}: {found:?} instead of {wanted:?}"))
         });
@@ -157,10 +157,11 @@ pub(crate) async fn survives(by: By, within: &Path, crashes: usize, end: impl Fn
         let (count, all, at) = (wrong.len(), known.len(), maps.revision);
         assert!(
             wrong.is_empty(),
-            "{by:?}, crash {number}: {count} of {all} are wrong at {at}, as {:?}",
+            "{backend:?}, crash {number}: {count} of {all} are wrong at {at}, as {:?}",
             &wrong[..count.min(9)]
         );
-        let latest = known.values().filter_map(|known| if let Known::At(at) = known { Some(*at) } else { None }).max();
+        let latest =
+            known.values().filter_map(|known| if let ObjectState::At(at) = known { Some(*at) } else { None }).max();
         newest = newest.max(latest.expect("there were answers"));
         assert!(maps.revision >= newest, "revisions went back from {newest} to {}", maps.revision);
         newest = maps.revision;
@@ -172,31 +173,26 @@ pub(crate) async fn survives(by: By, within: &Path, crashes: usize, end: impl Fn
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_answered_outlives_crashes_in_the_middle_of_writes() {
+async fn acknowledged_writes_survive_crashes() {
     let end = |up: &mut SteerUp| {
-        up.end(Signal::KILL);
+        up.stop(Signal::KILL);
     };
-    survives(By::Raft, &std::env::temp_dir(), CRASHES, end).await;
-    survives(By::Sqlite, &std::env::temp_dir(), 2, end).await;
+    check_durability(Backend::Raft, &std::env::temp_dir(), CRASHES, end).await;
+    check_durability(Backend::Sqlite, &std::env::temp_dir(), 2, end).await;
 }
 
 #[test]
-fn what_is_in_memory_is_gone_with_the_server_and_its_pods_too() {
+fn the_memory_store_loses_its_objects_and_pods_with_the_server() {
     let options = || Options::with(&["--default-runtime", "process", "--store", "memory"]);
     let mut up = SteerUp::start_with(options());
     let version = version("forgotten");
     serve(&up.kubectl(), &Web { version: &version, ..Web::named("web") });
     let data = up.data();
-    up.end(Signal::KILL);
+    up.stop(Signal::KILL);
     assert_eq!(serving(&version).len(), 2, "processes outlive the crash");
     let up = SteerUp::start_with(Options { data: Some(data), ..options() });
     let k = up.kubectl();
     k.fails(&["get", "deployment", "web"], &["not found"]);
-    until(
-        SOON,
-        "nobody owns them, and they end",
-        || serving(&version).is_empty(),
-        || format!("{:?}", serving(&version)),
-    );
+    until(TIMEOUT, "orphaned processes end", || serving(&version).is_empty(), || format!("{:?}", serving(&version)));
     serve(&k, &Web { version: &version, ..Web::named("web") });
 }

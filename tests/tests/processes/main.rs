@@ -2,16 +2,16 @@
 
 mod background;
 mod backups;
+mod dns;
 mod durability;
 mod faults;
 mod hosts;
-mod leaving;
-mod names;
-mod past;
+mod leave_pods;
 mod postgres;
 mod power;
 mod prometheus;
 mod recovery;
+mod revisions;
 mod rotation;
 mod secrets;
 mod servers;
@@ -23,14 +23,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use steersman_tests::kubectl::Kubectl;
-use steersman_tests::load::{Load, Phase, Shape, ask};
+use steersman_tests::load::{Load, LoadConfig, Phase, fetch};
 use steersman_tests::manifests::Web;
 use steersman_tests::process::{self, Signal};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::{eventually, until};
 
 /// Timeout for operations that take about a second on an idle machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a version that is unique on this machine, so that processes can be identified by it.
 fn version(of: &str) -> String {
@@ -43,7 +43,7 @@ fn serving(version: &str) -> BTreeSet<u32> {
         let program = words.first().is_some_and(|word| Path::new(word).ends_with("steer"));
         program && words.get(1).is_some_and(|word| word == "example") && words.iter().any(|word| word == version)
     };
-    process::with_words(ours).into_iter().collect()
+    process::find_by_args(ours).into_iter().collect()
 }
 
 /// Applies a web workload, waits until it is ready, and returns the service address.
@@ -51,14 +51,14 @@ fn serve(kubectl: &Kubectl, web: &Web<'_>) -> SocketAddr {
     kubectl.ok_with(&["apply", "-f", "-"], &web.yaml());
     kubectl.ok(&["rollout", "status", &format!("deployment/{}", web.name), "--timeout=60s"]);
     let address = kubectl.service_address(web.name, 8080);
-    eventually(SOON, "the service answers", || ask(address).map_err(|why| format!("{why:?}")));
+    eventually(TIMEOUT, "the service answers", || fetch(address).map_err(|reason| format!("{reason:?}")));
     address
 }
 
 /// Waits until a load has received this many more responses.
-fn more_answers(load: &Load, more: u64) {
-    let before = load.answered();
-    until(SOON, "the load is answered", || load.answered() >= before + more, || format!("{}", load.answered()));
+fn wait_for_responses(load: &Load, more: u64) {
+    let before = load.succeeded();
+    until(TIMEOUT, "the load is answered", || load.succeeded() >= before + more, || format!("{}", load.succeeded()));
 }
 
 /// Returns name, UID and restarts of every pod, one per line.
@@ -70,19 +70,19 @@ fn pods(kubectl: &Kubectl) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_killed_process_loses_only_what_it_was_answering() {
+fn a_killed_process_loses_only_requests_in_flight() {
     let up = SteerUp::start();
     let k = up.kubectl();
     let version = version("killed");
     let address = serve(&k, &Web { replicas: 3, version: &version, ..Web::named("web") });
-    let shape = Shape::default();
+    let shape = LoadConfig::default();
     let load = Load::start(address, shape);
-    more_answers(&load, 200);
+    wait_for_responses(&load, 200);
     let before = serving(&version);
     let victim = *before.first().expect("three serve");
     assert!(process::signal(victim, Signal::KILL));
     until(
-        SOON,
+        TIMEOUT,
         "another process serves in its place",
         || {
             let now = serving(&version);
@@ -90,11 +90,11 @@ fn a_killed_process_loses_only_what_it_was_answering() {
         },
         || format!("{before:?} then {:?}", serving(&version)),
     );
-    k.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "3");
-    more_answers(&load, 200);
+    k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "3");
+    wait_for_responses(&load, 200);
     let report = load.stop();
     assert!(report.lost.len() <= shape.clients, "each client can have had one request with the victim: {report}");
-    assert_eq!(report.lost_in(Phase::Answer), report.lost.len(), "{report}");
+    assert_eq!(report.lost_in(Phase::Response), report.lost.len(), "{report}");
     let restarts: Vec<String> = pods(&k).iter().filter(|pod| pod.ends_with(" 1")).cloned().collect();
     assert_eq!(restarts.len(), 1, "healed in place, once: {:?}", pods(&k));
 }
@@ -106,18 +106,23 @@ fn a_rolling_update_under_load_loses_nothing() {
     let (old, new) = (version("old"), version("new"));
     let web = Web { replicas: 3, version: &old, ..Web::named("web") };
     let address = serve(&k, &web);
-    let load = Load::start(address, Shape::default());
-    more_answers(&load, 200);
+    let load = Load::start(address, LoadConfig::default());
+    wait_for_responses(&load, 200);
     k.ok_with(&["apply", "-f", "-"], &Web { version: &new, ..web }.deployment());
     k.ok(&["rollout", "status", "deployment/web", "--timeout=120s"]);
-    until(SOON, "no process of the old version runs", || serving(&old).is_empty(), || format!("{:?}", serving(&old)));
-    more_answers(&load, 200);
+    until(
+        TIMEOUT,
+        "no process of the old version runs",
+        || serving(&old).is_empty(),
+        || format!("{:?}", serving(&old)),
+    );
+    wait_for_responses(&load, 200);
     let report = load.stop();
     assert!(report.lost.is_empty(), "{report}");
     for version in [&old, &new] {
         assert!(report.lines.keys().any(|line| line.ends_with(version.as_str())), "nothing from {version}: {report}");
     }
-    let last = ask(address).expect("the new version answers");
+    let last = fetch(address).expect("the new version answers");
     assert!(last.trim_end().ends_with(&new), "{last}");
 }
 
@@ -131,31 +136,36 @@ fn a_rolling_update_behind_a_plain_port_loses_nothing() {
     k.ok_with(&["apply", "-f", "-"], &web.deployment());
     k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
     let address = k.service_address("web", 8080);
-    eventually(SOON, "the service answers", || ask(address).map_err(|why| format!("{why:?}")));
-    let load = Load::start(address, Shape::default());
-    more_answers(&load, 200);
+    eventually(TIMEOUT, "the service answers", || fetch(address).map_err(|reason| format!("{reason:?}")));
+    let load = Load::start(address, LoadConfig::default());
+    wait_for_responses(&load, 200);
     k.ok_with(&["apply", "-f", "-"], &Web { version: &new, ..web }.deployment());
     k.ok(&["rollout", "status", "deployment/web", "--timeout=120s"]);
-    until(SOON, "no process of the old version runs", || serving(&old).is_empty(), || format!("{:?}", serving(&old)));
-    more_answers(&load, 200);
+    until(
+        TIMEOUT,
+        "no process of the old version runs",
+        || serving(&old).is_empty(),
+        || format!("{:?}", serving(&old)),
+    );
+    wait_for_responses(&load, 200);
     let report = load.stop();
     assert!(report.lost.is_empty(), "{report}");
     assert!(report.lines.keys().any(|line| line.ends_with(new.as_str())), "{report}");
 }
 
 #[test]
-fn kept_connections_survive_a_scale_down_and_a_restart() {
+fn keep_alive_connections_survive_a_scale_down_and_a_restart() {
     let up = SteerUp::start();
     let k = up.kubectl();
     let version = version("kept");
     let address = serve(&k, &Web { replicas: 3, version: &version, ..Web::named("web") });
-    let load = Load::start(address, Shape { keep_alive: true, ..Shape::default() });
-    more_answers(&load, 200);
+    let load = Load::start(address, LoadConfig { keep_alive: true, ..LoadConfig::default() });
+    wait_for_responses(&load, 200);
     k.ok(&["scale", "deployment/web", "--replicas=1"]);
-    until(SOON, "one process is left", || serving(&version).len() == 1, || format!("{:?}", serving(&version)));
+    until(TIMEOUT, "one process is left", || serving(&version).len() == 1, || format!("{:?}", serving(&version)));
     k.ok(&["rollout", "restart", "deployment/web"]);
     k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
-    more_answers(&load, 200);
+    wait_for_responses(&load, 200);
     let report = load.stop();
     assert!(report.lost.is_empty(), "{report}");
 }
@@ -170,24 +180,24 @@ fn a_crash_of_steer_leaves_processes_that_are_adopted_with_their_real_exit_codes
     let script = format!("until [ -e {} ]; do sleep 0.05; done; exit 7", go.display());
     k.ok(&["run", "ends", "--image=none", "--restart=Never", "--command", "--", "sh", "-c", &script]);
     k.ok(&["wait", "--for=condition=Ready", "pod/ends", "--timeout=30s"]);
-    let waiting = || process::with_words(|words| words.last() == Some(&script) && words[0].ends_with("sh"));
+    let waiting = || process::find_by_args(|words| words.last() == Some(&script) && words[0].ends_with("sh"));
     assert_eq!(waiting().len(), 1);
     let (before, served) = (pods(&k), serving(&version));
     let data = up.data();
-    up.end(Signal::KILL);
+    up.stop(Signal::KILL);
     assert_eq!(serving(&version), served, "processes outlive the crash");
     std::fs::write(&go, "").expect("write");
-    until(SOON, "the waiting process has ended, unseen", || waiting().is_empty(), || format!("{:?}", waiting()));
+    until(TIMEOUT, "the waiting process has ended, unseen", || waiting().is_empty(), || format!("{:?}", waiting()));
 
     let args = Options::with(&["--default-runtime", "process"]).args;
     let up = SteerUp::start_with(Options { args, data: Some(data), ..Options::default() });
     let k = up.kubectl();
-    k.becomes(SOON, "pod/ends", "{.status.containerStatuses[0].state.terminated.exitCode}", "7");
-    k.becomes(SOON, "pod/ends", "{.status.phase}", "Failed");
-    k.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "2");
+    k.wait_for(TIMEOUT, "pod/ends", "{.status.containerStatuses[0].state.terminated.exitCode}", "7");
+    k.wait_for(TIMEOUT, "pod/ends", "{.status.phase}", "Failed");
+    k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
     assert_eq!(pods(&k), before, "the same pods, and none was restarted");
     assert_eq!(serving(&version), served, "the same processes");
-    eventually(SOON, "the service answers again", || ask(address).map_err(|why| format!("{why:?}")));
+    eventually(TIMEOUT, "the service answers again", || fetch(address).map_err(|reason| format!("{reason:?}")));
 }
 
 /// Makes every pod of this workload wait until a file with its name exists in a directory.
@@ -198,7 +208,7 @@ fn gated(web: &Web<'_>, gates: &Path) -> String {
 }
 
 #[test]
-fn a_rollout_goes_on_where_a_crash_of_steer_left_it() {
+fn a_rollout_resumes_after_a_crash_of_steer() {
     let mut up = SteerUp::start();
     let k = up.kubectl();
     let (old, new) = (version("before"), version("after"));
@@ -209,7 +219,7 @@ fn a_rollout_goes_on_where_a_crash_of_steer_left_it() {
     k.ok_with(&["apply", "-f", "-"], &gated(&Web { version: &new, ..web }, gates.path()));
     let numbers = || (serving(&old).len(), serving(&new).len());
     let reach = |wanted: (usize, usize)| {
-        until(SOON, &format!("{wanted:?} are old and new"), || numbers() == wanted, || format!("{:?}", numbers()));
+        until(TIMEOUT, &format!("{wanted:?} are old and new"), || numbers() == wanted, || format!("{:?}", numbers()));
     };
     // Pods that are already open have their file.
     let open = |k: &Kubectl| {
@@ -222,7 +232,7 @@ fn a_rollout_goes_on_where_a_crash_of_steer_left_it() {
     open(&k);
     reach((2, 2));
     let (before, was_old, was_new, data) = (pods(&k), serving(&old), serving(&new), up.data());
-    up.end(Signal::KILL);
+    up.stop(Signal::KILL);
 
     let args = Options::with(&["--default-runtime", "process"]).args;
     let up = SteerUp::start_with(Options { args, data: Some(data), ..Options::default() });
@@ -230,21 +240,21 @@ fn a_rollout_goes_on_where_a_crash_of_steer_left_it() {
     // The unready pod becomes ready, and another one replaces an old pod.
     open(&k);
     reach((1, 3));
-    assert!(serving(&old).is_subset(&was_old), "what is still to be replaced was not started again");
-    assert!(serving(&new).is_superset(&was_new), "what was replaced is not replaced again");
+    assert!(serving(&old).is_subset(&was_old), "old pods were not restarted");
+    assert!(serving(&new).is_superset(&was_new), "new pods are not replaced again");
     open(&k);
     k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
     reach((0, 3));
     assert!(serving(&new).is_superset(&was_new));
-    until(SOON, "old pods are gone", || pods(&k).len() == 3, || format!("{:?}", pods(&k)));
+    until(TIMEOUT, "old pods are gone", || pods(&k).len() == 3, || format!("{:?}", pods(&k)));
     assert_eq!(pods(&k).intersection(&before).count(), 2, "{before:?} then {:?}", pods(&k));
 
     let history = k.ok(&["rollout", "history", "deployment/web"]);
     let revisions: Vec<&str> = history.lines().filter_map(|line| line.split_whitespace().next()).skip(2).collect();
     assert_eq!(revisions, ["1", "2"], "{history}");
     for (revision, version) in [("1", &old), ("2", &new)] {
-        let told = k.ok(&["rollout", "history", "deployment/web", "--revision", revision, "--output", "yaml"]);
-        assert!(told.contains(version.as_str()), "{told}");
+        let yaml = k.ok(&["rollout", "history", "deployment/web", "--revision", revision, "--output", "yaml"]);
+        assert!(yaml.contains(version.as_str()), "{yaml}");
     }
 }
 
@@ -257,37 +267,37 @@ fn an_interrupt_stops_processes_and_keeps_objects() {
     let names = |k: &Kubectl| k.ok(&["get", "pods", "--output", "jsonpath={.items[*].metadata.uid}"]);
     let before = names(&k);
     let data = up.data();
-    let status = up.end(Signal::INT);
+    let status = up.stop(Signal::INT);
     assert!(status.success(), "{status}:\n{}", up.output());
     assert_eq!(serving(&version), BTreeSet::new());
 
     let args = Options::with(&["--default-runtime", "process"]).args;
     let up = SteerUp::start_with(Options { args, data: Some(data), ..Options::default() });
     let k = up.kubectl();
-    k.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "2");
+    k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
     assert_eq!(names(&k), before, "the same pods start again");
     assert_eq!(serving(&version).len(), 2);
 }
 
 #[test]
-fn a_second_interrupt_kills_what_takes_its_time() {
+fn a_second_interrupt_kills_slow_pods() {
     let mut up = SteerUp::start();
     let k = up.kubectl();
     let mark = version("stubborn");
     let script = format!("trap '' TERM; while :; do sleep 0.05; done; {mark}");
     k.ok(&["run", "stubborn", "--image=none", "--command", "--", "sh", "-c", &script]);
     k.ok(&["wait", "--for=condition=Ready", "pod/stubborn", "--timeout=30s"]);
-    let stubborn = || process::with_words(|words| words.last() == Some(&script) && words[0].ends_with("sh"));
+    let stubborn = || process::find_by_args(|words| words.last() == Some(&script) && words[0].ends_with("sh"));
     // A shell that is forking its next `sleep` appears twice.
     assert!(!stubborn().is_empty());
     let before = pods(&k);
     let data = up.data();
     assert!(process::signal(up.pid(), Signal::INT));
-    until(SOON, "it says that it stops", || up.output().contains("stopping;"), || up.output());
-    let begun = Instant::now();
-    assert!(up.end(Signal::INT).success(), "{}", up.output());
+    until(TIMEOUT, "it says that it stops", || up.output().contains("stopping;"), || up.output());
+    let started = Instant::now();
+    assert!(up.stop(Signal::INT).success(), "{}", up.output());
     // Its grace period is thirty seconds.
-    assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
     assert_eq!(stubborn(), Vec::<u32>::new(), "nothing is left running");
 
     let args = Options::with(&["--default-runtime", "process"]).args;
@@ -300,12 +310,12 @@ fn a_second_interrupt_kills_what_takes_its_time() {
 }
 
 #[test]
-fn clusters_keep_off_the_addresses_of_one_that_crashed() {
+fn clusters_avoid_the_addresses_of_a_crashed_one() {
     let mut up = SteerUp::start();
     let version = version("left");
     let address = serve(&up.kubectl(), &Web { version: &version, ..Web::named("web") });
     let data = up.data();
-    up.end(Signal::KILL);
+    up.stop(Signal::KILL);
     let other = SteerUp::start();
     let elsewhere = serve(&other.kubectl(), &Web { version: &version, ..Web::named("web") });
     assert_ne!(address, elsewhere);
@@ -313,13 +323,15 @@ fn clusters_keep_off_the_addresses_of_one_that_crashed() {
     assert_eq!(other.kubectl().ok(&["get", "pods", "--output", restarts]), "0 0", "no port was taken");
     let args = Options::with(&["--default-runtime", "process"]).args;
     let up = SteerUp::start_with(Options { args, data: Some(data), ..Options::default() });
-    up.kubectl().becomes(SOON, "deployment/web", "{.status.readyReplicas}", "2");
-    eventually(SOON, "the service answers at its address", || ask(address).map_err(|why| format!("{why:?}")));
+    up.kubectl().wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
+    eventually(TIMEOUT, "the service answers at its address", || {
+        fetch(address).map_err(|reason| format!("{reason:?}"))
+    });
     assert_eq!(up.kubectl().ok(&["get", "pods", "--output", restarts]), "0 0", "none was restarted");
 }
 
 #[test]
-fn a_cluster_without_a_reader_goes_on_and_stops_in_order() {
+fn a_cluster_with_closed_output_keeps_running_and_stops_cleanly() {
     let data = tempfile::tempdir().expect("a temporary folder");
     let manifest = data.path().join("web.yaml");
     let version = version("unread");
@@ -334,9 +346,9 @@ fn a_cluster_without_a_reader_goes_on_and_stops_in_order() {
         .expect("steer starts");
     // As when a terminal is closed, or when `| head` has ended.
     drop((child.stdout.take(), child.stderr.take()));
-    until(SOON, "the manifest is applied", || serving(&version).len() == 2, || format!("{:?}", child.id()));
+    until(TIMEOUT, "the manifest is applied", || serving(&version).len() == 2, || format!("{:?}", child.id()));
     assert!(process::signal(child.id(), Signal::HUP));
-    let status = eventually(SOON, "steer ends", || match child.try_wait() {
+    let status = eventually(TIMEOUT, "steer ends", || match child.try_wait() {
         Ok(Some(status)) => Ok(status),
         other => Err(format!("{other:?}")),
     });
@@ -350,25 +362,25 @@ fn a_data_directory_serves_one_steer() {
     let mut second = std::process::Command::new(binary());
     second.arg("up").arg("--data-dir").arg(data.path()).args(["--listen", "127.0.0.1:0"]);
     let second = second.stdin(std::process::Stdio::null()).output().expect("steer starts");
-    let said = String::from_utf8_lossy(&second.stderr);
-    assert!(!second.status.success(), "{said}");
-    assert!(said.contains(&data.path().display().to_string()) && said.contains("in use"), "{said}");
+    let stderr = String::from_utf8_lossy(&second.stderr);
+    assert!(!second.status.success(), "{stderr}");
+    assert!(stderr.contains(&data.path().display().to_string()) && stderr.contains("in use"), "{stderr}");
     drop(data);
     assert_eq!(up.kubectl().ok(&["get", "--raw", "/readyz"]).trim_end(), "ok", "the first serves on");
 }
 
 #[test]
-fn the_shop_of_the_examples_opens() {
+fn the_shop_example_runs() {
     let shop = steersman_tests::tree::root().join("docs/examples/shop.yaml");
     let shop = shop.to_str().expect("a path in UTF-8");
     let up = SteerUp::start_with(Options::with(&["-f", shop, "--wait"]));
     let k = up.kubectl();
-    until(SOON, "all of it is made", || up.output().contains("deployment.apps/shop-web created"), || up.output());
+    until(TIMEOUT, "all of it is made", || up.output().contains("deployment.apps/shop-web created"), || up.output());
     for tier in ["shop-api", "shop-web"] {
         k.ok(&["rollout", "status", &format!("deployment/{tier}"), "--timeout=60s"]);
     }
     let address = k.service_address("shop-web", 8080);
-    let body = eventually(SOON, "the shop answers", || ask(address).map_err(|why| format!("{why:?}")));
+    let body = eventually(TIMEOUT, "the shop answers", || fetch(address).map_err(|reason| format!("{reason:?}")));
     let tiers: Vec<&str> = body.lines().collect();
     assert!(tiers.len() == 2 && tiers[0].starts_with("shop-web-") && tiers[1].starts_with("shop-api-"), "{body:?}");
 }

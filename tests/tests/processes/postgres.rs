@@ -2,11 +2,11 @@
 //! database outage.
 
 mod failover;
-mod notices;
+mod notifications;
 mod outage;
 mod tables;
 
-use super::{SOON, serve, serving, version};
+use super::{TIMEOUT, serve, serving, version};
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use steersman_domain::testing::store::conformance;
 use steersman_domain::testing::{consensus, differential};
 use steersman_domain::{ConfigMap, Key, ObjectMeta, Resource as _, Revision, Stored, Time};
 use steersman_store::{DatabaseGroup, KeyRing, MemoryStore, SqlStore};
-use steersman_tests::load::ask;
+use steersman_tests::load::fetch;
 use steersman_tests::manifests::Web;
 use steersman_tests::postgres::Postgres;
 use steersman_tests::process::Signal;
@@ -100,7 +100,7 @@ impl Store for Servers {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn several_servers_answer_as_one_store_in_memory_does() {
+async fn several_servers_behave_like_one_memory_store() {
     let postgres = Postgres::start();
     let count = AtomicU32::new(0);
     conformance(async || {
@@ -146,15 +146,15 @@ async fn watches_at_each_server_see_every_revision_once_and_in_order() {
         let mut watch = store.watch(Scope::default(), Revision(0)).await.expect("retained");
         let mut seen = Vec::new();
         while seen.len() < EACH as usize * 6 {
-            let changes = tokio::time::timeout(SOON, watch.next()).await.expect("it is told of each");
+            let changes = tokio::time::timeout(TIMEOUT, watch.next()).await.expect("every change is delivered");
             seen.extend(changes.expect("retained").iter().map(|change| change.revision().0));
         }
         assert!(seen.iter().copied().eq(1..=EACH * 6), "{seen:?}");
     };
     let write = async |store: SqlStore, writer: usize| {
         for number in 0..EACH {
-            let answers = store.commit(vec![put(&format!("{writer}-{number}"))]).await.expect("the database answers");
-            answers.into_iter().for_each(|answer| drop(answer.expect("nothing is required")));
+            let results = store.commit(vec![put(&format!("{writer}-{number}"))]).await.expect("the database answers");
+            results.into_iter().for_each(|response| drop(response.expect("nothing is required")));
         }
     };
     let [a, b, c] = &*servers.stores;
@@ -172,7 +172,7 @@ async fn watches_at_each_server_see_every_revision_once_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_agree_by_their_database_on_who_leads() {
+async fn servers_elect_a_leader_through_their_database() {
     let postgres = Postgres::start();
     let count = AtomicU32::new(0);
     let join = async |url: &str, name: &str| {
@@ -200,7 +200,7 @@ async fn servers_agree_by_their_database_on_who_leads() {
     assert!(!a.leadership().is_self);
     let mut known = b.leadership();
     while !known.is_self {
-        known = tokio::time::timeout(SOON, b.changed(&known)).await.expect("somebody leads");
+        known = tokio::time::timeout(TIMEOUT, b.changed(&known)).await.expect("a leader is elected");
     }
     assert_eq!(known.term, 2);
     let began = std::time::Instant::now();
@@ -208,7 +208,7 @@ async fn servers_agree_by_their_database_on_who_leads() {
     let c = join(&url, "c").await;
     let mut known = c.leadership();
     while !known.is_self {
-        known = tokio::time::timeout(SOON, c.changed(&known)).await.expect("somebody leads");
+        known = tokio::time::timeout(TIMEOUT, c.changed(&known)).await.expect("a leader is elected");
     }
     assert_eq!((known.term, known.leader.map(|leader| leader.address)), (3, Some("https://c:6443".into())));
     assert!(began.elapsed() > Duration::from_millis(1200), "not while the other may lead: {:?}", began.elapsed());
@@ -229,8 +229,8 @@ async fn write(store: SqlStore, writer: usize, count: Arc<AtomicUsize>) -> Vec<(
         let key = map.key();
         let txn = Txn::create(key.clone(), ConfigMap::into_object(Arc::new(map)), Time::from_secs(9));
         match store.commit(vec![txn]).await {
-            Ok(answers) => {
-                answered.extend(answers.into_iter().flatten().map(|made| (key.clone(), made.revision())));
+            Ok(results) => {
+                answered.extend(results.into_iter().flatten().map(|made| (key.clone(), made.revision())));
                 count.fetch_add(1, Ordering::Relaxed);
             }
             // Avoids a busy loop while the database is down.
@@ -241,7 +241,7 @@ async fn write(store: SqlStore, writer: usize, count: Arc<AtomicUsize>) -> Vec<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_answered_is_lost_when_the_database_crashes() {
+async fn acknowledged_writes_survive_a_database_crash() {
     let mut postgres = Postgres::start();
     let url = postgres.url("crashes");
     let store = SqlStore::postgres(&url, keys(&postgres)).await.expect("new");
@@ -249,12 +249,12 @@ async fn nothing_answered_is_lost_when_the_database_crashes() {
     let count = Arc::<AtomicUsize>::default();
     let write = |writer: usize| write([&store, &other][writer % 2].clone(), writer, count.clone());
     let writers: Vec<_> = (0..8).map(|writer| tokio::spawn(write(writer))).collect();
-    let answers = || count.load(Ordering::Relaxed);
+    let results = || count.load(Ordering::Relaxed);
     for _ in 0..3 {
-        let enough = answers() + 300;
-        until(SOON, "writes go on", || answers() >= enough, || answers().to_string());
+        let enough = results() + 300;
+        until(TIMEOUT, "writes go on", || results() >= enough, || results().to_string());
         postgres.crash();
-        postgres.begin();
+        postgres.restart();
     }
     count.store(STOP, Ordering::Relaxed);
     let mut answered = Vec::new();
@@ -270,13 +270,13 @@ async fn nothing_answered_is_lost_when_the_database_crashes() {
     };
     let shown = all(&store).await;
     store.close().await;
-    let kept = all(&SqlStore::postgres(&url, keys(&postgres)).await.expect("whole")).await;
-    assert_eq!(shown, kept, "what is shown is what is there");
+    let stored = all(&SqlStore::postgres(&url, keys(&postgres)).await.expect("whole")).await;
+    assert_eq!(shown, stored, "the served state matches the database");
     other.fresh().await.expect("the database is there");
-    assert_eq!(all(&other).await, kept, "to each server");
+    assert_eq!(all(&other).await, stored, "to each server");
     assert!(answered.len() >= 900);
     for one in answered {
-        assert!(kept.binary_search(&one).is_ok(), "{} at {} was answered, and is lost", one.0, one.1);
+        assert!(stored.binary_search(&one).is_ok(), "{} at {} was answered, and is lost", one.0, one.1);
     }
 }
 
@@ -295,16 +295,16 @@ fn a_cluster_outlives_its_database_and_hands_it_over() {
     // The first write may have been in progress when the database ended.
     k.fails(&["create", "configmap", "early"], &["the store postgres://"]);
     k.fails(&["create", "configmap", "next"], &["is unreachable"]);
-    assert!(ask(address).is_ok(), "pods serve on");
-    postgres.begin();
+    assert!(fetch(address).is_ok(), "pods serve on");
+    postgres.restart();
     k.ok(&["create", "configmap", "late"]);
     assert_eq!(serving(&version), served, "no process was touched");
 
     let data = up.data();
-    up.end(Signal::KILL);
+    up.stop(Signal::KILL);
     let up = SteerUp::start_with(Options { data: Some(data), ..options() });
     up.kubectl().ok(&["get", "configmap", "late"]);
-    up.kubectl().becomes(SOON, "deployment/web", "{.status.readyReplicas}", "2");
+    up.kubectl().wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
     assert_eq!(serving(&version), served, "they are adopted");
-    eventually(SOON, "the service answers again", || ask(address).map_err(|why| format!("{why:?}")));
+    eventually(TIMEOUT, "the service answers again", || fetch(address).map_err(|reason| format!("{reason:?}")));
 }

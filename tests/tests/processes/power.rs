@@ -1,8 +1,8 @@
 //! Data after a power failure, on a full disk, and on a disk that accepts writes but fails to store
 //! them.
 
-use super::SOON;
-use super::durability::{By, client, survives};
+use super::TIMEOUT;
+use super::durability::{Backend, check_durability, client};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ fn freeze(pid: u32) {
         stats.filter_map(|stat| Some(stat.rsplit_once(") ")?.1[..1].to_owned())).collect()
     };
     until(
-        SOON,
+        TIMEOUT,
         "all of its threads stand still",
         || states().iter().all(|state| state == "T"),
         || format!("{:?}", states()),
@@ -61,32 +61,32 @@ async fn names(client: &RemoteClient) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn what_was_answered_outlives_a_loss_of_power() {
+async fn acknowledged_writes_survive_a_power_failure() {
     let disk = Disk::new(256);
     let end = |up: &mut SteerUp| {
         // A power failure stops all responses. After a simulated one, the file system might still
         // confirm a sync.
         freeze(up.pid());
         disk.lose_power();
-        up.end(Signal::KILL);
+        up.stop(Signal::KILL);
         disk.restore();
     };
-    survives(By::Raft, &disk.path(), 4, end).await;
-    survives(By::Sqlite, &disk.path(), 2, end).await;
+    check_durability(Backend::Raft, &disk.path(), 4, end).await;
+    check_durability(Backend::Sqlite, &disk.path(), 2, end).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
-    fills(By::Raft, "no space left: writes are rejected until some is freed").await;
-    fills(By::Sqlite, "free disk space and retry").await;
+async fn a_full_disk_refuses_writes_until_space_is_freed() {
+    check_full_disk(Backend::Raft, "no space left: writes are rejected until some is freed").await;
+    check_full_disk(Backend::Sqlite, "free disk space and retry").await;
 }
 
-async fn fills(by: By, words: &str) {
+async fn check_full_disk(backend: Backend, words: &str) {
     let disk = Disk::new(96);
     let ballast = disk.path().join("ballast");
-    std::fs::write(&ballast, vec![1; 48 << 20]).expect("there is room");
-    let up = by.start(&disk.path());
+    std::fs::write(&ballast, vec![1; 48 << 20]).expect("enough space");
+    let up = backend.start(&disk.path());
     let admin = client(&up);
     let (mut made, refused) = fill(&admin, 200_000).await;
     assert!(refused.contains(words), "{refused}");
@@ -101,45 +101,45 @@ async fn fills(by: By, words: &str) {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert!(made.insert("map-more".into()) && names(&admin).await.contains("map-more"), "there is room again: {last}");
-    let up = by.again(up, || {});
-    assert_eq!(names(&client(&up)).await, made, "what was answered is there, and nothing else");
+    assert!(made.insert("map-more".into()) && names(&admin).await.contains("map-more"), "space is free again: {last}");
+    let up = backend.restart(up, || {});
+    assert_eq!(names(&client(&up)).await, made, "exactly the acknowledged writes exist");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn what_a_disk_fails_to_keep_is_not_answered() {
-    keeps(By::Raft).await;
-    keeps(By::Sqlite).await;
+async fn writes_that_the_disk_fails_to_store_are_not_acknowledged() {
+    check_failed_sync(Backend::Raft).await;
+    check_failed_sync(Backend::Sqlite).await;
 }
 
-async fn keeps(by: By) {
+async fn check_failed_sync(backend: Backend) {
     let disk = Disk::new(96);
-    let up = by.start(&disk.path());
+    let up = backend.start(&disk.path());
     let admin = client(&up);
     put(&admin, "map-first", 10).await.expect("all is well");
     disk.exhaust();
     let (mut made, refused) = fill(&admin, 1_000).await;
     assert!(refused.contains("no more changes until a restart"), "{refused}");
-    disk.relieve();
-    let again_refused = put(&admin, "map-late", 10).await.expect_err("nobody knows what the disk has").to_string();
+    disk.free_sectors();
+    let again_refused = put(&admin, "map-late", 10).await.expect_err("the state of the disk is unknown").to_string();
     assert!(again_refused.contains("no more changes until a restart"), "{again_refused}");
     made.insert("map-first".into());
     assert_eq!(names(&admin).await, made);
     // The next server finds data in the page cache that is not on disk. Data that it returns must
     // still become durable.
-    let up = by.again(up, || {});
+    let up = backend.restart(up, || {});
     let admin = client(&up);
     let found = names(&admin).await;
     assert!(found.is_superset(&made), "{made:?} were answered, and {found:?} are there");
     put(&admin, "map-more", 10).await.expect("the disk is well again");
-    if matches!(by, By::Raft) {
+    if matches!(backend, Backend::Raft) {
         // The kernel's loop device confirms a partially completed write. If this cuts the end of a
         // log entry, no program can detect it, and the log is correctly rejected. The log's own
         // tests cover disks that report their errors.
         return;
     }
-    let up = by.again(up, || {
+    let up = backend.restart(up, || {
         disk.lose_power();
         disk.restore();
     });

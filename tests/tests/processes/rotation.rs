@@ -2,8 +2,8 @@
 //! a server that was away receives missing keys from the others. With a replicated store, it reads
 //! them from the log.
 
-use super::SOON;
-use super::servers::Together;
+use super::TIMEOUT;
+use super::servers::Backend;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use steersman_tests::kubectl::Kubectl;
@@ -25,7 +25,7 @@ fn keys(up: &SteerUp) -> Vec<String> {
 }
 
 /// Returns the number of Secrets that can be read unchanged.
-fn legible(kubectl: &Kubectl) -> usize {
+fn count_readable(kubectl: &Kubectl) -> usize {
     let path = "jsonpath={.items[*].data.name}";
     kubectl.ok(&["get", "secrets", "-l", "bird", "-o", path]).matches("Y2FuYXJ5").count()
 }
@@ -62,59 +62,59 @@ fn rotate_under_load(kubectls: &[Kubectl], servers: [&SteerUp; 2]) -> usize {
 
 #[test]
 fn all_servers_of_a_database_change_their_keys_together() {
-    let together = Together::on_postgres("rotation");
-    let Together::Database(url, _) = &together else { unreachable!("it is one") };
+    let together = Backend::on_postgres("rotation");
+    let Backend::Database(url, _) = &together else { unreachable!("it is one") };
     let mut first = together.first(&[]);
     let mut second = together.another(&first, &[]);
     let mut third = together.another(&first, &[]);
     let kubectls = [&first, &second, &third].map(SteerUp::kubectl);
     let written = rotate_under_load(&kubectls, [&second, &first]);
     for kubectl in &kubectls {
-        assert_eq!(legible(kubectl), written);
+        assert_eq!(count_readable(kubectl), written);
     }
     assert_eq!(keys(&first).len(), 3);
     assert_eq!([keys(&second), keys(&third)], [keys(&first), keys(&first)]);
 
     // A server that has just left may return, so the rotation waits until it counts as gone.
     let gone = third.url().rsplit(':').next().expect("a port").to_owned();
-    third.end(Signal::KILL);
+    third.stop(Signal::KILL);
     let refused = rotate(&first).expect_err("one lacks the key");
     assert!(refused.contains(&gone) && refused.contains("did not store the new encryption key"), "{refused}");
-    assert_eq!(legible(&kubectls[1]), written, "nobody is kept from anything");
-    eventually(SOON, "the one that is away is no longer waited for", || rotate(&first));
+    assert_eq!(count_readable(&kubectls[1]), written, "all Secrets are readable");
+    eventually(TIMEOUT, "the one that is away is no longer waited for", || rotate(&first));
     let data = third.data();
     let mut late = Command::new(binary());
     late.args(["up", "--nodes", "0", "--listen", "127.0.0.1:0", "--store", url, "--data-dir"]).arg(data.path());
-    let told = late.output().expect("it starts");
-    let told = String::from_utf8_lossy(&told.stderr);
-    assert!(told.contains("copy it from another server"), "{told}");
+    let output = late.output().expect("it starts");
+    let output = String::from_utf8_lossy(&output.stderr);
+    assert!(output.contains("copy it from another server"), "{output}");
 
     // The newest key is sufficient for all existing data.
     let newest = keys(&first).swap_remove(0);
     for up in [&mut first, &mut second] {
-        up.end(Signal::KILL);
+        up.stop(Signal::KILL);
     }
     std::fs::write(data.path().join("encryption.keys"), newest).expect("writable");
     let args = Options::with(&["--nodes", "0", "--store", url]).args;
     let again = SteerUp::start_with(Options { args, data: Some(data), ..Options::default() });
-    assert_eq!(legible(&again.kubectl()), written);
+    assert_eq!(count_readable(&again.kubectl()), written);
 }
 
 #[test]
 fn all_servers_of_a_group_change_their_keys_together() {
-    let together = Together::Raft;
+    let together = Backend::Raft;
     let first = together.first(&[]);
     let second = together.another(&first, &[]);
     let mut third = together.another(&first, &[]);
     let kubectls = [&first, &second].map(SteerUp::kubectl);
-    together.settle(&kubectls[0]);
-    third.end(Signal::KILL);
+    together.wait_for_voters(&kubectls[0]);
+    third.stop(Signal::KILL);
     let written = rotate_under_load(&kubectls, [&second, &first]);
     assert_eq!((keys(&first).len(), keys(&second)), (3, keys(&first)));
     // It reads the missed keys from the log before the data that needs them.
     let third = SteerUp::start_with(Options { data: Some(third.data()), ..Options::with(&["--nodes", "0"]) });
     assert_eq!(keys(&third), keys(&first));
     for up in [&first, &second, &third] {
-        assert_eq!(legible(&up.kubectl()), written);
+        assert_eq!(count_readable(&up.kubectl()), written);
     }
 }

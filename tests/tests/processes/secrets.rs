@@ -1,6 +1,6 @@
 //! Secrets on disk and in a database are unreadable without the keys.
 
-use super::SOON;
+use super::TIMEOUT;
 use std::path::PathBuf;
 use std::sync::Arc;
 use steersman_domain::ports::{ListQuery, Scope, Store as _, Txn};
@@ -8,7 +8,7 @@ use steersman_domain::{ConfigMap, Kind, ObjectMeta, Resource as _, Secret, Time}
 use steersman_store::{KeyError, KeyRing, SqlError, SqlStore};
 use steersman_tests::postgres::Postgres;
 use steersman_tests::process::Signal;
-use steersman_tests::search::holders;
+use steersman_tests::search::files_containing;
 use steersman_tests::steer::{Options, SteerUp, binary};
 
 /// A text that must not be found, in plain text and in base64, and another one that the same search
@@ -47,25 +47,25 @@ fn nothing_of_a_secret_is_in_the_data_directory() {
     k.ok(&["annotate", "secret", "bird", "colour=yellow"]);
     let data = up.data();
     for _ in 0..2 {
-        assert!(!holders(data.path(), SPARROW).is_empty());
+        assert!(!files_containing(data.path(), SPARROW).is_empty());
         for text in [CANARY, ENCODED] {
-            assert_eq!(holders(data.path(), text), Vec::<PathBuf>::new(), "{text}");
+            assert_eq!(files_containing(data.path(), text), Vec::<PathBuf>::new(), "{text}");
         }
-        up.end(Signal::KILL);
+        up.stop(Signal::KILL);
         let args = Options::with(&["--default-runtime", "process"]).args;
         up = SteerUp::start_with(Options { args, data: Some(data.clone()), ..Options::default() });
     }
-    let told = up.kubectl().ok(&["get", "secret", "bird", "--output", "jsonpath={.data.name}"]);
-    assert_eq!(told, ENCODED);
-    up.kubectl().becomes(SOON, "pod/sings", "{.status.phase}", "Running");
+    let text = up.kubectl().ok(&["get", "secret", "bird", "--output", "jsonpath={.data.name}"]);
+    assert_eq!(text, ENCODED);
+    up.kubectl().wait_for(TIMEOUT, "pod/sings", "{.status.phase}", "Running");
 
-    up.end(Signal::INT);
+    up.stop(Signal::INT);
     std::fs::rename(data.path().join("encryption.keys"), data.path().join("away")).expect("they are there");
     let mut again = std::process::Command::new(binary());
     again.arg("up").arg("--data-dir").arg(data.path()).args(["--listen", "127.0.0.1:0"]);
     let refused = again.output().expect("it starts");
-    let told = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && told.contains("restore the key file"), "{told}");
+    let text = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && text.contains("restore the key file"), "{text}");
     again.arg("--encryption-keys").arg(data.path().join("nowhere"));
     assert!(!again.output().expect("it starts").status.success(), "another place does not help");
 }
@@ -87,13 +87,13 @@ async fn nothing_of_a_secret_is_in_a_database() {
     let secret = Secret { metadata: metadata.clone(), data: data(ENCODED), ..Secret::default() };
     let map = ConfigMap { metadata, data: data(SPARROW), ..ConfigMap::default() };
     let objects = [Secret::into_object(Arc::new(secret)), ConfigMap::into_object(Arc::new(map))];
-    for answer in store.commit(objects.map(put).into()).await.expect("written") {
-        answer.expect("they are new");
+    for response in store.commit(objects.map(put).into()).await.expect("written") {
+        response.expect("they are new");
     }
     store.rotate_keys().await.expect("written");
     store.close().await;
-    assert!(!holders(&postgres.data(), SPARROW).is_empty());
-    assert_eq!(holders(&postgres.data(), ENCODED), Vec::<PathBuf>::new());
+    assert!(!files_containing(&postgres.data(), SPARROW).is_empty());
+    assert_eq!(files_containing(&postgres.data(), ENCODED), Vec::<PathBuf>::new());
 
     let others = KeyRing::open(postgres.keys().with_extension("other")).expect("there are none yet");
     let refused = SqlStore::postgres(&url, others).await.expect_err("it is encrypted with others");
@@ -101,6 +101,6 @@ async fn nothing_of_a_secret_is_in_a_database() {
     let store = SqlStore::postgres(&url, keys).await.expect("its own");
     let query = ListQuery { scope: Scope::kind(Kind::Secret), ..ListQuery::default() };
     let page = store.list(query).await.expect("readable");
-    let told = page.items[0].typed::<Secret>().and_then(|secret| secret.data.get("name"));
-    assert_eq!(told.map(|told| told.as_str()), Some(ENCODED));
+    let text = page.items[0].typed::<Secret>().and_then(|secret| secret.data.get("name"));
+    assert_eq!(text.map(|text| text.as_str()), Some(ENCODED));
 }

@@ -1,11 +1,11 @@
 //! Several servers of one cluster, with a shared PostgreSQL database or a replicated store: all
 //! respond, one leads, and another takes over when the leader crashes or pauses.
 
-mod majority;
 mod members;
+mod quorum;
 mod rejoining;
 
-use super::SOON;
+use super::TIMEOUT;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,64 +17,64 @@ use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::{eventually, until};
 
 /// Maximum time without a leader.
-const TAKEOVER: Duration = Duration::from_secs(3);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Files that servers with a shared database need in common.
-const KEYS: [&str; 3] = ["ca.crt", "ca.key", "encryption.keys"];
+const SHARED_FILES: [&str; 3] = ["ca.crt", "ca.key", "encryption.keys"];
 
 /// Store of the servers.
-pub(super) enum Together {
+pub(super) enum Backend {
     Database(String, #[allow(dead_code, reason = "it ends with the servers")] Postgres),
     Raft,
 }
 
-impl Together {
+impl Backend {
     pub(super) fn on_postgres(name: &str) -> Self {
         let postgres = Postgres::start();
-        Together::Database(postgres.url(name), postgres)
+        Backend::Database(postgres.url(name), postgres)
     }
 
     /// Starts a server, by default without nodes.
     pub(super) fn first(&self, more: &[&str]) -> SteerUp {
-        let place: &[&str] = match self {
-            Together::Database(url, _) => &["--store", url],
+        let store_args: &[&str] = match self {
+            Backend::Database(url, _) => &["--store", url],
             // The default store.
-            Together::Raft => &[],
+            Backend::Raft => &[],
         };
-        Self::start(place, more, Arc::new(tempfile::tempdir().expect("a folder")))
+        Self::start(store_args, more, Arc::new(tempfile::tempdir().expect("a folder")))
     }
 
     /// Starts another server of the same cluster.
     pub(super) fn another(&self, like: &SteerUp, more: &[&str]) -> SteerUp {
         let data = Arc::new(tempfile::tempdir().expect("a folder"));
         match self {
-            Together::Database(url, _) => {
-                for file in KEYS {
+            Backend::Database(url, _) => {
+                for file in SHARED_FILES {
                     std::fs::copy(like.data().path().join(file), data.path().join(file)).expect("copied");
                 }
                 Self::start(&["--store", url], more, data)
             }
-            Together::Raft => Self::start(&["--join", like.url(), "--token", &invitation(like)], more, data),
+            Backend::Raft => Self::start(&["--join", like.url(), "--token", &server_token(like)], more, data),
         }
     }
 
-    fn start(place: &[&str], more: &[&str], data: Arc<tempfile::TempDir>) -> SteerUp {
+    fn start(store_args: &[&str], more: &[&str], data: Arc<tempfile::TempDir>) -> SteerUp {
         let nodes: &[&str] = if more.contains(&"--nodes") { &[] } else { &["--nodes", "0"] };
-        SteerUp::start_with(Options { data: Some(data), ..Options::with(&[place, nodes, more].concat()) })
+        SteerUp::start_with(Options { data: Some(data), ..Options::with(&[store_args, nodes, more].concat()) })
     }
 
     /// Waits until the cluster tolerates the loss of any of three servers.
-    pub(super) fn settle(&self, kubectl: &Kubectl) {
-        if let Together::Raft = self {
+    pub(super) fn wait_for_voters(&self, kubectl: &Kubectl) {
+        if let Backend::Raft = self {
             let voters = || kubectl.ok(&["get", "--raw", "/apis/steersman.io/v1/servers"]);
-            until(SOON, "all have a vote", || voters().matches("\"role\":\"voter\"").count() == 2, voters);
+            until(TIMEOUT, "all have a vote", || voters().matches("\"role\":\"voter\"").count() == 2, voters);
         }
     }
 }
 
 /// Creates a join token for a server.
-pub(crate) fn invitation(server: &SteerUp) -> String {
-    let made = cluster(server, &["add", "--token-only"]).unwrap_or_else(|told| panic!("{told}"));
+pub(crate) fn server_token(server: &SteerUp) -> String {
+    let made = cluster(server, &["add", "--token-only"]).unwrap_or_else(|output| panic!("{output}"));
     made.trim().to_owned()
 }
 
@@ -88,7 +88,7 @@ fn cluster(server: &SteerUp, words: &[&str]) -> Result<String, String> {
 }
 
 /// Returns whether a server reports itself as leader.
-fn leads(kubectl: &Kubectl) -> bool {
+fn is_leader(kubectl: &Kubectl) -> bool {
     let metrics = kubectl.run(&["get", "--raw", "/metrics"]);
     metrics.stdout.contains("leader_election_master_status{name=\"steersman\"} 1")
 }
@@ -103,10 +103,10 @@ fn revision(kubectl: &Kubectl) -> String {
 }
 
 /// Waits until a server has received a heartbeat of a node.
-fn hears(kubectl: &Kubectl, node: &str) {
+fn wait_for_heartbeat(kubectl: &Kubectl, node: &str) {
     let renewed = || kubectl.ok(&["get", "lease", "-n", "kube-node-lease", node, "-o", "jsonpath={.spec.renewTime}"]);
     let before = renewed();
-    until(SOON, "its heartbeats are heard", || renewed() != before, || before.clone());
+    until(TIMEOUT, "its heartbeats arrive", || renewed() != before, || before.clone());
 }
 
 fn deployment(name: &str, replicas: u32) -> String {
@@ -119,39 +119,39 @@ fn deployment(name: &str, replicas: u32) -> String {
 }
 
 #[test]
-fn a_server_that_lacks_what_the_others_have_says_so() {
-    let together = Together::on_postgres("strangers");
-    let Together::Database(url, _) = &together else { unreachable!("it is one") };
-    let first = together.first(&[]);
+fn a_server_without_the_shared_keys_reports_it() {
+    let backend = Backend::on_postgres("strangers");
+    let Backend::Database(url, _) = &backend else { unreachable!("it is one") };
+    let first = backend.first(&[]);
     let stranger = tempfile::tempdir().expect("a folder");
     for words in ["restore the key file", "copy ca.crt and ca.key"] {
         let mut command = std::process::Command::new(binary());
         command.args(["up", "--listen", "127.0.0.1:0", "--store", url, "--data-dir"]).arg(stranger.path());
         let refused = command.output().expect("it starts");
-        let told = String::from_utf8_lossy(&refused.stderr);
-        assert!(!refused.status.success() && told.contains(words), "{told}");
+        let output = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success() && output.contains(words), "{output}");
         let keys = first.data().path().join("encryption.keys");
         std::fs::copy(keys, stranger.path().join("encryption.keys")).expect("copied");
     }
 }
 
 #[test]
-fn all_serve_a_database_and_another_leads_within_three_seconds_of_the_leaders_death() {
-    all_serve_and_another_leads(&Together::on_postgres("servers"));
+fn database_servers_fail_over_within_three_seconds() {
+    check_failover(&Backend::on_postgres("servers"));
 }
 
 #[test]
-fn all_serve_what_they_replicate_and_another_leads_within_three_seconds_of_the_leaders_death() {
-    all_serve_and_another_leads(&Together::Raft);
+fn raft_servers_fail_over_within_three_seconds() {
+    check_failover(&Backend::Raft);
 }
 
-fn all_serve_and_another_leads(together: &Together) {
-    let mut first = together.first(&[]);
-    let second = together.another(&first, &["--simulated-nodes", "2"]);
-    let third = together.another(&second, &[]);
+fn check_failover(backend: &Backend) {
+    let mut first = backend.first(&[]);
+    let second = backend.another(&first, &["--simulated-nodes", "2"]);
+    let third = backend.another(&second, &[]);
     let [a, b, c] = [&first, &second, &third].map(SteerUp::kubectl);
-    until(SOON, "the first leads", || leads(&a), || first.output());
-    assert!(!leads(&b) && !leads(&c));
+    until(TIMEOUT, "the first leads", || is_leader(&a), || first.output());
+    assert!(!is_leader(&b) && !is_leader(&c));
 
     // A write through one server is immediately visible on the others.
     for round in 0..5 {
@@ -164,58 +164,58 @@ fn all_serve_and_another_leads(together: &Together) {
     // All servers know the heartbeats of nodes that are connected to a follower.
     a.ok_with(&["apply", "-f", "-"], &deployment("web", 3));
     for kubectl in [&a, &b, &c] {
-        kubectl.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "3");
-        hears(kubectl, "simulated-0001");
+        kubectl.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "3");
+        wait_for_heartbeat(kubectl, "simulated-0001");
     }
-    let why =
+    let explain =
         |kubectl: &Kubectl| kubectl.ok(&["get", "--raw", "/apis/apps/v1/namespaces/default/deployments/web/explain"]);
-    assert_eq!(why(&c), why(&a), "who decides is asked why");
+    assert_eq!(explain(&c), explain(&a), "explanations come from the leader");
 
-    together.settle(&a);
+    backend.wait_for_voters(&a);
     let died = Instant::now();
-    first.end(Signal::KILL);
+    first.stop(Signal::KILL);
     b.ok_with(&["apply", "-f", "-"], &deployment("late", 1));
     let made = || c.run(&["get", "replicasets", "-l", "app=late", "-o", "name"]).stdout;
-    until(SOON, "somebody else leads", || !made().is_empty(), made);
+    until(TIMEOUT, "another server leads", || !made().is_empty(), made);
     let took = died.elapsed();
-    assert!(took < TAKEOVER, "{took:?}");
-    assert!(leads(&b) != leads(&c), "one leads");
-    b.becomes(SOON, "deployment/late", "{.status.readyReplicas}", "1");
+    assert!(took < FAILOVER_TIMEOUT, "{took:?}");
+    assert!(is_leader(&b) != is_leader(&c), "one leads");
+    b.wait_for(TIMEOUT, "deployment/late", "{.status.readyReplicas}", "1");
 }
 
 #[test]
-fn a_leader_on_a_database_that_was_stopped_changes_nothing_when_it_goes_on() {
-    a_leader_that_was_stopped_changes_nothing(&Together::on_postgres("stopped"));
+fn a_paused_database_leader_changes_nothing_when_it_resumes() {
+    check_paused_leader(&Backend::on_postgres("stopped"));
 }
 
 #[test]
-fn a_leader_of_a_group_that_was_stopped_changes_nothing_when_it_goes_on() {
-    a_leader_that_was_stopped_changes_nothing(&Together::Raft);
+fn a_paused_raft_leader_changes_nothing_when_it_resumes() {
+    check_paused_leader(&Backend::Raft);
 }
 
-fn a_leader_that_was_stopped_changes_nothing(together: &Together) {
+fn check_paused_leader(backend: &Backend) {
     // By default it would keep less history than the others.
-    let first = together.first(&["--history-revisions", "1000"]);
+    let first = backend.first(&["--history-revisions", "1000"]);
     let a = first.kubectl();
-    until(SOON, "the first leads", || leads(&a), || first.output());
-    let second = together.another(&first, &["--simulated-nodes", "2"]);
-    let third = together.another(&first, &[]);
+    until(TIMEOUT, "the first leads", || is_leader(&a), || first.output());
+    let second = backend.another(&first, &["--simulated-nodes", "2"]);
+    let third = backend.another(&first, &[]);
     let (b, c) = (second.kubectl(), third.kubectl());
-    together.settle(&a);
+    backend.wait_for_voters(&a);
     a.ok_with(&["apply", "-f", "-"], &deployment("web", 2));
-    b.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "2");
+    b.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
 
     assert!(signal(first.pid(), Signal::STOP));
-    until(SOON, "another leads", || leads(&b) || leads(&c), || second.output());
+    until(TIMEOUT, "another leads", || is_leader(&b) || is_leader(&c), || second.output());
     let then = revision(&b);
     b.ok(&["scale", "deployment/web", "--replicas=200"]);
-    b.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "200");
+    b.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "200");
     let pods = |kubectl: &Kubectl| -> BTreeSet<String> {
         kubectl.ok(&["get", "pods", "-o", "name"]).lines().map(str::to_owned).collect()
     };
     // Waits until the cluster settles, so that later changes come from the resumed server.
     let mut seen = (revision(&b), Instant::now());
-    let before = eventually(SOON, "the cluster is at rest", || {
+    let before = eventually(TIMEOUT, "the cluster is at rest", || {
         let now = revision(&b);
         if now != seen.0 {
             seen = (now, Instant::now());
@@ -228,25 +228,25 @@ fn a_leader_that_was_stopped_changes_nothing(together: &Together) {
     let past = format!("/api/v1/namespaces?resourceVersionMatch=Exact&resourceVersion={then}");
     b.ok(&["get", "--raw", &past]);
     assert!(signal(first.pid(), Signal::CONT));
-    eventually(SOON, "it knows that it does not lead", || match pods(&a) {
-        told if told == running && !leads(&a) => Ok(()),
-        told => Err(format!("{told:?}")),
+    eventually(TIMEOUT, "it knows that it does not lead", || match pods(&a) {
+        output if output == running && !is_leader(&a) => Ok(()),
+        output => Err(format!("{output:?}")),
     });
     assert_eq!(revision(&a), before, "it has changed nothing");
     b.ok(&["get", "--raw", &past]);
-    assert!(leads(&b) != leads(&c));
+    assert!(is_leader(&b) != is_leader(&c));
     // It works like the other one.
     a.ok(&["scale", "deployment/web", "--replicas=1"]);
-    b.becomes(SOON, "deployment/web", "{.status.replicas}", "1");
+    b.wait_for(TIMEOUT, "deployment/web", "{.status.replicas}", "1");
 }
 
 #[test]
-fn a_node_goes_on_by_another_server_and_its_logs_are_read_through_any() {
-    let together = Together::Raft;
-    let mut first = together.first(&[]);
-    let second = together.another(&first, &[]);
-    let _third = together.another(&first, &[]);
-    together.settle(&first.kubectl());
+fn a_node_fails_over_and_its_logs_are_read_through_any_server() {
+    let backend = Backend::Raft;
+    let mut first = backend.first(&[]);
+    let second = backend.another(&first, &[]);
+    let _third = backend.another(&first, &[]);
+    backend.wait_for_voters(&first.kubectl());
     let (a, b) = (first.kubectl(), second.kubectl());
     let both = format!("{},{}", first.url(), second.url());
     let _agent = Agent::start_at(&both, &token(&first), "worker");
@@ -254,25 +254,25 @@ fn a_node_goes_on_by_another_server_and_its_logs_are_read_through_any() {
         "containers": [{"name": "main", "image": "none", "command": ["sh", "-c", "echo hello; exec sleep 600"]}]}}"#;
     b.ok_with(&["apply", "-f", "-"], pod);
     for kubectl in [&a, &b] {
-        kubectl.becomes(SOON, "pod/talker", "{.status.phase}", "Running");
+        kubectl.wait_for(TIMEOUT, "pod/talker", "{.status.phase}", "Running");
         let log = || kubectl.run(&["logs", "talker"]).stdout;
-        until(SOON, "its log is read", || log() == "hello\n", log);
+        until(TIMEOUT, "its log is read", || log() == "hello\n", log);
     }
-    first.end(Signal::KILL);
+    first.stop(Signal::KILL);
     b.ok(&["delete", "pod", "talker", "--grace-period=1", "--timeout=60s"]);
 }
 
 #[test]
-fn a_node_turns_to_servers_that_nobody_has_named_to_it() {
-    let together = Together::Raft;
-    let mut first = together.first(&[]);
-    let second = together.another(&first, &[]);
-    let _third = together.another(&first, &[]);
-    together.settle(&first.kubectl());
+fn a_node_fails_over_to_discovered_servers() {
+    let backend = Backend::Raft;
+    let mut first = backend.first(&[]);
+    let second = backend.another(&first, &[]);
+    let _third = backend.another(&first, &[]);
+    backend.wait_for_voters(&first.kubectl());
     let agent = Agent::join(&first, "worker");
     let known = || std::fs::read_to_string(agent.data().join("servers")).unwrap_or_default();
-    until(SOON, "it knows all three", || known().lines().count() == 3, known);
-    first.end(Signal::KILL);
+    until(TIMEOUT, "it knows all three", || known().lines().count() == 3, known);
+    first.stop(Signal::KILL);
     let b = second.kubectl();
     let runs = |name: &str| {
         let pod = format!(
@@ -280,7 +280,7 @@ fn a_node_turns_to_servers_that_nobody_has_named_to_it() {
             "containers": [{{"name": "main", "image": "none", "command": ["sleep", "600"]}}]}}}}"#
         );
         b.ok_with(&["apply", "-f", "-"], &pod);
-        b.becomes(SOON, &format!("pod/{name}"), "{.status.phase}", "Running");
+        b.wait_for(TIMEOUT, &format!("pod/{name}"), "{.status.phase}", "Running");
     };
     runs("before");
     // Also after a restart, when only the address of the stopped server is known.
@@ -290,15 +290,15 @@ fn a_node_turns_to_servers_that_nobody_has_named_to_it() {
 }
 
 #[test]
-fn steer_goes_on_by_the_others_when_the_server_of_its_kubeconfig_is_gone() {
-    let together = Together::Raft;
-    let mut first = together.first(&[]);
-    let others = [together.another(&first, &[]), together.another(&first, &[])];
-    together.settle(&first.kubectl());
+fn steer_fails_over_when_the_server_of_its_kubeconfig_is_gone() {
+    let backend = Backend::Raft;
+    let mut first = backend.first(&[]);
+    let others = [backend.another(&first, &[]), backend.another(&first, &[])];
+    backend.wait_for_voters(&first.kubectl());
     let known = || std::fs::read_to_string(first.kubeconfig()).unwrap_or_default();
-    until(SOON, "the others are named", || others.iter().all(|other| known().contains(other.url())), known);
+    until(TIMEOUT, "the others are named", || others.iter().all(|other| known().contains(other.url())), known);
     first.kubectl().ok(&["create", "configmap", "kept"]);
-    first.end(Signal::KILL);
+    first.stop(Signal::KILL);
     let steer = |words: &[&str]| {
         let mut command = std::process::Command::new(binary());
         let done = command.args(words).arg("--kubeconfig").arg(first.kubeconfig()).output().expect("it starts");
@@ -314,90 +314,90 @@ fn steer_goes_on_by_the_others_when_the_server_of_its_kubeconfig_is_gone() {
 #[test]
 fn a_change_of_leader_gives_a_silent_node_no_more_time() {
     const GRACE: Duration = Duration::from_secs(12);
-    let (together, grace) = (Together::Raft, ["--node-grace", "12"]);
-    let mut first = together.first(&grace);
-    let second = together.another(&first, &grace);
-    let third = together.another(&first, &grace);
+    let (backend, grace) = (Backend::Raft, ["--node-grace", "12"]);
+    let mut first = backend.first(&grace);
+    let second = backend.another(&first, &grace);
+    let third = backend.another(&first, &grace);
     let [a, b, c] = [&first, &second, &third].map(SteerUp::kubectl);
-    together.settle(&a);
+    backend.wait_for_voters(&a);
     let agent = Agent::join(&first, "worker");
     let ready = "{.status.conditions[?(@.type==\"Ready\")].status}";
-    b.becomes(SOON, "node/worker", ready, "True");
+    b.wait_for(TIMEOUT, "node/worker", ready, "True");
     for follower in [&b, &c] {
-        hears(follower, "worker");
+        wait_for_heartbeat(follower, "worker");
     }
     // Killed and not restarted.
     let _gone = agent.crash();
     let silent = Instant::now();
     std::thread::sleep(GRACE * 2 / 3);
-    assert!(leads(&a));
-    first.end(Signal::KILL);
-    b.becomes(SOON, "node/worker", ready, "Unknown");
+    assert!(is_leader(&a));
+    first.stop(Signal::KILL);
+    b.wait_for(TIMEOUT, "node/worker", ready, "Unknown");
     let took = silent.elapsed();
-    assert!(took < GRACE * 3 / 2, "its grace began anew: {took:?}");
+    assert!(took < GRACE * 3 / 2, "its grace period restarted: {took:?}");
 }
 
 #[test]
 fn functions_and_reported_metrics_are_reached_through_any_server() {
-    let together = Together::on_postgres("functions");
-    let first = together.first(&[]);
+    let backend = Backend::on_postgres("functions");
+    let first = backend.first(&[]);
     let a = first.kubectl();
-    until(SOON, "the first leads", || leads(&a), || first.output());
-    let second = together.another(&first, &["--nodes", "1", "--name", "second"]);
+    until(TIMEOUT, "the first leads", || is_leader(&a), || first.output());
+    let second = backend.another(&first, &["--nodes", "1", "--name", "second"]);
     let b = second.kubectl();
     let pod = r#"{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "echo"}, "spec": {"runtimeClassName": "task",
         "containers": [{"name": "main", "image": "workers/echo_worker"}]}}"#;
     a.ok_with(&["apply", "-f", "-"], pod);
-    a.becomes(SOON, "pod/echo", "{.spec.nodeName} {.status.containerStatuses[0].ready}", "second true");
+    a.wait_for(TIMEOUT, "pod/echo", "{.spec.nodeName} {.status.containerStatuses[0].ready}", "second true");
     for kubectl in [&a, &b] {
         let path = "/api/v1/namespaces/default/pods/echo/ask";
-        let told = kubectl.ok_with(&["create", "--raw", path, "-f", "-"], "\"hello\"");
-        assert_eq!(told.trim(), "\"ECHO: hello\"");
+        let output = kubectl.ok_with(&["create", "--raw", path, "-f", "-"], "\"hello\"");
+        assert_eq!(output.trim(), "\"ECHO: hello\"");
     }
     // Autoscalers read them on the leader.
     let path = "/apis/external.metrics.k8s.io/v1beta1/namespaces/default/queue";
     b.ok_with(&["create", "--raw", path, "-f", "-"], "{\"value\": \"12\"}");
     for kubectl in [&a, &b] {
-        let told = kubectl.ok(&["get", "--raw", path]);
-        assert!(told.contains("\"value\":\"12\""), "{told}");
+        let output = kubectl.ok(&["get", "--raw", path]);
+        assert!(output.contains("\"value\":\"12\""), "{output}");
     }
 }
 
 #[test]
-fn a_server_that_is_let_go_ends_what_is_watched_there_and_then_itself() {
-    let together = Together::Raft;
-    let first = together.first(&[]);
-    let mut second = together.another(&first, &[]);
-    let _third = together.another(&first, &[]);
+fn a_removed_server_closes_its_watches_and_exits() {
+    let backend = Backend::Raft;
+    let first = backend.first(&[]);
+    let mut second = backend.another(&first, &[]);
+    let _third = backend.another(&first, &[]);
     let (a, b) = (first.kubectl(), second.kubectl());
-    together.settle(&a);
+    backend.wait_for_voters(&a);
     let watching = b.start(&["get", "configmaps", "--watch", "--output=name"]);
     a.ok(&["create", "configmap", "before"]);
-    watching.prints(SOON, "configmap/before");
+    watching.wait_for_output(TIMEOUT, "configmap/before");
     let members = a.ok(&["get", "--raw", "/apis/steersman.io/v1/servers"]);
     let members: serde_json::Value = serde_json::from_str(&members).expect("JSON");
     let mut members = members["servers"].as_array().into_iter().flatten();
     let name = members.find(|member| member["address"] == second.url()).expect("it is one")["name"].clone();
     let name = name.as_str().expect("a text");
-    let told = cluster(&first, &["remove", name]).expect_err("two would be left");
-    assert!(told.contains("add another server first"), "{told}");
+    let output = cluster(&first, &["remove", name]).expect_err("two would be left");
+    assert!(output.contains("add another server first"), "{output}");
     cluster(&first, &["remove", name, "--force"]).expect("it may go");
     a.ok(&["create", "configmap", "after"]);
     // The reason is in its output, since test servers run `steer up`.
-    let ended = second.ended(SOON);
+    let ended = second.wait_for_exit(TIMEOUT);
     assert!(
         !ended.success() && second.output().contains("this server was removed from the cluster"),
         "{}",
         second.output()
     );
-    watching.finish(SOON);
+    watching.finish(TIMEOUT);
 }
 
 /// Returns the error of `steer` when a server cannot start with these arguments.
-fn refusal(words: &[&str], data: &std::path::Path) -> String {
+fn start_error(words: &[&str], data: &std::path::Path) -> String {
     // A server that starts anyway, or waits forever, is stopped.
     let mut command = std::process::Command::new("timeout");
-    command.arg(SOON.as_secs().to_string()).arg(binary()).args(["server", "--data-dir"]).arg(data).args(words);
+    command.arg(TIMEOUT.as_secs().to_string()).arg(binary()).args(["server", "--data-dir"]).arg(data).args(words);
     if !words.contains(&"--listen") {
         command.args(["--listen", "127.0.0.1:0"]);
     }
@@ -407,28 +407,28 @@ fn refusal(words: &[&str], data: &std::path::Path) -> String {
 }
 
 #[test]
-fn who_cannot_join_hears_why() {
-    let (first, mut stranger) = (Together::Raft.first(&[]), Together::Raft.first(&[]));
+fn a_failed_join_reports_the_reason() {
+    let (first, mut stranger) = (Backend::Raft.first(&[]), Backend::Raft.first(&[]));
     let new = tempfile::tempdir().expect("a folder");
-    let join = |server: &SteerUp, token: &str| refusal(&["--join", server.url(), "--token", token], new.path());
-    let good = invitation(&first);
-    let told = refusal(&["--join", first.url()], new.path());
-    assert!(told.contains("joining needs a token: run `steer cluster add`"), "{told}");
-    let told = join(&first, &token(&first));
-    assert!(told.contains("this token is for a node, not for a server"), "{told}");
-    let told = join(&first, &format!("{good}x"));
-    assert!(told.contains("wrong, used or expired: create a new one with `steer cluster add`"), "{told}");
-    let told = join(&stranger, &good);
-    assert!(told.contains("belongs to another cluster"), "{told}");
-    let told = refusal(&["--join", first.url(), "--token", &good], stranger.data().path());
-    assert!(told.contains("in use by another process"), "two servers with one directory: {told}");
-    stranger.end(Signal::TERM);
-    let told = refusal(&["--join", first.url(), "--token", &good], stranger.data().path());
-    assert!(told.contains("already holds the state of a cluster"), "{told}");
+    let join = |server: &SteerUp, token: &str| start_error(&["--join", server.url(), "--token", token], new.path());
+    let good = server_token(&first);
+    let output = start_error(&["--join", first.url()], new.path());
+    assert!(output.contains("joining needs a token: run `steer cluster add`"), "{output}");
+    let output = join(&first, &token(&first));
+    assert!(output.contains("this token is for a node, not for a server"), "{output}");
+    let output = join(&first, &format!("{good}x"));
+    assert!(output.contains("wrong, used or expired: create a new one with `steer cluster add`"), "{output}");
+    let output = join(&stranger, &good);
+    assert!(output.contains("belongs to another cluster"), "{output}");
+    let output = start_error(&["--join", first.url(), "--token", &good], stranger.data().path());
+    assert!(output.contains("in use by another process"), "two servers with one directory: {output}");
+    stranger.stop(Signal::TERM);
+    let output = start_error(&["--join", first.url(), "--token", &good], stranger.data().path());
+    assert!(output.contains("already holds the state of a cluster"), "{output}");
     // The failed attempts neither used up the token nor left any data.
-    let second = Together::start(&["--join", first.url(), "--token", &good], &[], Arc::new(new));
-    let told = refusal(&["--join", first.url(), "--token", &good], tempfile::tempdir().expect("a folder").path());
-    assert!(told.contains("the join token is wrong, used or expired"), "{told}");
+    let second = Backend::start(&["--join", first.url(), "--token", &good], &[], Arc::new(new));
+    let output = start_error(&["--join", first.url(), "--token", &good], tempfile::tempdir().expect("a folder").path());
+    assert!(output.contains("the join token is wrong, used or expired"), "{output}");
     let k = second.kubectl();
     k.fails(&["get", "--raw", "/apis/steersman.io/v1/inheritance"], &["only those may read the keys of the cluster"]);
 }

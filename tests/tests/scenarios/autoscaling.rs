@@ -12,8 +12,8 @@ use steersman_domain::{Deployment, HorizontalPodAutoscaler, MetricReport, Pod, U
 struct ByName;
 
 impl AutoScaler for ByName {
-    fn decide(&self, question: &ScaleInput<'_>) -> ScaleDecision {
-        let name = &question.autoscaler.metadata.name;
+    fn decide(&self, input: &ScaleInput<'_>) -> ScaleDecision {
+        let name = &input.autoscaler.metadata.name;
         let replicas = name.rsplit('-').next().and_then(|number| number.parse().ok());
         ScaleDecision {
             replicas,
@@ -45,7 +45,7 @@ spec:
 ";
 
 #[test]
-fn a_host_brings_its_own_autoscaler_and_its_own_pace() {
+fn the_host_can_set_a_custom_autoscaler_and_interval() {
     let autoscaling = Autoscaling::default().scaler(Arc::new(ByName)).sync(Duration::from_secs(1));
     let builder = Simulation::builder().seed(3).nodes(2, size(4, 8)).autoscaling(autoscaling);
     let mut simulation = builder.start().expect("it starts");
@@ -96,7 +96,7 @@ spec:
 ";
 
 #[test]
-fn a_queue_that_is_reported_wakes_a_workload_and_lets_it_sleep() {
+fn a_reported_queue_metric_scales_from_and_to_zero() {
     let mut simulation = Simulation::builder().seed(4).nodes(2, size(4, 8)).start().expect("it starts");
     simulation
         .run(async |cluster| {
@@ -166,7 +166,7 @@ spec:
 ";
 
 /// Returns the desired replicas, with reason and message of a condition.
-async fn told(cluster: &SimulatedCluster, condition: &str) -> (Option<i32>, String, String) {
+async fn autoscaler_status(cluster: &SimulatedCluster, condition: &str) -> (Option<i32>, String, String) {
     let scaler = cluster.get::<HorizontalPodAutoscaler>("default", "web").await.expect("there");
     let condition = scaler.status.conditions.iter().find(|c| c.kind == condition).cloned().unwrap_or_default();
     let web = cluster.get::<Deployment>("default", "web").await.expect("there");
@@ -193,18 +193,18 @@ fn metrics_that_vanish_or_go_backwards_scale_nothing() {
             }
         };
         measure(12, 10).await;
-        let (replicas, reason, _) = told(cluster, "ScalingActive").await;
+        let (replicas, reason, _) = autoscaler_status(cluster, "ScalingActive").await;
         assert_eq!((replicas, reason.as_str()), (Some(2), "ValidMetricFound"));
 
         // A counter that goes back, as after a replacement, counts as no usage and not as a huge
         // one.
         measure(12, -50).await;
-        let (replicas, reason, message) = told(cluster, "ScalingActive").await;
+        let (replicas, reason, message) = autoscaler_status(cluster, "ScalingActive").await;
         assert_eq!((replicas, reason.as_str()), (Some(2), "ValidMetricFound"), "{message}");
 
         meter.0.lock().expect("no holder panics").1 = None;
         cluster.sleep(Duration::from_secs(60)).await;
-        let (replicas, reason, message) = told(cluster, "ScalingActive").await;
+        let (replicas, reason, message) = autoscaler_status(cluster, "ScalingActive").await;
         assert_eq!((replicas, reason.as_str()), (Some(2), "FailedGetResourceMetric"));
         assert!(message.contains("unable to compute the replica count: failed to get cpu utilization"), "{message}");
     });

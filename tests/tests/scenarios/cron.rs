@@ -9,11 +9,11 @@ use steersman_domain::ports::{Change, ContainerSpec};
 use steersman_domain::{CronJob, Event, Job, Kind, Object, Time};
 use steersman_driver::node_agent::SimulatedLife;
 
+use crate::fixture::{Setup, TestEnv, check};
 use crate::history::{History, State};
-use crate::world::{Setup, World, check};
 
 /// The image contains the duration in seconds and the result: `90`, `5-failed`.
-fn takes(spec: &ContainerSpec) -> SimulatedLife {
+fn life_from_image(spec: &ContainerSpec) -> SimulatedLife {
     let (secs, code) = match spec.image.strip_suffix("-failed") {
         Some(secs) => (secs, 1),
         None => (spec.image.as_str(), 0),
@@ -23,7 +23,7 @@ fn takes(spec: &ContainerSpec) -> SimulatedLife {
 }
 
 fn setup() -> Setup {
-    Setup { life: takes, ..Setup::default() }
+    Setup { life: life_from_image, ..Setup::default() }
 }
 
 fn cron(schedule: &str, image: &str, spec: Value) -> Value {
@@ -39,7 +39,7 @@ fn cron(schedule: &str, image: &str, spec: Value) -> Value {
 }
 
 /// Returns the creation times of Jobs; each name must occur once.
-fn made(history: &History) -> Vec<Time> {
+fn creation_times(history: &History) -> Vec<Time> {
     let mut names = BTreeSet::new();
     let mut times = Vec::new();
     history.each(|step| {
@@ -57,117 +57,122 @@ fn jobs(state: &State) -> usize {
     state.all::<Job>().count()
 }
 
-async fn stops(world: &World) {
-    world.delete(Kind::CronJob, "tick", Propagation::Foreground).await;
-    world.within(Duration::from_secs(300), "all is gone", |s| s.get::<CronJob>("tick").is_none() && jobs(s) == 0).await;
+async fn stops(env: &TestEnv) {
+    env.delete(Kind::CronJob, "tick", Propagation::Foreground).await;
+    env.within(Duration::from_secs(300), "all is gone", |s| s.get::<CronJob>("tick").is_none() && jobs(s) == 0).await;
 }
 
 #[test]
-fn every_time_of_two_days_has_its_job_and_few_are_kept() {
+fn every_scheduled_time_gets_a_job_and_the_history_is_limited() {
     let history = check(
         setup(),
-        async |world| {
-            world.create(cron("17 */2 * * *", "60", json!({"successfulJobsHistoryLimit": 2}))).await;
-            world.pass(Duration::from_secs(48 * 3600)).await;
-            let state = world.state().await;
+        async |env| {
+            env.create(cron("17 */2 * * *", "60", json!({"successfulJobsHistoryLimit": 2}))).await;
+            env.advance(Duration::from_secs(48 * 3600)).await;
+            let state = env.state().await;
             assert_eq!(jobs(&state), 2, "the others have been cleared away");
             let status = &state.get::<CronJob>("tick").expect("there").status;
             let last = status.last_schedule_time.expect("it ran");
             assert_eq!(status.last_successful_time.expect("it succeeded").since(last).as_secs() / 60, 1);
             assert!(status.active.is_empty());
-            stops(world).await;
+            stops(env).await;
         },
         |_| {},
     );
-    let times = made(&history);
+    let times = creation_times(&history);
     assert_eq!(times.len(), 24);
     assert!(times.iter().all(|time| time.secs() % 7200 == 17 * 60), "{times:?}");
 }
 
 #[test]
-fn a_time_zone_has_its_own_mornings() {
+fn a_schedule_follows_its_time_zone() {
     let history = check(
         setup(),
-        async |world| {
-            world.create(cron("0 9 * * *", "60", json!({"timeZone": "Asia/Kathmandu"}))).await;
-            world.pass(Duration::from_secs(30 * 3600)).await;
-            stops(world).await;
+        async |env| {
+            env.create(cron("0 9 * * *", "60", json!({"timeZone": "Asia/Kathmandu"}))).await;
+            env.advance(Duration::from_secs(30 * 3600)).await;
+            stops(env).await;
         },
         |_| {},
     );
     // Nepal is 5 h 45 min ahead of UTC.
-    assert!(made(&history).iter().all(|time| time.secs() % 86_400 == 3 * 3600 + 15 * 60), "{:?}", made(&history));
+    assert!(
+        creation_times(&history).iter().all(|time| time.secs() % 86_400 == 3 * 3600 + 15 * 60),
+        "{:?}",
+        creation_times(&history)
+    );
 }
 
 #[test]
-fn what_happens_while_the_one_before_still_runs_is_a_matter_of_policy() {
+fn overlapping_runs_follow_the_concurrency_policy() {
     for (policy, wanted) in [("Allow", 3), ("Forbid", 1), ("Replace", 1)] {
         let history = check(
             setup(),
-            async |world| {
-                world.create(cron("* * * * *", "150", json!({"concurrencyPolicy": policy}))).await;
+            async |env| {
+                env.create(cron("* * * * *", "150", json!({"concurrencyPolicy": policy}))).await;
                 let ran = |s: &State| s.get::<CronJob>("tick").is_some_and(|c| c.status.last_schedule_time.is_some());
-                world.within(Duration::from_secs(120), "the first runs", ran).await;
-                world.pass(Duration::from_secs(600)).await;
-                let state = world.state().await;
-                let told = |reason: &str| state.all::<Event>().any(|e| e.reason == reason);
-                assert_eq!(told("JobAlreadyActive"), policy == "Forbid");
-                world.edit(Kind::CronJob, "tick", |c| c["spec"]["suspend"] = true.into()).await;
-                world
-                    .within(Duration::from_secs(300), "none runs", |s| {
-                        s.all::<Job>().all(|job| job.finished().is_some())
-                    })
-                    .await;
-                stops(world).await;
+                env.within(Duration::from_secs(120), "the first runs", ran).await;
+                env.advance(Duration::from_secs(600)).await;
+                let state = env.state().await;
+                let has_event = |reason: &str| state.all::<Event>().any(|e| e.reason == reason);
+                assert_eq!(has_event("JobAlreadyActive"), policy == "Forbid");
+                env.edit(Kind::CronJob, "tick", |c| c["spec"]["suspend"] = true.into()).await;
+                env.within(Duration::from_secs(300), "none runs", |s| {
+                    s.all::<Job>().all(|job| job.finished().is_some())
+                })
+                .await;
+                stops(env).await;
             },
             |_| {},
         );
-        let mut most = 0;
+        let mut max = 0;
         history.each(|step| {
             let running = step.state.all::<Job>().filter(|job| job.finished().is_none() && !job.metadata.is_deleting());
-            most = most.max(running.count());
+            max = max.max(running.count());
         });
-        assert_eq!(most, wanted, "{policy}");
-        assert!(made(&history).len() >= if policy == "Forbid" { 4 } else { 10 }, "{policy}: {:?}", made(&history));
+        assert_eq!(max, wanted, "{policy}");
+        assert!(
+            creation_times(&history).len() >= if policy == "Forbid" { 4 } else { 10 },
+            "{policy}: {:?}",
+            creation_times(&history)
+        );
     }
 }
 
 #[test]
-fn times_that_were_missed_are_made_up_for_once_or_not_at_all() {
+fn missed_schedules_run_at_most_once() {
     for (deadline, wanted) in [(Value::Null, 1), (json!(30), 0)] {
         let history = check(
             setup(),
-            async |world| {
+            async |env| {
                 // Halfway between two scheduled times.
-                world
-                    .create(cron("0 * * * *", "5", json!({"startingDeadlineSeconds": deadline, "suspend": true})))
-                    .await;
+                env.create(cron("0 * * * *", "5", json!({"startingDeadlineSeconds": deadline, "suspend": true}))).await;
                 let half =
-                    1800 - world.api.now().secs() % 1800 + if world.api.now().secs() % 3600 < 1800 { 0 } else { 1800 };
-                world.pass(Duration::from_secs(5 * 3600 + u64::try_from(half).expect("some seconds"))).await;
-                world.edit(Kind::CronJob, "tick", |c| c["spec"]["suspend"] = false.into()).await;
-                world.pass(Duration::from_secs(300)).await;
-                stops(world).await;
+                    1800 - env.api.now().secs() % 1800 + if env.api.now().secs() % 3600 < 1800 { 0 } else { 1800 };
+                env.advance(Duration::from_secs(5 * 3600 + u64::try_from(half).expect("some seconds"))).await;
+                env.edit(Kind::CronJob, "tick", |c| c["spec"]["suspend"] = false.into()).await;
+                env.advance(Duration::from_secs(300)).await;
+                stops(env).await;
             },
             |_| {},
         );
-        assert_eq!(made(&history).len(), wanted);
+        assert_eq!(creation_times(&history).len(), wanted);
     }
 }
 
 #[test]
-fn failed_jobs_are_kept_apart_and_told_of() {
+fn failed_jobs_have_a_separate_history_and_an_event() {
     check(
         setup(),
-        async |world| {
-            world.create(cron("* * * * *", "5-failed", json!({"failedJobsHistoryLimit": 2}))).await;
-            world.pass(Duration::from_secs(600)).await;
-            let state = world.state().await;
+        async |env| {
+            env.create(cron("* * * * *", "5-failed", json!({"failedJobsHistoryLimit": 2}))).await;
+            env.advance(Duration::from_secs(600)).await;
+            let state = env.state().await;
             let failed = state.all::<Job>().filter(|job| job.finished().is_some_and(|c| c.kind == "Failed")).count();
             assert_eq!(failed, 2);
-            assert!(state.all::<Event>().any(|e| e.message.ends_with("condition: Failed")), "it is told");
+            assert!(state.all::<Event>().any(|e| e.message.ends_with("condition: Failed")), "an event is recorded");
             assert_eq!(state.get::<CronJob>("tick").expect("there").status.last_successful_time, None);
-            stops(world).await;
+            stops(env).await;
         },
         |_| {},
     );
@@ -177,35 +182,35 @@ fn failed_jobs_are_kept_apart_and_told_of() {
 fn controllers_that_die_after_every_write_make_each_job_once() {
     let history = check(
         setup(),
-        async |world| {
-            world.create(cron("* * * * *", "20", json!({}))).await;
-            let begun = world.api.now();
+        async |env| {
+            env.create(cron("* * * * *", "20", json!({}))).await;
+            let started = env.api.now();
             let enough = |s: &State| {
                 let cron = s.get::<CronJob>("tick").expect("there");
-                cron.status.last_schedule_time.is_some_and(|last| last.since(begun).as_secs() >= 300)
+                cron.status.last_schedule_time.is_some_and(|last| last.since(started).as_secs() >= 300)
             };
-            world.with_mortals(1, "five minutes have passed", enough).await;
-            stops(world).await;
+            env.with_crashing_controllers(1, "five minutes have passed", enough).await;
+            stops(env).await;
         },
         |_| {},
     );
-    let times = made(&history);
+    let times = creation_times(&history);
     assert!((5..=6).contains(&times.len()), "{times:?}");
     assert!(times.windows(2).all(|two| (1..=60).contains(&two[1].since(two[0]).as_secs())), "{times:?}");
 }
 
 #[test]
-fn a_span_counts_from_the_time_before() {
+fn an_interval_counts_from_the_previous_run() {
     let history = check(
         setup(),
-        async |world| {
-            world.create(cron("@every 1h30m", "60", json!({}))).await;
-            world.pass(Duration::from_secs(6 * 3600 + 60)).await;
-            stops(world).await;
+        async |env| {
+            env.create(cron("@every 1h30m", "60", json!({}))).await;
+            env.advance(Duration::from_secs(6 * 3600 + 60)).await;
+            stops(env).await;
         },
         |_| {},
     );
-    let times = made(&history);
+    let times = creation_times(&history);
     assert_eq!(times.len(), 4, "{times:?}");
     assert!(times.windows(2).all(|two| two[1].since(two[0]).as_secs() == 5400), "{times:?}");
 }

@@ -10,25 +10,25 @@ use tokio::sync::Notify;
 
 /// Performs a number of writes. The caller of the next one, or of the last one, never gets a
 /// response.
-pub(crate) struct Mortal {
+pub(crate) struct CrashingClient {
     api: Arc<dyn Client>,
-    left: AtomicUsize,
-    died: Notify,
+    writes_left: AtomicUsize,
+    crashed: Notify,
 }
 
-impl Mortal {
+impl CrashingClient {
     pub(crate) fn new(api: Arc<dyn Client>, writes: usize) -> Self {
-        Mortal { api, left: AtomicUsize::new(writes), died: Notify::new() }
+        CrashingClient { api, writes_left: AtomicUsize::new(writes), crashed: Notify::new() }
     }
 
     /// Returns once the last write is done.
-    pub(crate) async fn died(&self) {
-        self.died.notified().await;
+    pub(crate) async fn crashed(&self) {
+        self.crashed.notified().await;
     }
 }
 
 #[async_trait::async_trait]
-impl Client for Mortal {
+impl Client for CrashingClient {
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
         self.api.get(key).await
     }
@@ -42,14 +42,14 @@ impl Client for Mortal {
     }
 
     async fn write(&self, mut writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
-        let left = self.left.load(Ordering::Relaxed);
-        if writes.len() < left {
-            self.left.store(left - writes.len(), Ordering::Relaxed);
+        let writes_left = self.writes_left.load(Ordering::Relaxed);
+        if writes.len() < writes_left {
+            self.writes_left.store(writes_left - writes.len(), Ordering::Relaxed);
             return self.api.write(writes, options).await;
         }
-        writes.truncate(left);
+        writes.truncate(writes_left);
         self.api.write(writes, options).await;
-        self.died.notify_one();
+        self.crashed.notify_one();
         std::future::pending().await
     }
 }

@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use steersman::simulation::SimulatedCluster;
 use steersman_domain::Pod;
 
-use crate::world::{Setup, World, check, node_name};
+use crate::fixture::{Setup, TestEnv, check, node_name};
 
 /// A StatefulSet with one pod, which tolerates an unreachable node for this many seconds.
-fn database(patience: i64) -> Value {
+fn database(toleration_s: i64) -> Value {
     let toleration = json!({
-        "key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": patience,
+        "key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": toleration_s,
     });
     json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"},
@@ -40,14 +40,14 @@ async fn running(cluster: &SimulatedCluster) -> usize {
 
 /// Checks four times per second that the pod does not run twice, and counts the checks at which it
 /// ran.
-fn watched(world: &World) -> (steersman_driver::spawner::SpawnHandle, Arc<AtomicUsize>) {
-    let (cluster, seen) = (world.cluster.clone(), Arc::new(AtomicUsize::new(0)));
-    let looks = seen.clone();
-    let watch = world.cluster.spawn("watch", async move {
+fn monitor_uniqueness(env: &TestEnv) -> (steersman_driver::spawner::SpawnHandle, Arc<AtomicUsize>) {
+    let (cluster, seen) = (env.cluster.clone(), Arc::new(AtomicUsize::new(0)));
+    let checks = seen.clone();
+    let watch = env.cluster.spawn("watch", async move {
         loop {
             let count = running(&cluster).await;
             assert!(count <= 1, "it runs {count} times at {:?}", cluster.now());
-            looks.fetch_add(count, Ordering::Relaxed);
+            checks.fetch_add(count, Ordering::Relaxed);
             cluster.sleep(Duration::from_millis(250)).await;
         }
     });
@@ -64,32 +64,32 @@ fn a_unique_pod_never_runs_twice_however_its_node_falls_silent() {
         let jitter = Duration::from_millis(200);
         check(
             Setup { seed, jitter, ..Setup::default() },
-            async |world| {
-                world.create(database(5)).await;
-                let state = world.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
+            async |env| {
+                env.create(database(5)).await;
+                let state = env.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
                 let lost = state.get::<Pod>("db-0").expect("there").spec.node_name.to_string();
-                let (watch, looks) = watched(world);
+                let (watch, checks) = monitor_uniqueness(env);
                 // Either the agent is running but unreachable, or it has crashed and its pods keep
                 // running.
                 if cut {
-                    world.cut(&lost, true)
+                    env.cut(&lost, true)
                 } else {
-                    world.silence(&lost)
+                    env.kill_agent(&lost)
                 }
-                let silent = world.now();
+                let silent = env.now();
                 let moved = |s: &crate::history::State| ready(s.get::<Pod>("db-0"), &lost);
-                world.within(Duration::from_secs(90), "it serves elsewhere", moved).await;
-                let took = world.now() - silent;
+                env.within(Duration::from_secs(90), "it serves elsewhere", moved).await;
+                let took = env.now() - silent;
                 assert!(took > Duration::from_secs(40), "not before its node must have ended it: {took:?}");
                 if cut {
-                    world.cut(&lost, false)
+                    env.cut(&lost, false)
                 } else {
-                    world.start_agent(&lost)
+                    env.start_agent(&lost)
                 }
-                world.pass(Duration::from_secs(120)).await;
-                assert!(ready(world.state().await.get::<Pod>("db-0"), &lost), "the one that returns late gives way");
-                assert_eq!(running(&world.cluster).await, 1);
-                assert!(looks.load(Ordering::Relaxed) > 400, "it was hardly ever seen to run");
+                env.advance(Duration::from_secs(120)).await;
+                assert!(ready(env.state().await.get::<Pod>("db-0"), &lost), "the one that returns late gives way");
+                assert_eq!(running(&env.cluster).await, 1);
+                assert!(checks.load(Ordering::Relaxed) > 400, "it was hardly ever seen to run");
                 drop(watch);
             },
             |_| {},
@@ -98,25 +98,25 @@ fn a_unique_pod_never_runs_twice_however_its_node_falls_silent() {
 }
 
 #[test]
-fn a_short_silence_ends_no_unique_pod_and_a_patient_one_outlives_any() {
-    for patience in [60, -1] {
+fn a_unique_pod_survives_a_silence_within_its_toleration() {
+    for toleration_s in [60, -1] {
         check(
             Setup::default(),
-            async |world| {
-                let mut database = database(patience);
-                if patience < 0 {
+            async |env| {
+                let mut database = database(toleration_s);
+                if toleration_s < 0 {
                     let tolerations = &mut database["spec"]["template"]["spec"]["tolerations"];
                     tolerations[0].as_object_mut().expect("an object").remove("tolerationSeconds");
                 }
-                world.create(database).await;
-                let before = world.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
+                env.create(database).await;
+                let before = env.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
                 let before = before.get::<Pod>("db-0").expect("there").clone();
-                world.cut(&before.spec.node_name, true);
-                world.pass(Duration::from_secs(if patience < 0 { 3_600 } else { 60 })).await;
-                assert_eq!(running(&world.cluster).await, 1, "it runs on");
-                world.cut(&before.spec.node_name, false);
-                world.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
-                let after = world.state().await;
+                env.cut(&before.spec.node_name, true);
+                env.advance(Duration::from_secs(if toleration_s < 0 { 3_600 } else { 60 })).await;
+                assert_eq!(running(&env.cluster).await, 1, "it runs on");
+                env.cut(&before.spec.node_name, false);
+                env.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
+                let after = env.state().await;
                 let after = after.get::<Pod>("db-0").expect("there");
                 assert_eq!(after.metadata.uid, before.metadata.uid);
                 assert_eq!(after.status.container_statuses[0].restart_count.0, 0);
@@ -127,20 +127,20 @@ fn a_short_silence_ends_no_unique_pod_and_a_patient_one_outlives_any() {
 }
 
 #[test]
-fn what_was_ended_for_silence_starts_again_when_nobody_took_its_place() {
+fn a_fenced_pod_restarts_if_it_was_not_replaced() {
     let alone = node_name(0);
     check(
         Setup { nodes: 1, ..Setup::default() },
-        async |world| {
-            world.create(database(5)).await;
-            let before = world.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
+        async |env| {
+            env.create(database(5)).await;
+            let before = env.until("it serves", |s| ready(s.get::<Pod>("db-0"), "")).await;
             let uid = before.get::<Pod>("db-0").expect("there").metadata.uid.clone();
-            world.cut(&alone, true);
-            world.pass(Duration::from_secs(60)).await;
-            assert_eq!(running(&world.cluster).await, 0, "the node cannot know that there is no other");
-            world.pass(Duration::from_secs(600)).await;
-            world.cut(&alone, false);
-            let state = world.until("it serves again", |s| ready(s.get::<Pod>("db-0"), "")).await;
+            env.cut(&alone, true);
+            env.advance(Duration::from_secs(60)).await;
+            assert_eq!(running(&env.cluster).await, 0, "the node cannot know that there is no other");
+            env.advance(Duration::from_secs(600)).await;
+            env.cut(&alone, false);
+            let state = env.until("it serves again", |s| ready(s.get::<Pod>("db-0"), "")).await;
             assert_eq!(
                 state.get::<Pod>("db-0").expect("there").metadata.uid,
                 uid,

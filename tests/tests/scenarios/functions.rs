@@ -17,15 +17,15 @@ fn functions() -> Registry {
         while let Some(message) = ctx.next().await {
             let (text, reply) = message.open::<String>().map_err(|error| error.to_string())?;
             match text.as_str() {
-                "panic" => panic!("as told"),
-                "fail" => return Err("as told".into()),
+                "panic" => panic!("as requested"),
+                "fail" => return Err("as requested".into()),
                 _ => reply.answer(format!("{greeting} {text} from {}", ctx.pod().name)),
             }
         }
         Ok(())
     };
     registry.register("test/fragile", fragile).expect("free");
-    let census = async |mut ctx: Context, (): ()| {
+    let state_metrics = async |mut ctx: Context, (): ()| {
         let client = ctx.client();
         ctx.answer_each(|(): ()| {
             let client = client.clone();
@@ -37,7 +37,7 @@ fn functions() -> Registry {
         })
         .await;
     };
-    registry.register("test/census", census).expect("free");
+    registry.register("test/census", state_metrics).expect("free");
     let settings = async |mut ctx: Context, (): ()| {
         let worker = ctx.worker().clone();
         ctx.answer_each(|key: String| {
@@ -69,17 +69,17 @@ fn service(balance: &str) -> String {
     .to_string()
 }
 
-fn ready(world: &Snapshot, count: usize) -> bool {
-    world.all::<Pod>().filter(|pod| pod.is_active() && pod.is_ready()).count() == count
+fn ready(snapshot: &Snapshot, count: usize) -> bool {
+    snapshot.all::<Pod>().filter(|pod| pod.is_active() && pod.is_ready()).count() == count
 }
 
-async fn until(cluster: &SimulatedCluster, what: &str, holds: impl Fn(&Snapshot) -> bool) {
-    if let Err(timeout) = cluster.until(what, Duration::from_secs(900), holds).await {
+async fn until(cluster: &SimulatedCluster, description: &str, holds: impl Fn(&Snapshot) -> bool) {
+    if let Err(timeout) = cluster.until(description, Duration::from_secs(900), holds).await {
         panic!("{timeout}");
     }
 }
 
-fn play<T: Send>(seed: u64, test: impl AsyncFnOnce(&SimulatedCluster) -> T + Send) -> (T, Simulation) {
+fn simulate<T: Send>(seed: u64, test: impl AsyncFnOnce(&SimulatedCluster) -> T + Send) -> (T, Simulation) {
     let builder = Simulation::builder().seed(seed).nodes(3, size(4, 8)).functions(functions());
     let mut simulation = builder.start().expect("the cluster starts");
     let value = simulation.run(test).expect("it ends");
@@ -91,46 +91,46 @@ async fn ask(cluster: &SimulatedCluster, value: &str) -> Result<String, MessageE
 }
 
 /// Two replicas respond, one panics, and the workload recovers.
-async fn story(cluster: &SimulatedCluster) -> Vec<String> {
+async fn panic_and_recover(cluster: &SimulatedCluster) -> Vec<String> {
     cluster.apply(&service("round-robin")).await.expect("applied");
     cluster.apply(&deployment(2, "test/fragile", "\"good day\"")).await.expect("applied");
-    until(cluster, "both are ready", |world| ready(world, 2)).await;
+    until(cluster, "both are ready", |snapshot| ready(snapshot, 2)).await;
     cluster.sleep(Duration::from_secs(1)).await;
-    let mut answers = Vec::new();
+    let mut results = Vec::new();
     for _ in 0..4 {
-        answers.push(ask(cluster, "Ann").await.expect("answered"));
+        results.push(ask(cluster, "Ann").await.expect("answered"));
     }
     assert_eq!(ask(cluster, "panic").await, Err(MessageError::Panicked));
-    until(cluster, "it is started again", |world| {
-        ready(world, 2)
-            && world.all::<Pod>().any(|p| p.status.container_statuses.iter().any(|c| c.restart_count.0 == 1))
+    until(cluster, "it is started again", |snapshot| {
+        ready(snapshot, 2)
+            && snapshot.all::<Pod>().any(|p| p.status.container_statuses.iter().any(|c| c.restart_count.0 == 1))
     })
     .await;
     let state = |pod: &Pod| pod.status.container_statuses[0].last_state.terminated.clone();
     let ended = cluster.world().all::<Pod>().find_map(|pod| state(pod)).expect("one has ended");
-    assert_eq!((ended.exit_code.0, ended.message.as_str()), (101, "panicked: as told"));
-    answers.push(ask(cluster, "Bob").await.expect("answered"));
-    answers
+    assert_eq!((ended.exit_code.0, ended.message.as_str()), (101, "panicked: as requested"));
+    results.push(ask(cluster, "Bob").await.expect("answered"));
+    results
 }
 
 #[test]
-fn functions_answer_are_healed_and_leave_the_same_trace() {
-    let (answers, first) = play(5, story);
+fn functions_respond_are_healed_and_leave_the_same_trace() {
+    let (results, first) = simulate(5, panic_and_recover);
     let (mut names, rest): (Vec<&str>, Vec<&str>) =
-        answers.iter().take(4).map(|a| a.rsplit_once(' ').map_or(("", ""), |(text, name)| (name, text))).unzip();
-    assert!(rest.iter().all(|text| *text == "good day Ann from"), "{answers:?}");
+        results.iter().take(4).map(|a| a.rsplit_once(' ').map_or(("", ""), |(text, name)| (name, text))).unzip();
+    assert!(rest.iter().all(|text| *text == "good day Ann from"), "{results:?}");
     names.sort_unstable();
     assert!(names[0] == names[1] && names[2] == names[3] && names[1] != names[2], "by turns: {names:?}");
-    let (again, second) = play(5, story);
-    assert_eq!((answers, first.trace().hash()), (again, second.trace().hash()));
+    let (again, second) = simulate(5, panic_and_recover);
+    assert_eq!((results, first.trace().hash()), (again, second.trace().hash()));
 }
 
 #[test]
-fn every_node_that_is_lost_takes_its_functions_and_they_come_back_elsewhere() {
-    play(9, async |cluster| {
+fn functions_of_a_lost_node_restart_elsewhere() {
+    simulate(9, async |cluster| {
         cluster.apply(&service("least-loaded")).await.expect("applied");
         cluster.apply(&deployment(3, "test/census", "null")).await.expect("applied");
-        until(cluster, "all are ready", |world| ready(world, 3)).await;
+        until(cluster, "all are ready", |snapshot| ready(snapshot, 3)).await;
         cluster.sleep(Duration::from_secs(1)).await;
         let count = async || {
             let service = cluster.reach("service/web", "default").expect("a name");
@@ -138,10 +138,10 @@ fn every_node_that_is_lost_takes_its_functions_and_they_come_back_elsewhere() {
         };
         assert_eq!(count().await, Ok(3), "a function has the cluster's client");
         cluster.lose_node("node-2").expect("a node");
-        until(cluster, "they are elsewhere", |world| {
+        until(cluster, "they are elsewhere", |snapshot| {
             let there =
                 |pod: &&std::sync::Arc<Pod>| pod.is_active() && pod.is_ready() && pod.spec.node_name != "node-2";
-            world.all::<Pod>().filter(there).count() == 3
+            snapshot.all::<Pod>().filter(there).count() == 3
         })
         .await;
         cluster.sleep(Duration::from_secs(1)).await;
@@ -150,18 +150,18 @@ fn every_node_that_is_lost_takes_its_functions_and_they_come_back_elsewhere() {
 }
 
 #[test]
-fn one_that_makes_no_progress_is_killed_and_one_that_cannot_start_says_why() {
-    play(1, async |cluster| {
+fn a_stalled_function_is_killed_and_a_failed_start_is_reported() {
+    simulate(1, async |cluster| {
         let mut stuck: Value = serde_json::from_str(&deployment(1, "test/stuck", "null")).expect("JSON");
         stuck["spec"]["template"]["metadata"]["annotations"] = json!({"steersman.io/hang-after": "30"});
         cluster.apply(&stuck.to_string()).await.expect("applied");
-        let message = |world: &Snapshot| {
+        let message = |snapshot: &Snapshot| {
             let last = |pod: &Pod| {
                 Some(pod.status.container_statuses.first()?.last_state.terminated.as_ref()?.message.to_string())
             };
-            world.all::<Pod>().find_map(|pod| last(pod)).unwrap_or_default()
+            snapshot.all::<Pod>().find_map(|pod| last(pod)).unwrap_or_default()
         };
-        until(cluster, "it is killed", |world| message(world).contains("no progress for 30 s")).await;
+        until(cluster, "it is killed", |snapshot| message(snapshot).contains("no progress for 30 s")).await;
         // An unregistered function name, and invalid parameters.
         for (function, argument, words) in [
             ("test/fragil", "\"x\"", "did you mean \"test/fragile\"?"),
@@ -172,15 +172,15 @@ fn one_that_makes_no_progress_is_killed_and_one_that_cannot_start_says_why() {
             ),
         ] {
             cluster.apply(&deployment(1, function, argument)).await.expect("applied");
-            until(cluster, words, |world| {
-                let said = |pod: &Pod| {
+            until(cluster, words, |snapshot| {
+                let has_reason = |pod: &Pod| {
                     let statuses = &pod.status.container_statuses;
                     let waiting =
                         statuses.iter().filter_map(|c| c.state.waiting.as_ref()).any(|w| w.message.contains(words));
                     let ended = statuses.iter().flat_map(|c| [&c.state.terminated, &c.last_state.terminated]);
                     waiting || ended.flatten().any(|t| t.message.contains(words))
                 };
-                world.all::<Pod>().any(|pod| said(pod))
+                snapshot.all::<Pod>().any(|pod| has_reason(pod))
             })
             .await;
         }
@@ -191,11 +191,11 @@ fn one_that_makes_no_progress_is_killed_and_one_that_cannot_start_says_why() {
 }
 
 #[test]
-fn who_waits_for_a_service_goes_on_at_once_when_it_takes_messages_or_is_told_why_it_does_not() {
-    play(3, async |cluster| {
-        let nobody = cluster.reach("service/nobody", "default").expect("a name");
+fn waiting_for_a_service_returns_once_ready_or_fails_with_a_reason() {
+    simulate(3, async |cluster| {
+        let missing = cluster.reach("service/nobody", "default").expect("a name");
         let (before, within) = (cluster.now(), Duration::from_secs(2));
-        assert!(matches!(nobody.ready(within).await, Err(MessageError::NotFound(_))));
+        assert!(matches!(missing.ready(within).await, Err(MessageError::NotFound(_))));
         assert_eq!(cluster.now() - before, within, "it was waited for");
         let web = cluster.reach("service/web", "default").expect("a name");
         cluster.apply(&service("round-robin")).await.expect("applied");
@@ -207,15 +207,15 @@ fn who_waits_for_a_service_goes_on_at_once_when_it_takes_messages_or_is_told_why
 }
 
 #[test]
-fn every_question_waits_for_as_long_as_it_says_whatever_the_others_do() {
-    play(13, async |cluster| {
+fn each_request_has_an_independent_timeout() {
+    simulate(13, async |cluster| {
         cluster.apply(&deployment(1, "test/stuck", "null")).await.expect("applied");
-        until(cluster, "it is ready", |world| ready(world, 1)).await;
+        until(cluster, "it is ready", |snapshot| ready(snapshot, 1)).await;
         let pod = cluster.world().all::<Pod>().next().expect("one pod").metadata.name.to_string();
         let began = cluster.now();
         let late = async |within: Duration| {
             let address = cluster.reach(&format!("pod/{pod}"), "default").expect("a name").within(within);
-            let error = address.ask::<Value>(1).await.expect_err("nobody answers");
+            let error = address.ask::<Value>(1).await.expect_err("no reply is sent");
             assert!(matches!(error, MessageError::Deadline { waited, .. } if waited == within), "{error}");
             let late = (cluster.now() - began).checked_sub(within).expect("not too early");
             assert!(late < Duration::from_millis(1), "{late:?} too late");
@@ -233,15 +233,15 @@ fn every_question_waits_for_as_long_as_it_says_whatever_the_others_do() {
         tokio::select! {
             biased;
             () = cluster.sleep(secs(1)) => {}
-            _ = address.ask::<Value>(1) => panic!("nobody answers"),
+            _ = address.ask::<Value>(1) => panic!("no reply is sent"),
         }
         cluster.sleep(secs(60)).await;
     });
 }
 
 #[test]
-fn a_function_reads_its_settings_as_they_are_now() {
-    play(21, async |cluster| {
+fn a_function_reads_its_current_settings() {
+    simulate(21, async |cluster| {
         let settings = |colour: &str| {
             let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}, "data": {"colour": colour}});
             map.to_string()

@@ -5,36 +5,36 @@ use steersman_application::client::{Client as _, DeleteOptions, Propagation};
 use steersman_domain::{Deployment, Key, Kind, Pod, ReplicaSet};
 
 use crate::Web;
-use crate::world::{Setup, World, check, key};
+use crate::fixture::{Setup, TestEnv, check, key};
 
-async fn up(world: &World) {
-    world.create(Web::default().deployment()).await;
-    world.until("web serves", |s| s.rolled_out("web", "v1", 3)).await;
+async fn up(env: &TestEnv) {
+    env.create(Web::default().deployment()).await;
+    env.until("web serves", |s| s.rolled_out("web", "v1", 3)).await;
 }
 
 #[test]
-fn in_the_background_dependents_follow() {
+fn background_deletion_removes_dependents() {
     check(
         Setup::default(),
-        async |world| {
-            up(world).await;
-            world.delete(Kind::Deployment, "web", Propagation::Background).await;
-            let state = world.state().await;
+        async |env| {
+            up(env).await;
+            env.delete(Kind::Deployment, "web", Propagation::Background).await;
+            let state = env.state().await;
             assert!(state.get::<Deployment>("web").is_none(), "the owner goes at once\n{state}");
-            world.until("all is gone", |s| s.pods("web").is_empty() && s.all::<ReplicaSet>().count() == 0).await;
+            env.until("all is gone", |s| s.pods("web").is_empty() && s.all::<ReplicaSet>().count() == 0).await;
         },
         |_| {},
     );
 }
 
 #[test]
-fn in_the_foreground_owners_wait_for_their_dependents() {
+fn foreground_deletion_waits_for_dependents() {
     check(
         Setup::default(),
-        async |world| {
-            up(world).await;
-            world.delete(Kind::Deployment, "web", Propagation::Foreground).await;
-            world.until("all is gone", |s| s.get::<Deployment>("web").is_none()).await;
+        async |env| {
+            up(env).await;
+            env.delete(Kind::Deployment, "web", Propagation::Foreground).await;
+            env.until("all is gone", |s| s.get::<Deployment>("web").is_none()).await;
         },
         |history| {
             history.each(|step| {
@@ -50,29 +50,29 @@ fn in_the_foreground_owners_wait_for_their_dependents() {
 }
 
 #[test]
-fn orphans_stay_and_are_found_again() {
+fn orphans_stay_and_are_adopted() {
     check(
         Setup::default(),
-        async |world| {
-            up(world).await;
+        async |env| {
+            up(env).await;
             let pods = |s: &crate::history::State| -> Vec<String> {
                 s.active("web").iter().map(|p| p.metadata.uid.to_string()).collect()
             };
-            let before = pods(&world.state().await);
-            world.delete(Kind::Deployment, "web", Propagation::Orphan).await;
-            let state = world.until("the owner is gone", |s| s.get::<Deployment>("web").is_none()).await;
+            let before = pods(&env.state().await);
+            env.delete(Kind::Deployment, "web", Propagation::Orphan).await;
+            let state = env.until("the owner is gone", |s| s.get::<Deployment>("web").is_none()).await;
             let set = state.all::<ReplicaSet>().next().expect("it stays");
             assert!(set.metadata.owner_references.is_empty(), "{set:?}");
             let name = set.metadata.name.clone();
-            world.delete(Kind::ReplicaSet, &name, Propagation::Orphan).await;
-            let state = world.until("the set is gone too", |s| s.get::<ReplicaSet>(&name).is_none()).await;
+            env.delete(Kind::ReplicaSet, &name, Propagation::Orphan).await;
+            let state = env.until("the set is gone too", |s| s.get::<ReplicaSet>(&name).is_none()).await;
             assert!(state.all::<Pod>().all(|p| p.metadata.owner_references.is_empty()), "{state}");
-            world.create(Web::default().deployment()).await;
-            let state = world.until("web is whole again", |s| s.rolled_out("web", "v1", 3)).await;
+            env.create(Web::default().deployment()).await;
+            let state = env.until("web is whole again", |s| s.rolled_out("web", "v1", 3)).await;
             assert_eq!(pods(&state), before, "the same pods, adopted");
         },
         |history| {
-            history.keeps_bounds("web", |s| s.available("web") == 3, 3, 3);
+            history.check_bounds("web", |s| s.available("web") == 3, 3, 3);
         },
     );
 }
@@ -81,39 +81,39 @@ fn orphans_stay_and_are_found_again() {
 fn a_finalizer_holds_an_object_until_it_is_taken_off() {
     check(
         Setup::default(),
-        async |world| {
-            up(world).await;
-            world.edit(Kind::Deployment, "web", |d| d["metadata"]["finalizers"] = json!(["example.com/hold"])).await;
-            world.delete(Kind::Deployment, "web", Propagation::Background).await;
-            let state = world.state().await;
+        async |env| {
+            up(env).await;
+            env.edit(Kind::Deployment, "web", |d| d["metadata"]["finalizers"] = json!(["example.com/hold"])).await;
+            env.delete(Kind::Deployment, "web", Propagation::Background).await;
+            let state = env.state().await;
             assert!(state.get::<Deployment>("web").is_some_and(|d| d.metadata.is_deleting()), "{state}");
-            world.pass(std::time::Duration::from_secs(60)).await;
-            let state = world.state().await;
+            env.advance(std::time::Duration::from_secs(60)).await;
+            let state = env.state().await;
             assert!(state.get::<Deployment>("web").is_some() && state.available("web") == 3, "held whole\n{state}");
-            world.edit(Kind::Deployment, "web", |d| d["metadata"]["finalizers"] = json!([])).await;
-            world.until("all is gone", |s| s.pods("web").is_empty() && s.get::<Deployment>("web").is_none()).await;
+            env.edit(Kind::Deployment, "web", |d| d["metadata"]["finalizers"] = json!([])).await;
+            env.until("all is gone", |s| s.pods("web").is_empty() && s.get::<Deployment>("web").is_none()).await;
         },
         |_| {},
     );
 }
 
 #[test]
-fn a_namespace_goes_with_all_that_is_in_it_and_nothing_else() {
+fn deleting_a_namespace_deletes_only_its_objects() {
     check(
         Setup::default(),
-        async |world| {
-            world.create(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})).await;
+        async |env| {
+            env.create(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})).await;
             let mut inside = [Web::default().deployment(), Web::service(), Web::default().pod("alone")];
             for object in &mut inside {
                 object["metadata"]["namespace"] = "shop".into();
-                world.create(object.clone()).await;
+                env.create(object.clone()).await;
             }
-            world.create(Web::default().pod("outside")).await;
-            world.until("all serve", |s| s.available("web") == 5).await;
+            env.create(Web::default().pod("outside")).await;
+            env.until("all serve", |s| s.available("web") == 5).await;
             let shop = Key::cluster(Kind::Namespace, "shop");
-            world.api.delete(&shop, &DeleteOptions::default()).await.expect("deleted");
+            env.api.delete(&shop, &DeleteOptions::default()).await.expect("deleted");
             let state =
-                world.until("the namespace is gone", |s| s.get::<steersman_domain::Namespace>("shop").is_none()).await;
+                env.until("the namespace is gone", |s| s.get::<steersman_domain::Namespace>("shop").is_none()).await;
             for kind in Kind::ALL {
                 assert_eq!(state.count_in(*kind, "shop"), 0, "{kind}\n{state}");
             }

@@ -19,8 +19,8 @@ use steersman_domain::{
 pub(crate) struct State(Snapshot);
 
 impl State {
-    pub(crate) fn of(world: Snapshot) -> Self {
-        State(world)
+    pub(crate) fn of(snapshot: Snapshot) -> Self {
+        State(snapshot)
     }
 
     /// All objects of a kind.
@@ -60,12 +60,12 @@ impl State {
     pub(crate) fn rolled_out(&self, app: &str, version: &str, replicas: i32) -> bool {
         let pods = self.pods(app);
         let right = |p: &&Pod| p.is_active() && p.is_ready() && image(p) == version;
-        let told = self.get::<Deployment>(app).is_some_and(|d| {
+        let reported = self.get::<Deployment>(app).is_some_and(|d| {
             let s = &d.status;
             s.observed_generation == d.metadata.generation
                 && (s.replicas, s.updated_replicas, s.available_replicas) == (replicas, replicas, replicas)
         });
-        told && i32::try_from(pods.len()) == Ok(replicas) && pods.iter().all(right)
+        reported && i32::try_from(pods.len()) == Ok(replicas) && pods.iter().all(right)
     }
 }
 
@@ -117,7 +117,7 @@ pub(crate) struct Step<'a> {
     pub(crate) change: &'a Change,
     pub(crate) state: &'a State,
     /// True at the end of a transaction.
-    pub(crate) whole: bool,
+    pub(crate) ends_transaction: bool,
 }
 
 impl History {
@@ -129,36 +129,36 @@ impl History {
     }
 
     /// Visits every revision in order.
-    pub(crate) fn each(&self, mut look: impl FnMut(Step<'_>)) {
+    pub(crate) fn each(&self, mut visit: impl FnMut(Step<'_>)) {
         let mut state = State::default();
         for Entry { change, ends_transaction, .. } in self.trace.entries() {
             state.0.apply(change);
-            look(Step { change, state: &state, whole: *ends_transaction });
+            visit(Step { change, state: &state, ends_transaction: *ends_transaction });
         }
     }
 
     /// Checks the bounds of a Deployment at every revision, starting with the first that satisfies
-    /// `from`: at least `least` available and at most `most` active pods. Returns the number of
+    /// `from`: at least `min` available and at most `max` active pods. Returns the number of
     /// revisions checked.
-    pub(crate) fn keeps_bounds(&self, app: &str, from: impl Fn(&State) -> bool, least: usize, most: usize) -> usize {
-        let (mut begun, mut looked) = (false, 0);
+    pub(crate) fn check_bounds(&self, app: &str, from: impl Fn(&State) -> bool, min: usize, max: usize) -> usize {
+        let (mut started, mut looked) = (false, 0);
         self.each(|step| {
-            begun |= from(step.state);
-            if !begun || !step.whole {
+            started |= from(step.state);
+            if !started || !step.ends_transaction {
                 return;
             }
             looked += 1;
             let (serve, active) = (step.state.available(app), step.state.active(app).len());
             let at = step.change.revision();
-            assert!(serve >= least, "revision {at}: {serve} of {least} serve\n{}", step.state);
-            assert!(active <= most, "revision {at}: {active} pods, {most} are allowed\n{}", step.state);
+            assert!(serve >= min, "revision {at}: {serve} of {min} serve\n{}", step.state);
+            assert!(active <= max, "revision {at}: {active} pods, {max} are allowed\n{}", step.state);
         });
         looked
     }
 }
 
 /// Returns a typed object before and after a change.
-fn sides<T: Resource>(change: &Change) -> Option<(Option<&T>, Option<&T>)> {
+fn before_and_after<T: Resource>(change: &Change) -> Option<(Option<&T>, Option<&T>)> {
     let typed = |s: &'_ Arc<Stored>| s.typed::<T>().is_some();
     match change {
         Change::Put { before, after } if typed(after) => {
@@ -173,13 +173,13 @@ fn sides<T: Resource>(change: &Change) -> Option<(Option<&T>, Option<&T>)> {
 /// Invariants of every history. The ledger of a node equals the sum of its bound pods and never
 /// exceeds the node's capacity. Quota usage equals the sum over existing objects. A pod is bound
 /// once, its phase only changes legally, and restarts are always counted.
-pub(crate) fn keeps_the_rules(history: &History) {
+pub(crate) fn check_invariants(history: &History) {
     let mut bound: BTreeMap<Str, Resources> = BTreeMap::new();
     let mut touched: BTreeSet<Str> = BTreeSet::new();
     history.each(|step| {
-        quotas_say_what_is_there(&step);
+        check_quota_usage(&step);
         let at = step.change.revision();
-        if let Some((before, after)) = sides::<Pod>(step.change) {
+        if let Some((before, after)) = before_and_after::<Pod>(step.change) {
             if let Some(pod) = before.filter(|p| counts(p)) {
                 bound.entry(pod.spec.node_name.clone()).or_default().subtract(&pod.requests());
                 touched.insert(pod.spec.node_name.clone());
@@ -189,14 +189,14 @@ pub(crate) fn keeps_the_rules(history: &History) {
                 touched.insert(pod.spec.node_name.clone());
             }
             if let (Some(before), Some(after)) = (before, after) {
-                a_pod_moves_as_it_may(before, after, at);
+                check_pod_transition(before, after, at);
             }
         }
-        if let Some((before, Some(after))) = sides::<NodeLedger>(step.change) {
+        if let Some((before, Some(after))) = before_and_after::<NodeLedger>(step.change) {
             touched.insert(after.metadata.name.clone());
-            grows_only_into_room(before, after, &step);
+            check_capacity(before, after, &step);
         }
-        if step.whole {
+        if step.ends_transaction {
             for node in std::mem::take(&mut touched) {
                 let sum = bound.get(&node).cloned().unwrap_or_default();
                 let ledger = step.state.get::<NodeLedger>(&node).map(|l| l.allocated.clone()).unwrap_or_default();
@@ -210,8 +210,8 @@ pub(crate) fn keeps_the_rules(history: &History) {
     });
 }
 
-fn quotas_say_what_is_there(step: &Step<'_>) {
-    for ledger in step.state.all::<QuotaLedger>().filter(|ledger| step.whole && ledger.counted) {
+fn check_quota_usage(step: &Step<'_>) {
+    for ledger in step.state.all::<QuotaLedger>().filter(|ledger| step.ends_transaction && ledger.counted) {
         let (at, namespace) = (step.change.revision(), &ledger.metadata.name);
         let mut sum = QuotaLedger::default();
         for kind in Kind::ALL.iter().filter(|kind| is_counted(**kind, namespace)) {
@@ -228,22 +228,22 @@ fn amounts(of: &Resources) -> [i64; 4] {
     [of.cpu_milli, of.memory_bytes, of.storage_bytes, of.pods]
 }
 
-fn grows_only_into_room(before: Option<&NodeLedger>, after: &NodeLedger, step: &Step<'_>) {
+fn check_capacity(before: Option<&NodeLedger>, after: &NodeLedger, step: &Step<'_>) {
     let Some(node) = step.state.get::<Node>(&after.metadata.name) else { return };
     let old = before.map(|l| amounts(&l.allocated)).unwrap_or_default();
-    let room = amounts(&Resources::of_list(&node.status.allocatable));
+    let capacity = amounts(&Resources::of_list(&node.status.allocatable));
     for (at, new) in amounts(&after.allocated).into_iter().enumerate() {
         let node = &after.metadata.name;
         assert!(
-            new <= old[at] || new <= room[at],
+            new <= old[at] || new <= capacity[at],
             "revision {}: {node} is oversubscribed: {new} of {}",
             step.change.revision(),
-            room[at]
+            capacity[at]
         );
     }
 }
 
-fn a_pod_moves_as_it_may(before: &Pod, after: &Pod, at: Revision) {
+fn check_pod_transition(before: &Pod, after: &Pod, at: Revision) {
     let name = &after.metadata.name;
     if before.metadata.uid != after.metadata.uid {
         assert!(!before.is_ready(), "revision {at}: {name} served, and gave its place to another pod");

@@ -22,23 +22,23 @@ use steersman_driver::spawner::{SpawnHandle, Task};
 use tokio::sync::watch;
 
 use crate::Web;
+use crate::fixture::{Setup, TestEnv, check};
 use crate::history::State;
-use crate::world::{Setup, World, check};
 
 /// The leadership information of a server.
-struct Told(watch::Sender<Leadership>);
+struct FakeConsensus(watch::Sender<Leadership>);
 
 #[async_trait]
-impl Consensus for Told {
+impl Consensus for FakeConsensus {
     async fn state(&self) -> ConsensusState {
-        panic!("nobody asks for it")
+        panic!("not used in this test")
     }
     fn leadership(&self) -> Leadership {
         self.0.borrow().clone()
     }
     async fn changed(&self, known: &Leadership) -> Leadership {
-        let mut told = self.0.subscribe();
-        told.wait_for(|now| now != known).await.expect("it is told as long as it lives").clone()
+        let mut receiver = self.0.subscribe();
+        receiver.wait_for(|now| now != known).await.expect("the sender is alive").clone()
     }
     async fn members(&self) -> Vec<Member> {
         Vec::new()
@@ -53,9 +53,9 @@ impl Consensus for Told {
 
 /// Pauses and resumes a process.
 #[derive(Default)]
-struct Brake(Mutex<(bool, Vec<Waker>)>);
+struct PauseSwitch(Mutex<(bool, Vec<Waker>)>);
 
-impl Brake {
+impl PauseSwitch {
     fn set(&self, stopped: bool) {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         state.0 = stopped;
@@ -66,9 +66,9 @@ impl Brake {
 }
 
 /// A task of a process that can be paused.
-struct Braked(Arc<Brake>, Task);
+struct PausableTask(Arc<PauseSwitch>, Task);
 
-impl Future for Braked {
+impl Future for PausableTask {
     type Output = ();
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         {
@@ -83,14 +83,14 @@ impl Future for Braked {
 }
 
 /// The API, with the results of the writes in each term.
-struct Witness {
+struct CountingClient {
     api: Arc<dyn Client>,
     applied: AtomicU64,
     refused: AtomicU64,
 }
 
 #[async_trait]
-impl Client for Witness {
+impl Client for CountingClient {
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
         self.api.get(key).await
     }
@@ -101,9 +101,9 @@ impl Client for Witness {
         self.api.watch(selection, after).await
     }
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
-        let answers = self.api.write(writes, options).await;
-        for answer in &answers {
-            match answer {
+        let results = self.api.write(writes, options).await;
+        for response in &results {
+            match response {
                 Ok(_) => self.applied.fetch_add(1, Ordering::Relaxed),
                 Err(error) if error.to_string().contains("another server is the leader") => {
                     self.refused.fetch_add(1, Ordering::Relaxed)
@@ -111,74 +111,74 @@ impl Client for Witness {
                 Err(_) => 0,
             };
         }
-        answers
+        results
     }
 }
 
 /// A server with its controllers.
 struct Server {
-    told: Arc<Told>,
-    brake: Arc<Brake>,
-    witness: Arc<Witness>,
+    election: Arc<FakeConsensus>,
+    pause: Arc<PauseSwitch>,
+    counter: Arc<CountingClient>,
     _gate: SpawnHandle,
 }
 
 impl Server {
-    fn start(world: &World) -> Self {
-        let (told, brake) = (Arc::new(Told(watch::Sender::default())), Arc::<Brake>::default());
-        let (api, applied, refused) = (world.cluster.client(), AtomicU64::new(0), AtomicU64::new(0));
-        let witness = Arc::new(Witness { api, applied, refused });
-        let (consensus, clock, spawner) = (told.clone(), world.cluster.clock(), world.cluster.spawner());
-        let gate = Gate { consensus, store: world.cluster.store(), clock: clock.clone(), spawner };
-        let (client, held) = (witness.clone(), brake.clone());
+    fn start(env: &TestEnv) -> Self {
+        let (election, pause) = (Arc::new(FakeConsensus(watch::Sender::default())), Arc::<PauseSwitch>::default());
+        let (api, applied, refused) = (env.cluster.client(), AtomicU64::new(0), AtomicU64::new(0));
+        let counter = Arc::new(CountingClient { api, applied, refused });
+        let (consensus, clock, spawner) = (election.clone(), env.cluster.clock(), env.cluster.spawner());
+        let gate = Gate { consensus, store: env.cluster.store(), clock: clock.clone(), spawner };
+        let (client, held) = (counter.clone(), pause.clone());
         let leading = move |term| -> Vec<(&'static str, Task)> {
             let host = ControllerHost::new(reconcile::all(&reconcile::Settings::default()), ReasonLog::default());
             let run = controllers::run(host, Arc::new(Fenced::new(client.clone(), term)), clock.clone());
-            vec![("controllers-of-a-term", Box::pin(Braked(held.clone(), Box::pin(run))))]
+            vec![("controllers-of-a-term", Box::pin(PausableTask(held.clone(), Box::pin(run))))]
         };
-        let gate = Braked(brake.clone(), Box::pin(gate.keep(Box::new(leading))));
-        Server { told, brake, witness, _gate: world.cluster.spawn("gate", gate) }
+        let gate = PausableTask(pause.clone(), Box::pin(gate.keep(Box::new(leading))));
+        Server { election, pause, counter, _gate: env.cluster.spawn("gate", gate) }
     }
 
-    fn hears(&self, term: u64, is_self: bool) {
-        self.told.0.send_replace(Leadership { term, leader: None, is_self });
+    fn set_leadership(&self, term: u64, is_self: bool) {
+        self.election.0.send_replace(Leadership { term, leader: None, is_self });
     }
 }
 
 #[test]
-fn a_former_leader_that_goes_on_changes_nothing() {
+fn a_former_leader_that_resumes_changes_nothing() {
     let ready = |count| move |s: &State| s.available("web") == count && s.active("web").len() == count;
     check(
         Setup::default(),
-        async |world| {
-            world.cluster.kill_controllers();
-            let (old, new) = (Server::start(world), Server::start(world));
-            old.hears(1, true);
-            world.create(Web::default().deployment()).await;
-            world.until("the first leads", ready(3)).await;
+        async |env| {
+            env.cluster.kill_controllers();
+            let (old, new) = (Server::start(env), Server::start(env));
+            old.set_leadership(1, true);
+            env.create(Web::default().deployment()).await;
+            env.until("the first leads", ready(3)).await;
 
-            old.brake.set(true);
-            new.hears(2, true);
-            world.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = json!(5)).await;
-            world.until("the second leads", ready(5)).await;
-            let before = old.witness.applied.load(Ordering::Relaxed);
+            old.pause.set(true);
+            new.set_leadership(2, true);
+            env.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = json!(5)).await;
+            env.until("the second leads", ready(5)).await;
+            let before = old.counter.applied.load(Ordering::Relaxed);
 
             // It resumes where it was, without knowing about the new leader.
-            old.brake.set(false);
+            old.pause.set(false);
             for replicas in [2, 6] {
-                world.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = json!(replicas)).await;
-                world.until("the second leads still", ready(replicas)).await;
+                env.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = json!(replicas)).await;
+                env.until("the second leads still", ready(replicas)).await;
             }
-            assert!(old.witness.refused.load(Ordering::Relaxed) > 0, "it has tried");
-            old.hears(2, false);
-            world.pass(Duration::from_secs(60)).await;
-            let after = old.witness.refused.load(Ordering::Relaxed);
-            world.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = json!(1)).await;
-            world.until("one leads", ready(1)).await;
-            assert_eq!(old.witness.refused.load(Ordering::Relaxed), after, "it has heard, and rests");
-            assert_eq!(old.witness.applied.load(Ordering::Relaxed), before, "nothing of it was done");
+            assert!(old.counter.refused.load(Ordering::Relaxed) > 0, "it has tried");
+            old.set_leadership(2, false);
+            env.advance(Duration::from_secs(60)).await;
+            let after = old.counter.refused.load(Ordering::Relaxed);
+            env.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = json!(1)).await;
+            env.until("one leads", ready(1)).await;
+            assert_eq!(old.counter.refused.load(Ordering::Relaxed), after, "it has stepped down");
+            assert_eq!(old.counter.applied.load(Ordering::Relaxed), before, "nothing of it was done");
             drop((old, new));
-            world.cluster.start_controllers();
+            env.cluster.start_controllers();
         },
         |_| {},
     );

@@ -6,7 +6,7 @@ mod crashes;
 mod cron;
 mod faults;
 mod fencing;
-mod foresight;
+mod fixture;
 mod functions;
 mod garbage;
 mod history;
@@ -14,6 +14,7 @@ mod jobs;
 mod leaders;
 mod nodes;
 mod plugins;
+mod previews;
 mod priorities;
 mod probes;
 mod rollouts;
@@ -22,7 +23,6 @@ mod scripts;
 mod seeds;
 mod sets;
 mod volumes;
-mod world;
 
 use serde_json::{Value, json};
 

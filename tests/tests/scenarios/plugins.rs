@@ -76,14 +76,14 @@ spec: {schedulerName: mine, containers: [{name: main, image: i}]}
 ";
 
 /// Returns the node of the pod and the explanation.
-fn place(scheduling: Scheduling, manifest: &str) -> (String, Explanation) {
+fn schedule_pod(scheduling: Scheduling, manifest: &str) -> (String, Explanation) {
     let builder = Simulation::builder().nodes(3, size(4, 8)).scheduling(scheduling);
     let mut simulation = builder.start().expect("the cluster starts");
     let placed = simulation.run(async |cluster| {
         cluster.apply(manifest).await.expect("applied");
-        let decided = |world: &Snapshot| world.all::<Pod>().any(|p| !p.status.conditions.is_empty());
-        let world = cluster.until("it is decided", Duration::from_secs(60), decided).await.expect("in time");
-        let node = world.all::<Pod>().next().expect("the pod").spec.node_name.to_string();
+        let decided = |snapshot: &Snapshot| snapshot.all::<Pod>().any(|p| !p.status.conditions.is_empty());
+        let snapshot = cluster.until("it is decided", Duration::from_secs(60), decided).await.expect("in time");
+        let node = snapshot.all::<Pod>().next().expect("the pod").spec.node_name.to_string();
         let key = Key::new(Kind::Pod, "default", "p");
         (node, cluster.api().explain(&key).await.expect("the pod is there").expect("it is explained"))
     });
@@ -94,26 +94,26 @@ fn place(scheduling: Scheduling, manifest: &str) -> (String, Explanation) {
 fn filters_and_scores_of_the_host_decide_and_are_explained() {
     let profile = || Profile::spreading("mine").filter(Arc::new(NotTheFirst));
     let mine = profile().and_then(|p| p.score(Arc::new(LastOnes), 5)).expect("a profile");
-    let (node, why) = place(Scheduling::default().profile(mine).expect("a name"), POD);
+    let (node, reason) = schedule_pod(Scheduling::default().profile(mine).expect("a name"), POD);
     assert_eq!(node, "node-3");
-    assert_eq!(why.nodes[0].reason, "NotTheFirst: node(s) were the first");
-    assert_eq!(why.nodes[2].scores.get("LastOnes"), Some(&30));
-    assert_eq!(why.scores.get("LastOnes").map(|s| s.as_str()), Some("ten times the number of the node"));
-    assert!(why.scores.contains_key("LeastAllocated"), "{:?}", why.scores);
+    assert_eq!(reason.nodes[0].reason, "NotTheFirst: node(s) were the first");
+    assert_eq!(reason.nodes[2].scores.get("LastOnes"), Some(&30));
+    assert_eq!(reason.scores.get("LastOnes").map(|s| s.as_str()), Some("ten times the number of the node"));
+    assert!(reason.scores.contains_key("LeastAllocated"), "{:?}", reason.scores);
     // A weight of zero disables a score.
     let off = profile().and_then(|p| p.score(Arc::new(LastOnes), 0)).expect("a profile");
-    assert_eq!(place(Scheduling::default().profile(off).expect("a name"), POD).0, "node-2");
+    assert_eq!(schedule_pod(Scheduling::default().profile(off).expect("a name"), POD).0, "node-2");
 }
 
 #[test]
-fn a_scheduler_of_the_host_takes_the_place_of_the_built_in_one() {
+fn a_custom_scheduler_replaces_the_built_in_one() {
     let scheduling = Scheduling::default().scheduler(Arc::new(OneNode("node-2")));
-    let (node, why) = place(scheduling, &POD.replace("schedulerName: mine, ", ""));
-    assert_eq!((node.as_str(), why.phase.as_str()), ("node-2", "Bound"));
+    let (node, reason) = schedule_pod(scheduling, &POD.replace("schedulerName: mine, ", ""));
+    assert_eq!((node.as_str(), reason.phase.as_str()), ("node-2", "Bound"));
 }
 
 #[test]
-fn what_a_profile_cannot_be_is_said() {
+fn invalid_profiles_are_rejected_with_a_reason() {
     let error = |profile: Result<Profile, ProfileError>| profile.expect_err("refused").to_string();
     let unknown = error(Profile::packing("p").weight("LeastAllocated", 1));
     assert!(
@@ -134,8 +134,8 @@ fn extended_resources_are_counted_like_others() {
     let asks = POD
         .replace("schedulerName: mine, ", "")
         .replace("image: i", "image: i, resources: {limits: {example.com/gpu: 2}}");
-    let (node, why) = place(Scheduling::default(), &asks);
+    let (node, reason) = schedule_pod(Scheduling::default(), &asks);
     assert_eq!(node, "");
-    assert!(why.summary.contains("3 Insufficient example.com/gpu"), "{}", why.summary);
-    assert!(why.summary.contains("2 example.com/gpu"), "{}", why.summary);
+    assert!(reason.summary.contains("3 Insufficient example.com/gpu"), "{}", reason.summary);
+    assert!(reason.summary.contains("2 example.com/gpu"), "{}", reason.summary);
 }

@@ -9,8 +9,8 @@ use steersman_domain::meta::condition;
 use steersman_domain::{Event, GANG, GANG_SIZE, Kind, Pod, Uid};
 
 use crate::Web;
+use crate::fixture::{Setup, TestEnv, check, key, node_name};
 use crate::history::State;
-use crate::world::{Setup, World, check, key, node_name};
 
 /// Nodes with one core.
 fn small(nodes: usize) -> Setup {
@@ -41,28 +41,28 @@ fn ready(state: &State, name: &str) -> bool {
 }
 
 /// Returns the reason why a pod is not bound.
-fn told(state: &State, name: &str) -> String {
+fn pending_reason(state: &State, name: &str) -> String {
     let pod = state.get::<Pod>(name);
     pod.and_then(|p| condition(&p.status.conditions, "PodScheduled")).map(|c| c.message.to_string()).unwrap_or_default()
 }
 
-async fn event(world: &World, reason: &str) -> String {
-    let state = world.until(reason, |s| s.all::<Event>().any(|e| e.reason == reason)).await;
+async fn event(env: &TestEnv, reason: &str) -> String {
+    let state = env.until(reason, |s| s.all::<Event>().any(|e| e.reason == reason)).await;
     state.all::<Event>().find(|e| e.reason == reason).map(|e| e.message.to_string()).expect("just seen")
 }
 
 #[test]
-fn an_important_pod_takes_the_place_of_the_least_important_one() {
+fn a_high_priority_pod_preempts_the_lowest_priority_one() {
     check(
         small(2),
-        async |world| {
-            world.create(class("high", 1000)).await;
-            world.create(class("middle", 10)).await;
-            world.create(pod("low", "900m", "")).await;
-            world.create(pod("middle", "900m", "middle")).await;
-            world.until("both run", |s| ready(s, "low") && ready(s, "middle")).await;
-            world.create(pod("high", "500m", "high")).await;
-            let state = world
+        async |env| {
+            env.create(class("high", 1000)).await;
+            env.create(class("middle", 10)).await;
+            env.create(pod("low", "900m", "")).await;
+            env.create(pod("middle", "900m", "middle")).await;
+            env.until("both run", |s| ready(s, "low") && ready(s, "middle")).await;
+            env.create(pod("high", "500m", "high")).await;
+            let state = env
                 .until("the place is promised", |s| {
                     s.get::<Pod>("high").is_some_and(|p| !p.status.nominated_node_name.is_empty())
                 })
@@ -70,36 +70,36 @@ fn an_important_pod_takes_the_place_of_the_least_important_one() {
             let node = state.get::<Pod>("low").expect("it ends with grace").spec.node_name.clone();
             assert_eq!(state.get::<Pod>("high").expect("there").status.nominated_node_name, node);
             // Capacity that is freed for a preempting pod is not available to others.
-            world.create(pod("thief", "300m", "")).await;
-            let ending = world.until("low ends", |s| s.get::<Pod>("low").is_some_and(|p| !p.is_active())).await;
+            env.create(pod("thief", "300m", "")).await;
+            let ending = env.until("low ends", |s| s.get::<Pod>("low").is_some_and(|p| !p.is_active())).await;
             let low = ending.get::<Pod>("low").expect("still there");
-            let target = condition(&low.status.conditions, "DisruptionTarget").expect("it is told why");
+            let target = condition(&low.status.conditions, "DisruptionTarget").expect("the condition is set");
             assert_eq!(target.reason, "PreemptionByScheduler");
-            let state = world.until("high runs", |s| ready(s, "high")).await;
+            let state = env.until("high runs", |s| ready(s, "high")).await;
             let high = state.get::<Pod>("high").expect("there");
             assert_eq!((&high.spec.node_name, high.status.nominated_node_name.as_str()), (&node, ""));
             assert!(ready(&state, "middle"), "it was not in the way");
-            assert_eq!(event(world, "Preempted").await, format!("Preempted by pod default/high on node {node}"));
-            world.until("what is left is for others", |s| ready(s, "thief")).await;
+            assert_eq!(event(env, "Preempted").await, format!("Preempted by pod default/high on node {node}"));
+            env.until("other pods can use the rest", |s| ready(s, "thief")).await;
         },
         |_| {},
     );
 }
 
 #[test]
-fn a_scheduler_that_dies_in_the_middle_of_a_preemption_ends_nobody_else() {
+fn a_scheduler_crash_during_preemption_adds_no_victims() {
     for writes in [1, 2, 3] {
         check(
             small(3),
-            async |world| {
-                world.create(class("high", 1000)).await;
+            async |env| {
+                env.create(class("high", 1000)).await;
                 for name in ["a", "b", "c"] {
-                    world.create(pod(name, "900m", "")).await;
+                    env.create(pod(name, "900m", "")).await;
                 }
-                world.until("all run", |s| ["a", "b", "c"].iter().all(|name| ready(s, name))).await;
-                world.create(pod("high", "500m", "high")).await;
-                world.with_mortal_scheduler(writes, "high runs", |s| ready(s, "high")).await;
-                let state = world.state().await;
+                env.until("all run", |s| ["a", "b", "c"].iter().all(|name| ready(s, name))).await;
+                env.create(pod("high", "500m", "high")).await;
+                env.with_crashing_scheduler(writes, "high runs", |s| ready(s, "high")).await;
+                let state = env.state().await;
                 assert_eq!(["a", "b", "c"].iter().filter(|name| ready(&state, name)).count(), 2);
             },
             |_| {},
@@ -108,49 +108,53 @@ fn a_scheduler_that_dies_in_the_middle_of_a_preemption_ends_nobody_else() {
 }
 
 #[test]
-fn a_gang_is_bound_in_one_moment_or_not_at_all() {
+fn a_gang_is_bound_atomically() {
     let history = check(
         small(3),
-        async |world| {
-            world.create(pod("other", "900m", "")).await;
-            world.until("it runs", |s| ready(s, "other")).await;
+        async |env| {
+            env.create(pod("other", "900m", "")).await;
+            env.until("it runs", |s| ready(s, "other")).await;
             for name in ["m1", "m2"] {
-                world.create(member(name, "600m", 3)).await;
+                env.create(member(name, "600m", 3)).await;
             }
-            world.until("they wait for the third", |s| told(s, "m1").contains("2 are waiting here")).await;
-            world.create(member("m3", "600m", 3)).await;
-            let state = world.until("there is no room", |s| told(s, "m3").contains("2 of 3 fit")).await;
-            assert!(["m1", "m2", "m3"].iter().all(|m| told(&state, m) == told(&state, "m3")), "{}", told(&state, "m1"));
+            env.until("they wait for the third", |s| pending_reason(s, "m1").contains("2 are waiting here")).await;
+            env.create(member("m3", "600m", 3)).await;
+            let state = env.until("the gang does not fit", |s| pending_reason(s, "m3").contains("2 of 3 fit")).await;
+            assert!(
+                ["m1", "m2", "m3"].iter().all(|m| pending_reason(&state, m) == pending_reason(&state, "m3")),
+                "{}",
+                pending_reason(&state, "m1")
+            );
             // Other pods can use the capacity meanwhile.
-            world.create(pod("small", "500m", "")).await;
-            world.until("a small one runs", |s| ready(s, "small")).await;
+            env.create(pod("small", "500m", "")).await;
+            env.until("a small one runs", |s| ready(s, "small")).await;
             for name in ["other", "small"] {
-                world.delete(Kind::Pod, name, Default::default()).await;
+                env.delete(Kind::Pod, name, Default::default()).await;
             }
-            world.until("the gang runs", |s| ["m1", "m2", "m3"].iter().all(|m| ready(s, m))).await;
+            env.until("the gang runs", |s| ["m1", "m2", "m3"].iter().all(|m| ready(s, m))).await;
         },
         |_| {},
     );
     history.each(|step| {
         let bound = |m: &&&str| step.state.get::<Pod>(m).is_some_and(|p| !p.spec.node_name.is_empty());
         let bound = ["m1", "m2", "m3"].iter().filter(bound).count();
-        assert!(!step.whole || bound == 0 || bound == 3, "{bound} of 3 are bound");
+        assert!(!step.ends_transaction || bound == 0 || bound == 3, "{bound} of 3 are bound");
     });
 }
 
 #[test]
-fn a_gang_whose_member_is_snatched_is_bound_without_the_lost_place_or_not_at_all() {
+fn a_gang_that_loses_a_race_is_bound_elsewhere_or_not_at_all() {
     check(
         Setup { schedulers: 3, ..small(4) },
-        async |world| {
+        async |env| {
             // Three schedulers compete for the members; a manually bound one is removed from their
             // plans.
             for n in 0..4 {
-                world.create(member(&format!("m{n}"), "800m", 4)).await;
+                env.create(member(&format!("m{n}"), "800m", 4)).await;
             }
             let bind = Write::Bind { pod: key(Kind::Pod, "m0"), uid: Uid::default(), node: node_name(0).into() };
-            let _ = world.cluster.client().write(vec![bind], &Default::default()).await;
-            world.within(Duration::from_secs(120), "all run", |s| (0..4).all(|n| ready(s, &format!("m{n}")))).await;
+            let _ = env.cluster.client().write(vec![bind], &Default::default()).await;
+            env.within(Duration::from_secs(120), "all run", |s| (0..4).all(|n| ready(s, &format!("m{n}")))).await;
         },
         |_| {},
     );

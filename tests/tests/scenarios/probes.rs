@@ -27,7 +27,7 @@ spec:
 ";
 
 #[test]
-fn what_a_probe_finds_is_in_the_endpoints_at_the_same_moment() {
+fn probe_results_reach_the_endpoints_without_delay() {
     let seen: Arc<Mutex<Vec<Flip>>> = Arc::default();
     let notes = seen.clone();
     let observe = move |at: Duration, change: &Change| {

@@ -10,18 +10,18 @@ use steersman_domain::ports::ContainerSpec;
 use steersman_domain::{Deployment, EndpointSlice, Kind, Object, ReplicaSet};
 use steersman_driver::node_agent::SimulatedLife;
 
+use crate::fixture::{Setup, TestEnv, check, slow_to_open};
 use crate::history::{State, image};
-use crate::world::{Setup, World, check, slow_to_open};
 use crate::{Web, set_version};
 
 /// Creates `web` and waits until all its pods are ready.
-async fn up(world: &World, web: &Web) {
-    world.create(web.deployment()).await;
-    world.until("web is rolled out", |s| s.rolled_out("web", web.version, web.replicas)).await;
+async fn up(env: &TestEnv, web: &Web) {
+    env.create(web.deployment()).await;
+    env.until("web is rolled out", |s| s.rolled_out("web", web.version, web.replicas)).await;
 }
 
-async fn roll_to(world: &World, version: &str) {
-    world.edit(Kind::Deployment, "web", |d| set_version(d, version)).await;
+async fn roll_to(env: &TestEnv, version: &str) {
+    env.edit(Kind::Deployment, "web", |d| set_version(d, version)).await;
 }
 
 /// Start condition for bounds: all replicas were available once.
@@ -38,7 +38,7 @@ fn request(deployment: &mut Value, cpu: &str) {
 fn another_spelling_of_the_template_replaces_no_pod() {
     check(
         Setup::default(),
-        async |world| {
+        async |env| {
             // An object as stored by an earlier release: without canonical values, and with unknown
             // fields.
             let mut old = Web::default().deployment();
@@ -47,14 +47,14 @@ fn another_spelling_of_the_template_replaces_no_pod() {
             old["spec"]["template"]["spec"]["bogus"] = json!(1);
             old["spec"]["template"]["spec"]["containers"][0]["tty"] = json!(false);
             let object = Object::from_value(Kind::Deployment, old).expect("a deployment");
-            world.api.create(object, &WriteOptions::default()).await.expect("created");
-            world.until("web is rolled out", |s| s.rolled_out("web", Web::default().version, 3)).await;
+            env.api.create(object, &WriteOptions::default()).await.expect("created");
+            env.until("web is rolled out", |s| s.rolled_out("web", Web::default().version, 3)).await;
             let mut new = Web::default().deployment();
             request(&mut new, "100m");
-            world.create(new).await;
-            world.edit(Kind::Deployment, "web", |d| request(d, "1e-1")).await;
-            world.pass(Duration::from_secs(60)).await;
-            let last = world.until("web is rolled out still", |s| s.rolled_out("web", Web::default().version, 3)).await;
+            env.create(new).await;
+            env.edit(Kind::Deployment, "web", |d| request(d, "1e-1")).await;
+            env.advance(Duration::from_secs(60)).await;
+            let last = env.until("web is rolled out still", |s| s.rolled_out("web", Web::default().version, 3)).await;
             assert_eq!(last.all::<ReplicaSet>().count(), 1, "{last}");
             assert_eq!(last.get::<Deployment>("web").expect("there").metadata.generation, 1);
         },
@@ -66,10 +66,10 @@ fn another_spelling_of_the_template_replaces_no_pod() {
 fn a_deployment_comes_up_and_serves() {
     check(
         Setup::default(),
-        async |world| {
-            world.create(Web::service()).await;
-            up(world, &Web::default()).await;
-            let state = world
+        async |env| {
+            env.create(Web::service()).await;
+            up(env, &Web::default()).await;
+            let state = env
                 .until("three addresses serve", |s| {
                     let ready = |e: &&steersman_domain::Endpoint| e.conditions.ready == Some(true);
                     s.all::<EndpointSlice>().flat_map(|e| &e.endpoints).filter(ready).count() == 3
@@ -87,25 +87,25 @@ fn a_deployment_comes_up_and_serves() {
         },
         |history| {
             // Three pods are sufficient, and no additional ones were created.
-            history.keeps_bounds("web", |_| true, 0, 3);
+            history.check_bounds("web", |_| true, 0, 3);
         },
     );
 }
 
-/// Updates `replicas` pods to another version, and checks every revision for at least `least`
-/// available and at most `most` active pods.
-fn keeps_bounds(replicas: i32, (surge, unavailable): (Value, Value), (least, most): (usize, usize)) {
+/// Updates `replicas` pods to another version, and checks every revision for at least `min`
+/// available and at most `max` active pods.
+fn check_rollout_bounds(replicas: i32, (surge, unavailable): (Value, Value), (min, max): (usize, usize)) {
     let web = Web { replicas, surge, unavailable, ..Web::default() };
     let all = usize::try_from(replicas).expect("positive");
     check(
         Setup::default(),
-        async |world| {
-            up(world, &web).await;
-            roll_to(world, "v2").await;
-            world.within(Duration::from_secs(300), "v2 is rolled out", |s| s.rolled_out("web", "v2", replicas)).await;
+        async |env| {
+            up(env, &web).await;
+            roll_to(env, "v2").await;
+            env.within(Duration::from_secs(300), "v2 is rolled out", |s| s.rolled_out("web", "v2", replicas)).await;
         },
         |history| {
-            let looked = history.keeps_bounds("web", all_serve(all), least, most);
+            let looked = history.check_bounds("web", all_serve(all), min, max);
             // Every pod was created, bound, started and ended; fewer revisions would mean that the
             // bounds were not checked.
             assert!(looked > 4 * all, "only {looked} revisions");
@@ -115,26 +115,26 @@ fn keeps_bounds(replicas: i32, (surge, unavailable): (Value, Value), (least, mos
 
 #[test]
 fn a_rolling_update_keeps_its_bounds_at_every_revision() {
-    keeps_bounds(3, (json!(1), json!(0)), (3, 4));
-    keeps_bounds(3, (json!(0), json!(1)), (2, 3));
-    keeps_bounds(4, (json!("25%"), json!("25%")), (3, 5));
-    keeps_bounds(10, (json!("25%"), json!("25%")), (8, 13));
-    keeps_bounds(5, (json!("100%"), json!(0)), (5, 10));
-    keeps_bounds(5, (json!(0), json!("100%")), (0, 5));
-    keeps_bounds(1, (json!(1), json!(0)), (1, 2));
+    check_rollout_bounds(3, (json!(1), json!(0)), (3, 4));
+    check_rollout_bounds(3, (json!(0), json!(1)), (2, 3));
+    check_rollout_bounds(4, (json!("25%"), json!("25%")), (3, 5));
+    check_rollout_bounds(10, (json!("25%"), json!("25%")), (8, 13));
+    check_rollout_bounds(5, (json!("100%"), json!(0)), (5, 10));
+    check_rollout_bounds(5, (json!(0), json!("100%")), (0, 5));
+    check_rollout_bounds(1, (json!(1), json!(0)), (1, 2));
 }
 
 #[test]
 fn recreate_never_runs_two_versions() {
     check(
         Setup::default(),
-        async |world| {
+        async |env| {
             let mut deployment = Web::default().deployment();
             deployment["spec"]["strategy"] = json!({"type": "Recreate"});
-            world.create(deployment).await;
-            world.until("v1 serves", |s| s.rolled_out("web", "v1", 3)).await;
-            roll_to(world, "v2").await;
-            world.until("v2 serves", |s| s.rolled_out("web", "v2", 3)).await;
+            env.create(deployment).await;
+            env.until("v1 serves", |s| s.rolled_out("web", "v1", 3)).await;
+            roll_to(env, "v2").await;
+            env.until("v2 serves", |s| s.rolled_out("web", "v2", 3)).await;
         },
         |history| {
             history.each(|step| {
@@ -150,11 +150,11 @@ fn recreate_never_runs_two_versions() {
 fn a_deployment_grows_and_shrinks() {
     check(
         Setup::default(),
-        async |world| {
-            up(world, &Web { replicas: 2, ..Web::default() }).await;
+        async |env| {
+            up(env, &Web { replicas: 2, ..Web::default() }).await;
             for replicas in [6, 1, 0, 3] {
-                world.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = replicas.into()).await;
-                world.until("the new size serves", |s| s.rolled_out("web", "v1", replicas)).await;
+                env.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = replicas.into()).await;
+                env.until("the new size serves", |s| s.rolled_out("web", "v1", replicas)).await;
             }
         },
         |history| {
@@ -172,32 +172,32 @@ fn a_deployment_grows_and_shrinks() {
 fn a_size_and_a_version_change_together() {
     check(
         Setup::default(),
-        async |world| {
-            up(world, &Web { replicas: 4, ..Web::default() }).await;
-            roll_to(world, "v2").await;
-            world.until("the update has begun", |s| s.pods("web").iter().any(|p| image(p) == "v2")).await;
-            world.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = 8.into()).await;
-            world.until("it is larger", |s| s.active("web").len() > 5).await;
-            roll_to(world, "v3").await;
-            world.within(Duration::from_secs(300), "v3 serves", |s| s.rolled_out("web", "v3", 8)).await;
+        async |env| {
+            up(env, &Web { replicas: 4, ..Web::default() }).await;
+            roll_to(env, "v2").await;
+            env.until("the update has begun", |s| s.pods("web").iter().any(|p| image(p) == "v2")).await;
+            env.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = 8.into()).await;
+            env.until("it is larger", |s| s.active("web").len() > 5).await;
+            roll_to(env, "v3").await;
+            env.within(Duration::from_secs(300), "v3 serves", |s| s.rolled_out("web", "v3", 8)).await;
         },
         |history| {
-            history.keeps_bounds("web", all_serve(4), 4, 9);
+            history.check_bounds("web", all_serve(4), 4, 9);
         },
     );
 }
 
 #[test]
-fn going_back_takes_the_old_replicaset_again() {
+fn a_rollback_reuses_the_old_replicaset() {
     check(
         Setup::default(),
-        async |world| {
-            up(world, &Web::default()).await;
-            let first = world.state().await.all::<ReplicaSet>().next().expect("one").metadata.uid.clone();
-            roll_to(world, "v2").await;
-            world.until("v2 is on its way", |s| s.pods("web").iter().any(|p| image(p) == "v2" && p.is_ready())).await;
-            roll_to(world, "v1").await;
-            let state = world.until("v1 is back", |s| s.rolled_out("web", "v1", 3)).await;
+        async |env| {
+            up(env, &Web::default()).await;
+            let first = env.state().await.all::<ReplicaSet>().next().expect("one").metadata.uid.clone();
+            roll_to(env, "v2").await;
+            env.until("v2 is on its way", |s| s.pods("web").iter().any(|p| image(p) == "v2" && p.is_ready())).await;
+            roll_to(env, "v1").await;
+            let state = env.until("v1 is back", |s| s.rolled_out("web", "v1", 3)).await;
             let sets: Vec<&ReplicaSet> = state.all::<ReplicaSet>().collect();
             assert_eq!(sets.len(), 2, "{state}");
             let current = sets.iter().find(|r| r.replicas() == 3).expect("one has all pods");
@@ -206,40 +206,40 @@ fn going_back_takes_the_old_replicaset_again() {
             assert_eq!(revision(current).as_deref(), Some("3"), "going back is a new revision\n{state}");
         },
         |history| {
-            history.keeps_bounds("web", all_serve(3), 3, 4);
+            history.check_bounds("web", all_serve(3), 3, 4);
         },
     );
 }
 
 /// Version `bad` exits immediately after its start.
-fn bad_ends(spec: &ContainerSpec) -> SimulatedLife {
+fn bad_version_exits(spec: &ContainerSpec) -> SimulatedLife {
     let exit = (spec.image == "bad").then_some((Duration::from_millis(500), 1));
     SimulatedLife { exit, ..slow_to_open(spec) }
 }
 
 #[test]
-fn a_version_that_crashes_takes_nothing_away_and_is_told() {
+fn a_crashing_version_keeps_the_old_pods_and_is_reported() {
     check(
-        Setup { life: bad_ends, ..Setup::default() },
-        async |world| {
-            up(world, &Web::default()).await;
-            roll_to(world, "bad").await;
-            let state = world
+        Setup { life: bad_version_exits, ..Setup::default() },
+        async |env| {
+            up(env, &Web::default()).await;
+            roll_to(env, "bad").await;
+            let state = env
                 .within(Duration::from_secs(900), "the rollout counts as failed", |s| {
                     let web = s.get::<Deployment>("web").expect("there");
                     condition(&web.status.conditions, "Progressing")
                         .is_some_and(|c| c.status == "False" && c.reason == "ProgressDeadlineExceeded")
                 })
                 .await;
-            assert!(world.now() >= Duration::from_secs(600), "not before the deadline: {:?}", world.now());
+            assert!(env.now() >= Duration::from_secs(600), "not before the deadline: {:?}", env.now());
             let bad: Vec<_> = state.active("web").into_iter().filter(|p| image(p) == "bad").collect();
             let waiting = bad[0].status.container_statuses[0].state.waiting.as_ref();
             assert!(waiting.is_some_and(|w| w.reason == "CrashLoopBackOff"), "{state}");
-            roll_to(world, "v1").await;
-            world.until("v1 is whole", |s| s.rolled_out("web", "v1", 3)).await;
+            roll_to(env, "v1").await;
+            env.until("v1 is whole", |s| s.rolled_out("web", "v1", 3)).await;
         },
         |history| {
-            history.keeps_bounds("web", all_serve(3), 3, 4);
+            history.check_bounds("web", all_serve(3), 3, 4);
         },
     );
 }
@@ -249,16 +249,17 @@ fn controllers_that_die_after_every_write_finish_the_rollout() {
     for writes in [1, 2, 5] {
         check(
             Setup::default(),
-            async |world| {
-                up(world, &Web { replicas: 5, ..Web::default() }).await;
-                roll_to(world, "v2").await;
-                let deaths = world.with_mortals(writes, "v2 is rolled out", |s| s.rolled_out("web", "v2", 5)).await;
+            async |env| {
+                up(env, &Web { replicas: 5, ..Web::default() }).await;
+                roll_to(env, "v2").await;
+                let crashes =
+                    env.with_crashing_controllers(writes, "v2 is rolled out", |s| s.rolled_out("web", "v2", 5)).await;
                 // At least five pods to create, five to end, and five updates of the replicas of
                 // two sets.
-                assert!(deaths >= 20 / writes, "the rollout was hardly disturbed: {deaths} died");
+                assert!(crashes >= 20 / writes, "the rollout was hardly disturbed: {crashes} died");
             },
             |history| {
-                history.keeps_bounds("web", all_serve(5), 5, 6);
+                history.check_bounds("web", all_serve(5), 5, 6);
                 let mut sets = BTreeSet::new();
                 history.each(|step| sets.extend(step.state.all::<ReplicaSet>().map(|r| r.metadata.uid.clone())));
                 assert_eq!(sets.len(), 2, "one for each version");

@@ -9,7 +9,7 @@ use steersman_domain::meta::condition;
 use steersman_domain::{Deployment, Node, Pod};
 
 use crate::Web;
-use crate::world::{Setup, check};
+use crate::fixture::{Setup, check};
 
 /// Returns the number of pods per node.
 fn spread(state: &crate::history::State) -> BTreeMap<String, usize> {
@@ -25,13 +25,13 @@ fn racing_schedulers_never_oversubscribe_a_node() {
     let size = Resources { cpu_milli: 1000, memory_bytes: 1 << 30, pods: 110, ..Resources::default() };
     check(
         Setup { nodes: 5, size, schedulers: 3, ..Setup::default() },
-        async |world| {
+        async |env| {
             // Capacity for four pods on each of five nodes: twenty of thirty fit, and the
             // schedulers compete for the last places.
             let web = Web { replicas: 30, cpu: "250m", ..Web::default() };
-            world.create(web.deployment()).await;
-            let state = world
-                .until("twenty run and ten are told why they wait", |s| {
+            env.create(web.deployment()).await;
+            let state = env
+                .until("twenty run and ten have a pending reason", |s| {
                     let waits = |p: &&&Pod| {
                         condition(&p.status.conditions, "PodScheduled").is_some_and(|c| c.status == "False")
                     };
@@ -39,12 +39,12 @@ fn racing_schedulers_never_oversubscribe_a_node() {
                 })
                 .await;
             let count = spread(&state);
-            assert!((0..5).all(|n| count[&crate::world::node_name(n)] == 4), "{count:?}");
+            assert!((0..5).all(|n| count[&crate::fixture::node_name(n)] == 4), "{count:?}");
             // After some pods end, their capacity is assigned again exactly once.
             for pod in state.pods("web").iter().filter(|p| p.is_ready()).take(7) {
-                world.delete(steersman_domain::Kind::Pod, &pod.metadata.name, Default::default()).await;
+                env.delete(steersman_domain::Kind::Pod, &pod.metadata.name, Default::default()).await;
             }
-            world.until("the room is taken again", |s| s.pods("web").len() == 30 && s.available("web") == 20).await;
+            env.until("the capacity is used again", |s| s.pods("web").len() == 30 && s.available("web") == 20).await;
         },
         // The common invariants already check that no ledger is exceeded.
         |_| {},
@@ -56,16 +56,16 @@ fn schedulers_that_die_after_every_write_place_every_pod_once() {
     for writes in [1, 3] {
         check(
             Setup { nodes: 4, ..Setup::default() },
-            async |world| {
-                world.create(Web { replicas: 12, ..Web::default() }.deployment()).await;
+            async |env| {
+                env.create(Web { replicas: 12, ..Web::default() }.deployment()).await;
                 let placed = |s: &crate::history::State| s.rolled_out("web", "v1", 12);
-                let deaths = world.with_mortal_scheduler(writes, "all serve", placed).await;
-                assert!(deaths >= 12 / writes, "it was hardly disturbed: {deaths} died");
-                let count = spread(&world.state().await);
+                let crashes = env.with_crashing_scheduler(writes, "all serve", placed).await;
+                assert!(crashes >= 12 / writes, "it was hardly disturbed: {crashes} died");
+                let count = spread(&env.state().await);
                 assert!(count.values().all(|n| *n == 3), "{count:?}");
             },
             |history| {
-                history.keeps_bounds("web", |_| true, 0, 12);
+                history.check_bounds("web", |_| true, 0, 12);
             },
         );
     }
@@ -75,12 +75,12 @@ fn schedulers_that_die_after_every_write_place_every_pod_once() {
 fn host_ports_are_given_once_per_node() {
     check(
         Setup { schedulers: 2, ..Setup::default() },
-        async |world| {
+        async |env| {
             let mut deployment = Web { replicas: 5, ..Web::default() }.deployment();
             let ports = json!([{"containerPort": 8080, "hostPort": 9000}]);
             deployment["spec"]["template"]["spec"]["containers"][0]["ports"] = ports;
-            world.create(deployment).await;
-            let state = world
+            env.create(deployment).await;
+            let state = env
                 .until("each node has one", |s| {
                     let waits = |p: &&&Pod| {
                         condition(&p.status.conditions, "PodScheduled").is_some_and(|c| c.message.contains("port"))
@@ -103,9 +103,9 @@ fn host_ports_are_given_once_per_node() {
 fn a_thousand_pods_come_up_on_a_hundred_nodes() {
     check(
         Setup { nodes: 100, ..Setup::default() },
-        async |world| {
-            world.create(Web { replicas: 1000, ..Web::default() }.deployment()).await;
-            let state = world
+        async |env| {
+            env.create(Web { replicas: 1000, ..Web::default() }.deployment()).await;
+            let state = env
                 .within(Duration::from_secs(300), "all thousand serve", |s| {
                     s.get::<Deployment>("web").is_some_and(|d| d.status.available_replicas == 1000)
                 })
@@ -121,14 +121,14 @@ fn a_thousand_pods_come_up_on_a_hundred_nodes() {
 fn a_deployment_is_spread_over_equal_nodes_whatever_else_they_carry() {
     check(
         Setup { nodes: 2, ..Setup::default() },
-        async |world| {
+        async |env| {
             // One node already has more load, but far below its capacity.
             let other = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "other"}, "spec": {
-                "nodeName": crate::world::node_name(0),
+                "nodeName": crate::fixture::node_name(0),
                 "containers": [{"name": "main", "image": "i", "resources": {"requests": {"cpu": "1", "memory": "1Gi"}}}]}});
-            world.create(other).await;
-            world.create(Web { replicas: 6, cpu: "10m", ..Web::default() }.deployment()).await;
-            let state = world.until("six run", |s| s.available("web") == 6).await;
+            env.create(other).await;
+            env.create(Web { replicas: 6, cpu: "10m", ..Web::default() }.deployment()).await;
+            let state = env.until("six run", |s| s.available("web") == 6).await;
             assert!(spread(&state).values().all(|pods| *pods == 3), "{:?}", spread(&state));
         },
         |_| {},

@@ -42,11 +42,11 @@ use steersman_domain::{Key, Kind, Pod, Str, spans};
 
 /// Result of a directive. Errors, including those of the cluster, are part of the trace, so that
 /// scripts can test invalid input.
-type Answer = Result<(), String>;
+type Outcome = Result<(), String>;
 
 /// A running script.
 #[derive(Default)]
-struct Play {
+struct ScriptRunner {
     simulation: Option<Simulation>,
     /// Number of trace lines already shown.
     shown: usize,
@@ -73,7 +73,7 @@ impl Args<'_> {
         text.parse().map_err(|_| format!("{name}={text}: this is no number that {name} can be"))
     }
 
-    fn span(&mut self, name: &str) -> Result<Duration, String> {
+    fn duration(&mut self, name: &str) -> Result<Duration, String> {
         let text = self.text(name)?.ok_or_else(|| format!("how long? Say it: `{} {name}=30s`", self.0.directive))?;
         spans::read(&text)
     }
@@ -97,27 +97,27 @@ impl Args<'_> {
         Ok(size(self.number("cpu", 8)?, self.number("memory", 16)?))
     }
 
-    fn end(&self) -> Answer {
+    fn end(&self) -> Outcome {
         self.0.expect_empty().map_err(|error| format!("{}: {error}", self.0.directive))
     }
 }
 
-impl Play {
-    fn follow(&mut self, case: &mut TestCase) -> String {
-        let told = match case.directive.as_str() {
+impl ScriptRunner {
+    fn run_directive(&mut self, case: &mut TestCase) -> String {
+        let result = match case.directive.as_str() {
             "cluster" => self.start(case),
             "pods" => return self.pods(),
             _ => self.act(case),
         };
-        let mut lines = self.news();
-        lines.extend(told.err().map(|error| format!("error: {error}")));
+        let mut lines = self.new_trace_lines();
+        lines.extend(result.err().map(|error| format!("error: {error}")));
         lines.iter().map(|line| format!("{line}\n")).collect()
     }
 
-    fn start(&mut self, case: &mut TestCase) -> Answer {
+    fn start(&mut self, case: &mut TestCase) -> Outcome {
         let mut args = Args(case);
         let (nodes, size, seed) = (args.number("nodes", 3)?, args.size()?, args.number("seed", 0)?);
-        let mut says_yes = |what| args.text(what).map(|answer| answer.is_some_and(|answer| answer == "yes"));
+        let mut says_yes = |what| args.text(what).map(|response| response.is_some_and(|response| response == "yes"));
         let (rebalance, founding, provisioned) =
             (says_yes("rebalance")?, says_yes("founding")?, says_yes("provisioned")?);
         args.end()?;
@@ -134,14 +134,14 @@ impl Play {
         Ok(())
     }
 
-    fn act(&mut self, case: &mut TestCase) -> Answer {
+    fn act(&mut self, case: &mut TestCase) -> Outcome {
         let simulation = self.simulation.as_mut().ok_or("a script begins with `cluster`")?;
         let done = simulation.run(async |cluster| act(cluster, case).await);
         done.unwrap_or_else(|stalled| Err(stalled.to_string()))
     }
 
     /// Returns the trace lines since the last call.
-    fn news(&mut self) -> Vec<String> {
+    fn new_trace_lines(&mut self) -> Vec<String> {
         let Some(simulation) = &self.simulation else { return Vec::new() };
         let lines = simulation.trace().lines(Names::Counted);
         let news = lines[self.shown..].to_vec();
@@ -151,8 +151,8 @@ impl Play {
 
     fn pods(&self) -> String {
         let Some(simulation) = &self.simulation else { return "error: a script begins with `cluster`\n".into() };
-        let (world, trace) = (simulation.cluster().world(), simulation.trace());
-        let mut lines: Vec<String> = world.all::<Pod>().map(|pod| trace.counted(&pod_line(pod))).collect();
+        let (snapshot, trace) = (simulation.cluster().world(), simulation.trace());
+        let mut lines: Vec<String> = snapshot.all::<Pod>().map(|pod| trace.counted(&pod_line(pod))).collect();
         lines.sort();
         lines.concat()
     }
@@ -167,7 +167,7 @@ fn pod_line(pod: &Pod) -> String {
     format!("{}/{} on {node}: {:?}{ready}{again}\n", meta.namespace, meta.name, pod.status.phase)
 }
 
-async fn act(cluster: &SimulatedCluster, case: &mut TestCase) -> Answer {
+async fn act(cluster: &SimulatedCluster, case: &mut TestCase) -> Outcome {
     let directive = case.directive.clone();
     let manifest = case.input.clone();
     let mut args = Args(case);
@@ -190,7 +190,7 @@ async fn act(cluster: &SimulatedCluster, case: &mut TestCase) -> Answer {
             AsyncOrchestrator::from(cluster).configure_autoscaling(config).await.map_err(|error| error.to_string())?;
         }
         "delete" => delete(cluster, args.object()?).await?,
-        "run" => cluster.sleep(args.span("for")?).await,
+        "run" => cluster.sleep(args.duration("for")?).await,
         "rest" => {
             let rest = cluster.rest(Duration::from_secs(120), Duration::from_secs(24 * 3600)).await;
             rest.map_err(|error| error.to_string())?;
@@ -221,7 +221,7 @@ fn real_pod(cluster: &SimulatedCluster, counted: &str) -> Str {
     trace.real_name(Kind::Pod, counted).unwrap_or_else(|| counted.into())
 }
 
-async fn delete(cluster: &SimulatedCluster, mut key: Key) -> Answer {
+async fn delete(cluster: &SimulatedCluster, mut key: Key) -> Outcome {
     if let Some(real) = cluster.trace().real_name(key.kind, &key.name) {
         key.name = real;
     }
@@ -229,7 +229,7 @@ async fn delete(cluster: &SimulatedCluster, mut key: Key) -> Answer {
     deleted.map(drop).map_err(|error| error.to_string())
 }
 
-fn part(cluster: &SimulatedCluster, kill: bool, part: &str) -> Answer {
+fn part(cluster: &SimulatedCluster, kill: bool, part: &str) -> Outcome {
     match (kill, part) {
         (true, "controllers") => cluster.kill_controllers(),
         (false, "controllers") => cluster.start_controllers(),
@@ -240,8 +240,8 @@ fn part(cluster: &SimulatedCluster, kill: bool, part: &str) -> Answer {
     Ok(())
 }
 
-fn fault(cluster: &SimulatedCluster, directive: &str, args: &mut Args<'_>) -> Answer {
-    let delay = if directive == "slow" { args.span("by")? } else { Duration::ZERO };
+fn fault(cluster: &SimulatedCluster, directive: &str, args: &mut Args<'_>) -> Outcome {
+    let delay = if directive == "slow" { args.duration("by")? } else { Duration::ZERO };
     let times = args.number("times", 0)?;
     let node = args.name()?;
     let done = match directive {
@@ -259,12 +259,12 @@ fn fault(cluster: &SimulatedCluster, directive: &str, args: &mut Args<'_>) -> An
 }
 
 #[test]
-fn scripts_show_what_they_always_showed() {
+fn scripts_match_their_golden_traces() {
     let mut scripts = 0;
     datadriven::walk(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios"), |file| {
         scripts += 1;
-        let mut play = Play::default();
-        file.run(|case| play.follow(case));
+        let mut runner = ScriptRunner::default();
+        file.run(|case| runner.run_directive(case));
     });
     assert!(scripts > 0, "no script was found");
 }

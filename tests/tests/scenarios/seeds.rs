@@ -11,8 +11,8 @@ use steersman_application::client::Propagation;
 use steersman_domain::ports::ContainerSpec;
 use steersman_domain::{Kind, Pod};
 
+use crate::fixture::{Setup, TestEnv, check, node_name, slow_to_open};
 use crate::history::History;
-use crate::world::{Setup, World, check, node_name, slow_to_open};
 use crate::{Web, set_version};
 
 /// Number of seeds.
@@ -42,38 +42,38 @@ fn bad_crashes(spec: &ContainerSpec) -> SimulatedLife {
 
 /// Combined failures: a rollout while a node is lost, pods crash, an agent is slow and the
 /// scheduler crashes.
-async fn turmoil(world: &mut World) {
+async fn inject_faults(env: &mut TestEnv) {
     let (lost, slow) = (node_name(0), node_name(1));
-    world.create(Web::service()).await;
-    world.create(Web { replicas: 4, ..Web::default() }.deployment()).await;
-    world.until("web serves", |s| s.rolled_out("web", "v1", 4)).await;
-    world.cluster.slow_agent(&slow, Duration::from_millis(700)).expect("a known node");
-    world.edit(Kind::Deployment, "web", |d| set_version(d, "bad")).await;
-    world.until("the bad version is tried", |s| s.pods("web").iter().any(|p| crate::history::image(p) == "bad")).await;
-    world.cluster.lose_node(&lost).expect("a known node");
-    world.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = json!(6)).await;
-    world.cluster.kill_scheduler();
-    world.pass(Duration::from_secs(7)).await;
-    world.cluster.start_scheduler();
-    world.pass(Duration::from_secs(50)).await;
-    world.edit(Kind::Deployment, "web", |d| set_version(d, "v2")).await;
-    let crashing = world.state().await;
+    env.create(Web::service()).await;
+    env.create(Web { replicas: 4, ..Web::default() }.deployment()).await;
+    env.until("web serves", |s| s.rolled_out("web", "v1", 4)).await;
+    env.cluster.slow_agent(&slow, Duration::from_millis(700)).expect("a known node");
+    env.edit(Kind::Deployment, "web", |d| set_version(d, "bad")).await;
+    env.until("the bad version is tried", |s| s.pods("web").iter().any(|p| crate::history::image(p) == "bad")).await;
+    env.cluster.lose_node(&lost).expect("a known node");
+    env.edit(Kind::Deployment, "web", |d| d["spec"]["replicas"] = json!(6)).await;
+    env.cluster.kill_scheduler();
+    env.advance(Duration::from_secs(7)).await;
+    env.cluster.start_scheduler();
+    env.advance(Duration::from_secs(50)).await;
+    env.edit(Kind::Deployment, "web", |d| set_version(d, "v2")).await;
+    let crashing = env.state().await;
     if let Some(pod) = crashing.active("web").iter().find(|p| p.is_ready()) {
-        let crashed = world.cluster.crash_pod("default", &pod.metadata.name, 3).await;
+        let crashed = env.cluster.crash_pod("default", &pod.metadata.name, 3).await;
         crashed.unwrap_or_else(|_| eprintln!("{} was on the lost node", pod.metadata.name));
     }
-    world.cluster.start_controllers();
-    world.pass(Duration::from_secs(400)).await;
-    world.cluster.return_node(&lost).expect("a known node");
-    world.cluster.slow_agent(&slow, Duration::ZERO).expect("a known node");
-    world.within(Duration::from_secs(900), "v2 serves everywhere", |s| s.rolled_out("web", "v2", 6)).await;
-    world.delete(Kind::Deployment, "web", Propagation::Foreground).await;
-    world.until("nothing is left", |s| s.all::<Pod>().count() == 0).await;
+    env.cluster.start_controllers();
+    env.advance(Duration::from_secs(400)).await;
+    env.cluster.return_node(&lost).expect("a known node");
+    env.cluster.slow_agent(&slow, Duration::ZERO).expect("a known node");
+    env.within(Duration::from_secs(900), "v2 serves everywhere", |s| s.rolled_out("web", "v2", 6)).await;
+    env.delete(Kind::Deployment, "web", Propagation::Foreground).await;
+    env.until("nothing is left", |s| s.all::<Pod>().count() == 0).await;
 }
 
 fn play(seed: u64) -> History {
     let setup = Setup { seed, life: bad_crashes, jitter: Duration::from_millis(20), ..Setup::default() };
-    check(setup, turmoil, |_| {})
+    check(setup, inject_faults, |_| {})
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn the_seed_alone_chooses_the_interleaving() {
 }
 
 #[test]
-fn an_hour_passes_as_fast_as_its_work_is_done() {
+fn virtual_time_skips_idle_periods() {
     let setup = Setup { life: bad_crashes, ..Setup::default() };
     let mut simulation = setup.builder().start().expect("it starts");
     let began = Instant::now();
@@ -168,12 +168,12 @@ fn a_panic_beside_the_cluster_ends_the_run() {
 }
 
 #[test]
-fn what_never_comes_is_not_waited_for_for_ever() {
+fn waiting_for_an_unmet_condition_times_out() {
     let mut simulation = Setup::default().builder().limit(Duration::from_secs(3600)).start().expect("it starts");
     let stalled = simulation.run(async |_| std::future::pending::<()>().await).expect_err("it never ends");
     assert!(stalled.to_string().contains("an event that never happens"), "{stalled}");
     let missing =
-        simulation.run_until("a pod is there", Duration::from_secs(60), |world| world.all::<Pod>().count() > 0);
-    let told = missing.expect_err("there is none").to_string();
-    assert!(told.starts_with("not within 60s: a pod is there\nnode n000 ready"), "{told}");
+        simulation.run_until("a pod is there", Duration::from_secs(60), |snapshot| snapshot.all::<Pod>().count() > 0);
+    let message = missing.expect_err("there is none").to_string();
+    assert!(message.starts_with("not within 60s: a pod is there\nnode n000 ready"), "{message}");
 }

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use steersman_application::client::Propagation;
 use steersman_domain::{ControllerRevision, DaemonSet, Kind, Pod, StatefulSet};
 
+use crate::fixture::{Setup, check};
 use crate::history::{History, State, image};
-use crate::world::{Setup, check};
 
 fn set(kind: &str, version: &str, spec: Value) -> Value {
     let mut set = json!({
@@ -46,17 +46,16 @@ fn nodes(count: usize) -> Setup {
 fn a_daemon_set_has_a_pod_on_every_node_that_suits() {
     let history = check(
         nodes(4),
-        async |world| {
-            world
-                .edit(Kind::Node, "n001", |n| n["spec"]["taints"] = json!([{"key": "gpu", "effect": "NoSchedule"}]))
+        async |env| {
+            env.edit(Kind::Node, "n001", |n| n["spec"]["taints"] = json!([{"key": "gpu", "effect": "NoSchedule"}]))
                 .await;
-            world.edit(Kind::Node, "n002", |n| n["spec"]["unschedulable"] = true.into()).await;
-            world.create(set("DaemonSet", "v1", json!({}))).await;
+            env.edit(Kind::Node, "n002", |n| n["spec"]["unschedulable"] = true.into()).await;
+            env.create(set("DaemonSet", "v1", json!({}))).await;
             let three = |s: &State| served(s, "v1").len() == 3;
-            let state = world.until("three nodes have one", three).await;
+            let state = env.until("three nodes have one", three).await;
             assert!(!served(&state, "v1").contains("n001"), "its taint is not tolerated");
             assert!(served(&state, "v1").contains("n002"), "a cordon is");
-            let status = &world
+            let status = &env
                 .until("the status says so", |s| {
                     s.get::<DaemonSet>("own").is_some_and(|d| d.status.number_available == 3)
                 })
@@ -71,21 +70,20 @@ fn a_daemon_set_has_a_pod_on_every_node_that_suits() {
                 (0, 0, 3)
             );
             // Nodes are added, changed and removed.
-            world.cluster.add_node("late", steersman::simulation::size(4, 8));
-            world.until("the new node has one", |s| served(s, "v1").contains("late")).await;
-            world.edit(Kind::Node, "n001", |n| n["spec"]["taints"] = json!([])).await;
-            world.until("the node without taint has one", |s| served(s, "v1").len() == 5).await;
+            env.cluster.add_node("late", steersman::simulation::size(4, 8));
+            env.until("the new node has one", |s| served(s, "v1").contains("late")).await;
+            env.edit(Kind::Node, "n001", |n| n["spec"]["taints"] = json!([])).await;
+            env.until("the node without taint has one", |s| served(s, "v1").len() == 5).await;
             let evicting = json!([{"key": "gone", "effect": "NoExecute"}]);
-            world.edit(Kind::Node, "n003", |n| n["spec"]["taints"] = evicting.clone()).await;
-            world
-                .until("the node that evicts has none", |s| {
-                    served(s, "v1").len() == 4 && !served(s, "v1").contains("n003")
-                })
-                .await;
+            env.edit(Kind::Node, "n003", |n| n["spec"]["taints"] = evicting.clone()).await;
+            env.until("the node that evicts has none", |s| {
+                served(s, "v1").len() == 4 && !served(s, "v1").contains("n003")
+            })
+            .await;
             // Deleted pods are replaced.
-            let name = world.state().await.active("own")[0].metadata.name.to_string();
-            world.delete(Kind::Pod, &name, Propagation::Background).await;
-            world.until("it is replaced", |s| served(s, "v1").len() == 4 && s.get::<Pod>(&name).is_none()).await;
+            let name = env.state().await.active("own")[0].metadata.name.to_string();
+            env.delete(Kind::Pod, &name, Propagation::Background).await;
+            env.until("it is replaced", |s| served(s, "v1").len() == 4 && s.get::<Pod>(&name).is_none()).await;
         },
         |_| {},
     );
@@ -103,21 +101,21 @@ fn one_per_node(history: &History) {
 
 #[test]
 fn a_daemon_set_is_rolled_within_its_bounds_and_back() {
-    for (bounds, least, most) in [
+    for (bounds, min, max) in [
         (json!({"maxUnavailable": 1}), 4, 5),
         (json!({"maxUnavailable": "40%"}), 3, 5),
         (json!({"maxUnavailable": 0, "maxSurge": 2}), 5, 7),
     ] {
         let history = check(
             nodes(5),
-            async |world| {
-                world.create(set("DaemonSet", "v1", json!({"updateStrategy": {"rollingUpdate": bounds}}))).await;
-                world.until("all have v1", |s| served(s, "v1").len() == 5).await;
-                world.edit(Kind::DaemonSet, "own", |d| to_version(d, "v2")).await;
+            async |env| {
+                env.create(set("DaemonSet", "v1", json!({"updateStrategy": {"rollingUpdate": bounds}}))).await;
+                env.until("all have v1", |s| served(s, "v1").len() == 5).await;
+                env.edit(Kind::DaemonSet, "own", |d| to_version(d, "v2")).await;
                 let all = |s: &State, version: &str| served(s, version).len() == 5 && s.active("own").len() == 5;
-                world.within(Duration::from_secs(300), "all have v2", |s| all(s, "v2")).await;
-                world.edit(Kind::DaemonSet, "own", |d| to_version(d, "v1")).await;
-                let state = world.within(Duration::from_secs(300), "all have v1 again", |s| all(s, "v1")).await;
+                env.within(Duration::from_secs(300), "all have v2", |s| all(s, "v2")).await;
+                env.edit(Kind::DaemonSet, "own", |d| to_version(d, "v1")).await;
+                let state = env.within(Duration::from_secs(300), "all have v1 again", |s| all(s, "v1")).await;
                 let mut revisions: Vec<i64> = state.all::<ControllerRevision>().map(|r| r.revision).collect();
                 revisions.sort_unstable();
                 assert_eq!(revisions, [2, 3], "the old template is the latest again");
@@ -125,7 +123,7 @@ fn a_daemon_set_is_rolled_within_its_bounds_and_back() {
             |_| {},
         );
         let all_there = |s: &State| served(s, "v1").len() == 5;
-        history.keeps_bounds("own", all_there, least, most);
+        history.check_bounds("own", all_there, min, max);
     }
 }
 
@@ -133,15 +131,15 @@ fn a_daemon_set_is_rolled_within_its_bounds_and_back() {
 fn a_daemon_set_that_is_updated_on_deletion_waits_for_it() {
     check(
         nodes(2),
-        async |world| {
-            world.create(set("DaemonSet", "v1", json!({"updateStrategy": {"type": "OnDelete"}}))).await;
-            world.until("both have v1", |s| served(s, "v1").len() == 2).await;
-            world.edit(Kind::DaemonSet, "own", |d| to_version(d, "v2")).await;
-            world.pass(Duration::from_secs(60)).await;
-            assert_eq!(served(&world.state().await, "v1").len(), 2);
-            let name = world.state().await.active("own")[0].metadata.name.to_string();
-            world.delete(Kind::Pod, &name, Propagation::Background).await;
-            world.until("one has v2", |s| served(s, "v2").len() == 1 && served(s, "v1").len() == 1).await;
+        async |env| {
+            env.create(set("DaemonSet", "v1", json!({"updateStrategy": {"type": "OnDelete"}}))).await;
+            env.until("both have v1", |s| served(s, "v1").len() == 2).await;
+            env.edit(Kind::DaemonSet, "own", |d| to_version(d, "v2")).await;
+            env.advance(Duration::from_secs(60)).await;
+            assert_eq!(served(&env.state().await, "v1").len(), 2);
+            let name = env.state().await.active("own")[0].metadata.name.to_string();
+            env.delete(Kind::Pod, &name, Propagation::Background).await;
+            env.until("one has v2", |s| served(s, "v2").len() == 1 && served(s, "v1").len() == 1).await;
         },
         |_| {},
     );
@@ -151,19 +149,19 @@ fn a_daemon_set_that_is_updated_on_deletion_waits_for_it() {
 fn a_stateful_set_is_made_and_ended_in_order() {
     let history = check(
         nodes(3),
-        async |world| {
-            world.create(set("StatefulSet", "v1", json!({"replicas": 3, "serviceName": "own"}))).await;
-            let state = world.until("all are ready", |s| ready_names(s, "v1").len() == 3).await;
+        async |env| {
+            env.create(set("StatefulSet", "v1", json!({"replicas": 3, "serviceName": "own"}))).await;
+            let state = env.until("all are ready", |s| ready_names(s, "v1").len() == 3).await;
             assert_eq!(ready_names(&state, "v1"), ["own-0", "own-1", "own-2"]);
             let pod = state.get::<Pod>("own-1").expect("there");
             assert_eq!((pod.spec.hostname.as_str(), pod.spec.subdomain.as_str()), ("own-1", "own"));
             let label = |name: &str| pod.metadata.labels.get(name).map(|v| v.to_string()).unwrap_or_default();
             assert_eq!(label("statefulset.kubernetes.io/pod-name"), "own-1");
             assert_eq!(label("apps.kubernetes.io/pod-index"), "1");
-            world.edit(Kind::StatefulSet, "own", |s| s["spec"]["replicas"] = 1.into()).await;
-            world.until("one is left", |s| s.pods("own").len() == 1).await;
-            world.edit(Kind::StatefulSet, "own", |s| s["spec"]["replicas"] = 2.into()).await;
-            let state = world
+            env.edit(Kind::StatefulSet, "own", |s| s["spec"]["replicas"] = 1.into()).await;
+            env.until("one is left", |s| s.pods("own").len() == 1).await;
+            env.edit(Kind::StatefulSet, "own", |s| s["spec"]["replicas"] = 2.into()).await;
+            let state = env
                 .until("two are ready", |s| {
                     ready_names(s, "v1").len() == 2
                         && s.get::<StatefulSet>("own").is_some_and(|s| s.status.available_replicas.0 == 2)
@@ -197,12 +195,12 @@ fn in_order(history: &History) {
 fn a_parallel_stateful_set_does_not_wait() {
     check(
         nodes(3),
-        async |world| {
+        async |env| {
             let spec = json!({"replicas": 5, "podManagementPolicy": "Parallel", "ordinals": {"start": 7}});
-            world.create(set("StatefulSet", "v1", spec)).await;
-            let state = world.until("all are there at once", |s| s.pods("own").len() == 5).await;
+            env.create(set("StatefulSet", "v1", spec)).await;
+            let state = env.until("all are there at once", |s| s.pods("own").len() == 5).await;
             assert!(state.pods("own").iter().all(|p| !p.is_ready()), "none has waited for another");
-            let state = world.until("all are ready", |s| ready_names(s, "v1").len() == 5).await;
+            let state = env.until("all are ready", |s| ready_names(s, "v1").len() == 5).await;
             assert_eq!(ready_names(&state, "v1")[0], "own-10");
             assert!(state.get::<Pod>("own-7").is_some() && state.get::<Pod>("own-11").is_some());
         },
@@ -214,21 +212,21 @@ fn a_parallel_stateful_set_does_not_wait() {
 fn a_stateful_set_is_rolled_from_the_last_to_the_partition() {
     let history = check(
         nodes(3),
-        async |world| {
+        async |env| {
             let partition = |n: i32| json!({"rollingUpdate": {"partition": n}});
-            world.create(set("StatefulSet", "v1", json!({"replicas": 4, "updateStrategy": partition(2)}))).await;
-            world.until("all have v1", |s| ready_names(s, "v1").len() == 4).await;
-            world.edit(Kind::StatefulSet, "own", |s| to_version(s, "v2")).await;
-            world.until("two have v2", |s| ready_names(s, "v2") == ["own-2", "own-3"]).await;
+            env.create(set("StatefulSet", "v1", json!({"replicas": 4, "updateStrategy": partition(2)}))).await;
+            env.until("all have v1", |s| ready_names(s, "v1").len() == 4).await;
+            env.edit(Kind::StatefulSet, "own", |s| to_version(s, "v2")).await;
+            env.until("two have v2", |s| ready_names(s, "v2") == ["own-2", "own-3"]).await;
             // Pods below the partition are recreated from the old template.
-            world.delete(Kind::Pod, "own-0", Propagation::Background).await;
+            env.delete(Kind::Pod, "own-0", Propagation::Background).await;
             let back = |s: &State| ready_names(s, "v1") == ["own-0", "own-1"] && ready_names(s, "v2").len() == 2;
-            let state = world.until("it is back", back).await;
+            let state = env.until("it is back", back).await;
             let status = &state.get::<StatefulSet>("own").expect("there").status;
             assert_eq!((status.current_replicas, status.updated_replicas), (2, 2));
             assert_ne!(status.current_revision, status.update_revision);
-            world.edit(Kind::StatefulSet, "own", |s| s["spec"]["updateStrategy"] = partition(0)).await;
-            let state = world
+            env.edit(Kind::StatefulSet, "own", |s| s["spec"]["updateStrategy"] = partition(0)).await;
+            let state = env
                 .until("all have v2", |s| {
                     let set = s.get::<StatefulSet>("own").expect("there");
                     ready_names(s, "v2").len() == 4 && set.status.current_revision == set.status.update_revision
@@ -238,29 +236,27 @@ fn a_stateful_set_is_rolled_from_the_last_to_the_partition() {
         },
         |_| {},
     );
-    history.keeps_bounds("own", |s| ready_names(s, "v1").len() == 4, 3, 4);
+    history.check_bounds("own", |s| ready_names(s, "v1").len() == 4, 3, 4);
 }
 
 #[test]
 fn a_bad_template_stops_at_the_first_pod() {
     check(
         nodes(3),
-        async |world| {
-            world.create(set("StatefulSet", "v1", json!({"replicas": 3}))).await;
-            world.until("all have v1", |s| ready_names(s, "v1").len() == 3).await;
-            world
-                .edit(Kind::StatefulSet, "own", |s| {
-                    s["spec"]["template"]["spec"]["nodeSelector"] = json!({"nobody": "has-it"});
-                })
+        async |env| {
+            env.create(set("StatefulSet", "v1", json!({"replicas": 3}))).await;
+            env.until("all have v1", |s| ready_names(s, "v1").len() == 3).await;
+            env.edit(Kind::StatefulSet, "own", |s| {
+                s["spec"]["template"]["spec"]["nodeSelector"] = json!({"nobody": "has-it"});
+            })
+            .await;
+            env.until("the last one waits", |s| s.get::<Pod>("own-2").is_some_and(|p| p.spec.node_name.is_empty()))
                 .await;
-            world
-                .until("the last one waits", |s| s.get::<Pod>("own-2").is_some_and(|p| p.spec.node_name.is_empty()))
-                .await;
-            world.pass(Duration::from_secs(120)).await;
-            assert_eq!(ready_names(&world.state().await, "v1"), ["own-0", "own-1"], "the others go on");
+            env.advance(Duration::from_secs(120)).await;
+            assert_eq!(ready_names(&env.state().await, "v1"), ["own-0", "own-1"], "the others go on");
             // The rollback needs no manual intervention.
-            world.edit(Kind::StatefulSet, "own", |s| s["spec"]["template"]["spec"]["nodeSelector"] = Value::Null).await;
-            world.until("all serve again", |s| ready_names(s, "v1").len() == 3).await;
+            env.edit(Kind::StatefulSet, "own", |s| s["spec"]["template"]["spec"]["nodeSelector"] = Value::Null).await;
+            env.until("all serve again", |s| ready_names(s, "v1").len() == 3).await;
         },
         |_| {},
     );
@@ -270,24 +266,24 @@ fn a_bad_template_stops_at_the_first_pod() {
 fn a_pod_of_a_lost_node_keeps_its_name_until_the_node_must_have_ended_it() {
     check(
         nodes(3),
-        async |world| {
-            world.create(set("StatefulSet", "v1", json!({"replicas": 2}))).await;
-            let state = world.until("both are ready", |s| ready_names(s, "v1").len() == 2).await;
+        async |env| {
+            env.create(set("StatefulSet", "v1", json!({"replicas": 2}))).await;
+            let state = env.until("both are ready", |s| ready_names(s, "v1").len() == 2).await;
             let lost = state.get::<Pod>("own-1").expect("there").spec.node_name.to_string();
             let uid = state.get::<Pod>("own-1").expect("there").metadata.uid.clone();
-            world.cluster.cut_node(&lost).expect("a node");
+            env.cluster.cut_node(&lost).expect("a node");
             let ending = |s: &State| s.get::<Pod>("own-1").is_some_and(|p| p.metadata.is_deleting());
-            world.within(Duration::from_secs(900), "it is to end", ending).await;
-            world.pass(Duration::from_secs(10)).await;
-            let state = world.state().await;
+            env.within(Duration::from_secs(900), "it is to end", ending).await;
+            env.advance(Duration::from_secs(10)).await;
+            let state = env.state().await;
             assert_eq!(state.get::<Pod>("own-1").expect("still there").metadata.uid, uid, "it may still run there");
-            let anew = |s: &State| s.get::<Pod>("own-1").is_some_and(|p| p.metadata.uid != uid && p.is_ready());
-            let state = world.within(Duration::from_secs(60), "it is made anew elsewhere", anew).await;
+            let recreated = |s: &State| s.get::<Pod>("own-1").is_some_and(|p| p.metadata.uid != uid && p.is_ready());
+            let state = env.within(Duration::from_secs(60), "it is recreated elsewhere", recreated).await;
             let now = state.get::<Pod>("own-1").expect("there").clone();
             assert_ne!(now.spec.node_name, lost);
-            world.cluster.join_node(&lost).expect("a node");
-            world.pass(Duration::from_secs(300)).await;
-            assert_eq!(world.state().await.get::<Pod>("own-1").map(|p| p.metadata.uid.clone()), Some(now.metadata.uid));
+            env.cluster.join_node(&lost).expect("a node");
+            env.advance(Duration::from_secs(300)).await;
+            assert_eq!(env.state().await.get::<Pod>("own-1").map(|p| p.metadata.uid.clone()), Some(now.metadata.uid));
         },
         |_| {},
     );
@@ -299,13 +295,13 @@ fn controllers_that_die_after_every_write_make_the_same_sets() {
         for kind in ["DaemonSet", "StatefulSet"] {
             let history = check(
                 nodes(3),
-                async |world| {
+                async |env| {
                     let spec = if kind == "StatefulSet" { json!({"replicas": 3}) } else { json!({}) };
-                    world.create(set(kind, "v1", spec)).await;
-                    world.with_mortals(writes, "all are ready", |s| ready_names(s, "v1").len() == 3).await;
+                    env.create(set(kind, "v1", spec)).await;
+                    env.with_crashing_controllers(writes, "all are ready", |s| ready_names(s, "v1").len() == 3).await;
                     let kind = if kind == "StatefulSet" { Kind::StatefulSet } else { Kind::DaemonSet };
-                    world.edit(kind, "own", |s| to_version(s, "v2")).await;
-                    world.with_mortals(writes, "all are of v2", |s| ready_names(s, "v2").len() == 3).await;
+                    env.edit(kind, "own", |s| to_version(s, "v2")).await;
+                    env.with_crashing_controllers(writes, "all are of v2", |s| ready_names(s, "v2").len() == 3).await;
                 },
                 |_| {},
             );

@@ -8,8 +8,8 @@ use steersman_application::client::Propagation;
 use steersman_domain::meta::condition;
 use steersman_domain::{Kind, PersistentVolume, PersistentVolumeClaim, Pod};
 
+use crate::fixture::{Setup, check};
 use crate::history::{History, State};
-use crate::world::{Setup, check};
 
 /// A StatefulSet `own` with a claim `data` per pod.
 fn set(replicas: i32, when_scaled: &str) -> Value {
@@ -25,27 +25,27 @@ fn set(replicas: i32, when_scaled: &str) -> Value {
 }
 
 /// Returns the volume of each claim and its node.
-fn homes(state: &State) -> BTreeMap<String, (String, String)> {
+fn claim_locations(state: &State) -> BTreeMap<String, (String, String)> {
     let claims = state.all::<PersistentVolumeClaim>();
-    let home = |claim: &PersistentVolumeClaim| {
+    let location = |claim: &PersistentVolumeClaim| {
         let volume = state.get::<PersistentVolume>(&claim.spec.volume_name)?;
         let (name, node) = (volume.metadata.name.to_string(), volume.made_by()?.to_string());
         Some((claim.metadata.name.to_string(), (name, node)))
     };
-    claims.filter_map(home).collect()
+    claims.filter_map(location).collect()
 }
 
 /// Every pod runs on the node that has its volume.
-fn everybody_is_at_home(history: &History) {
+fn check_volume_affinity(history: &History) {
     let mut seen = 0;
     history.each(|step| {
-        if !step.whole || !matches!(step.change.key().kind, Kind::Pod | Kind::PersistentVolume) {
+        if !step.ends_transaction || !matches!(step.change.key().kind, Kind::Pod | Kind::PersistentVolume) {
             return;
         }
-        let homes = homes(step.state);
+        let claim_locations = claim_locations(step.state);
         for pod in step.state.pods("own").iter().filter(|pod| !pod.spec.node_name.is_empty()) {
             for (_, claim) in pod.claims() {
-                let node = homes.get(claim.as_str()).map(|(_, node)| node.as_str());
+                let node = claim_locations.get(claim.as_str()).map(|(_, node)| node.as_str());
                 assert_eq!(node, Some(pod.spec.node_name.as_str()), "{}\n{}", pod.metadata.name, step.state);
                 seen += 1;
             }
@@ -62,51 +62,52 @@ fn ready(count: usize) -> impl Fn(&State) -> bool {
 fn a_pod_waits_for_the_node_that_has_its_volume() {
     let history = check(
         Setup::default(),
-        async |world| {
-            world.create(set(3, "Retain")).await;
-            let state = world.until("all are ready", ready(3)).await;
-            let first = homes(&state);
+        async |env| {
+            env.create(set(3, "Retain")).await;
+            let state = env.until("all are ready", ready(3)).await;
+            let first = claim_locations(&state);
             let node = first["data-own-1"].1.clone();
-            world.cluster.lose_node(&node).expect("a node");
+            env.cluster.lose_node(&node).expect("a node");
             let waits = |state: &State| {
                 let pod = state.get::<Pod>("own-1").filter(|pod| pod.spec.node_name.is_empty());
-                let why = pod.and_then(|pod| condition(&pod.status.conditions, "PodScheduled"));
-                why.is_some_and(|why| why.message.contains("volume node affinity conflict"))
+                let reason = pod.and_then(|pod| condition(&pod.status.conditions, "PodScheduled"));
+                reason.is_some_and(|reason| reason.message.contains("volume node affinity conflict"))
             };
-            world.within(Duration::from_secs(900), "it waits for its volume", waits).await;
-            world.cluster.return_node(&node).expect("a node");
-            let state = world.within(Duration::from_secs(120), "it is back", ready(3)).await;
-            assert_eq!(homes(&state), first);
+            env.within(Duration::from_secs(900), "it waits for its volume", waits).await;
+            env.cluster.return_node(&node).expect("a node");
+            let state = env.within(Duration::from_secs(120), "it is back", ready(3)).await;
+            assert_eq!(claim_locations(&state), first);
         },
         |_| {},
     );
-    everybody_is_at_home(&history);
+    check_volume_affinity(&history);
 }
 
 #[test]
-fn claims_are_given_up_as_the_set_says_whoever_dies_meanwhile() {
+fn claims_follow_the_retention_policy_despite_controller_crashes() {
     for (when_scaled, left) in [("Retain", 3), ("Delete", 1)] {
         let history = check(
             Setup::default(),
-            async |world| {
-                world.create(set(3, when_scaled)).await;
-                world.with_mortals(1, "all are ready", ready(3)).await;
-                let first = homes(&world.state().await);
-                world.edit(Kind::StatefulSet, "own", |set| set["spec"]["replicas"] = 1.into()).await;
+            async |env| {
+                env.create(set(3, when_scaled)).await;
+                env.with_crashing_controllers(1, "all are ready", ready(3)).await;
+                let first = claim_locations(&env.state().await);
+                env.edit(Kind::StatefulSet, "own", |set| set["spec"]["replicas"] = 1.into()).await;
                 let volumes = |state: &State| state.all::<PersistentVolume>().count();
-                let state = world.with_mortals(1, "one is left", |s| ready(1)(s) && volumes(s) == left).await;
-                assert!(state > 0, "nobody died");
-                world.edit(Kind::StatefulSet, "own", |set| set["spec"]["replicas"] = 3.into()).await;
-                let state = world.until("all are ready again", ready(3)).await;
-                let again = homes(&state);
+                let state =
+                    env.with_crashing_controllers(1, "one is left", |s| ready(1)(s) && volumes(s) == left).await;
+                assert!(state > 0, "no controller crashed");
+                env.edit(Kind::StatefulSet, "own", |set| set["spec"]["replicas"] = 3.into()).await;
+                let state = env.until("all are ready again", ready(3)).await;
+                let again = claim_locations(&state);
                 assert_eq!(again["data-own-0"], first["data-own-0"]);
                 assert_eq!(again["data-own-2"] == first["data-own-2"], when_scaled == "Retain");
-                world.delete(Kind::StatefulSet, "own", Propagation::Background).await;
-                let state = world.until("the pods are gone", |s| s.pods("own").is_empty()).await;
-                assert_eq!(homes(&state), again, "the set says nothing of claims that go with it");
+                env.delete(Kind::StatefulSet, "own", Propagation::Background).await;
+                let state = env.until("the pods are gone", |s| s.pods("own").is_empty()).await;
+                assert_eq!(claim_locations(&state), again, "the set says nothing of claims that go with it");
             },
             |_| {},
         );
-        everybody_is_at_home(&history);
+        check_volume_affinity(&history);
     }
 }

@@ -1,6 +1,6 @@
 //! Request bodies: formats, limits, validation, warnings.
 
-use crate::world::{CONFIG_MAPS, DEPLOYMENTS, World, deployment};
+use crate::fixture::{CONFIG_MAPS, DEPLOYMENTS, TestEnv, deployment};
 use http::Method;
 use serde_json::json;
 
@@ -12,88 +12,88 @@ fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn protobuf_bodies_are_decoded() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let meta = field(1, b"from-protobuf");
     let entry = [field(1, b"k"), field(2, b"v")].concat();
     let object = [field(1, &meta), field(2, &entry)].concat();
     let kind = [field(1, b"v1"), field(2, b"ConfigMap")].concat();
     let body = [b"k8s\0".to_vec(), field(1, &kind), field(2, &object)].concat();
-    let created = world
-        .ask(Method::POST, CONFIG_MAPS)
+    let created = env
+        .request(Method::POST, CONFIG_MAPS)
         .body("application/vnd.kubernetes.protobuf", body)
         .header(http::header::ACCEPT, "application/vnd.kubernetes.protobuf,application/json")
         .send()
         .await;
     assert_eq!(created.expect(201)["data"], json!({"k": "v"}));
     assert_eq!(created.headers["content-type"], "application/json");
-    let broken = world.ask(Method::POST, CONFIG_MAPS).body("application/vnd.kubernetes.protobuf", "k8s\0\u{1}junk");
-    broken.send().await.refusal(400, "BadRequest");
+    let broken = env.request(Method::POST, CONFIG_MAPS).body("application/vnd.kubernetes.protobuf", "k8s\0\u{1}junk");
+    broken.send().await.failure(400, "BadRequest");
 
     let kind = [field(1, b"v1"), field(2, b"DeleteOptions")].concat();
     // propagationPolicy is field 4.
     let body = [b"k8s\0".to_vec(), field(1, &kind), field(2, &field(4, b"Foreground"))].concat();
-    world.post(DEPLOYMENTS, &deployment("web")).await.expect(201);
+    env.post(DEPLOYMENTS, &deployment("web")).await.expect(201);
     let path = format!("{DEPLOYMENTS}/web");
-    let kept =
-        world.ask(Method::DELETE, &path).body("application/vnd.kubernetes.protobuf", body).send().await.expect(200);
-    assert_eq!(kept["metadata"]["finalizers"], json!(["foregroundDeletion"]));
+    let terminating =
+        env.request(Method::DELETE, &path).body("application/vnd.kubernetes.protobuf", body).send().await.expect(200);
+    assert_eq!(terminating["metadata"]["finalizers"], json!(["foregroundDeletion"]));
 }
 
 #[tokio::test]
-async fn questions_may_come_as_protobuf() {
-    let world = World::new().await;
+async fn reviews_may_be_sent_as_protobuf() {
+    let env = TestEnv::new().await;
     let kind = [field(1, b"authorization.k8s.io/v1"), field(2, b"SelfSubjectAccessReview")].concat();
     // The verb is field 2 and the resource field 5 of the attributes, which are field 1 of the spec, which is field 2.
     let attributes = [field(2, b"list"), field(5, b"pods")].concat();
     let object = field(2, &field(1, &attributes));
     let body = [b"k8s\0".to_vec(), field(1, &kind), field(2, &object)].concat();
     let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-    let answer =
-        world.ask(Method::POST, path).body("application/vnd.kubernetes.protobuf", body).send().await.expect(201);
-    assert_eq!(answer["spec"], json!({"resourceAttributes": {"verb": "list", "resource": "pods"}}));
-    assert_eq!(answer["status"]["allowed"], true);
+    let response =
+        env.request(Method::POST, path).body("application/vnd.kubernetes.protobuf", body).send().await.expect(201);
+    assert_eq!(response["spec"], json!({"resourceAttributes": {"verb": "list", "resource": "pods"}}));
+    assert_eq!(response["status"]["allowed"], true);
 }
 
 #[tokio::test]
 async fn yaml_and_unnamed_bodies_are_read() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let yaml = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: a\ndata:\n  k: \"1\"\n";
-    let created = world.ask(Method::POST, CONFIG_MAPS).body("application/yaml", yaml).send().await.expect(201);
+    let created = env.request(Method::POST, CONFIG_MAPS).body("application/yaml", yaml).send().await.expect(201);
     assert_eq!(created["data"]["k"], "1");
-    world.ask(Method::POST, CONFIG_MAPS).body("", r#"{"metadata":{"name":"b"}}"#).send().await.expect(201);
+    env.request(Method::POST, CONFIG_MAPS).body("", r#"{"metadata":{"name":"b"}}"#).send().await.expect(201);
 
     let bad = "metadata:\n  name: [\n";
-    let message = world.ask(Method::POST, CONFIG_MAPS).body("application/yaml", bad).send().await;
-    assert!(message.refusal(400, "BadRequest").contains("line "), "{:?}", message.bytes);
-    let message = world.ask(Method::POST, CONFIG_MAPS).body("application/json", "{\"metadata\":\n{,}}").send().await;
-    assert!(message.refusal(400, "BadRequest").contains("line 2 column 2"), "{:?}", message.bytes);
-    world.ask(Method::POST, CONFIG_MAPS).body("text/csv", "a,b").send().await.refusal(415, "UnsupportedMediaType");
+    let message = env.request(Method::POST, CONFIG_MAPS).body("application/yaml", bad).send().await;
+    assert!(message.failure(400, "BadRequest").contains("line "), "{:?}", message.bytes);
+    let message = env.request(Method::POST, CONFIG_MAPS).body("application/json", "{\"metadata\":\n{,}}").send().await;
+    assert!(message.failure(400, "BadRequest").contains("line 2 column 2"), "{:?}", message.bytes);
+    env.request(Method::POST, CONFIG_MAPS).body("text/csv", "a,b").send().await.failure(415, "UnsupportedMediaType");
     for body in ["", "[]", "3", "null"] {
-        world.ask(Method::POST, CONFIG_MAPS).body("application/json", body).send().await.refusal(400, "BadRequest");
+        env.request(Method::POST, CONFIG_MAPS).body("application/json", body).send().await.failure(400, "BadRequest");
     }
 }
 
 #[tokio::test]
 async fn large_and_deep_bodies_are_refused() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let large = json!({"metadata": {"name": "a"}, "data": {"k": "x".repeat(3 * 1024 * 1024)}});
-    world.post(CONFIG_MAPS, &large).await.refusal(413, "RequestEntityTooLarge");
+    env.post(CONFIG_MAPS, &large).await.failure(413, "RequestEntityTooLarge");
     let deep = format!("{}1{}", "{\"a\":".repeat(500), "}".repeat(500));
-    world.ask(Method::POST, CONFIG_MAPS).body("application/json", deep).send().await.refusal(400, "BadRequest");
+    env.request(Method::POST, CONFIG_MAPS).body("application/json", deep).send().await.failure(400, "BadRequest");
     let deep = "[".repeat(500);
-    world.ask(Method::POST, CONFIG_MAPS).body("application/yaml", deep).send().await.refusal(400, "BadRequest");
+    env.request(Method::POST, CONFIG_MAPS).body("application/yaml", deep).send().await.failure(400, "BadRequest");
 }
 
 #[tokio::test]
 async fn unknown_fields_are_refused_warned_of_or_ignored() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let body = r#"{"metadata":{"name":"NAME"},"dada":{"k":"v"},"data":{"a":"1"},"data":{"a":"2"}}"#;
     let send = |name: &'static str, mode: &str| {
         let path = format!("{CONFIG_MAPS}{mode}");
-        world.ask(Method::POST, &path).body("application/json", body.replace("NAME", name)).send()
+        env.request(Method::POST, &path).body("application/json", body.replace("NAME", name)).send()
     };
     let strict = send("a", "?fieldValidation=Strict").await;
-    let message = strict.refusal(400, "BadRequest");
+    let message = strict.failure(400, "BadRequest");
     let causes = &strict.json()["details"]["causes"];
     assert_eq!(causes.as_array().map(Vec::len), Some(2), "{causes}");
     assert!(message.starts_with("ConfigMap in version \"v1\" cannot be handled as a ConfigMap"), "{message}");
@@ -111,43 +111,43 @@ async fn unknown_fields_are_refused_warned_of_or_ignored() {
     let ignored = send("d", "?fieldValidation=Ignore").await;
     ignored.expect(201);
     assert_eq!(ignored.warnings(), Vec::<String>::new());
-    send("e", "?fieldValidation=Sometimes").await.refusal(422, "Invalid");
+    send("e", "?fieldValidation=Sometimes").await.failure(422, "Invalid");
 }
 
 #[tokio::test]
 async fn a_wrong_type_is_refused_whatever_the_validation() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let mut bad = deployment("web");
     bad["spec"]["replicas"] = json!("three");
     let path = format!("{DEPLOYMENTS}?fieldValidation=Ignore");
-    let message = world.post(&path, &bad).await.refusal(400, "BadRequest");
+    let message = env.post(&path, &bad).await.failure(400, "BadRequest");
     assert!(message.contains("Deployment in version \"v1\" cannot be handled as a Deployment"), "{message}");
     assert!(message.contains("spec.replicas"), "{message}");
 }
 
 #[tokio::test]
 async fn fields_without_effect_are_warned_of_and_come_back_whole() {
-    let world = World::new().await;
-    let mut wish = deployment("web");
-    wish["spec"]["template"]["spec"]["shareProcessNamespace"] = json!(true);
-    let answer = world.post(DEPLOYMENTS, &wish).await;
-    let created = answer.expect(201);
+    let env = TestEnv::new().await;
+    let mut manifest = deployment("web");
+    manifest["spec"]["template"]["spec"]["shareProcessNamespace"] = json!(true);
+    let response = env.post(DEPLOYMENTS, &manifest).await;
+    let created = response.expect(201);
     assert_eq!(created["spec"]["template"]["spec"]["shareProcessNamespace"], json!(true));
-    let warnings = answer.warnings();
+    let warnings = response.warnings();
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(warnings[0].contains("spec.template.spec.shareProcessNamespace"), "{warnings:?}");
     // Values that the server has set are accepted when a client sends them back.
     let mut again = created.clone();
     again["spec"]["template"]["spec"].as_object_mut().expect("a pod spec").remove("shareProcessNamespace");
-    let answer = world.put(&format!("{DEPLOYMENTS}/web"), &again).await;
-    answer.expect(200);
-    assert_eq!(answer.warnings(), Vec::<String>::new());
+    let response = env.put(&format!("{DEPLOYMENTS}/web"), &again).await;
+    response.expect(200);
+    assert_eq!(response.warnings(), Vec::<String>::new());
 }
 
 #[tokio::test]
 async fn secrets_may_be_wrapped() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let secrets = "/api/v1/namespaces/default/secrets";
     let wrapped = json!({"metadata": {"name": "a"}, "data": {"k": "aGVs\nbG8=\n"}});
-    assert_eq!(world.post(secrets, &wrapped).await.expect(201)["data"], json!({"k": "aGVsbG8="}));
+    assert_eq!(env.post(secrets, &wrapped).await.expect(201)["data"], json!({"k": "aGVsbG8="}));
 }

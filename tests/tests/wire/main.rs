@@ -1,14 +1,14 @@
 //! The API through its in-process service, on the in-memory store and with a manual clock.
 
-mod answers;
 mod bodies;
 mod discovery;
+mod fixture;
 mod impersonation;
 mod lists;
 mod objects;
-mod past;
 mod patches;
 mod pods;
+mod responses;
+mod revisions;
 mod stored;
 mod watches;
-mod world;

@@ -1,14 +1,14 @@
 //! The storage format of objects: defaults, canonical values, and objects of an earlier release
 //! without both.
 
-use crate::world::{DEPLOYMENTS, PODS, World, deployment, pod};
+use crate::fixture::{DEPLOYMENTS, PODS, TestEnv, deployment, pod};
 use serde_json::{Value, json};
 use steersman_domain::ports::{Op, Precondition, Store as _, Txn};
 use steersman_domain::{Key, Kind, Object};
 
-impl World {
+impl TestEnv {
     /// Stores an object unchanged, as an earlier release did.
-    async fn left(&self, kind: Kind, mut value: Value) {
+    async fn store_raw(&self, kind: Kind, mut value: Value) {
         value["metadata"]["namespace"] = json!("default");
         value["metadata"]["uid"] = json!("of-old-times");
         value["metadata"]["generation"] = json!(1);
@@ -28,7 +28,7 @@ impl World {
 }
 
 /// A controller's pod as stored by 790b5b7: only with the defaults of its template.
-fn pod_of_old_times() -> Value {
+fn legacy_pod() -> Value {
     let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "r", "uid": "u", "controller": true});
     let container = json!({"name": "c", "image": "x", "imagePullPolicy": "Always", "tty": false, "bogus": 1,
         "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File",
@@ -41,28 +41,28 @@ fn pod_of_old_times() -> Value {
 
 #[tokio::test]
 async fn an_unchanged_pod_of_a_controller_can_be_labelled_and_put_back() {
-    let world = World::new().await;
-    world.left(Kind::Pod, pod_of_old_times()).await;
+    let env = TestEnv::new().await;
+    env.store_raw(Kind::Pod, legacy_pod()).await;
     let path = format!("{PODS}/p");
-    let before = world.get(&path).await.expect(200);
-    assert_eq!(world.put(&path, &before).await.expect(200), before);
+    let before = env.get(&path).await.expect(200);
+    assert_eq!(env.put(&path, &before).await.expect(200), before);
     let labels =
         json!({"metadata": {"labels": {"a": "b"}, "annotations": {"c": "d"}, "finalizers": ["example.com/hold"]}});
-    let labelled = world.patch(&path, "strategic-merge", &labels).await.expect(200);
+    let labelled = env.patch(&path, "strategic-merge", &labels).await.expect(200);
     assert_eq!((&labelled["metadata"]["labels"]["a"], &labelled["spec"]), (&json!("b"), &before["spec"]));
     let image = json!({"spec": {"containers": [{"name": "c", "image": "y"}]}});
-    let changed = world.patch(&path, "strategic-merge", &image).await.expect(200);
+    let changed = env.patch(&path, "strategic-merge", &image).await.expect(200);
     assert_eq!(changed["spec"]["containers"][0]["image"], "y");
     let command = json!({"spec": {"containers": [{"name": "c", "command": ["z"]}]}});
-    world.patch(&path, "strategic-merge", &command).await.refusal(422, "Invalid");
+    env.patch(&path, "strategic-merge", &command).await.failure(422, "Invalid");
 }
 
 #[tokio::test]
-async fn pods_have_the_defaults_of_kubernetes_whoever_creates_them() {
-    let world = World::new().await;
+async fn pods_get_kubernetes_defaults_regardless_of_their_creator() {
+    let env = TestEnv::new().await;
     let mut mine = pod("a");
     mine["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "1"}});
-    let spec = &world.post(PODS, &mine).await.expect(201)["spec"];
+    let spec = &env.post(PODS, &mine).await.expect(201)["spec"];
     for (field, value) in [
         ("priority", json!(0)),
         ("preemptionPolicy", json!("PreemptLowerPriority")),
@@ -73,13 +73,13 @@ async fn pods_have_the_defaults_of_kubernetes_whoever_creates_them() {
         assert_eq!(spec[field], value, "{field}");
     }
     assert_eq!(spec["containers"][0]["resources"]["requests"], json!({"cpu": "1"}));
-    let again = world.get(&format!("{PODS}/a")).await.expect(200);
-    assert_eq!(world.put(&format!("{PODS}/a"), &again).await.expect(200), again);
+    let again = env.get(&format!("{PODS}/a")).await.expect(200);
+    assert_eq!(env.put(&format!("{PODS}/a"), &again).await.expect(200), again);
 }
 
 #[tokio::test]
 async fn another_spelling_of_a_template_is_no_change() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let spelt = |cpu: Value, memory: &str, more: Value| {
         let mut web = deployment("web");
         let spec = &mut web["spec"]["template"]["spec"];
@@ -89,79 +89,79 @@ async fn another_spelling_of_a_template_is_no_change() {
         }
         web
     };
-    let created = world.post(DEPLOYMENTS, &spelt(json!("0.1"), "65536Ki", json!({}))).await.expect(201);
+    let created = env.post(DEPLOYMENTS, &spelt(json!("0.1"), "65536Ki", json!({}))).await.expect(201);
     let requests = &created["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"];
     assert_eq!(*requests, json!({"cpu": "100m", "memory": "64Mi"}));
     let idle = json!({"hostNetwork": false, "imagePullSecrets": [], "securityContext": {"sysctls": []}});
     let path = format!("{DEPLOYMENTS}/web");
     for same in [spelt(json!(0.1), "64Mi", idle), spelt(json!("100m"), "67108864", json!({}))] {
-        assert_eq!(world.put(&path, &same).await.expect(200), created);
+        assert_eq!(env.put(&path, &same).await.expect(200), created);
     }
 }
 
 #[tokio::test]
 async fn a_template_of_an_earlier_release_keeps_its_form_until_it_means_something_else() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let mut old = deployment("web");
     old["spec"]["template"]["spec"]["bogus"] = json!(1);
     old["spec"]["template"]["spec"]["containers"][0]["tty"] = json!(false);
     old["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "0.1"}});
-    world.left(Kind::Deployment, old).await;
+    env.store_raw(Kind::Deployment, old).await;
     let path = format!("{DEPLOYMENTS}/web");
-    let before = world.get(&path).await.expect(200);
+    let before = env.get(&path).await.expect(200);
     let mut new = deployment("web");
     new["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
     new["spec"]["replicas"] = json!(5);
-    let after = world.put(&path, &new).await.expect(200);
+    let after = env.put(&path, &new).await.expect(200);
     assert_eq!((&after["spec"]["template"], &after["spec"]["replicas"]), (&before["spec"]["template"], &json!(5)));
 }
 
 #[tokio::test]
 async fn a_field_that_the_kind_does_not_have_is_warned_of_and_dropped() {
-    let world = World::new().await;
-    let created = world.post(DEPLOYMENTS, &deployment("web")).await.expect(201);
+    let env = TestEnv::new().await;
+    let created = env.post(DEPLOYMENTS, &deployment("web")).await.expect(201);
     let path = format!("{DEPLOYMENTS}/web");
     let bogus = json!({"spec": {"bogus": 1, "template": {"spec": {"bogus": 2, "shareProcessNamespace": true}}}});
-    let answer = world.patch(&path, "merge", &bogus).await;
+    let response = env.patch(&path, "merge", &bogus).await;
     assert!(
-        answer.warnings().iter().any(|w| w.contains(r#"unknown field \"spec.template.spec.bogus\""#)),
+        response.warnings().iter().any(|w| w.contains(r#"unknown field \"spec.template.spec.bogus\""#)),
         "{:?}",
-        answer.warnings()
+        response.warnings()
     );
-    let spec = answer.expect(200)["spec"].clone();
+    let spec = response.expect(200)["spec"].clone();
     assert_eq!((spec.get("bogus"), spec["template"]["spec"].get("bogus")), (None, None));
-    assert_eq!(spec["template"]["spec"]["shareProcessNamespace"], true, "what Kubernetes knows stays");
+    assert_eq!(spec["template"]["spec"]["shareProcessNamespace"], true, "known Kubernetes fields are preserved");
     assert_ne!(spec, created["spec"]);
 }
 
 #[tokio::test]
 async fn the_generation_counts_changes_of_the_desired_state() {
-    let world = World::new().await;
-    assert_eq!(world.post(DEPLOYMENTS, &deployment("web")).await.expect(201)["metadata"]["generation"], 1);
+    let env = TestEnv::new().await;
+    assert_eq!(env.post(DEPLOYMENTS, &deployment("web")).await.expect(201)["metadata"]["generation"], 1);
     let path = format!("{DEPLOYMENTS}/web");
     let noted =
         json!({"metadata": {"annotations": {"deployment.kubernetes.io/revision": "1"}}, "status": {"replicas": 1}});
-    let status = world.patch(&format!("{path}/status"), "merge", &noted).await.expect(200);
+    let status = env.patch(&format!("{path}/status"), "merge", &noted).await.expect(200);
     assert_eq!((&status["metadata"]["generation"], &status["status"]["replicas"]), (&json!(1), &json!(1)));
-    let scaled = world.patch(&path, "merge", &json!({"spec": {"replicas": 1}})).await.expect(200);
+    let scaled = env.patch(&path, "merge", &json!({"spec": {"replicas": 1}})).await.expect(200);
     assert_eq!(scaled["metadata"]["generation"], 2);
 }
 
 #[tokio::test]
 async fn a_job_has_the_labels_of_its_pods() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let jobs = "/apis/batch/v1/namespaces/default/jobs";
     let spec = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "x"}]});
     let job = json!({"metadata": {"name": "j"}, "spec": {"template": {"spec": spec}}});
-    let labels = world.post(jobs, &job).await.expect(201)["metadata"]["labels"].clone();
+    let labels = env.post(jobs, &job).await.expect(201)["metadata"]["labels"].clone();
     assert_eq!((&labels["job-name"], &labels["batch.kubernetes.io/job-name"]), (&json!("j"), &json!("j")));
-    let found = world.get(&format!("{jobs}?labelSelector=job-name%3Dj")).await.expect(200);
+    let found = env.get(&format!("{jobs}?labelSelector=job-name%3Dj")).await.expect(200);
     assert_eq!(found["items"].as_array().map(Vec::len), Some(1));
 }
 
 #[tokio::test]
-async fn mistakes_are_refused_or_pointed_at() {
-    let world = World::new().await;
+async fn mistakes_cause_errors_or_warnings() {
+    let env = TestEnv::new().await;
     let with = |field: &str, value: Value| {
         let mut pod = pod("a");
         pod["spec"][field] = value;
@@ -176,18 +176,18 @@ async fn mistakes_are_refused_or_pointed_at() {
             r#"spec.containers[0].ports[0].protocol: Unsupported value: "tcp": supported values: "SCTP", "TCP", "UDP""#,
         ),
     ] {
-        let refusal = world.post(PODS, &wrong).await.refusal(422, "Invalid");
+        let refusal = env.post(PODS, &wrong).await.failure(422, "Invalid");
         assert!(refusal.contains(message), "{refusal}");
     }
     let limits = json!([{"name": "c", "image": "none", "resources": {"limits": {"memory": "512m"}}}]);
-    let answer = world.post(PODS, &with("containers", limits)).await;
-    assert!(answer.warnings()[0].contains("did you mean"), "{:?}", answer.warnings());
-    answer.expect(201);
+    let response = env.post(PODS, &with("containers", limits)).await;
+    assert!(response.warnings()[0].contains("did you mean"), "{:?}", response.warnings());
+    response.expect(201);
     let budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
     let budget =
         json!({"metadata": {"name": "b"}, "spec": {"minAvailable": 1, "selector": {"matchLabels": {"a": "b"}}}});
-    world.post(budgets, &budget).await.expect(201);
-    let refusal = world.put(&format!("{budgets}/b"), &budget).await.refusal(422, "Invalid");
+    env.post(budgets, &budget).await.expect(201);
+    let refusal = env.put(&format!("{budgets}/b"), &budget).await.failure(422, "Invalid");
     assert!(
         refusal.contains("metadata.resourceVersion: Invalid value: 0: must be specified for an update"),
         "{refusal}"
@@ -196,41 +196,41 @@ async fn mistakes_are_refused_or_pointed_at() {
 
 #[tokio::test]
 async fn an_object_that_breaks_a_newer_rule_can_still_be_changed_and_deleted() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let mut old = deployment("web");
     old["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"example.com/gpu": "1"}});
-    world.post(DEPLOYMENTS, &old).await.refusal(422, "Invalid");
-    world.left(Kind::Deployment, old).await;
+    env.post(DEPLOYMENTS, &old).await.failure(422, "Invalid");
+    env.store_raw(Kind::Deployment, old).await;
     let path = format!("{DEPLOYMENTS}/web");
-    let answer = world.patch(&path, "merge", &json!({"metadata": {"labels": {"a": "b"}}})).await;
+    let response = env.patch(&path, "merge", &json!({"metadata": {"labels": {"a": "b"}}})).await;
     assert!(
-        answer.warnings().iter().any(|w| w.contains("kept because it was stored before")),
+        response.warnings().iter().any(|w| w.contains("kept because it was stored before")),
         "{:?}",
-        answer.warnings()
+        response.warnings()
     );
-    answer.expect(200);
-    world.patch(&format!("{path}/scale"), "merge", &json!({"spec": {"replicas": 7}})).await.expect(200);
-    world.delete(&path).await.expect(200);
+    response.expect(200);
+    env.patch(&format!("{path}/scale"), "merge", &json!({"spec": {"replicas": 7}})).await.expect(200);
+    env.delete(&path).await.expect(200);
 }
 
 #[tokio::test]
-async fn a_program_of_the_host_never_runs_in_the_place_of_an_image_unless_somebody_says_so() {
+async fn a_host_binary_replaces_an_image_only_on_request() {
     let with = |name: &str, container: Value, class: Option<&str>| {
         let mut container = container;
         container["name"] = json!("c");
         json!({"metadata": {"name": name}, "spec": {"containers": [container], "runtimeClassName": class}})
     };
     let command = json!(["sh", "-c", "date"]);
-    let bare = World::with_runtime("container", Some("process")).await;
+    let bare = TestEnv::with_runtime("container", Some("process")).await;
     for (name, container, class, runtime, warned) in [
         ("a", json!({"image": "nginx", "command": command}), None, "container", true),
         ("b", json!({"image": "none", "command": command}), None, "process", false),
         ("c", json!({"command": command}), None, "process", false),
         ("d", json!({"image": "nginx", "command": command}), Some("process"), "process", false),
     ] {
-        let answer = bare.post(PODS, &with(name, container, class)).await;
-        let warnings = answer.warnings();
-        assert_eq!(answer.expect(201)["spec"]["runtimeClassName"], runtime, "{name}");
+        let response = bare.post(PODS, &with(name, container, class)).await;
+        let warnings = response.warnings();
+        assert_eq!(response.expect(201)["spec"]["runtimeClassName"], runtime, "{name}");
         assert_eq!(!warnings.is_empty(), warned, "{warnings:?}");
         assert!(
             warnings.iter().all(|w| w.contains("runtimeClassName: process") && w.contains("--default-runtime process"))
@@ -240,11 +240,11 @@ async fn a_program_of_the_host_never_runs_in_the_place_of_an_image_unless_somebo
     let warnings = bare.post(DEPLOYMENTS, &deployment("web")).await.warnings();
     assert!(warnings.len() == 1 && warnings[0].contains(path), "{warnings:?}");
     for explicit in ["process", "container"] {
-        let world = World::with_runtime(explicit, None).await;
+        let env = TestEnv::with_runtime(explicit, None).await;
         for (name, image) in [("a", "nginx"), ("b", "none")] {
-            let answer = world.post(PODS, &with(name, json!({"image": image}), None)).await;
+            let response = env.post(PODS, &with(name, json!({"image": image}), None)).await;
             assert_eq!(
-                (answer.warnings().len(), &answer.expect(201)["spec"]["runtimeClassName"]),
+                (response.warnings().len(), &response.expect(201)["spec"]["runtimeClassName"]),
                 (0, &json!(explicit))
             );
         }

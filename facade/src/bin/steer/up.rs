@@ -346,7 +346,7 @@ impl Serve {
             store,
             join,
             token,
-            server_name: server_name,
+            server_name,
             encryption_keys,
             listen,
             dashboard,

@@ -2,7 +2,7 @@
 //! time is used because of the growing back-off; one test detects the failure of a real node.
 
 use super::{pod, simulated};
-use crate::SOON;
+use crate::TIMEOUT;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ fn kinds(events: &[SelfHealingEvent]) -> BTreeMap<&str, usize> {
 }
 
 #[test]
-fn a_function_that_fails_is_started_again_five_times_then_moved_then_given_up() {
+fn a_failing_function_is_restarted_five_times_then_moved_then_abandoned() {
     let k8s = simulated();
     k8s.functions().register("broken", async |_: Context, (): ()| Err::<(), &str>("no luck")).expect("free");
     assert!(k8s.schedule_pod(pod("Pod 1", "broken", "broken")));
@@ -60,7 +60,7 @@ fn a_function_that_fails_is_started_again_five_times_then_moved_then_given_up() 
 }
 
 #[test]
-fn a_function_that_ends_well_has_succeeded() {
+fn a_function_that_returns_ok_has_succeeded() {
     let k8s = simulated();
     k8s.functions().register("once", async |_: Context, (): ()| {}).expect("free");
     assert!(k8s.schedule_pod(pod("a", "once", "once")));
@@ -71,7 +71,7 @@ fn a_function_that_ends_well_has_succeeded() {
 
 /// Returns the seconds between the last heartbeat of a node and the start of replacement pods, for
 /// a pod of its own and for one of a replicated set.
-fn silence(healing: Healing) -> u64 {
+fn failover_seconds(healing: Healing) -> u64 {
     let builder = Simulation::builder().healing(healing);
     let mut simulation =
         founding_nodes().into_iter().fold(builder, SimulationBuilder::machine).start().expect("starts");
@@ -86,11 +86,11 @@ fn silence(healing: Healing) -> u64 {
         cluster.sleep(Duration::from_millis(7300)).await;
         let lost = k8s.get_pod_status("alone").await.expect("there").node_id;
         cluster.lose_node(&lost).expect("it is there");
-        let heard = k8s.get_node_status(&lost).await.expect("there").last_heartbeat;
-        let moved = |world: &Snapshot| {
+        let last_heartbeat = k8s.get_node_status(&lost).await.expect("there").last_heartbeat;
+        let moved = |snapshot: &Snapshot| {
             let runs = |pod: &&Arc<Object>| pod.status.phase == Running && pod.spec.node_name != lost.as_str();
             let of = |name| {
-                let pods = world.all::<Object>().filter(runs);
+                let pods = snapshot.all::<Object>().filter(runs);
                 pods.filter(|pod| pod.metadata.labels.get("steersman.io/deployment").is_some_and(|of| of == name))
                     .count()
             };
@@ -99,32 +99,33 @@ fn silence(healing: Healing) -> u64 {
         cluster.until("all run elsewhere", Duration::from_secs(600), moved).await.expect("they move");
         assert_eq!(k8s.get_node_status(&lost).await.map(|node| node.state), Some(NodeState::Unknown));
         assert!(k8s.get_pod_status("alone").await.is_some_and(|pod| pod.node_id != lost));
-        cluster.handle().clock().now().since(heard.0).as_secs()
+        cluster.handle().clock().now().since(last_heartbeat.0).as_secs()
     });
     silence.expect("it goes on")
 }
 
 #[test]
-fn pods_leave_a_node_that_has_been_silent_for_a_minute_or_as_long_as_is_said() {
+fn pods_leave_a_silent_node_after_a_minute_or_the_configured_timeout() {
     let secs = Duration::from_secs;
-    for (healing, least) in [
+    for (healing, min) in [
         (Healing::default(), 60),
         (Healing::default().node_grace(secs(1)).evacuate_founding_after(secs(1)), 1),
         (Healing::default().evacuate_founding_after(secs(200)), 200),
     ] {
-        let silence = silence(healing);
+        let silence = failover_seconds(healing);
         // The replacement starts within a second.
-        assert!((least..=least + 2).contains(&silence), "after {silence} s instead of {least}");
+        assert!((min..=min + 2).contains(&silence), "after {silence} s instead of {min}");
     }
 }
 
 /// A real agent in a real process, which is killed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_process_of_a_node_that_dies_runs_on_another_within_seconds() {
-    let (home, away) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let (server_dir, agent_dir) =
+        (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
     let silence = Duration::from_secs(3);
     let cluster = Cluster::builder()
-        .data_dir(home.path())
+        .data_dir(server_dir.path())
         .shim(crate::shim())
         .listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))
         .healing(Healing::default().node_grace(silence).evacuate_founding_after(silence))
@@ -135,12 +136,12 @@ async fn the_process_of_a_node_that_dies_runs_on_another_within_seconds() {
     let authority = cluster.authority().expect("it listens");
     let options = NodeOptions {
         server: cluster.url().expect("it listens"),
-        token: Some(create_join_token(cluster.api(), authority, (Joins::Node, SOON)).await.expect("made")),
+        token: Some(create_join_token(cluster.api(), authority, (Joins::Node, TIMEOUT)).await.expect("made")),
         machine_parts: 1,
         address: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)),
         tunnel_port: 0,
         name: Some("away".into()),
-        data_dir: away.path().to_owned(),
+        data_dir: agent_dir.path().to_owned(),
         shim: crate::shim(),
         usage_window: Duration::from_secs(10),
         metrics: Metrics::default(),
@@ -148,7 +149,7 @@ async fn the_process_of_a_node_that_dies_runs_on_another_within_seconds() {
     let node = JoinedNode::join(options.clone()).await.expect("joins");
     let ready = |node: Option<&Node>| node.is_some_and(Node::is_ready);
     for name in ["home", "away"] {
-        cluster.wait_for(("", name), SOON, ready).await.expect("ready");
+        cluster.wait_for(("", name), TIMEOUT, ready).await.expect("ready");
     }
     let cordon = async |on: bool| {
         let change = |node: &mut Node| node.spec.unschedulable = on;
@@ -165,7 +166,7 @@ async fn the_process_of_a_node_that_dies_runs_on_another_within_seconds() {
         if pod.as_ref().is_some_and(|pod| pod.node_id == "home" && pod.phase == PodPhase::Running) {
             break;
         }
-        assert!(died.elapsed() < SOON, "{pod:?}, {:?}", k8s.get_node_status("away").await);
+        assert!(died.elapsed() < TIMEOUT, "{pod:?}, {:?}", k8s.get_node_status("away").await);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     // The last heartbeat may be up to a quarter of the grace period old.
@@ -175,7 +176,7 @@ async fn the_process_of_a_node_that_dies_runs_on_another_within_seconds() {
     assert_eq!((kinds.get("pod_evacuation"), kinds.get("pod_move")), (Some(&1), Some(&1)), "{events:?}");
     // The node returns and ends the pods that have moved.
     let back = JoinedNode::join(options).await.expect("comes back");
-    cluster.wait_for(("", "away"), SOON, ready).await.expect("ready");
+    cluster.wait_for(("", "away"), TIMEOUT, ready).await.expect("ready");
     back.stop().await;
     cluster.stop().await;
 }

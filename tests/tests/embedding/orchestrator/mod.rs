@@ -24,7 +24,7 @@ fn pod(pod_id: &str, name: &str, image: &str) -> Pod {
 
 /// The original example, line by line.
 #[test]
-fn the_founding_example() {
+fn the_original_example() {
     // Get singleton instance
     let k8s = get_kubernetes_orchestrator();
 
@@ -83,19 +83,19 @@ fn three_nodes_are_there_from_the_start() {
 fn a_pod_of_an_unknown_image_says_that_it_is_simulated() {
     let k8s = simulated();
     let labels = [("app".to_owned(), "shop".to_owned()), ("owner".to_owned(), "Jane Doe".to_owned())];
-    let asked = Pod { labels: labels.into(), namespace: "shop".into(), ..pod("Pod 1", "shop", "nginx:latest") };
-    assert!(k8s.schedule_pod(asked.clone()));
+    let requested = Pod { labels: labels.into(), namespace: "shop".into(), ..pod("Pod 1", "shop", "nginx:latest") };
+    assert!(k8s.schedule_pod(requested.clone()));
     let there = k8s.get_pod_status("Pod 1").expect("there");
     assert_eq!((there.phase, there.node_id.is_empty(), there.restart_count), (PodPhase::Running, false, 0));
-    let mut labels = asked.labels.clone();
+    let mut labels = requested.labels.clone();
     labels.insert(RUNTIME.into(), "simulated".into());
     let (node_id, created_at) = (there.node_id.clone(), there.created_at);
-    assert_eq!(there, Pod { node_id, created_at, labels, phase: PodPhase::Running, ..asked.clone() });
+    assert_eq!(there, Pod { node_id, created_at, labels, phase: PodPhase::Running, ..requested.clone() });
     // Scheduling the same pod again changes nothing; a changed one replaces it.
-    assert!(k8s.schedule_pod(asked.clone()));
+    assert!(k8s.schedule_pod(requested.clone()));
     assert_eq!(k8s.get_pod_status("Pod 1").expect("there"), there);
     k8s.sleep(Duration::from_secs(5));
-    assert!(k8s.schedule_pod(Pod { cpu_request: 2.0, ..asked }));
+    assert!(k8s.schedule_pod(Pod { cpu_request: 2.0, ..requested }));
     let changed = k8s.get_pod_status("Pod 1").expect("there");
     assert_eq!((changed.cpu_request, changed.cpu_limit), (2.0, 2.0));
     assert!(changed.created_at > there.created_at);
@@ -103,7 +103,7 @@ fn a_pod_of_an_unknown_image_says_that_it_is_simulated() {
 }
 
 #[test]
-fn of_a_pod_that_no_node_takes_nothing_is_left() {
+fn an_unschedulable_pod_leaves_nothing_behind() {
     let k8s = simulated();
     let large = Pod { cpu_request: 15.5, ..pod("large", "app", "nginx") };
     assert!(!k8s.schedule_pod(large.clone()));
@@ -122,7 +122,7 @@ fn of_a_pod_that_no_node_takes_nothing_is_left() {
 }
 
 #[test]
-fn the_log_is_the_leaders_and_tells_the_truth() {
+fn the_consensus_log_comes_from_the_leader_and_is_accurate() {
     let k8s = KubernetesOrchestrator::new("node-3");
     assert!(k8s.append_log_entry(BTreeMap::from([("action", "deploy")])));
     assert!(!k8s.append_log_entry("x".repeat(2 << 20)), "too long");
@@ -143,7 +143,7 @@ fn the_log_is_the_leaders_and_tells_the_truth() {
 }
 
 /// Calls all blocking methods from one context.
-fn used(k8s: &KubernetesOrchestrator, pod_id: &str) {
+fn call_blocking_methods(k8s: &KubernetesOrchestrator, pod_id: &str) {
     assert!(k8s.schedule_pod(pod(pod_id, "app", "nginx")));
     assert!(k8s.get_pod_status(pod_id).is_some());
     assert!(k8s.append_log_entry(1));
@@ -155,62 +155,63 @@ fn used(k8s: &KubernetesOrchestrator, pod_id: &str) {
 #[test]
 fn it_may_be_called_from_anywhere() {
     let k8s = KubernetesOrchestrator::default();
-    used(&k8s, "outside");
+    call_blocking_methods(&k8s, "outside");
     let single = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("starts");
     single.block_on(async {
-        used(&k8s, "single");
-        used(&KubernetesOrchestrator::default(), "made-and-dropped-inside");
+        call_blocking_methods(&k8s, "single");
+        call_blocking_methods(&KubernetesOrchestrator::default(), "made-and-dropped-inside");
         // Also in tokio's `LocalSet`, for tasks that are not `Send`.
-        tokio::task::LocalSet::new().run_until(async { used(&k8s, "local") }).await;
+        tokio::task::LocalSet::new().run_until(async { call_blocking_methods(&k8s, "local") }).await;
     });
     let many = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("starts");
     let k8s = Arc::new(k8s);
     let shared = k8s.clone();
-    many.block_on(async move { tokio::spawn(async move { used(&shared, "task") }).await }).expect("no panic");
+    many.block_on(async move { tokio::spawn(async move { call_blocking_methods(&shared, "task") }).await })
+        .expect("no panic");
     assert_eq!(single.block_on(k8s.as_async().get_cluster_stats()).running_pods, 4);
 }
 
 #[test]
-fn functions_may_ask_the_cluster_that_they_run_in() {
+fn functions_can_query_their_cluster() {
     let k8s = Arc::new(KubernetesOrchestrator::default());
     // More functions than threads, since each call blocks one until its response.
     let functions = std::thread::available_parallelism().map_or(4, usize::from) * 3;
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let inside = Arc::downgrade(&k8s);
     let ask = move |_: Context, (): ()| {
-        let (inside, tell) = (inside.clone(), tell.clone());
+        let (inside, sender) = (inside.clone(), sender.clone());
         async move {
             let k8s = inside.upgrade().ok_or("it is dropped")?;
-            let _ = tell.send(k8s.get_cluster_stats().total_nodes);
+            let _ = sender.send(k8s.get_cluster_stats().total_nodes);
             Ok::<(), &str>(())
         }
     };
     k8s.functions().register("ask", ask).expect("free");
     assert!(k8s.schedule_pod(Pod { replicas: functions as u32, ..pod("ask", "ask", "ask") }));
     for _ in 0..functions {
-        assert_eq!(told.recv_timeout(crate::SOON).expect("answered"), 3);
+        assert_eq!(receiver.recv_timeout(crate::TIMEOUT).expect("answered"), 3);
     }
 }
 
 #[test]
-fn images_are_functions_or_commands_where_the_host_says_so() {
+fn the_host_maps_images_to_functions_or_commands() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let cluster = Cluster::builder().data_dir(directory.path()).shim(crate::shim());
     let k8s = KubernetesOrchestrator::start("node-1", cluster).expect("starts");
     let greet = move |ctx: Context, name: String| {
-        let tell = tell.clone();
+        let sender = sender.clone();
         async move {
-            let _ = tell.send((name, ctx.pod().name.to_string()));
+            let _ = sender.send((name, ctx.pod().name.to_string()));
             ctx.stopping().await;
         }
     };
     k8s.functions().register("greet", greet).expect("free");
     k8s.provide("greeter:2", Program::Function("greet".into(), Some("Ada".into())));
     assert!(k8s.schedule_pod(pod("hello", "hello", "greeter:2")));
-    assert_eq!(told.recv_timeout(crate::SOON).expect("it runs"), ("Ada".to_owned(), "hello".to_owned()));
+    assert_eq!(receiver.recv_timeout(crate::TIMEOUT).expect("it runs"), ("Ada".to_owned(), "hello".to_owned()));
     let status = k8s.get_pod_status("hello").expect("there");
-    assert_eq!((status.container_image.as_str(), status.labels.len()), ("greeter:2", 0), "as it was asked for");
+    assert_eq!((status.container_image.as_str(), status.labels.len()), ("greeter:2", 0), "as requested");
 
     k8s.provide("sleeper", Program::command(["sleep", "1000"]));
     assert!(k8s.schedule_pod(pod("asleep", "asleep", "sleeper")));
@@ -241,12 +242,12 @@ fn dropping_it_stops_everything() {
     // Its running time starts when it is passed to its thread.
     let since = std::time::Instant::now();
     while Arc::strong_count(held) < 2 {
-        assert!(since.elapsed() < crate::SOON, "it runs");
+        assert!(since.elapsed() < crate::TIMEOUT, "it runs");
         std::thread::sleep(Duration::from_millis(1));
     }
     let past = k8s.as_async().clone();
     drop(k8s);
     assert_eq!(Arc::strong_count(held), 1, "it is gone");
     let alone = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("starts");
-    assert_eq!(alone.block_on(past.get_cluster_stats()).total_pods, 1, "what there was can still be read");
+    assert_eq!(alone.block_on(past.get_cluster_stats()).total_pods, 1, "the last state is still readable");
 }

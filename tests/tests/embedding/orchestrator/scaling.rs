@@ -1,7 +1,7 @@
 //! Autoscaling of deployments with the compatibility interface, based on measured usage.
 
 use super::{pod, simulated};
-use crate::SOON;
+use crate::TIMEOUT;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ fn config(name: &str) -> AutoScalingConfig {
 }
 
 #[test]
-fn a_function_under_load_gets_company_one_at_a_time() {
+fn a_function_under_load_scales_up_one_replica_at_a_time() {
     let quick = Autoscaling::default().sync(Duration::from_secs(1)).window(Duration::from_secs(1));
     let k8s = KubernetesOrchestrator::start("node-1", Cluster::builder().autoscaling(quick)).expect("starts");
     let busy = Arc::new(AtomicBool::new(true));
@@ -49,7 +49,7 @@ fn a_function_under_load_gets_company_one_at_a_time() {
     };
     k8s.configure_autoscaling(config.clone()).expect("taken");
     let running = |wanted: usize| {
-        let end = Instant::now() + SOON;
+        let end = Instant::now() + TIMEOUT;
         while k8s.get_cluster_stats().running_pods != wanted {
             assert!(Instant::now() < end, "{:?}\n{:?}", k8s.get_cluster_stats(), k8s.get_autoscaling_configs());
             k8s.sleep(Duration::from_millis(50));
@@ -64,7 +64,7 @@ fn a_function_under_load_gets_company_one_at_a_time() {
 }
 
 #[test]
-fn a_deployment_is_never_smaller_than_it_may_be_whichever_comes_first() {
+fn min_replicas_applies_regardless_of_creation_order() {
     for configured_first in [false, true] {
         let k8s = simulated();
         let first = pod("first", "My App", "nginx");
@@ -90,7 +90,7 @@ fn a_deployment_is_never_smaller_than_it_may_be_whichever_comes_first() {
 }
 
 #[test]
-fn steps_keep_their_distance() {
+fn scaling_steps_respect_the_cooldown() {
     let k8s = simulated();
     assert!(k8s.schedule_pod(Pod { replicas: 4, ..pod("p", "app", "nginx") }));
     k8s.configure_autoscaling(config("app")).expect("taken");
@@ -142,17 +142,17 @@ fn a_step_up_soon_after_one_down_is_one_step_too() {
 }
 
 #[test]
-fn what_contradicts_itself_is_refused() {
+fn a_contradictory_config_is_refused() {
     let k8s = simulated();
-    for (config, said) in [
+    for (config, expected) in [
         (config(""), "deployment_name is empty"),
         (AutoScalingConfig { min_replicas: 5, max_replicas: 3, ..config("a") }, "spec.maxReplicas"),
         (AutoScalingConfig { min_replicas: 0, ..config("a") }, "spec.minReplicas"),
         (AutoScalingConfig { target_cpu_utilization: 0.0, ..config("a") }, "averageUtilization"),
         (AutoScalingConfig { scale_up_cooldown: 1801, ..config("a") }, "periodSeconds"),
     ] {
-        let error = k8s.configure_autoscaling(config).expect_err(said).to_string();
-        assert!(error.contains(said), "{error}");
+        let error = k8s.configure_autoscaling(config).expect_err(expected).to_string();
+        assert!(error.contains(expected), "{error}");
     }
     assert!(k8s.get_autoscaling_configs().is_empty());
 }

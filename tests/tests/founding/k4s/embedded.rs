@@ -11,7 +11,7 @@ use steersman::functions::{Context, workers};
 use steersman::http::{Body, User};
 use tower_service::Service as _;
 
-use super::SOON;
+use super::TIMEOUT;
 
 async fn start() -> Cluster {
     let cluster = Cluster::builder().start().await.expect("starts");
@@ -24,7 +24,7 @@ fn container(name: &str, function: &str) -> String {
 }
 
 #[tokio::test]
-async fn functions_that_fail_fail_their_questions() {
+async fn requests_to_failing_functions_fail() {
     let cluster = start().await;
     let functions = cluster.functions();
     functions
@@ -42,7 +42,7 @@ async fn functions_that_fail_fail_their_questions() {
     }
     let ask = async |name: &str| {
         let to = cluster.reach(name, "default").expect("a name");
-        to.ready(SOON).await.expect("it starts");
+        to.ready(TIMEOUT).await.expect("it starts");
         to.within(Duration::from_millis(300)).ask::<Value>(1).await.expect_err("nothing answers")
     };
     assert_eq!(ask("panics").await, MessageError::Panicked);
@@ -54,7 +54,7 @@ async fn functions_that_fail_fail_their_questions() {
 }
 
 #[tokio::test]
-async fn a_container_that_is_applied_again_is_started_again_with_its_copies() {
+async fn reapplying_a_container_restarts_it_with_its_replicas() {
     let cluster = start().await;
     let documents = |prefix: &str| {
         format!(
@@ -64,12 +64,12 @@ async fn a_container_that_is_applied_again_is_started_again_with_its_copies() {
     };
     let answers = async |name: &str, expected: &str| {
         let to = cluster.reach(name, "default").expect("a name");
-        let asked = async {
+        let replied = async {
             while to.ask::<String>("x").await.ok().as_deref() != Some(expected) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(SOON, asked).await.unwrap_or_else(|_| panic!("{name} does not answer {expected}"));
+        tokio::time::timeout(TIMEOUT, replied).await.unwrap_or_else(|_| panic!("{name} does not answer {expected}"));
     };
     cluster.apply(&documents("ONE")).await.expect("applied");
     answers("a", "ONE: x").await;

@@ -2,7 +2,7 @@
 
 use steersman_tests::steer::binary;
 
-use super::Folder;
+use super::WorkDir;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/kclone.md");
 
@@ -23,8 +23,8 @@ fn sessions() -> Vec<&'static str> {
 
 #[test]
 fn the_commands_of_the_guide_work_as_shown() {
-    let folder = Folder::new();
-    std::fs::remove_file(folder.path("kclone")).expect("the guide makes it");
+    let dir = WorkDir::new();
+    std::fs::remove_file(dir.path("kclone")).expect("the guide makes it");
     let lines = sessions();
     let starts: Vec<usize> = (0..lines.len()).filter(|at| lines[*at].starts_with("$ ")).collect();
     assert!(starts.len() > 20, "only {} commands were found", starts.len());
@@ -32,7 +32,7 @@ fn the_commands_of_the_guide_work_as_shown() {
     let path = format!("{}:{path}", binary().parent().expect("a folder").display());
     for (start, end) in starts.iter().zip(starts.iter().skip(1).copied().chain([lines.len()])) {
         let line = &lines[*start][2..];
-        let output = folder.command("sh".as_ref()).env("PATH", &path).args(["-c", line]).output().expect("a shell");
+        let output = dir.command("sh".as_ref()).env("PATH", &path).args(["-c", line]).output().expect("a shell");
         let expected: String = lines[start + 1..end].iter().map(|line| format!("{line}\n")).collect();
         let printed = String::from_utf8_lossy(&output.stdout);
         assert_eq!(printed, expected, "$ {line}\n{}", String::from_utf8_lossy(&output.stderr));

@@ -1,6 +1,6 @@
 //! Saved states and databases of this program, of the Python and the Go program, and invalid ones.
 
-use super::{Folder, rows};
+use super::{WorkDir, rows};
 
 /// A state in the format of the Go program.
 const GO: &str = r#"{"uidCounter": 4, "vipCounter": 1,
@@ -14,8 +14,8 @@ const GO: &str = r#"{"uidCounter": 4, "vipCounter": 1,
  "Deployments": {"web": {"Name": "web", "Image": "nginx", "Replicas": 1, "Selector": {"app": "web"}, "Labels": {"app": "web"}, "CPURequest": 1, "MemRequest": 128}}}"#;
 
 #[test]
-fn a_saved_state_comes_back_whole() {
-    let folder = Folder::new();
+fn a_saved_state_round_trips() {
+    let dir = WorkDir::new();
     for line in [
         "node-add a --labels zone=b,disk=ssd",
         "deploy-create web --image nginx --replicas 2 --labels tier=x,app=web",
@@ -23,18 +23,18 @@ fn a_saved_state_comes_back_whole() {
         "service-create web",
         "service-route web",
     ] {
-        folder.says(line);
+        dir.ok(line);
     }
     let tables =
-        |db: &str| ["nodes", "pods --wide", "services", "status"].map(|what| folder.says(&format!("--db {db} {what}")));
+        |db: &str| ["nodes", "pods --wide", "services", "status"].map(|what| dir.ok(&format!("--db {db} {what}")));
     for file in ["state.json", "state.db"] {
-        assert_eq!(folder.says(&format!("state-save {file}")), format!("Saved state to {file}\n"));
-        assert_eq!(folder.says(&format!("--db other.db state-load {file}")), format!("Loaded state from {file}\n"));
+        assert_eq!(dir.ok(&format!("state-save {file}")), format!("Saved state to {file}\n"));
+        assert_eq!(dir.ok(&format!("--db other.db state-load {file}")), format!("Loaded state from {file}\n"));
         assert_eq!(tables("other.db"), tables("golang_cluster.db"));
-        assert_eq!(folder.says("--db other.db service-route web"), "Service web routed to pod pod-2\n");
+        assert_eq!(dir.ok("--db other.db service-route web"), "Service web routed to pod pod-2\n");
     }
-    assert_eq!(folder.says("--db other.db pod-create x --image x"), "Created pod pod-4 -> Running\n");
-    let json = std::fs::read_to_string(folder.path("state.json")).expect("a file");
+    assert_eq!(dir.ok("--db other.db pod-create x --image x"), "Created pod pod-4 -> Running\n");
+    let json = std::fs::read_to_string(dir.path("state.json")).expect("a file");
     for part in [
         "\"uid_counter\": 3",
         "\"vip_counter\": 1",
@@ -48,22 +48,22 @@ fn a_saved_state_comes_back_whole() {
 
 #[test]
 fn states_of_the_go_program_are_read() {
-    let folder = Folder::new();
-    folder.write("go.json", &format!("\u{feff}{}", GO.replace('\n', "\r\n")));
-    folder.says("state-load go.json");
-    let pods = folder.says("pods");
+    let dir = WorkDir::new();
+    dir.write("go.json", &format!("\u{feff}{}", GO.replace('\n', "\r\n")));
+    dir.ok("state-load go.json");
+    let pods = dir.ok("pods");
     assert_eq!(rows(&pods)[0], ["pod-2", "web-1", "nginx", "Running", "a", "1", "128", "app=web"]);
-    assert_eq!(rows(&pods)[1], ["pod-4", "big", "x", "Pending", "9", "1"], "what did not fit waits here");
-    assert_eq!(folder.says("service-create db"), "Created service db with VIP 10.96.0.2\n");
-    assert_eq!(folder.says("pod-create x --image x"), "Created pod pod-5 -> Running\n");
+    assert_eq!(rows(&pods)[1], ["pod-4", "big", "x", "Pending", "9", "1"], "pods that did not fit are pending");
+    assert_eq!(dir.ok("service-create db"), "Created service db with VIP 10.96.0.2\n");
+    assert_eq!(dir.ok("pod-create x --image x"), "Created pod pod-5 -> Running\n");
 }
 
 #[test]
-fn what_is_no_state_is_named_and_nothing_is_overwritten() {
-    let folder = Folder::new();
-    folder.says("node-add a");
-    folder.says("state-save good.json");
-    let good = std::fs::read_to_string(folder.path("good.json")).expect("a file");
+fn an_invalid_state_file_is_reported_and_nothing_is_overwritten() {
+    let dir = WorkDir::new();
+    dir.ok("node-add a");
+    dir.ok("state-save good.json");
+    let good = std::fs::read_to_string(dir.path("good.json")).expect("a file");
     for (name, text, words) in [
         ("truncated.json", good[..good.len() / 2].to_owned(), &["invalid JSON", "line"][..]),
         ("empty.json", String::new(), &["invalid JSON"]),
@@ -79,21 +79,21 @@ fn what_is_no_state_is_named_and_nothing_is_overwritten() {
             &["not an SQLite database"],
         ),
     ] {
-        folder.write(name, &text);
-        folder.fails(&format!("state-load {name}"), 1, &[&[name][..], words].concat());
+        dir.write(name, &text);
+        dir.fails(&format!("state-load {name}"), 1, &[&[name][..], words].concat());
     }
-    folder.fails("state-load missing.json", 1, &["missing.json"]);
-    folder.fails("state-load missing.db", 1, &["missing.db not found"]);
-    assert_eq!(rows(&folder.says("nodes")), [["a", "0", "4", "0", "4096"]]);
+    dir.fails("state-load missing.json", 1, &["missing.json"]);
+    dir.fails("state-load missing.db", 1, &["missing.db not found"]);
+    assert_eq!(rows(&dir.ok("nodes")), [["a", "0", "4", "0", "4096"]]);
     // Also with `--db`.
-    let before = std::fs::read(folder.path("text.db")).expect("a file");
+    let before = std::fs::read(dir.path("text.db")).expect("a file");
     for line in ["--db text.db nodes", "--db text.db node-add b", "state-save text.db", "control-loop text.db"] {
-        let ended = folder.run(line);
+        let ended = dir.run(line);
         assert!(
             ended.code == Some(1) && ended.stderr.contains("text.db is not an SQLite database"),
             "{line}: {ended:?}"
         );
     }
-    assert!(std::fs::read(folder.path("text.db")).expect("a file") == before);
-    folder.fails("--db no/folder/my.db node-add b", 1, &["no/folder/my.db", "directory"]);
+    assert!(std::fs::read(dir.path("text.db")).expect("a file") == before);
+    dir.fails("--db no/folder/my.db node-add b", 1, &["no/folder/my.db", "directory"]);
 }

@@ -33,17 +33,17 @@ fn the_commands_of_the_guide_print_what_it_says() {
         let command = command.replace("localhost:5000", &format!("localhost:{port}"));
         let command = match command.contains("localhost:5002") {
             true => {
-                let own = get(&up, "/nodes/2").pointer("/container/port").cloned().expect("a port");
-                command.replace("localhost:5002", &format!("localhost:{own}"))
+                let node_port = get(&up, "/nodes/2").pointer("/container/port").cloned().expect("a port");
+                command.replace("localhost:5002", &format!("localhost:{node_port}"))
             }
             false => command,
         };
         let output = Command::new("timeout").args(["60", "bash", "-c", &command]).output().expect("bash runs");
-        let said = String::from_utf8_lossy(&output.stdout);
-        let told = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{command}\n{said}\n{told}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{command}\n{stdout}\n{stderr}");
         for printed in printed {
-            assert!(said.contains(&printed), "{command}\nprints\n{said}\nwithout\n{printed}");
+            assert!(stdout.contains(&printed), "{command}\nprints\n{stdout}\nwithout\n{printed}");
         }
     }
 }

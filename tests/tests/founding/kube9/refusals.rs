@@ -82,20 +82,20 @@ fn bodies_that_are_no_json_are_refused() {
 }
 
 #[test]
-fn pages_of_others_and_clients_without_the_token_are_refused() {
+fn cross_origin_requests_and_clients_without_the_token_are_refused() {
     let up = shared();
-    let own = format!("Host: {}", address(up));
+    let host_header = format!("Host: {}", address(up));
     let codes = |lines: &[&str]| exchange(address(up), "GET /nodes/", lines, b"").0;
-    assert_eq!(codes(&[&own]), 200);
+    assert_eq!(codes(&[&host_header]), 200);
     assert_eq!(codes(&["Host: evil.example"]), 403);
-    assert_eq!(codes(&[&own, "Origin: http://evil.example"]), 403);
-    assert_eq!(codes(&[&own, &format!("Origin: http://{}", address(up))]), 200);
+    assert_eq!(codes(&[&host_header, "Origin: http://evil.example"]), 403);
+    assert_eq!(codes(&[&host_header, &format!("Origin: http://{}", address(up))]), 200);
 
     let mut open = Command::new(binary());
     let open =
         open.args(["kube9", "--listen", "0.0.0.0:0"]).env_remove("STEERSMAN_KUBE9_TOKEN").output().expect("steer runs");
-    let said = String::from_utf8_lossy(&open.stderr);
-    assert!(!open.status.success() && said.contains("set --token"), "{said}");
+    let stderr = String::from_utf8_lossy(&open.stderr);
+    assert!(!open.status.success() && stderr.contains("set --token"), "{stderr}");
 
     let up = start(&["--token", "secret"]);
     let ask = |token: &str| exchange(address(&up), "GET /nodes/", &["Host: localhost", token], b"").0;

@@ -25,7 +25,7 @@ async fn names(store: &SqlStore) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_forgets_what_a_standby_that_took_over_had_never_got() {
+async fn a_server_discards_writes_that_a_promoted_standby_lacks() {
     let mut postgres = Postgres::start();
     let url = postgres.url("failover");
     let open = async |postgres: &Postgres| SqlStore::postgres(&url, keys(postgres)).await.expect("whole");
@@ -42,14 +42,14 @@ async fn a_server_forgets_what_a_standby_that_took_over_had_never_got() {
     }
     let now = names(&second).await;
     assert_eq!(now, ["kept 1", "new-a 2", "new-b 3", "new-c 4"]);
-    assert_eq!(names(&first).await, now, "not what it had seen at the same revisions");
+    assert_eq!(names(&first).await, now, "the old data at these revisions is discarded");
     write(&first, "later").await;
     assert_eq!(names(&second).await.last().map(String::as_str), Some("new-c 4"));
     assert_eq!(names(&second).await, names(&first).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_that_took_no_writes_for_a_while_is_written_to_again() {
+async fn writes_resume_after_the_database_was_read_only() {
     let postgres = Postgres::start();
     let store = SqlStore::postgres(&postgres.url("standby"), keys(&postgres)).await.expect("new");
     write(&store, "before").await;
@@ -60,7 +60,9 @@ async fn a_database_that_took_no_writes_for_a_while_is_written_to_again() {
     while refused.is_none() {
         // The first commit may use the session that has just ended.
         refused = match store.commit(vec![put("meanwhile")]).await {
-            Err(StoreError::Unavailable(why)) if why.contains("the database is a standby or read-only") => Some(why),
+            Err(StoreError::Unavailable(reason)) if reason.contains("the database is a standby or read-only") => {
+                Some(reason)
+            }
             Err(_) => None,
             Ok(_) => panic!("it takes no writes"),
         };
@@ -70,7 +72,7 @@ async fn a_database_that_took_no_writes_for_a_while_is_written_to_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commits_wait_for_the_disk_whatever_the_database_does_by_default() {
+async fn commits_are_synchronous_regardless_of_the_database_default() {
     let postgres = Postgres::start();
     for (default, wanted) in [("off", "on"), ("remote_write", "remote_write")] {
         postgres.run("public", &format!("ALTER ROLE postgres SET synchronous_commit = {default}"));

@@ -1,15 +1,15 @@
 //! A database that hangs for a long time under a running cluster: connections stay open, but there
 //! are no responses.
 
-use crate::{SOON, more_answers, pods, serve, serving, version};
+use crate::{TIMEOUT, pods, serve, serving, version, wait_for_responses};
 use std::time::{Duration, Instant};
-use steersman_tests::load::{Load, Shape};
+use steersman_tests::load::{Load, LoadConfig};
 use steersman_tests::manifests::Web;
 use steersman_tests::postgres::Postgres;
 use steersman_tests::steer::{Options, SteerUp};
 
 /// Response timeout of a store. The grace period of nodes in this test is shorter.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[test]
 fn a_cluster_outlives_a_database_that_is_silent_for_long() {
@@ -23,26 +23,26 @@ fn a_cluster_outlives_a_database_that_is_silent_for_long() {
     let version = version("silent");
     let address = serve(&k, &Web { version: &version, ..Web::named("web") });
     let (served, before) = (serving(&version), pods(&k));
-    let load = Load::start(address, Shape::default());
+    let load = Load::start(address, LoadConfig::default());
 
-    let (hanging, began) = (postgres.hang(), Instant::now());
+    let (hanging, began) = (postgres.pause(), Instant::now());
     // The first write was sent and may be applied later. On a busy machine, this is the heartbeat
     // of the node.
     let early = k.fails(&["create", "configmap", "early"], &["the store postgres://"]);
     let is_first = early.stderr.contains("the outcome of this write will be known");
     assert!(is_first || early.stderr.contains("nothing was changed"), "{early}");
-    assert!(!is_first || began.elapsed() > PATIENCE, "{:?}", began.elapsed());
+    assert!(!is_first || began.elapsed() > STORE_TIMEOUT, "{:?}", began.elapsed());
     // Later writes are rejected after ten attempts.
     k.fails(&["create", "configmap", "next"], &["the store postgres://", "is unreachable", "nothing was changed"]);
-    let known = k.ok(&["get", "--raw", "/api/v1/namespaces/default/pods?resourceVersion=0"]);
-    let is_known = |pod: &String| pod.split(' ').nth(1).is_some_and(|uid| known.contains(uid));
-    assert!(before.iter().all(is_known), "what is known is shown: {before:?}, {known}");
-    more_answers(&load, 200);
+    let cached = k.ok(&["get", "--raw", "/api/v1/namespaces/default/pods?resourceVersion=0"]);
+    let is_known = |pod: &String| pod.split(' ').nth(1).is_some_and(|uid| cached.contains(uid));
+    assert!(before.iter().all(is_known), "cached objects are served: {before:?}, {cached}");
+    wait_for_responses(&load, 200);
     drop(hanging);
 
     k.ok(&["create", "configmap", "late"]);
     k.ok(&["scale", "deployment/web", "--replicas=3"]);
-    k.becomes(SOON, "deployment/web", "{.status.readyReplicas}", "3");
+    k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "3");
     assert!(serving(&version).is_superset(&served), "no process was touched: {served:?}, {:?}", serving(&version));
     assert!(pods(&k).is_superset(&before), "no pod was replaced: {before:?}, {:?}", pods(&k));
     let report = load.stop();

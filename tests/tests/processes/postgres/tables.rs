@@ -8,14 +8,14 @@ use steersman_domain::ports::{Consensus as _, ListQuery, Member, Store as _};
 use steersman_domain::{ConfigMap, Revision, Secret, Stored};
 use steersman_store::{DatabaseGroup, SqlStore};
 use steersman_tests::postgres::Postgres;
-use steersman_tests::search::holders;
+use steersman_tests::search::files_containing;
 use steersman_tests::tree::root;
 
 /// A text that must not be present once a server has migrated the tables.
 const CANARY: &str = "Y2FuYXJ5LWluLWEtY29hbC1taW5l";
 
 /// Returns the migration steps, oldest first.
-fn steps() -> Vec<String> {
+fn migrations() -> Vec<String> {
     let step = |number: usize| root().join(format!("adapters/store/src/sql/postgres/{number}.sql"));
     (1..).map_while(|number| std::fs::read_to_string(step(number)).ok()).collect()
 }
@@ -54,37 +54,37 @@ async fn content(store: &SqlStore, at: Option<Revision>) -> Vec<String> {
         map.or_else(|| stored.typed::<Secret>()?.data.get("v").map(ToString::to_string)).unwrap_or_default()
     };
     let page = store.list(ListQuery { at, ..ListQuery::default() }).await.expect("readable");
-    let told =
+    let describe =
         |stored: &Arc<Stored>| format!("{}={}@{} by {:?}", stored.key.name, value(stored), stored.revision, stored.by);
-    page.items.iter().map(told).collect()
+    page.items.iter().map(describe).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tables_of_each_earlier_version_are_brought_up_to_date_with_what_they_have() {
+async fn tables_of_each_earlier_version_are_migrated_with_their_data() {
     let postgres = Postgres::start();
     let tables = postgres.data().join("base");
-    let steps = steps();
+    let steps = migrations();
     assert!(steps.len() >= 4, "{steps:?}");
     for format in 1..=steps.len() {
         let name = format!("format_{format}");
         make_old(&postgres, &name, &steps[..format]);
-        assert!(!holders(&tables, CANARY).is_empty(), "what is plain is found by the same search");
+        assert!(!files_containing(&tables, CANARY).is_empty(), "the search finds plaintext");
 
         let url = postgres.url(&name);
         let store = SqlStore::postgres(&url, keys(&postgres)).await.expect("steps are made");
-        assert_eq!(holders(&tables, CANARY), Vec::<PathBuf>::new(), "format {format}: what was plain leaves no trace");
-        let (map, kept) = (r#"map=new@4 by """#.to_owned(), format!(r#"kept={CANARY}@2 by """#));
-        assert_eq!(content(&store, None).await, [map.clone(), kept.clone()], "format {format}");
-        let past = [r#"map=old@3 by """#.to_owned(), format!(r#"gone={CANARY}@1 by """#), kept.clone()];
+        assert_eq!(files_containing(&tables, CANARY), Vec::<PathBuf>::new(), "format {format}: no plaintext remains");
+        let (map, secret_row) = (r#"map=new@4 by """#.to_owned(), format!(r#"kept={CANARY}@2 by """#));
+        assert_eq!(content(&store, None).await, [map.clone(), secret_row.clone()], "format {format}");
+        let past = [r#"map=old@3 by """#.to_owned(), format!(r#"gone={CANARY}@1 by """#), secret_row.clone()];
         assert_eq!(content(&store, Some(Revision(3))).await, past, "format {format}: the past too");
         store.commit(vec![put("more")]).await.expect("written");
         store.close().await;
 
         let again = SqlStore::postgres(&url, keys(&postgres)).await.expect("whole");
-        assert_eq!(content(&again, None).await, [r#"more=@6 by "me""#.to_owned(), map, kept], "format {format}");
+        assert_eq!(content(&again, None).await, [r#"more=@6 by "me""#.to_owned(), map, secret_row], "format {format}");
         let member = Member { name: "a".into(), address: "https://a:6443".into() };
         let group = DatabaseGroup::join(&url, member, Arc::new(SystemClock::new())).await.expect("it has its tables");
-        assert_eq!(group.leadership().term, 8, "format {format}: who leads does so after all before");
+        assert_eq!(group.leadership().term, 8, "format {format}: the new term is above all earlier ones");
     }
 }
 
@@ -104,7 +104,7 @@ async fn tables_that_are_damaged_or_of_a_later_version_are_refused_and_left_as_t
         ("DELETE FROM steersman_head", "is damaged: a required row is missing"),
         ("ALTER TABLE steersman_log RENAME kind TO sort", "is damaged: column \"kind\" does not exist"),
     ];
-    for ((change, told), number) in refusals.into_iter().zip(1..) {
+    for ((change, expected), number) in refusals.into_iter().zip(1..) {
         let name = format!("refused_{number}");
         let url = postgres.url(&name);
         let store = SqlStore::postgres(&url, keys(&postgres)).await.expect("new");
@@ -113,8 +113,8 @@ async fn tables_that_are_damaged_or_of_a_later_version_are_refused_and_left_as_t
         postgres.run(&name, change);
         let before = postgres.run(&name, ALL);
         assert_eq!(before.len(), if change.starts_with("DELETE") { 3 } else { 4 });
-        let refused = SqlStore::postgres(&url, keys(&postgres)).await.expect_err(told).to_string();
-        assert!(refused.starts_with("the store postgres://127.0.0.1:") && refused.contains(told), "{refused}");
+        let refused = SqlStore::postgres(&url, keys(&postgres)).await.expect_err(expected).to_string();
+        assert!(refused.starts_with("the store postgres://127.0.0.1:") && refused.contains(expected), "{refused}");
         assert_eq!(postgres.run(&name, ALL), before, "left as it was: {refused}");
     }
 }

@@ -1,7 +1,7 @@
 //! `steer cluster` with a replicated store: members, voters and leader.
 
-use super::super::SOON;
-use super::{cluster, invitation};
+use super::super::TIMEOUT;
+use super::{cluster, server_token};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc::{Sender, TryRecvError, channel};
@@ -11,8 +11,8 @@ use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::until;
 
 /// A wrapper that runs `steer server` instead of `steer up`.
-fn without_a_node(folder: &Path) -> PathBuf {
-    let path = folder.join("steer");
+fn without_a_node(dir: &Path) -> PathBuf {
+    let path = dir.join("steer");
     let script = format!("#!/bin/sh\nshift\nexec '{}' server \"$@\"\n", binary().display());
     // Written by another process, since a file that is open for writing cannot be executed, and
     // other threads start programs all the time.
@@ -39,22 +39,22 @@ fn writing(kubectl: Kubectl) -> (Sender<()>, JoinHandle<usize>) {
 
 #[test]
 fn servers_join_vote_and_lead_by_command_while_every_write_succeeds() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let steer = without_a_node(folder.path());
+    let dir = tempfile::tempdir().expect("a folder");
+    let steer = without_a_node(dir.path());
     let start =
         |name: &str, more: &[&str]| SteerUp::start_binary(&steer, Options::with(&[&["--member", name], more].concat()));
     let a = start("a", &[]);
-    let join = |name: &str| start(name, &["--join", a.url(), "--token", &invitation(&a)]);
+    let join = |name: &str| start(name, &["--join", a.url(), "--token", &server_token(&a)]);
     let (stop, written) = writing(a.kubectl());
-    let told = |server: &SteerUp, words: &[&str]| cluster(server, words).unwrap_or_else(|told| panic!("{told}"));
-    let refused = |words: &[&str], why: &str| {
-        let told = cluster(&a, words).expect_err("it is refused");
-        assert!(told.contains(why), "{told}");
+    let output = |server: &SteerUp, words: &[&str]| cluster(server, words).unwrap_or_else(|output| panic!("{output}"));
+    let refused = |words: &[&str], reason: &str| {
+        let output = cluster(&a, words).expect_err("it is refused");
+        assert!(output.contains(reason), "{output}");
     };
     let is = |server: &SteerUp, name: &str, role: &str| {
-        let members = || told(server, &["members"]);
+        let members = || output(server, &["members"]);
         let line = |line: &str| line.split_whitespace().take(2).eq([name, role]);
-        until(SOON, &format!("{name} is a {role}"), || members().lines().any(line), members);
+        until(TIMEOUT, &format!("{name} is a {role}"), || members().lines().any(line), members);
     };
 
     is(&a, "a", "leader");
@@ -63,19 +63,19 @@ fn servers_join_vote_and_lead_by_command_while_every_write_succeeds() {
     refused(&["promote", "b"], "2 voters tolerate no more failures than 1");
     refused(&["promote", "nobody"], "nobody");
     refused(&["transfer-leader", "b"], "has no vote");
-    assert!(told(&b, &["status"]).contains("servers: 2, voters: 1, further failures tolerated: 0"));
+    assert!(output(&b, &["status"]).contains("servers: 2, voters: 1, further failures tolerated: 0"));
 
     let c = join("c");
-    assert_eq!(told(&b, &["promote", "c"]), "server c is a voter\n");
+    assert_eq!(output(&b, &["promote", "c"]), "server c is a voter\n");
     is(&a, "c", "voter");
     // It makes the number of voters odd again, so it is promoted automatically.
     is(&a, "b", "voter");
-    let status = || told(&c, &["status"]);
+    let status = || output(&c, &["status"]);
     let robust = "\nservers: 3, voters: 3, further failures tolerated: 1\n";
-    until(SOON, "all are well", || status().starts_with("leader a,") && status().ends_with(robust), status);
+    until(TIMEOUT, "all are well", || status().starts_with("leader a,") && status().ends_with(robust), status);
 
-    for (leader, asked) in [("c", &b), ("a", &c)] {
-        assert_eq!(told(asked, &["transfer-leader", leader]), format!("server {leader} leads\n"));
+    for (leader, via) in [("c", &b), ("a", &c)] {
+        assert_eq!(output(via, &["transfer-leader", leader]), format!("server {leader} leads\n"));
         is(&b, leader, "leader");
     }
     drop(stop);

@@ -42,24 +42,24 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// Test and build crates, which may use any crate.
-const UNBOUND: &[&str] = &["steersman-tests", "steersman-simulator", "xtask"];
+const UNRESTRICTED: &[&str] = &["steersman-tests", "steersman-simulator", "xtask"];
 
 /// Crates that the domain must not use, not even indirectly: an executor would allow I/O and time.
-const BARRED_FROM_DOMAIN: &[&str] = &["tokio", "async-std", "smol", "hyper", "rustix", "libc"];
+const FORBIDDEN_IN_DOMAIN: &[&str] = &["tokio", "async-std", "smol", "hyper", "rustix", "libc"];
 
 /// Returns all forbidden dependencies and unknown crates as sentences; empty if there are none.
 #[must_use]
-pub fn wrong_arrows(metadata: &Value) -> Vec<String> {
+pub fn forbidden_edges(metadata: &Value) -> Vec<String> {
     let packages = members(metadata);
     let names: BTreeSet<&str> = packages.iter().filter_map(|package| package["name"].as_str()).collect();
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     for package in &packages {
         let name = package["name"].as_str().unwrap_or_default();
-        if UNBOUND.contains(&name) {
+        if UNRESTRICTED.contains(&name) {
             continue;
         }
         let Some((_, allowed)) = ALLOWED.iter().find(|(known, _)| *known == name) else {
-            wrong.push(format!("{name} has no place in the design: give it one by an ADR and in tests/src/arrows.rs"));
+            errors.push(format!("{name} is an unknown crate: write an ADR and add it to tests/src/dependencies.rs"));
             continue;
         };
         for dependency in list(&package["dependencies"]) {
@@ -67,17 +67,17 @@ pub fn wrong_arrows(metadata: &Value) -> Vec<String> {
             // A crate may depend on itself for development, to enable a feature in its tests.
             if names.contains(target) && target != name && !allowed.contains(&target) {
                 let kind = dependency["kind"].as_str().unwrap_or("normal");
-                wrong.push(format!("{name} must not depend on {target} ({kind})"));
+                errors.push(format!("{name} must not depend on {target} ({kind})"));
             }
         }
     }
-    wrong
+    errors
 }
 
 /// Returns the forbidden crates that the domain uses through normal dependencies, with the
 /// dependency path.
 #[must_use]
-pub fn domain_reach(metadata: &Value) -> Vec<String> {
+pub fn forbidden_in_domain(metadata: &Value) -> Vec<String> {
     let names: BTreeMap<&str, &str> = list(&metadata["packages"])
         .iter()
         .filter_map(|package| Some((package["id"].as_str()?, package["name"].as_str()?)))
@@ -87,23 +87,23 @@ pub fn domain_reach(metadata: &Value) -> Vec<String> {
     let Some((start, _)) = names.iter().find(|(_, name)| **name == "steersman-domain") else {
         return vec!["cargo metadata knows no steersman-domain".to_owned()];
     };
-    let mut ways = BTreeMap::from([(*start, "steersman-domain".to_owned())]);
-    let mut open = vec![*start];
+    let mut paths = BTreeMap::from([(*start, "steersman-domain".to_owned())]);
+    let mut pending = vec![*start];
     let mut found = Vec::new();
-    while let Some(id) = open.pop() {
+    while let Some(id) = pending.pop() {
         let Some(node) = nodes.get(id) else { continue };
         for edge in list(&node["deps"]) {
             let normal = list(&edge["dep_kinds"]).iter().any(|kind| kind["kind"].is_null());
-            let Some(target) = edge["pkg"].as_str().filter(|target| normal && !ways.contains_key(target)) else {
+            let Some(target) = edge["pkg"].as_str().filter(|target| normal && !paths.contains_key(target)) else {
                 continue;
             };
             let name = names.get(target).copied().unwrap_or(target);
-            let way = format!("{} -> {name}", ways[id]);
-            if BARRED_FROM_DOMAIN.contains(&name) {
-                found.push(way.clone());
+            let path = format!("{} -> {name}", paths[id]);
+            if FORBIDDEN_IN_DOMAIN.contains(&name) {
+                found.push(path.clone());
             }
-            ways.insert(target, way);
-            open.push(target);
+            paths.insert(target, path);
+            pending.push(target);
         }
     }
     found
@@ -112,18 +112,18 @@ pub fn domain_reach(metadata: &Value) -> Vec<String> {
 /// Returns crates whose manifest does not inherit the workspace licence, or that could be published
 /// by accident.
 #[must_use]
-pub fn wrong_manifests(metadata: &Value) -> Vec<String> {
-    let mut wrong = Vec::new();
+pub fn invalid_manifests(metadata: &Value) -> Vec<String> {
+    let mut errors = Vec::new();
     for package in members(metadata) {
         let name = package["name"].as_str().unwrap_or_default();
         if package["license"].as_str() != Some("MIT OR Apache-2.0") {
-            wrong.push(format!("{name} is not under MIT OR Apache-2.0: write `license.workspace = true`"));
+            errors.push(format!("{name} is not under MIT OR Apache-2.0: write `license.workspace = true`"));
         }
         if package["description"].as_str().is_none_or(str::is_empty) {
-            wrong.push(format!("{name} does not say what it is: write a `description`"));
+            errors.push(format!("{name} does not say what it is: write a `description`"));
         }
     }
-    wrong
+    errors
 }
 
 /// Returns the packages of the workspace.
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_arrows_of_the_design_pass() {
+    fn allowed_dependencies_pass() {
         let metadata = workspace(&[
             ("steersman-application", "steersman-domain", Value::Null),
             ("steersman-http", "steersman-application", Value::Null),
@@ -188,11 +188,11 @@ mod tests {
             ("xtask", "steersman-kubernetes", Value::Null),
             ("steersman-domain", "serde", Value::Null),
         ]);
-        assert_eq!(wrong_arrows(&metadata), Vec::<String>::new());
+        assert_eq!(forbidden_edges(&metadata), Vec::<String>::new());
     }
 
     #[test]
-    fn every_planted_arrow_is_found() {
+    fn every_forbidden_dependency_is_reported() {
         for (from, to, kind) in [
             ("steersman-domain", "steersman-application", Value::Null),
             ("steersman-application", "steersman-store", Value::Null),
@@ -204,37 +204,37 @@ mod tests {
             ("steersman-runtime", "steersman", Value::Null),
             ("steersman", "steersman-tests", json!("dev")),
         ] {
-            let wrong = wrong_arrows(&workspace(&[(from, to, kind.clone())]));
-            assert_eq!(wrong.len(), 1, "{from} -> {to} ({kind}): {wrong:?}");
-            assert!(wrong[0].starts_with(&format!("{from} must not depend on {to}")), "{wrong:?}");
+            let errors = forbidden_edges(&workspace(&[(from, to, kind.clone())]));
+            assert_eq!(errors.len(), 1, "{from} -> {to} ({kind}): {errors:?}");
+            assert!(errors[0].starts_with(&format!("{from} must not depend on {to}")), "{errors:?}");
         }
     }
 
     #[test]
-    fn a_crate_without_a_place_is_found() {
-        let wrong = wrong_arrows(&workspace(&[("steersman-extra", "steersman-domain", Value::Null)]));
-        assert!(wrong.len() == 1 && wrong[0].starts_with("steersman-extra has no place"), "{wrong:?}");
+    fn an_unknown_crate_is_reported() {
+        let errors = forbidden_edges(&workspace(&[("steersman-extra", "steersman-domain", Value::Null)]));
+        assert!(errors.len() == 1 && errors[0].starts_with("steersman-extra is an unknown crate"), "{errors:?}");
     }
 
     #[test]
     fn tokio_is_found_behind_another_crate_but_not_behind_tests() {
         let behind = workspace(&[("steersman-domain", "bridge", Value::Null), ("bridge", "tokio", Value::Null)]);
-        assert_eq!(domain_reach(&behind), ["steersman-domain -> bridge -> tokio"]);
+        assert_eq!(forbidden_in_domain(&behind), ["steersman-domain -> bridge -> tokio"]);
         let tests = workspace(&[("steersman-domain", "bridge", json!("dev")), ("bridge", "tokio", Value::Null)]);
-        assert_eq!(domain_reach(&tests), Vec::<String>::new());
-        assert_eq!(domain_reach(&json!({})).len(), 1, "no domain at all is no pass");
+        assert_eq!(forbidden_in_domain(&tests), Vec::<String>::new());
+        assert_eq!(forbidden_in_domain(&json!({})).len(), 1, "no domain at all is no pass");
     }
 
     #[test]
-    fn a_crate_with_another_licence_or_without_words_is_found() {
+    fn a_wrong_licence_or_missing_description_is_reported() {
         let package = |licence: &str, words: &str| {
             json!({
                 "workspace_members": ["a"],
                 "packages": [{"id": "a", "name": "a", "license": licence, "description": words}],
             })
         };
-        assert_eq!(wrong_manifests(&package("MIT OR Apache-2.0", "does a thing")), Vec::<String>::new());
-        assert_eq!(wrong_manifests(&package("GPL-3.0", "does a thing")).len(), 1);
-        assert_eq!(wrong_manifests(&package("MIT OR Apache-2.0", "")).len(), 1);
+        assert_eq!(invalid_manifests(&package("MIT OR Apache-2.0", "does a thing")), Vec::<String>::new());
+        assert_eq!(invalid_manifests(&package("GPL-3.0", "does a thing")).len(), 1);
+        assert_eq!(invalid_manifests(&package("MIT OR Apache-2.0", "")).len(), 1);
     }
 }

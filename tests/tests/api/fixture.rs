@@ -22,7 +22,7 @@ use steersman_http::{ApiService, Body, LogRelay, ServiceConfig, TokenTable, User
 use steersman_store::MemoryStore;
 
 /// Counts the batches sent to the store.
-pub(crate) struct Counted {
+pub(crate) struct CountingStore {
     inner: MemoryStore,
     pub(crate) commits: AtomicUsize,
     /// Last revision of each transaction.
@@ -30,13 +30,13 @@ pub(crate) struct Counted {
 }
 
 #[async_trait::async_trait]
-impl Store for Counted {
+impl Store for CountingStore {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
         self.commits.fetch_add(1, Ordering::Relaxed);
-        let answers = self.inner.commit(txns).await?;
-        let ends = answers.iter().flatten().map(Committed::revision);
+        let results = self.inner.commit(txns).await?;
+        let ends = results.iter().flatten().map(Committed::revision);
         self.ends.lock().expect("no holder panics").extend(ends);
-        Ok(answers)
+        Ok(results)
     }
     async fn get(&self, key: &Key, at: Option<Revision>) -> Result<Option<Arc<Stored>>, StoreError> {
         self.inner.get(key, at).await
@@ -64,8 +64,8 @@ impl Store for Counted {
     }
 }
 
-pub(crate) struct World {
-    pub(crate) store: Arc<Counted>,
+pub(crate) struct TestEnv {
+    pub(crate) store: Arc<CountingStore>,
     pub(crate) clock: Arc<ManualClock>,
     pub(crate) api: Arc<Api>,
     pub(crate) service: ApiService,
@@ -73,13 +73,13 @@ pub(crate) struct World {
 
 /// A response of the service.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) code: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) bytes: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     #[track_caller]
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.bytes).unwrap_or_else(|e| panic!("{e}: {:?}", self.bytes))
@@ -90,7 +90,7 @@ impl Answer {
     }
 }
 
-impl World {
+impl TestEnv {
     pub(crate) async fn new() -> Self {
         Self::with(None).await
     }
@@ -98,7 +98,7 @@ impl World {
     /// Creates an environment whose service signs node certificates.
     pub(crate) async fn with(authority: Option<Arc<Authority>>) -> Self {
         let store =
-            Arc::new(Counted { inner: MemoryStore::new(), commits: AtomicUsize::new(0), ends: Mutex::default() });
+            Arc::new(CountingStore { inner: MemoryStore::new(), commits: AtomicUsize::new(0), ends: Mutex::default() });
         let (clock, logs) = (Arc::new(ManualClock::default()), Arc::new(LogRegistry::default()));
         let ports = ApiPorts {
             store: store.clone(),
@@ -121,7 +121,7 @@ impl World {
         let relay = Some(Arc::new(LogRelay::new(logs.clone())));
         let service =
             ApiService::new(api.clone(), ServiceConfig { tokens, authority, relay, ..ServiceConfig::default() });
-        World { store, clock, api, service }
+        TestEnv { store, clock, api, service }
     }
 
     pub(crate) async fn write(&self, writes: Vec<Write>) -> Vec<Result<Arc<Stored>, ApiError>> {
@@ -160,8 +160,8 @@ impl World {
 
     /// Creates a node with capacity for pods and the given CPU in thousandths of a core.
     pub(crate) async fn node(&self, name: &str, cpu_milli: i64) {
-        let room = json!({"cpu": format!("{cpu_milli}m"), "memory": "1Gi", "pods": "110"});
-        self.create(Kind::Node, json!({"metadata": {"name": name}, "status": {"allocatable": room}})).await;
+        let capacity = json!({"cpu": format!("{cpu_milli}m"), "memory": "1Gi", "pods": "110"});
+        self.create(Kind::Node, json!({"metadata": {"name": name}, "status": {"allocatable": capacity}})).await;
     }
 
     pub(crate) async fn pod(&self, name: &str, cpu_milli: i64) -> Key {
@@ -169,12 +169,12 @@ impl World {
     }
 
     /// Sends a request as the administrator.
-    pub(crate) async fn ask(&self, method: &str, path: &str, body: Value) -> Answer {
+    pub(crate) async fn request(&self, method: &str, path: &str, body: Value) -> TestResponse {
         let bytes = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         self.send(method, path, &[], bytes).await
     }
 
-    pub(crate) async fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: Vec<u8>) -> Answer {
+    pub(crate) async fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: Vec<u8>) -> TestResponse {
         let mut request = Request::builder().method(method).uri(path);
         if !headers.iter().any(|(name, _)| *name == "authorization") {
             request = request.header("authorization", "Bearer admin-token");
@@ -186,7 +186,7 @@ impl World {
         let (parts, body) = response.into_parts();
         let bytes = tokio::time::timeout(Duration::from_secs(10), body.collect_all()).await;
         let bytes = bytes.expect("the answer ends").expect("the answer is whole");
-        Answer { code: parts.status, headers: parts.headers, bytes }
+        TestResponse { code: parts.status, headers: parts.headers, bytes }
     }
 
     /// Opens a watch whose frames are read individually.
@@ -226,7 +226,7 @@ impl Frames {
 
     /// Returns the next frame as `TYPE name`.
     pub(crate) async fn line(&mut self) -> String {
-        let frame = self.next().await.expect("the watch goes on");
+        let frame = self.next().await.expect("the watch is open");
         let name = frame["object"]["metadata"]["name"].as_str().unwrap_or_default();
         format!("{} {name}", frame["type"].as_str().unwrap_or_default())
     }

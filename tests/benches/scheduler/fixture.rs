@@ -8,16 +8,16 @@ use steersman_domain::ports::{Placement, Preemption};
 use steersman_domain::{GANG, GANG_SIZE, Key, Node, Pod, Resource as _};
 
 /// A linear congruential generator (Knuth's constants), with the same sequence in every run.
-pub(crate) struct Dice(u64);
+pub(crate) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn new() -> Self {
-        Dice(42)
+        Rng(42)
     }
 
-    pub(crate) fn roll(&mut self, sides: usize) -> usize {
+    pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % sides
+        (self.0 >> 33) as usize % bound
     }
 }
 
@@ -28,12 +28,12 @@ pub(crate) fn rate(decisions: usize, mut rounds: Vec<Duration>) -> f64 {
     decisions as f64 / rounds[rounds.len() / 2].as_secs_f64()
 }
 
-pub(crate) struct World {
+pub(crate) struct BenchCluster {
     nodes: Nodes,
     context: SchedulingContext,
     templates: Vec<Pod>,
-    dice: Dice,
-    made: usize,
+    rng: Rng,
+    created: usize,
     placed: Vec<Key>,
     pub(crate) checksum: u64,
 }
@@ -93,18 +93,18 @@ pub(crate) fn pod(shape: &Value) -> Pod {
     serde_json::from_value(shape.clone()).expect("a pod")
 }
 
-impl World {
+impl BenchCluster {
     pub(crate) fn new(count: usize, shapes: &[Value]) -> Self {
         let mut nodes = Nodes::default();
         (0..count).for_each(|at| {
             nodes.put_node(node(at));
         });
-        World {
+        BenchCluster {
             nodes,
             context: SchedulingContext::new(default_profiles(), "process"),
             templates: shapes.iter().map(pod).collect(),
-            dice: Dice::new(),
-            made: 0,
+            rng: Rng::new(),
+            created: 0,
             placed: Vec::new(),
             checksum: 0xcbf2_9ce4_8422_2325,
         }
@@ -114,9 +114,9 @@ impl World {
     pub(crate) fn batch(&mut self, count: usize) -> Vec<Arc<Pod>> {
         (0..count)
             .map(|_| {
-                let mut pod = self.templates[self.dice.roll(self.templates.len())].clone();
-                self.made += 1;
-                pod.metadata.name = format!("pod-{:08}", self.made).into();
+                let mut pod = self.templates[self.rng.below(self.templates.len())].clone();
+                self.created += 1;
+                pod.metadata.name = format!("pod-{:08}", self.created).into();
                 Arc::new(pod)
             })
             .collect()
@@ -127,7 +127,7 @@ impl World {
         self.timed(batch).0
     }
 
-    /// Like [`World::schedule`], with the duration. An untimed decision first updates the indexes
+    /// Like [`BenchCluster::schedule`], with the duration. An untimed decision first updates the indexes
     /// for pods that have ended.
     pub(crate) fn timed(&mut self, batch: &[Arc<Pod>]) -> (usize, Duration) {
         let one = self.batch(1);
@@ -141,7 +141,7 @@ impl World {
         let before = self.placed.len();
         for decision in decisions {
             if let Placement::Node(node) = &decision.placement {
-                node.bytes().for_each(|byte| self.note(byte));
+                node.bytes().for_each(|byte| self.update_checksum(byte));
                 self.placed.push(decision.pod.key());
             }
         }
@@ -152,12 +152,12 @@ impl World {
     pub(crate) fn gangs(&mut self, count: usize, size: usize) -> Vec<Arc<Pod>> {
         let mut batch = Vec::with_capacity(count * size);
         for _ in 0..count {
-            let template = self.templates[self.dice.roll(self.templates.len())].clone();
-            let gang = format!("gang-{}", self.made);
+            let template = self.templates[self.rng.below(self.templates.len())].clone();
+            let gang = format!("gang-{}", self.created);
             for _ in 0..size {
                 let mut pod = template.clone();
-                self.made += 1;
-                pod.metadata.name = format!("pod-{:08}", self.made).into();
+                self.created += 1;
+                pod.metadata.name = format!("pod-{:08}", self.created).into();
                 pod.metadata.annotations.insert(GANG, gang.as_str().into());
                 pod.metadata.annotations.insert(GANG_SIZE, size.to_string().into());
                 batch.push(Arc::new(pod));
@@ -177,7 +177,7 @@ impl World {
         });
         let all: Vec<Preemption> = preempts.collect();
         for byte in all.iter().flat_map(|p| p.node.bytes()) {
-            self.note(byte);
+            self.update_checksum(byte);
         }
         (all, time)
     }
@@ -189,7 +189,7 @@ impl World {
         }
     }
 
-    fn note(&mut self, byte: u8) {
+    fn update_checksum(&mut self, byte: u8) {
         self.checksum = (self.checksum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     }
 
@@ -228,9 +228,9 @@ impl World {
     }
 
     /// Ends `count` random pods.
-    pub(crate) fn forget_some(&mut self, count: usize) {
+    pub(crate) fn end_random(&mut self, count: usize) {
         for _ in 0..count.min(self.placed.len()) {
-            let at = self.dice.roll(self.placed.len());
+            let at = self.rng.below(self.placed.len());
             let key = self.placed.swap_remove(at);
             self.nodes.remove_pod(&key);
         }

@@ -52,28 +52,28 @@ async fn ten_thousand_pods_stay_smooth() {
     let (up, link) = cluster(Options::with(&["--nodes", "0", "--store", "memory"]));
     let browser = Browser::start();
     let mut page = browser.page(1280, 860).await;
-    page.prefer("light").await;
+    page.set_theme("light").await;
     let revisions = up.kubectl().ok(&["get", "--raw", "/apis/steersman.io/v1/revisions"]);
     let revisions: Value = serde_json::from_str(&revisions).expect("JSON");
     let list = LIST.replace("REVISION", revisions["newest"]["resourceVersion"].as_str().expect("a revision"));
     page.call("Page.addScriptToEvaluateOnNewDocument", json!({"source": list})).await;
 
     page.open(&link).await;
-    page.sees("10,000 of 10,000 pods are ready, on 100 of 100 nodes.").await;
+    page.wait_text("10,000 of 10,000 pods are ready, on 100 of 100 nodes.").await;
     let shown = page.eval("performance.now() - began").await;
     eprintln!("10,000 pods are shown after {shown} ms");
-    page.picture("many").await;
+    page.screenshot("many").await;
 
     // It takes 200 ms on an idle machine, but other tests run in parallel.
-    page.go("#/workloads").await;
-    page.sees("20 workloads with 10,000 pods.").await;
+    page.navigate("#/workloads").await;
+    page.wait_text("20 workloads with 10,000 pods.").await;
     let mut quickest = f64::MAX;
     for _ in 0..5 {
         quickest = quickest.min(page.eval(CHANGE).await.as_f64().expect("milliseconds"));
     }
     eprintln!("a change among them is seen after {quickest:.0} ms");
-    page.go("#/map").await;
+    page.navigate("#/map").await;
     page.until("document.querySelector('canvas')?.getAttribute('aria-label').startsWith('10,00')").await;
-    page.picture("many-map").await;
-    assert_eq!(page.complaints, Vec::<String>::new());
+    page.screenshot("many-map").await;
+    assert_eq!(page.errors, Vec::<String>::new());
 }

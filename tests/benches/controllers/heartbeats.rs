@@ -9,17 +9,17 @@ use steersman::domain::{Kind, Pod};
 use steersman::{Cluster, Handle, Healing, Query, WatchEvent};
 
 /// Heartbeat interval of each node.
-const EVERY: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// Interval between batches of heartbeats.
-const STEP: Duration = Duration::from_millis(20);
+const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Sends heartbeats for the first `alive` nodes, each individually and at its own time, like real
 /// agents.
-async fn keep(cluster: Handle, alive: Arc<AtomicUsize>) {
+async fn send_heartbeats(cluster: Handle, alive: Arc<AtomicUsize>) {
     let begin = Instant::now();
-    let steps = EVERY.as_millis() / STEP.as_millis();
+    let steps = HEARTBEAT_INTERVAL.as_millis() / BATCH_INTERVAL.as_millis();
     for step in 1_u32.. {
-        tokio::time::sleep_until((begin + step * STEP).into()).await;
+        tokio::time::sleep_until((begin + step * BATCH_INTERVAL).into()).await;
         let turn = (u128::from(step) % steps) as usize;
         for n in (turn..alive.load(Ordering::SeqCst)).step_by(steps as usize) {
             bare::renew(&cluster, std::iter::once(n)).await;
@@ -28,7 +28,7 @@ async fn keep(cluster: Handle, alive: Arc<AtomicUsize>) {
 }
 
 /// CPU time of this process so far, in seconds.
-fn used() -> f64 {
+fn cpu_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").expect("a process");
     let fields: Vec<&str> = stat.rsplit(") ").next().unwrap_or_default().split(' ').collect();
     let ticks = |at: usize| fields[at].parse::<f64>().expect("ticks");
@@ -38,19 +38,19 @@ fn used() -> f64 {
 /// Prints the share of a core that heartbeats of 5,000 nodes use, including the senders.
 pub(crate) async fn cost() {
     const NODES: usize = 5000;
-    const WHILE: Duration = Duration::from_secs(30);
+    const DURATION: Duration = Duration::from_secs(30);
     let cluster = Cluster::builder().nodes(0).default_runtime("simulated").start().await.expect("starts");
-    bare::enter(&cluster, NODES, 10).await;
+    bare::register_nodes(&cluster, NODES, 10).await;
     let share = async || {
-        tokio::time::sleep(EVERY).await;
-        let (before, begin) = (used(), Instant::now());
-        tokio::time::sleep(WHILE).await;
-        (used() - before) / begin.elapsed().as_secs_f64() * 100.0
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        let (before, begin) = (cpu_seconds(), Instant::now());
+        tokio::time::sleep(DURATION).await;
+        (cpu_seconds() - before) / begin.elapsed().as_secs_f64() * 100.0
     };
-    let alive = tokio::spawn(keep(Handle::clone(&cluster), Arc::new(AtomicUsize::new(NODES))));
+    let alive = tokio::spawn(send_heartbeats(Handle::clone(&cluster), Arc::new(AtomicUsize::new(NODES))));
     let with = share().await;
     alive.abort();
-    println!("signs of life of {NODES} nodes, one each {EVERY:?}: {with:.1} % of a core");
+    println!("signs of life of {NODES} nodes, one each {HEARTBEAT_INTERVAL:?}: {with:.1} % of a core");
     cluster.stop().await;
 }
 
@@ -64,9 +64,9 @@ pub(crate) async fn silence() {
     let healing = Healing::default().node_grace(GRACE).evacuate_after(Duration::ZERO);
     let builder = Cluster::builder().nodes(0).default_runtime("simulated").healing(healing);
     let cluster = builder.start().await.expect("starts");
-    bare::enter(&cluster, NODES, 2 * PODS / NODES).await;
+    bare::register_nodes(&cluster, NODES, 2 * PODS / NODES).await;
     let alive = Arc::new(AtomicUsize::new(NODES));
-    let keeper = tokio::spawn(keep(Handle::clone(&cluster), alive.clone()));
+    let heartbeats = tokio::spawn(send_heartbeats(Handle::clone(&cluster), alive.clone()));
     let template =
         json!({"metadata": {"labels": {"app": "many"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     let spec = json!({"replicas": PODS, "selector": {"matchLabels": {"app": "many"}}, "template": template});
@@ -74,7 +74,7 @@ pub(crate) async fn silence() {
     let many = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": meta, "spec": spec});
     bare::create(&cluster, std::iter::once(bare::object(Kind::Deployment, many))).await;
     let mut watch = cluster.watch::<Pod>(&Query::all()).expect("watched");
-    let mut next = async || match watch.next().await.expect("the watch goes on") {
+    let mut next = async || match watch.next().await.expect("the watch is open") {
         WatchEvent::Applied(pod) => Some(pod),
         _ => None,
     };
@@ -99,9 +99,9 @@ pub(crate) async fn silence() {
         }
         late.push(last.elapsed().saturating_sub(GRACE).as_secs_f64() * 1e3);
     }
-    keeper.abort();
+    heartbeats.abort();
     println!(
-        "silence of one of {NODES} nodes with {PODS} pods: all of its pods are told to go {late:.0?} ms after its grace"
+        "silence of one of {NODES} nodes with {PODS} pods: all of its pods are evicted {late:.0?} ms after its grace"
     );
     cluster.stop().await;
 }

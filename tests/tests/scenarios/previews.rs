@@ -27,30 +27,31 @@ spec: {containers: [{name: main, image: i, resources: {requests: {cpu: 3}}}]}
 ";
 
 const FULL: &str = "0/2 nodes are available: 2 Insufficient cpu.";
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn bound(world: &Snapshot) -> usize {
-    world.all::<Pod>().filter(|pod| !pod.spec.node_name.is_empty()).count()
+fn bound(snapshot: &Snapshot) -> usize {
+    snapshot.all::<Pod>().filter(|pod| !pod.spec.node_name.is_empty()).count()
 }
 
 #[test]
-fn a_pod_of_the_past_is_explained_as_things_stood() {
+fn a_past_placement_is_explained_with_the_state_at_that_time() {
     let mut simulation = Simulation::builder().nodes(2, size(4, 8)).start().expect("the cluster starts");
     let ran = simulation.run(async |cluster| {
         cluster.apply(PODS).await.expect("applied");
-        let waits = |world: &Snapshot| {
-            bound(world) == 2
-                && world.all::<Pod>().all(|pod| pod.status.conditions.iter().any(|c| c.kind == "PodScheduled"))
+        let waits = |snapshot: &Snapshot| {
+            bound(snapshot) == 2
+                && snapshot.all::<Pod>().all(|pod| pod.status.conditions.iter().any(|c| c.kind == "PodScheduled"))
         };
-        cluster.until("one waits", SOON, waits).await.expect("in time");
+        cluster.until("one waits", TIMEOUT, waits).await.expect("in time");
         let api = cluster.api();
         let (_, full) = api.kept().await.expect("there");
-        let world = cluster.until("one waits", SOON, waits).await.expect("in time");
-        let waiting = world.all::<Pod>().find(|pod| pod.spec.node_name.is_empty()).expect("one").metadata.name.clone();
-        let gone = world.all::<Pod>().find(|pod| !pod.spec.node_name.is_empty()).expect("two").metadata.name.clone();
+        let snapshot = cluster.until("one waits", TIMEOUT, waits).await.expect("in time");
+        let waiting =
+            snapshot.all::<Pod>().find(|pod| pod.spec.node_name.is_empty()).expect("one").metadata.name.clone();
+        let gone = snapshot.all::<Pod>().find(|pod| !pod.spec.node_name.is_empty()).expect("two").metadata.name.clone();
         cluster.delete::<Pod>("default", &gone).await.expect("deleted");
         cluster
-            .until("it has a place", SOON, |world| world.all::<Pod>().count() == 2 && bound(world) == 2)
+            .until("it has a place", TIMEOUT, |snapshot| snapshot.all::<Pod>().count() == 2 && bound(snapshot) == 2)
             .await
             .expect("in time");
         let (_, now) = api.kept().await.expect("there");
@@ -68,25 +69,25 @@ fn a_pod_of_the_past_is_explained_as_things_stood() {
 }
 
 #[test]
-fn what_is_not_there_yet_is_placed_for_a_try() {
+fn placement_is_previewed_for_objects_that_do_not_exist() {
     let mut simulation = Simulation::builder().nodes(2, size(4, 8)).start().expect("the cluster starts");
     let ran = simulation.run(async |cluster| {
         let manifest = "{replicas: 5, selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}}, \
                         spec: {containers: [{name: main, image: i, resources: {requests: {cpu: 2}}}]}}}";
         let manifest = format!("{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: web}}, spec: {manifest}}}");
         cluster.apply(&manifest).await.expect("applied");
-        let settled = |world: &Snapshot| bound(world) == 4;
-        let world = cluster.until("four fit", SOON, settled).await.expect("in time");
-        let web = Deployment::clone(world.all::<Deployment>().next().expect("there"));
+        let four_bound = |snapshot: &Snapshot| bound(snapshot) == 4;
+        let snapshot = cluster.until("four fit", TIMEOUT, four_bound).await.expect("in time");
+        let web = Deployment::clone(snapshot.all::<Deployment>().next().expect("there"));
         cluster.delete::<Deployment>("default", "web").await.expect("deleted");
-        cluster.until("all is gone", SOON, |world| world.all::<Pod>().count() == 0).await.expect("in time");
-        let foreseen = cluster.api().foresee(&Object::Deployment(Arc::new(web)), &WriteOptions::default()).await;
-        let left = cluster.until("nothing came of it", SOON, |world| world.all::<Pod>().count() == 0).await;
+        cluster.until("all is gone", TIMEOUT, |snapshot| snapshot.all::<Pod>().count() == 0).await.expect("in time");
+        let preview = cluster.api().foresee(&Object::Deployment(Arc::new(web)), &WriteOptions::default()).await;
+        let left = cluster.until("nothing came of it", TIMEOUT, |snapshot| snapshot.all::<Pod>().count() == 0).await;
         left.expect("in time");
-        foreseen.expect("admitted")
+        preview.expect("admitted")
     });
-    let foreseen = ran.expect("the run ends");
-    let on = |node: &str| foreseen.iter().filter(|pod| pod.node == node).count();
-    assert_eq!((on("node-1"), on("node-2"), on("")), (2, 2, 1), "{foreseen:?}");
-    assert!(foreseen[4].explanation.summary.starts_with(FULL), "{foreseen:?}");
+    let preview = ran.expect("the run ends");
+    let on = |node: &str| preview.iter().filter(|pod| pod.node == node).count();
+    assert_eq!((on("node-1"), on("node-2"), on("")), (2, 2, 1), "{preview:?}");
+    assert!(preview[4].explanation.summary.starts_with(FULL), "{preview:?}");
 }

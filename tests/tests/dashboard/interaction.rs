@@ -70,52 +70,52 @@ const SIZES: [(u32, u32); 3] = [(390, 844), (1920, 1080), (1280, 860)];
 
 /// Asserts that the page has no errors and does not overflow.
 async fn assert_clean(page: &mut Page, at: &str) {
-    assert_eq!(page.complaints, Vec::<String>::new(), "{at}");
+    assert_eq!(page.errors, Vec::<String>::new(), "{at}");
     let over = page.eval("document.documentElement.scrollWidth - innerWidth").await;
     assert_eq!(over, json!(0), "{at} is wider than the screen");
 }
 
 #[tokio::test]
-async fn people_see_and_steer_a_cluster() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("shop.yaml");
+async fn users_view_and_control_a_cluster() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("shop.yaml");
     std::fs::write(&file, MANIFEST).expect("written");
     let words = ["--simulated-nodes", "4", "-f", &file.display().to_string()];
     let (_up, link) = cluster(Options::with(&words));
     let browser = Browser::start();
     let mut page = browser.page(1280, 860).await;
-    page.prefer("light").await;
+    page.set_theme("light").await;
 
     // The link signs in and disappears from the URL; the overview shows the problem and a fix.
     page.open(&link).await;
-    page.sees("One thing needs you.").await;
+    page.wait_text("One thing needs you.").await;
     assert!(!page.eval("location.href").await.to_string().contains("sign-in"));
     assert_eq!(page.eval("document.cookie").await, "", "scripts cannot read it");
-    page.sees("vision: its pod pending").await;
-    page.sees("is closest: it lacks").await;
+    page.wait_text("vision: its pod pending").await;
+    page.wait_text("is closest: it lacks").await;
 
     // Names and logs are shown as text, including markup and characters that change the text
     // direction.
-    page.go("#/pod/default/printer").await;
-    page.sees("<b onclick=alert(3)>bold</b> red ␁\\u202etxt").await;
-    page.go("#/workload/Deployment/default/vision").await;
-    page.sees("of <img src=x onerror=alert(1)>").await;
+    page.navigate("#/pod/default/printer").await;
+    page.wait_text("<b onclick=alert(3)>bold</b> red ␁\\u202etxt").await;
+    page.navigate("#/workload/Deployment/default/vision").await;
+    page.wait_text("of <img src=x onerror=alert(1)>").await;
     assert_eq!(page.eval("document.querySelectorAll('main img, main b[onclick]').length").await, 0);
 
     // Actions have a preview, the server validates them, and the result appears without a reload.
-    page.go("#/workload/Deployment/default/checkout").await;
+    page.navigate("#/workload/Deployment/default/checkout").await;
     page.click("Scale").await;
-    page.sees("It has 6 pods already.").await;
+    page.wait_text("It has 6 pods already.").await;
     page.eval("document.querySelector('dialog input').select()").await;
-    page.write("8").await;
-    page.sees("2 pods more: 6 → 8.").await;
-    page.sees("A dry run went well.").await;
-    page.picture("scale").await;
+    page.type_text("8").await;
+    page.wait_text("2 pods more: 6 → 8.").await;
+    page.wait_text("A dry run went well.").await;
+    page.screenshot("scale").await;
     page.press("Enter").await;
-    page.sees("8 of 8 pods are ready.").await;
+    page.wait_text("8 of 8 pods are ready.").await;
 
     // Changes appear within 200 ms on an idle machine, but other tests run in parallel.
-    page.go("#/map").await;
+    page.navigate("#/map").await;
     page.until("document.querySelector('.nodes li')").await;
     let mut quickest = f64::MAX;
     for closed in [true, false, true, false] {
@@ -124,63 +124,63 @@ async fn people_see_and_steer_a_cluster() {
     }
     eprintln!("a change is seen after {quickest:.0} ms");
 
-    past(&mut page).await;
+    check_history(&mut page).await;
     create(&mut page).await;
-    keys(&mut page).await;
+    check_keyboard(&mut page).await;
     assert_clean(&mut page, "after all of it").await;
-    pictures(&mut page).await;
+    take_screenshots(&mut page).await;
 }
 
 /// Shows a past state of the cluster and returns to the present.
-async fn past(page: &mut Page) {
-    page.go("#/").await;
+async fn check_history(page: &mut Page) {
+    page.navigate("#/").await;
     let before = page.eval("new Date(Date.now() - 1000).toISOString()").await;
     page.click("vision").await;
     page.click("Delete").await;
-    page.sees("Its pod is deleted").await;
+    page.wait_text("Its pod is deleted").await;
     page.click("Delete").await;
     page.until("location.hash === '#/workloads'").await;
-    page.go("#/").await;
-    page.sees("All is well.").await;
-    page.go(&format!("#/?at={}", before.as_str().expect("a time"))).await;
-    page.sees("One thing needs you.").await;
-    page.sees("What came next").await;
+    page.navigate("#/").await;
+    page.wait_text("All is well.").await;
+    page.navigate(&format!("#/?at={}", before.as_str().expect("a time"))).await;
+    page.wait_text("One thing needs you.").await;
+    page.wait_text("What came next").await;
     assert_eq!(page.eval("document.documentElement.dataset.when").await, "past");
-    page.picture("past").await;
+    page.screenshot("past").await;
     // Before the start of the history.
-    page.go("#/?at=2001-01-01T00:00:00Z").await;
+    page.navigate("#/?at=2001-01-01T00:00:00Z").await;
     page.click("Back to now").await;
-    page.sees("All is well.").await;
+    page.wait_text("All is well.").await;
 }
 
 /// Creates a workload with the form; the server validates the input.
 async fn create(page: &mut Page) {
-    page.go("#/create").await;
-    page.sees("The server would accept this").await;
+    page.navigate("#/create").await;
+    page.wait_text("The server would accept this").await;
     page.eval("document.querySelector('[name=name]').select()").await;
-    page.write("Not A Name").await;
-    page.sees("The server would refuse this").await;
-    page.sees("metadata.name").await;
-    page.picture("refused").await;
+    page.type_text("Not A Name").await;
+    page.wait_text("The server would refuse this").await;
+    page.wait_text("metadata.name").await;
+    page.screenshot("refused").await;
     page.eval("document.querySelector('[name=name]').select()").await;
-    page.write("hello").await;
-    page.sees("Deployment hello in default").await;
+    page.type_text("hello").await;
+    page.wait_text("Deployment hello in default").await;
     page.click("Create").await;
-    page.sees("2 of 2 pods are ready.").await;
+    page.wait_text("2 of 2 pods are ready.").await;
 }
 
 /// Navigates and performs actions with the keyboard only.
-async fn keys(page: &mut Page) {
+async fn check_keyboard(page: &mut Page) {
     page.press("m").await;
     page.until("location.hash === '#/map'").await;
     page.press("/").await;
-    page.write("checkout deployment").await;
+    page.type_text("checkout deployment").await;
     page.press("Escape").await;
     page.press("/").await;
-    page.write("printer pod").await;
+    page.type_text("printer pod").await;
     page.press("Enter").await;
     page.until("location.hash === '#/pod/default/printer'").await;
-    page.go("#/map").await;
+    page.navigate("#/map").await;
     page.until("document.querySelector('canvas')").await;
     page.eval("document.querySelector('canvas').focus()").await;
     page.press("ArrowRight").await;
@@ -190,21 +190,22 @@ async fn keys(page: &mut Page) {
 
 /// Opens every page in three screen sizes, and in dark mode on a phone, and checks accessibility. A
 /// theme only changes contrasts.
-async fn pictures(page: &mut Page) {
-    let mut barriers = Vec::new();
+async fn take_screenshots(page: &mut Page) {
+    let mut violations = Vec::new();
     for (name, hash) in PAGES {
-        page.go(hash).await;
+        page.navigate(hash).await;
         for (theme, rules, sizes) in [("light", WCAG, &SIZES[..]), ("dark", CONTRAST, &SIZES[..1])] {
-            page.prefer(theme).await;
+            page.set_theme(theme).await;
             for &(width, height) in sizes {
                 page.resize(width, height).await;
                 page.until("document.querySelector('h1')?.textContent").await;
-                page.picture(&format!("{name}-{width}-{theme}")).await;
+                page.screenshot(&format!("{name}-{width}-{theme}")).await;
                 assert_clean(page, &format!("{name} at {width}")).await;
             }
-            barriers
-                .extend(page.barriers(rules).await.into_iter().map(|barrier| format!("{name}, {theme}: {barrier}")));
+            violations.extend(
+                page.axe_violations(rules).await.into_iter().map(|barrier| format!("{name}, {theme}: {barrier}")),
+            );
         }
     }
-    assert!(barriers.is_empty(), "\n{}", barriers.join("\n"));
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }

@@ -24,20 +24,20 @@ pub(crate) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deploymen
 pub(crate) const TOKEN: &str = "good-token";
 
 /// The service and its dependencies.
-pub(crate) struct World {
+pub(crate) struct TestEnv {
     pub(crate) service: ApiService,
     pub(crate) store: MemoryStore,
     pub(crate) clock: Arc<ManualClock>,
 }
 
 /// A complete response.
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) code: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) bytes: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     /// Returns the body as JSON, or null if it is not JSON.
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.bytes).unwrap_or(Value::Null)
@@ -53,7 +53,7 @@ impl Answer {
 
     /// Returns the message of a `Status` with this code and reason.
     #[track_caller]
-    pub(crate) fn refusal(&self, code: u16, reason: &str) -> String {
+    pub(crate) fn failure(&self, code: u16, reason: &str) -> String {
         let status = self.expect(code);
         assert_eq!(
             (&status["kind"], &status["apiVersion"], &status["status"]),
@@ -72,13 +72,13 @@ impl Answer {
 }
 
 /// A request builder.
-pub(crate) struct Ask<'a> {
-    world: &'a World,
+pub(crate) struct TestRequest<'a> {
+    env: &'a TestEnv,
     request: http::request::Builder,
     body: Body,
 }
 
-impl Ask<'_> {
+impl TestRequest<'_> {
     pub(crate) fn header(mut self, name: header::HeaderName, value: &str) -> Self {
         self.request = self.request.header(name, value);
         self
@@ -91,17 +91,17 @@ impl Ask<'_> {
     }
 
     pub(crate) async fn open(self) -> Response<Body> {
-        self.world.service.call(self.request.body(self.body).expect("a request")).await
+        self.env.service.call(self.request.body(self.body).expect("a request")).await
     }
 
-    pub(crate) async fn send(self) -> Answer {
+    pub(crate) async fn send(self) -> TestResponse {
         let (parts, body) = self.open().await.into_parts();
         let bytes = body.collect_all().await.expect("the body ends in order");
-        Answer { code: parts.status, headers: parts.headers, bytes }
+        TestResponse { code: parts.status, headers: parts.headers, bytes }
     }
 }
 
-impl World {
+impl TestEnv {
     /// Creates a cluster with the initial namespaces.
     pub(crate) async fn new() -> Self {
         Self::with_runtime("process", None).await
@@ -128,45 +128,48 @@ impl World {
         api.bootstrap().await.expect("the store is there");
         let tokens = TokenTable::new([(TOKEN.to_owned(), User::master("token-bearer"))]);
         let service = ApiService::new(api, ServiceConfig { tokens, ..ServiceConfig::default() });
-        World { service, store, clock }
+        TestEnv { service, store, clock }
     }
 
     /// Starts an anonymous request.
-    pub(crate) fn anonymous(&self, method: Method, path: &str) -> Ask<'_> {
-        Ask { world: self, request: Request::builder().method(method).uri(path), body: Body::empty() }
+    pub(crate) fn anonymous(&self, method: Method, path: &str) -> TestRequest<'_> {
+        TestRequest { env: self, request: Request::builder().method(method).uri(path), body: Body::empty() }
     }
 
     /// Starts a request of a user.
-    pub(crate) fn ask_as(&self, user: User, method: Method, path: &str) -> Ask<'_> {
+    pub(crate) fn request_as(&self, user: User, method: Method, path: &str) -> TestRequest<'_> {
         let mut ask = self.anonymous(method, path);
         ask.request = ask.request.extension(user);
         ask
     }
 
     /// Starts a request of the administrator.
-    pub(crate) fn ask(&self, method: Method, path: &str) -> Ask<'_> {
-        self.ask_as(User::master("admin"), method, path)
+    pub(crate) fn request(&self, method: Method, path: &str) -> TestRequest<'_> {
+        self.request_as(User::master("admin"), method, path)
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
-        self.ask(Method::GET, path).send().await
+    pub(crate) async fn get(&self, path: &str) -> TestResponse {
+        self.request(Method::GET, path).send().await
     }
 
-    pub(crate) async fn delete(&self, path: &str) -> Answer {
-        self.ask(Method::DELETE, path).send().await
+    pub(crate) async fn delete(&self, path: &str) -> TestResponse {
+        self.request(Method::DELETE, path).send().await
     }
 
-    pub(crate) async fn post(&self, path: &str, value: &Value) -> Answer {
-        self.ask(Method::POST, path).body("application/json", value.to_string()).send().await
+    pub(crate) async fn post(&self, path: &str, value: &Value) -> TestResponse {
+        self.request(Method::POST, path).body("application/json", value.to_string()).send().await
     }
 
-    pub(crate) async fn put(&self, path: &str, value: &Value) -> Answer {
-        self.ask(Method::PUT, path).body("application/json", value.to_string()).send().await
+    pub(crate) async fn put(&self, path: &str, value: &Value) -> TestResponse {
+        self.request(Method::PUT, path).body("application/json", value.to_string()).send().await
     }
 
     /// Sends a patch; `form` is `json`, `merge` or `strategic-merge`.
-    pub(crate) async fn patch(&self, path: &str, form: &str, value: &Value) -> Answer {
-        self.ask(Method::PATCH, path).body(&format!("application/{form}-patch+json"), value.to_string()).send().await
+    pub(crate) async fn patch(&self, path: &str, form: &str, value: &Value) -> TestResponse {
+        self.request(Method::PATCH, path)
+            .body(&format!("application/{form}-patch+json"), value.to_string())
+            .send()
+            .await
     }
 
     /// Creates a ConfigMap with one label and returns it.
@@ -177,7 +180,7 @@ impl World {
 
     /// Opens a watch and returns its frames.
     pub(crate) async fn watch(&self, path: &str) -> Frames {
-        let (parts, body) = self.ask(Method::GET, path).open().await.into_parts();
+        let (parts, body) = self.request(Method::GET, path).open().await.into_parts();
         if parts.status != StatusCode::OK {
             let bytes = body.collect_all().await.unwrap_or_default();
             panic!("{path}: {} {}", parts.status, String::from_utf8_lossy(&bytes));
@@ -208,7 +211,7 @@ impl Frames {
     /// Returns the next frame, which must be available.
     #[track_caller]
     pub(crate) fn ready(&mut self) -> Value {
-        self.poll().expect("a frame is there").expect("the watch goes on")
+        self.poll().expect("a frame is there").expect("the watch is open")
     }
 
     /// Polls without waiting: pending, the end, or a frame.
@@ -234,7 +237,7 @@ struct TwoLines;
 #[async_trait::async_trait]
 impl LogSource for TwoLines {
     async fn logs(&self, node: &str, _: &Key, query: LogQuery) -> Result<Box<dyn LogStream>, ApiError> {
-        let asked = format!(
+        let echoed = format!(
             "{node} {} tail={:?} since={:?} timestamps={} limit={:?}\n",
             query.container,
             query.tail,
@@ -242,7 +245,7 @@ impl LogSource for TwoLines {
             query.timestamps,
             query.limit_bytes
         );
-        Ok(Box::new(Lines { lines: vec!["second\n".into(), asked], follow: query.follow }))
+        Ok(Box::new(Lines { lines: vec!["second\n".into(), echoed], follow: query.follow }))
     }
 }
 

@@ -16,12 +16,12 @@ use steersman_driver::controllers::{self, ControllerHost, ReasonLog};
 use steersman_driver::scheduler::{self, Records, SchedulerCore};
 use steersman_driver::spawner::SpawnHandle;
 
-use crate::faults::Mortal;
+use crate::faults::CrashingClient;
 use crate::history::{self, History, State};
 
-/// Time limit for an undisturbed cluster to settle, above the longest back-off plus a rollout
+/// Time limit for an undisturbed cluster to go idle, above the longest back-off plus a rollout
 /// deadline.
-const REST: Duration = Duration::from_secs(1200);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1200);
 
 /// Settings of a cluster.
 #[derive(Clone)]
@@ -64,13 +64,13 @@ pub(crate) fn slow_to_open(_: &ContainerSpec) -> SimulatedLife {
 }
 
 /// The cluster.
-pub(crate) struct World {
+pub(crate) struct TestEnv {
     pub(crate) cluster: SimulatedCluster,
     pub(crate) api: Arc<Api>,
     /// Schedulers in addition to that of the cluster.
     schedulers: Vec<SpawnHandle>,
     /// Number of schedulers created; each has its own random sequence.
-    made: u32,
+    created: u32,
 }
 
 /// Runs a scenario, then checks every revision of its history with the common invariants and with
@@ -80,60 +80,65 @@ pub(crate) struct World {
 /// When the scenario or an invariant fails.
 pub(crate) fn check(
     setup: Setup,
-    scenario: impl AsyncFnOnce(&mut World) + Send,
+    scenario: impl AsyncFnOnce(&mut TestEnv) + Send,
     expect: impl FnOnce(&History),
 ) -> History {
     let mut simulation = setup.builder().start().expect("the cluster starts");
     let played = simulation.run(async move |cluster| {
-        let mut world = World::of(cluster, setup.schedulers);
-        scenario(&mut world).await;
-        world.comes_to_rest().await;
+        let mut env = TestEnv::of(cluster, setup.schedulers);
+        scenario(&mut env).await;
+        env.wait_until_idle().await;
     });
     played.expect("the scenario ends");
     let history = History::of(simulation.trace());
-    history::keeps_the_rules(&history);
+    history::check_invariants(&history);
     expect(&history);
     history
 }
 
-impl World {
-    fn of(cluster: &SimulatedCluster, schedulers: usize) -> World {
+impl TestEnv {
+    fn of(cluster: &SimulatedCluster, schedulers: usize) -> TestEnv {
         let (cluster, api) = (cluster.clone(), cluster.api().clone());
-        let mut world = World { cluster, api, schedulers: Vec::new(), made: 0 };
+        let mut env = TestEnv { cluster, api, schedulers: Vec::new(), created: 0 };
         for _ in 1..schedulers {
-            world.add_scheduler();
+            env.add_scheduler();
         }
-        world
+        env
     }
 
     /// Waits until a condition holds, while the controllers crash after every `writes` writes and
     /// new ones without memory replace them. Returns the number of crashes.
-    pub(crate) async fn with_mortals(&mut self, writes: usize, what: &str, holds: impl Fn(&State) -> bool) -> usize {
-        let deaths = Arc::new(AtomicUsize::new(0));
-        let (client, clock, counted) = (self.cluster.client(), self.cluster.clock(), deaths.clone());
+    pub(crate) async fn with_crashing_controllers(
+        &mut self,
+        writes: usize,
+        description: &str,
+        holds: impl Fn(&State) -> bool,
+    ) -> usize {
+        let crashes = Arc::new(AtomicUsize::new(0));
+        let (client, clock, counted) = (self.cluster.client(), self.cluster.clock(), crashes.clone());
         self.cluster.kill_controllers();
-        let mortals = self.cluster.spawn("mortal-controllers", async move {
+        let crashing_parts = self.cluster.spawn("mortal-controllers", async move {
             loop {
-                let mortal = Arc::new(Mortal::new(client.clone(), writes));
+                let crashing = Arc::new(CrashingClient::new(client.clone(), writes));
                 let host = ControllerHost::new(reconcile::all(&reconcile::Settings::default()), ReasonLog::default());
                 tokio::select! {
                     biased;
-                    () = mortal.died() => {}
-                    () = controllers::run(host, mortal.clone(), clock.clone()) => {}
+                    () = crashing.crashed() => {}
+                    () = controllers::run(host, crashing.clone(), clock.clone()) => {}
                 }
                 counted.fetch_add(1, Ordering::Relaxed);
             }
         });
-        self.within(Duration::from_secs(600), what, holds).await;
-        drop(mortals);
+        self.within(Duration::from_secs(600), description, holds).await;
+        drop(crashing_parts);
         self.cluster.start_controllers();
-        deaths.load(Ordering::Relaxed)
+        crashes.load(Ordering::Relaxed)
     }
 
     fn scheduler(&mut self) -> SchedulerCore {
         let context = SchedulingContext::new(default_profiles(), "simulated");
-        self.made += 1;
-        let (clock, entropy) = (self.cluster.clock(), self.cluster.entropy(self.made));
+        self.created += 1;
+        let (clock, entropy) = (self.cluster.clock(), self.cluster.entropy(self.created));
         SchedulerCore::new(Arc::new(DefaultScheduler), context, Records::default(), clock, entropy)
     }
 
@@ -142,27 +147,27 @@ impl World {
         self.schedulers.push(self.cluster.spawn("another-scheduler", run));
     }
 
-    /// Like [`World::with_mortals`], with a scheduler instead of the controllers.
-    pub(crate) async fn with_mortal_scheduler(
+    /// Like [`TestEnv::with_crashing_controllers`], with a scheduler instead of the controllers.
+    pub(crate) async fn with_crashing_scheduler(
         &mut self,
         writes: usize,
-        what: &str,
+        description: &str,
         holds: impl Fn(&State) -> bool,
     ) -> usize {
         self.schedulers.clear();
         self.cluster.kill_scheduler();
         let end = self.now() + Duration::from_secs(600);
-        for deaths in 0.. {
-            let mortal = Arc::new(Mortal::new(self.cluster.client(), writes));
-            let run = scheduler::run(self.scheduler(), mortal.clone(), self.cluster.clock());
+        for crashes in 0.. {
+            let crashing = Arc::new(CrashingClient::new(self.cluster.client(), writes));
+            let run = scheduler::run(self.scheduler(), crashing.clone(), self.cluster.clock());
             let left = end.saturating_sub(self.now());
             tokio::select! {
                 biased;
-                () = mortal.died() => {}
+                () = crashing.crashed() => {}
                 () = run => {}
-                _ = self.within(left, what, &holds) => {
+                _ = self.within(left, description, &holds) => {
                     self.cluster.start_scheduler();
-                    return deaths;
+                    return crashes;
                 }
             }
         }
@@ -175,7 +180,7 @@ impl World {
     }
 
     /// Ends the agent of a machine; its pods keep running.
-    pub(crate) fn silence(&self, node: &str) {
+    pub(crate) fn kill_agent(&self, node: &str) {
         self.cluster.kill_agent(node).expect("a known machine");
     }
 
@@ -196,7 +201,7 @@ impl World {
     }
 
     /// Advances the time.
-    pub(crate) async fn pass(&self, time: Duration) {
+    pub(crate) async fn advance(&self, time: Duration) {
         self.cluster.sleep(time).await;
     }
 
@@ -236,8 +241,8 @@ impl World {
     }
 
     /// Waits for a minute with only heartbeats; continued writes indicate a loop.
-    async fn comes_to_rest(&self) {
-        let rest = self.cluster.rest(Duration::from_secs(60), REST).await;
+    async fn wait_until_idle(&self) {
+        let rest = self.cluster.rest(Duration::from_secs(60), IDLE_TIMEOUT).await;
         rest.unwrap_or_else(|never| panic!("{never}"));
     }
 
@@ -247,13 +252,13 @@ impl World {
     }
 
     /// Waits until a condition holds, checking it after every change, and returns that state.
-    pub(crate) async fn until(&self, what: &str, holds: impl Fn(&State) -> bool) -> State {
-        self.within(Duration::from_secs(60), what, holds).await
+    pub(crate) async fn until(&self, description: &str, holds: impl Fn(&State) -> bool) -> State {
+        self.within(Duration::from_secs(60), description, holds).await
     }
 
-    /// Like [`World::until`], with a time limit by the cluster's clock.
-    pub(crate) async fn within(&self, limit: Duration, what: &str, holds: impl Fn(&State) -> bool) -> State {
-        let held = self.cluster.until(what, limit, |world| holds(&State::of(world.clone()))).await;
+    /// Like [`TestEnv::until`], with a time limit by the cluster's clock.
+    pub(crate) async fn within(&self, limit: Duration, description: &str, holds: impl Fn(&State) -> bool) -> State {
+        let held = self.cluster.until(description, limit, |snapshot| holds(&State::of(snapshot.clone()))).await;
         State::of(held.unwrap_or_else(|timeout| panic!("{timeout}")))
     }
 }

@@ -7,7 +7,7 @@ use steersman::compat::{AutoScalingConfig, KubernetesOrchestrator, Pod, PodPhase
 use steersman_tests::kubectl::{Kubectl, binaries};
 use steersman_tests::wait;
 
-use crate::{SOON, has};
+use crate::{TIMEOUT, has};
 
 fn pod(pod_id: &str, name: &str) -> Pod {
     Pod { pod_id: pod_id.into(), name: name.into(), container_image: "nginx:latest".into(), ..Pod::default() }
@@ -23,12 +23,12 @@ fn line(table: &str, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn what_the_founding_orchestrator_schedules_is_seen_by_kubectl() {
-    let home = tempfile::tempdir().expect("a folder");
-    let cluster = Cluster::builder().data_dir(home.path()).listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+fn pods_of_the_compat_orchestrator_are_visible_to_kubectl() {
+    let data_dir = tempfile::tempdir().expect("a folder");
+    let cluster = Cluster::builder().data_dir(data_dir.path()).listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
     let k8s = KubernetesOrchestrator::start("node-1", cluster).expect("starts");
     for binary in binaries() {
-        let k = Kubectl::new(binary, &home.path().join("kubeconfig"));
+        let k = Kubectl::new(binary, &data_dir.path().join("kubeconfig"));
         let [id, name] = ["pod", "app"].map(|word| format!("{word}-{}", k.minor()));
 
         let nodes = k.ok(&["get", "nodes", "-L", "zone,node-type"]);
@@ -38,29 +38,29 @@ fn what_the_founding_orchestrator_schedules_is_seen_by_kubectl() {
         }
 
         assert!(k8s.schedule_pod(pod(&id, &name)));
-        let said = k8s.get_pod_status(&id).expect("scheduled");
+        let status = k8s.get_pod_status(&id).expect("scheduled");
         let pods = k.ok(&["get", "pods", "-o", "wide"]);
         assert_eq!(line(&pods, &id)[1..3], ["1/1", "Running"], "{pods}");
-        assert_eq!(line(&pods, &id)[6], said.node_id, "{pods}");
+        assert_eq!(line(&pods, &id)[6], status.node_id, "{pods}");
         let requests = k.ok(&["get", "pod", &id, "-o", "jsonpath={.spec.containers[0].resources.requests}"]);
         assert_eq!(requests, r#"{"cpu":"500m","memory":"512M"}"#);
         assert_eq!(k.ok(&["get", "replicaset", "--ignore-not-found", &name]), "", "a pod stands for itself");
 
         let config = AutoScalingConfig { deployment_name: name.clone(), ..AutoScalingConfig::default() };
         k8s.configure_autoscaling(config).expect("taken");
-        k.becomes(SOON, &format!("replicaset/{name}"), "{.status.readyReplicas}", "2");
+        k.wait_for(TIMEOUT, &format!("replicaset/{name}"), "{.status.readyReplicas}", "2");
         let sets = k.ok(&["get", "replicasets"]);
         assert_eq!(line(&sets, &name)[1..4], ["2", "2", "2"], "{sets}");
         // It returns the result of the last evaluation.
         k8s.check_autoscaling();
-        k.becomes(SOON, &format!("hpa/{name}"), "{.status.currentReplicas}", "2");
+        k.wait_for(TIMEOUT, &format!("hpa/{name}"), "{.status.currentReplicas}", "2");
         let scalers = k.ok(&["get", "hpa"]);
         let scaler = line(&scalers, &name);
         assert_eq!(scaler[1], format!("ReplicaSet/{name}"), "{scalers}");
         has(&scalers, "/70%");
         has(&scalers, "/80%");
-        let [.., least, most, now, _age] = &scaler[..] else { panic!("{scalers}") };
-        assert_eq!([least, most, now], ["2", "10", "2"], "{scalers}");
+        let [.., min, max, now, _age] = &scaler[..] else { panic!("{scalers}") };
+        assert_eq!([min, max, now], ["2", "10", "2"], "{scalers}");
         let running = k8s.get_cluster_stats().running_pods;
         assert_eq!(k.ok(&["get", "pods", "-o", "name"]).lines().count(), running, "as many as the service counts");
 
@@ -69,11 +69,11 @@ fn what_the_founding_orchestrator_schedules_is_seen_by_kubectl() {
         k.fails(&["get", "pod", "large"], &["not found"]);
         k.ok(&["delete", "hpa,replicaset", &name]);
         let left = || k.ok(&["get", "pod", &id, "--ignore-not-found"]);
-        wait::until(SOON, "the pod goes with its set", || left().is_empty(), left);
+        wait::until(TIMEOUT, "the pod goes with its set", || left().is_empty(), left);
         assert_eq!(k8s.get_pod_status(&id), None);
         let by_hand = ["run", "by-hand", "--image=nginx", r#"--overrides={"spec":{"runtimeClassName":"simulated"}}"#];
         k.ok(&by_hand);
-        k.becomes(SOON, "pod/by-hand", "{.status.phase}", "Running");
+        k.wait_for(TIMEOUT, "pod/by-hand", "{.status.phase}", "Running");
         assert_eq!(k8s.get_pod_status("by-hand").map(|pod| pod.phase), Some(PodPhase::Running));
         k.ok(&["delete", "pod", "by-hand"]);
     }

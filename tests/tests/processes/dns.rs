@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 
 use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::Kubectl;
-use steersman_tests::load::ask;
+use steersman_tests::load::fetch;
 use steersman_tests::netns::Hosts;
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::eventually;
 
-use super::SOON;
+use super::TIMEOUT;
 
 const PODS: usize = 4;
 
@@ -55,11 +55,11 @@ spec:
 }
 
 /// Sends requests until the first pod responds with the whole chain.
-fn is_whole(address: SocketAddr) {
+fn wait_for_chain(address: SocketAddr) {
     let whole: String = (0..PODS).map(|n| format!("chain-{n} v1\n")).collect();
-    eventually(SOON, "every pod reaches the next by its name", || {
-        let answer = ask(address).map_err(|why| format!("{why:?}"))?;
-        if answer.trim() == whole.trim() { Ok(()) } else { Err(answer) }
+    eventually(TIMEOUT, "every pod reaches the next by its name", || {
+        let response = fetch(address).map_err(|reason| format!("{reason:?}"))?;
+        if response.trim() == whole.trim() { Ok(()) } else { Err(response) }
     });
 }
 
@@ -74,11 +74,11 @@ fn apply(k: &Kubectl) -> SocketAddr {
 fn pods_find_each_other_by_name_on_one_host() {
     let up = SteerUp::start();
     let k = up.kubectl();
-    is_whole(apply(&k));
+    wait_for_chain(apply(&k));
     // A recreated pod has a new address but the same name.
     k.ok(&["delete", "pod/chain-2", "--timeout=30s"]);
     k.ok(&["rollout", "status", "statefulset/chain", "--timeout=60s"]);
-    is_whole(k.service_address("door", 8080));
+    wait_for_chain(k.service_address("door", 8080));
 }
 
 #[test]
@@ -90,13 +90,13 @@ fn pods_find_each_other_by_name_across_hosts() {
         let up = SteerUp::start_with(Options { listen: Some(listen), ..Options::default() });
         let k = up.kubectl();
         let _second = hosts.on(1, || Agent::join(&up, "second"));
-        k.becomes(SOON, "node/second", "{.status.conditions[?(@.type==\"Ready\")].status}", "True");
+        k.wait_for(TIMEOUT, "node/second", "{.status.conditions[?(@.type==\"Ready\")].status}", "True");
         let address = apply(&k);
         let nodes = k.ok(&["get", "pods", "--output", "jsonpath={.items[*].spec.nodeName}"]);
         let nodes: BTreeSet<&str> = nodes.split_whitespace().collect();
         assert_eq!(nodes.len(), 2, "not spread: {nodes:?}");
         for side in [0, 1] {
-            hosts.on(side, || is_whole(address));
+            hosts.on(side, || wait_for_chain(address));
         }
     });
 }

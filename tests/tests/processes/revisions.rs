@@ -23,7 +23,7 @@ fn now() -> String {
 }
 
 #[test]
-fn what_was_can_be_looked_at_also_after_a_restart() {
+fn the_history_is_readable_before_and_after_a_restart() {
     let mut up = SteerUp::start();
     let kubectl = up.kubectl();
     let revision = |name: &str| kubectl.ok(&["get", "configmap", name, "-o", "jsonpath={.metadata.resourceVersion}"]);
@@ -61,7 +61,7 @@ fn what_was_can_be_looked_at_also_after_a_restart() {
             &["- configmaps/menu in default", "1 object differs"],
         );
         let data = up.data();
-        up.end(Signal::TERM);
+        up.stop(Signal::TERM);
         up = SteerUp::start_with(Options { data: Some(data), ..Options::default() });
     }
 }

@@ -1,6 +1,6 @@
-//! Import circles between the files of a crate.
+//! Import cycles between the files of a crate.
 //!
-//! Two files may import each other; a circle of more files is a subject without an order to read it
+//! Two files may import each other; a cycle of more files is a subject without an order to read it
 //! in. A module and the modules that it contains are one subject, so imports between them do not
 //! count. Neither do tests.
 
@@ -11,47 +11,47 @@ use syn::{Attribute, Item, ItemMod, ItemUse, UseTree};
 
 use crate::tree::File;
 
-/// Largest circle that is allowed.
+/// Largest cycle that is allowed.
 const MAX_FILES: usize = 2;
 
 /// Path of a module or item from the root of its crate.
 type Path = Vec<String>;
 
-/// Returns a sentence for each circle of more than two files in the crate with this root file, such
+/// Returns a sentence for each cycle of more than two files in the crate with this root file, such
 /// as `adapters/http/src/lib.rs`.
 #[must_use]
-pub fn import_circles(files: &[File], root: &str) -> Vec<String> {
+pub fn import_cycles(files: &[File], root: &str) -> Vec<String> {
     let texts: BTreeMap<&str, &str> = files.iter().map(|file| (file.path.as_str(), file.text.as_str())).collect();
-    let folder = root.rsplit_once('/').map_or("", |(folder, _)| folder);
+    let dir = root.rsplit_once('/').map_or("", |(dir, _)| dir);
     let mut modules = Modules { texts, found: BTreeMap::new() };
-    modules.add(Path::new(), root, folder);
+    modules.add(Path::new(), root, dir);
     let imports = modules.imports();
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     let mut done = BTreeSet::new();
     for module in imports.keys() {
         if done.contains(module) {
             continue;
         }
-        let circle: Vec<&Path> = reachable(&imports, module)
+        let cycle: Vec<&Path> = reachable(&imports, module)
             .into_iter()
             .filter(|other| reachable(&imports, other).contains(module))
             .collect();
-        done.extend(circle.iter().copied());
-        if circle.len() > MAX_FILES {
-            let names: Vec<String> = circle.iter().map(|path| path.join("::")).collect();
-            wrong.push(format!("{root}: {} files import each other in a circle: {}", circle.len(), names.join(", ")));
+        done.extend(cycle.iter().copied());
+        if cycle.len() > MAX_FILES {
+            let names: Vec<String> = cycle.iter().map(|path| path.join("::")).collect();
+            errors.push(format!("{root}: {} files import each other in a cycle: {}", cycle.len(), names.join(", ")));
         }
     }
-    wrong
+    errors
 }
 
 /// Returns the modules that a module imports, also through others.
 fn reachable<'a>(imports: &'a BTreeMap<Path, BTreeSet<Path>>, from: &Path) -> BTreeSet<&'a Path> {
     let mut found = BTreeSet::new();
-    let mut open: Vec<&Path> = imports.get(from).into_iter().flatten().collect();
-    while let Some(next) = open.pop() {
+    let mut pending: Vec<&Path> = imports.get(from).into_iter().flatten().collect();
+    while let Some(next) = pending.pop() {
         if found.insert(next) {
-            open.extend(imports.get(next).into_iter().flatten());
+            pending.extend(imports.get(next).into_iter().flatten());
         }
     }
     found
@@ -64,7 +64,7 @@ struct Modules<'a> {
 
 impl Modules<'_> {
     /// Adds a file and the files of the modules that it declares.
-    fn add(&mut self, path: Path, file: &str, folder: &str) {
+    fn add(&mut self, path: Path, file: &str, dir: &str) {
         let text = self.texts.get(file).unwrap_or_else(|| panic!("{file} does not exist"));
         let parsed = syn::parse_file(text).unwrap_or_else(|error| panic!("{file}: {error}"));
         for item in &parsed.items {
@@ -73,10 +73,10 @@ impl Modules<'_> {
             if is_test(attrs) || name == "tests" || name == "testing" {
                 continue;
             }
-            let inner = format!("{folder}/{name}");
-            let place = [format!("{inner}.rs"), format!("{inner}/mod.rs")];
-            if let Some(place) = place.iter().find(|place| self.texts.contains_key(place.as_str())) {
-                self.add([&path[..], &[name]].concat(), place, &inner);
+            let inner = format!("{dir}/{name}");
+            let candidate = [format!("{inner}.rs"), format!("{inner}/mod.rs")];
+            if let Some(candidate) = candidate.iter().find(|candidate| self.texts.contains_key(candidate.as_str())) {
+                self.add([&path[..], &[name]].concat(), candidate, &inner);
             }
         }
         self.found.insert(path, parsed);
@@ -84,25 +84,26 @@ impl Modules<'_> {
 
     /// Returns for each module the other modules whose items it names.
     fn imports(&self) -> BTreeMap<Path, BTreeSet<Path>> {
-        let named: BTreeMap<&Path, Named<'_>> =
-            self.found.iter().map(|(path, file)| (path, self.named(path, file))).collect();
-        let exports: BTreeMap<Path, &Path> = named
+        let references: BTreeMap<&Path, References<'_>> =
+            self.found.iter().map(|(path, file)| (path, self.references(path, file))).collect();
+        let exports: BTreeMap<Path, &Path> = references
             .values()
-            .flat_map(|named| named.exports.iter().map(|(name, target)| (name.clone(), target)))
+            .flat_map(|references| references.exports.iter().map(|(name, target)| (name.clone(), target)))
             .collect();
         let mut imports = BTreeMap::new();
-        for (module, named) in &named {
-            let targets = named.paths.iter().filter_map(|path| self.definition(&exports, path));
+        for (module, references) in &references {
+            let targets = references.paths.iter().filter_map(|path| self.definition(&exports, path));
             let others = targets.filter(|target| !target.starts_with(module) && !module.starts_with(target));
             imports.insert((*module).clone(), others.collect());
         }
         imports
     }
 
-    fn named(&self, module: &Path, file: &syn::File) -> Named<'_> {
-        let mut named = Named { modules: &self.found, module: module.clone(), paths: Vec::new(), exports: Vec::new() };
-        named.visit_file(file);
-        named
+    fn references(&self, module: &Path, file: &syn::File) -> References<'_> {
+        let mut references =
+            References { modules: &self.found, module: module.clone(), paths: Vec::new(), exports: Vec::new() };
+        references.visit_file(file);
+        references
     }
 
     /// Returns the module that defines an item, through re-exports.
@@ -121,7 +122,7 @@ impl Modules<'_> {
 }
 
 /// Paths that a module names, from the root of the crate.
-struct Named<'a> {
+struct References<'a> {
     modules: &'a BTreeMap<Path, syn::File>,
     module: Path,
     paths: Vec<Path>,
@@ -129,7 +130,7 @@ struct Named<'a> {
     exports: Vec<(Path, Path)>,
 }
 
-impl Named<'_> {
+impl References<'_> {
     /// Returns a path from the root of the crate; `None` if it leads out of the crate.
     fn absolute(&self, path: &[String]) -> Option<Path> {
         let supers = path.iter().take_while(|segment| *segment == "super").count();
@@ -145,15 +146,15 @@ impl Named<'_> {
         }
     }
 
-    fn import(&mut self, tree: &UseTree, before: &Path) {
-        let with = |name: &syn::Ident| [&before[..], &[name.to_string()]].concat();
+    fn import(&mut self, tree: &UseTree, prefix: &Path) {
+        let with = |name: &syn::Ident| [&prefix[..], &[name.to_string()]].concat();
         let (path, name) = match tree {
             UseTree::Path(path) => return self.import(&path.tree, &with(&path.ident)),
-            UseTree::Group(group) => return group.items.iter().for_each(|tree| self.import(tree, before)),
-            UseTree::Name(name) if name.ident == "self" => (before.clone(), before.last().cloned()),
+            UseTree::Group(group) => return group.items.iter().for_each(|tree| self.import(tree, prefix)),
+            UseTree::Name(name) if name.ident == "self" => (prefix.clone(), prefix.last().cloned()),
             UseTree::Name(name) => (with(&name.ident), Some(name.ident.to_string())),
             UseTree::Rename(rename) => (with(&rename.ident), Some(rename.rename.to_string())),
-            UseTree::Glob(_) => (before.clone(), None),
+            UseTree::Glob(_) => (prefix.clone(), None),
         };
         let Some(path) = self.absolute(&path) else { return };
         if let Some(name) = name {
@@ -163,7 +164,7 @@ impl Named<'_> {
     }
 }
 
-impl<'ast> Visit<'ast> for Named<'_> {
+impl<'ast> Visit<'ast> for References<'_> {
     fn visit_item_mod(&mut self, module: &'ast ItemMod) {
         if !is_test(&module.attrs) {
             visit::visit_item_mod(self, module);
@@ -196,47 +197,47 @@ fn is_test(attributes: &[Attribute]) -> bool {
 mod tests {
     use super::*;
 
-    fn circles(files: &[(&str, &str)]) -> Vec<String> {
+    fn cycles(files: &[(&str, &str)]) -> Vec<String> {
         let files: Vec<File> =
             files.iter().map(|(path, text)| File { path: format!("src/{path}"), text: (*text).to_owned() }).collect();
-        import_circles(&files, "src/lib.rs")
+        import_cycles(&files, "src/lib.rs")
     }
 
     const LIB: (&str, &str) = ("lib.rs", "mod a; mod b; mod c;");
 
     #[test]
-    fn a_circle_of_three_files_is_found() {
-        let wrong = circles(&[
+    fn a_cycle_of_three_files_is_found() {
+        let errors = cycles(&[
             LIB,
             ("a.rs", "use crate::b::B; pub struct A(B);"),
             ("b.rs", "use super::c::{C, D}; pub struct B(C, D);"),
             ("c.rs", "pub fn c() { crate::a::A::new() }"),
         ]);
-        assert_eq!(wrong, ["src/lib.rs: 3 files import each other in a circle: a, b, c"]);
+        assert_eq!(errors, ["src/lib.rs: 3 files import each other in a cycle: a, b, c"]);
     }
 
     #[test]
     fn two_files_may_import_each_other() {
-        let wrong =
-            circles(&[LIB, ("a.rs", "use crate::b::B;"), ("b.rs", "use crate::a::A;"), ("c.rs", "use crate::a::A;")]);
-        assert!(wrong.is_empty(), "{wrong:?}");
+        let errors =
+            cycles(&[LIB, ("a.rs", "use crate::b::B;"), ("b.rs", "use crate::a::A;"), ("c.rs", "use crate::a::A;")]);
+        assert!(errors.is_empty(), "{errors:?}");
     }
 
     #[test]
     fn imports_through_another_module_lead_to_the_definition() {
-        let wrong = circles(&[
+        let errors = cycles(&[
             ("lib.rs", "mod a; mod b; mod c; pub use a::A;"),
             ("a.rs", "use crate::b::B;"),
             ("b.rs", "use crate::c::C;"),
             ("c.rs", "use crate::A;"),
         ]);
-        assert_eq!(wrong.len(), 1, "{wrong:?}");
+        assert_eq!(errors.len(), 1, "{errors:?}");
     }
 
     #[test]
     fn tests_do_not_count() {
         let test = "pub struct C; #[cfg(test)] mod tests { use crate::a::A; }";
-        let wrong = circles(&[LIB, ("a.rs", "use crate::b::B;"), ("b.rs", "use crate::c::C;"), ("c.rs", test)]);
-        assert!(wrong.is_empty(), "{wrong:?}");
+        let errors = cycles(&[LIB, ("a.rs", "use crate::b::B;"), ("b.rs", "use crate::c::C;"), ("c.rs", test)]);
+        assert!(errors.is_empty(), "{errors:?}");
     }
 }

@@ -5,7 +5,7 @@ use steersman_tests::manifests::example_pod;
 use crate::{apply, each, has};
 
 #[test]
-fn what_does_not_work_yet_says_so() {
+fn unsupported_features_are_rejected_with_a_message() {
     each("refused", |k| {
         apply(k, &example_pod("web", &["http", "--port", "8080", "--version", "v1"], "Always"));
         k.ok(&["wait", "--for=condition=Ready", "pod/web", "--timeout=30s"]);

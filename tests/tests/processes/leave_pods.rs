@@ -1,0 +1,46 @@
+//! Pods that keep running without `steer`, after a requested stop and after a crash.
+
+use std::process::Command;
+
+use steersman_tests::manifests::Web;
+use steersman_tests::process::Signal;
+use steersman_tests::steer::{Options, SteerUp, binary};
+use steersman_tests::wait::until;
+
+use super::{TIMEOUT, pods, serve, serving, version};
+
+const LEAVE_PODS: [&str; 3] = ["--default-runtime", "process", "--leave-pods"];
+
+#[test]
+fn pods_survive_an_update_and_stop_with_steer_down() {
+    let mut up = SteerUp::start_with(Options::with(&LEAVE_PODS));
+    let version = version("leaving");
+    serve(&up.kubectl(), &Web { version: &version, ..Web::named("web") });
+    let (before, processes, data) = (pods(&up.kubectl()), serving(&version), up.data());
+    assert!(up.stop(Signal::TERM).success(), "{}", up.output());
+    assert_eq!(serving(&version), processes, "they serve without it");
+
+    let again = || Options { data: Some(data.clone()), ..Options::with(&LEAVE_PODS) };
+    let mut up = SteerUp::start_with(again());
+    up.kubectl().wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
+    assert_eq!((pods(&up.kubectl()), serving(&version)), (before, processes), "the same pods, none restarted");
+
+    let down = || {
+        let mut command = Command::new(binary());
+        let output = command.args(["down", "--data-dir"]).arg(data.path()).output().expect("steer starts");
+        (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    };
+    let (success, output) = down();
+    assert!(!success && output.contains("in use by another process"), "a server that runs keeps its pods: {output}");
+    up.stop(Signal::KILL);
+    assert_eq!(serving(&version).len(), 2, "they outlive a crash");
+    // Fails at first, since the killed process may still hold the directory.
+    let (success, output) = down();
+    assert!(success && output.matches("pod default/web-").count() == 2, "{output}");
+    assert!(serving(&version).is_empty(), "{output}");
+    let (success, output) = down();
+    assert!(success && output.starts_with("nothing is running in "), "{output}");
+
+    let up = SteerUp::start_with(again());
+    until(TIMEOUT, "the next start runs them again", || serving(&version).len() == 2, || up.output());
+}
