@@ -82,9 +82,9 @@ impl Snapshot {
     /// Updates the indexes for a changed object. Most changes affect few of them.
     fn update_indexes(&mut self, key: &Key, old: Option<&Object>, new: Option<&Object>) {
         self.update_owner_index(key, old, new);
-        move_key(&mut self.unmanaged, key, (old.and_then(adoptable), new.and_then(adoptable)));
-        move_key(&mut self.volumes_by_claim, key, (old.and_then(claim_of), new.and_then(claim_of)));
-        move_key(&mut self.pods_by_node, key, (old.and_then(node_of), new.and_then(node_of)));
+        move_key(&mut self.unmanaged, key, old.and_then(adoptable), new.and_then(adoptable));
+        move_key(&mut self.volumes_by_claim, key, old.and_then(claim_of), new.and_then(claim_of));
+        move_key(&mut self.pods_by_node, key, old.and_then(node_of), new.and_then(node_of));
         let (old, new) = (claims(old), claims(new));
         if old != new {
             old.iter().for_each(|claim| unlink(&mut self.pods_by_claim, claim, key));
@@ -250,7 +250,7 @@ fn link<K: Ord + Clone>(index: &mut OrdMap<K, OrdSet<Key>>, at: K, key: &Key) {
 }
 
 /// Moves a key between index entries if they differ.
-fn move_key<K: Ord + Clone>(index: &mut OrdMap<K, OrdSet<Key>>, key: &Key, (from, to): (Option<K>, Option<K>)) {
+fn move_key<K: Ord + Clone>(index: &mut OrdMap<K, OrdSet<Key>>, key: &Key, from: Option<K>, to: Option<K>) {
     if from != to {
         from.iter().for_each(|from| unlink(index, from, key));
         to.into_iter().for_each(|to| link(index, to, key));

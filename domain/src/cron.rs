@@ -146,11 +146,11 @@ impl Cron {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [minute, hour, day, month, weekday] = fields[..] else { return Err(CronError::Fields(fields.len())) };
         let mut cron = Cron {
-            minute: field("minute", minute, (0, 59), &[])?,
-            hour: field("hour", hour, (0, 23), &[])?,
-            day: field("day of the month", day, (1, 31), &[])?,
-            month: field("month", month, (1, 12), &MONTHS)?,
-            weekday: field("day of the week", weekday, (0, 7), &DAYS)?,
+            minute: field("minute", minute, 0, 59, &[])?,
+            hour: field("hour", hour, 0, 23, &[])?,
+            day: field("day of the month", day, 1, 31, &[])?,
+            month: field("month", month, 1, 12, &MONTHS)?,
+            weekday: field("day of the week", weekday, 0, 7, &DAYS)?,
             every: None,
             start: Time::default(),
         };
@@ -317,7 +317,7 @@ fn near_fold(instant: Timestamp, zone: &TimeZone) -> bool {
 }
 
 /// Parses a field: a list of `*`, numbers, names and ranges, each with an optional step.
-fn field(name: &'static str, text: &str, (min, max): (u8, u8), names: &[&str]) -> Result<Field, CronError> {
+fn field(name: &'static str, text: &str, min: u8, max: u8, names: &[&str]) -> Result<Field, CronError> {
     let mut all = Field { set: 0, any: false, starred: false };
     for part in text.split(',') {
         let invalid = || CronError::Field { field: name, part: part.to_owned(), least: min, most: max };

@@ -9,6 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use steersman_runtime::AddressRange;
 
 /// Number of clusters per host: the number of address blocks.
 const MAX_CLUSTERS: u16 = 64;
@@ -198,21 +199,20 @@ impl Addresses {
         Ipv4Addr::new(127, 64 + high, low, 0)
     }
 
-    /// Returns the range for functions on the node with this index, as first address and count: a
-    /// /23 of 127.80.0.0/12.
-    pub(crate) fn functions(&self, node: u16) -> (Ipv4Addr, u32) {
+    /// Returns the range for functions on the node with this index: a /23 of 127.80.0.0/12.
+    pub(crate) fn functions(&self, node: u16) -> AddressRange {
         const SIZE: u32 = 512;
         let index = u32::from(self.block) * u32::from(MAX_LOCAL_NODES) + u32::from(node.min(MAX_LOCAL_NODES - 1));
         let first = u32::from(Ipv4Addr::new(127, 80, 0, 0)) + index * SIZE;
-        (Ipv4Addr::from(first + 1), SIZE - 2)
+        AddressRange { first: Ipv4Addr::from(first + 1), count: SIZE - 2 }
     }
 
-    /// Returns the range of local stand-in addresses for pods on other hosts, as first address and
-    /// count: a /17 of 127.96.0.0/11. DNS names of those pods resolve to them.
-    pub(crate) fn remote_range(&self) -> (Ipv4Addr, u32) {
+    /// Returns the range of local stand-in addresses for pods on other hosts: a /17 of
+    /// 127.96.0.0/11. DNS names of those pods resolve to them.
+    pub(crate) fn remote_range(&self) -> AddressRange {
         const SIZE: u32 = 1 << 15;
         let first = u32::from(Ipv4Addr::new(127, 96, 0, 0)) + u32::from(self.block) * SIZE;
-        (Ipv4Addr::from(first + 1), SIZE - 2)
+        AddressRange { first: Ipv4Addr::from(first + 1), count: SIZE - 2 }
     }
 
     /// Returns the first address of the /24 for the pods of the node with this index, or `None`
@@ -292,7 +292,7 @@ mod tests {
             let last = addresses.pods(MAX_LOCAL_NODES - 1).expect("within");
             assert!((72..80).contains(&last.octets()[1]), "{last}");
             assert_eq!(block_of(last), Some(block));
-            let (far, count) = addresses.remote_range();
+            let AddressRange { first: far, count } = addresses.remote_range();
             let last = Ipv4Addr::from(u32::from(far) + count - 1);
             assert!(far.octets()[1] >= 96 && last.octets()[1] <= 127 && last.is_loopback(), "{far} {last}");
             assert_eq!(block_of(addresses.services()), None);

@@ -82,7 +82,7 @@ impl Servers {
                 let ended = async {
                     match peers.leader() {
                         Ok(Some(leader)) => {
-                            let ended = watch_heartbeats(&leader, &self.heartbeats, (&tracker, &*clock)).await;
+                            let ended = watch_heartbeats(&leader, &self.heartbeats, &tracker, &*clock).await;
                             ended.map(|never| match never {})
                         }
                         Ok(None) => {
@@ -148,7 +148,8 @@ impl Meter for LeaderMeter {
 async fn watch_heartbeats(
     leader: &RemoteClient,
     heartbeats: &Heartbeats,
-    (tracker, clock): (&HeartbeatTracker, &dyn Clock),
+    tracker: &HeartbeatTracker,
+    clock: &dyn Clock,
 ) -> Result<Infallible, ApiError> {
     let record = |stored: &Arc<Stored>| {
         heartbeats.apply_renewal(stored);

@@ -47,7 +47,7 @@ impl Agent {
     #[must_use]
     pub fn start(up: &SteerUp, token: &str, name: &str) -> Self {
         let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
-        Self::launch(up.url(), (token, name, None), data)
+        Self::launch(up.url(), token, name, None, data)
     }
 
     /// Joins with this token at these server addresses, separated by commas.
@@ -56,7 +56,7 @@ impl Agent {
     /// When the program does not start.
     #[must_use]
     pub fn start_at(urls: &str, token: &str, name: &str) -> Self {
-        Self::launch(urls, (token, name, None), Arc::new(tempfile::tempdir().expect("a temporary folder")))
+        Self::launch(urls, token, name, None, Arc::new(tempfile::tempdir().expect("a temporary folder")))
     }
 
     /// Like [`Agent::join`], with the address that other nodes use.
@@ -66,7 +66,7 @@ impl Agent {
     #[must_use]
     pub fn join_at(up: &SteerUp, name: &str, address: IpAddr) -> Self {
         let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
-        Self::launch(up.url(), (&token(up), name, Some(address)), data)
+        Self::launch(up.url(), &token(up), name, Some(address), data)
     }
 
     /// Like [`Agent::start_at`], with this binary.
@@ -76,7 +76,7 @@ impl Agent {
     #[must_use]
     pub fn start_binary(binary: &Path, urls: &str, token: &str, name: &str) -> Self {
         let data = Arc::new(tempfile::tempdir().expect("a temporary folder"));
-        Self::launch_binary(binary, urls, (token, name, None), data)
+        Self::launch_binary(binary, urls, token, name, None, data)
     }
 
     /// Kills the agent alone and starts another binary on its data directory. Its pods run on.
@@ -89,17 +89,19 @@ impl Agent {
         let _killed = self.child.kill();
         let _waited = self.child.wait();
         // While `self` is dropped, the new agent holds the directory.
-        Self::launch_binary(binary, urls, (&self.token, &self.name, None), Arc::clone(&self.data))
+        Self::launch_binary(binary, urls, &self.token, &self.name, None, Arc::clone(&self.data))
     }
 
-    fn launch(url: &str, node: (&str, &str, Option<IpAddr>), data: Arc<tempfile::TempDir>) -> Self {
-        Self::launch_binary(binary(), url, node, data)
+    fn launch(url: &str, token: &str, name: &str, address: Option<IpAddr>, data: Arc<tempfile::TempDir>) -> Self {
+        Self::launch_binary(binary(), url, token, name, address, data)
     }
 
     fn launch_binary(
         binary: &Path,
         url: &str,
-        (token, name, address): (&str, &str, Option<IpAddr>),
+        token: &str,
+        name: &str,
+        address: Option<IpAddr>,
         data: Arc<tempfile::TempDir>,
     ) -> Self {
         let mut command = Command::new(binary);
@@ -126,7 +128,7 @@ impl Agent {
         let _waited = self.child.wait();
         let (data, name, token) = (Arc::clone(&self.data), self.name.clone(), self.token.clone());
         move |up| {
-            let restarted = Self::launch(up.url(), (&token, &name, None), data);
+            let restarted = Self::launch(up.url(), &token, &name, None, data);
             // The new agent holds the directory lock, so this drop keeps the processes there.
             drop(self);
             restarted

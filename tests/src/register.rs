@@ -75,7 +75,7 @@ impl Object {
     }
 
     /// Adds a reported revision to the object; `None` if it has another one.
-    fn learn(&self, (value, known): (u64, Option<Revision>), reported: Revision) -> Option<Content> {
+    fn learn(&self, value: u64, known: Option<Revision>, reported: Revision) -> Option<Content> {
         let of_another = || self.revisions.iter().any(|(other, revision)| *other != value && *revision == reported);
         let fits = known.map_or_else(|| !of_another(), |known| known == reported);
         fits.then_some(Some((value, Some(reported))))
@@ -104,8 +104,8 @@ impl Model for Object {
         };
         match (*input, *result, state) {
             (ClientOp::Read, OpResult::Found(None), None) => Some(None),
-            (ClientOp::Read, OpResult::Found(Some((value, revision))), Some(now)) if now.0 == value => {
-                self.learn(now, revision)
+            (ClientOp::Read, OpResult::Found(Some((value, revision))), Some((current, known))) if current == value => {
+                self.learn(current, known, revision)
             }
             (ClientOp::Put(value), OpResult::Done(at), _) | (ClientOp::Create(value), OpResult::Done(at), None) => {
                 self.done(value, at)
@@ -116,8 +116,10 @@ impl Model for Object {
             }
             (ClientOp::Remove(at), OpResult::Done(_), _) if self.is_at(state, at) => Some(None),
             (ClientOp::Replace(..) | ClientOp::Remove(_), OpResult::Missing, None) => Some(None),
-            (ClientOp::Replace(at, _) | ClientOp::Remove(at), OpResult::Conflict(found), Some(now)) if at != found => {
-                self.learn(now, found)
+            (ClientOp::Replace(at, _) | ClientOp::Remove(at), OpResult::Conflict(found), Some((current, known)))
+                if at != found =>
+            {
+                self.learn(current, known, found)
             }
             _ => None,
         }

@@ -61,7 +61,7 @@ fn lock(entries: &Mutex<Entries>) -> MutexGuard<'_, Entries> {
 }
 
 /// Adds an entry and returns its secret.
-fn add(entries: &mut Entries, user: &User, (expires, persistent): (u64, bool)) -> Result<String, getrandom::Error> {
+fn add(entries: &mut Entries, user: &User, expires: u64, persistent: bool) -> Result<String, getrandom::Error> {
     let mut bits = [0; 24];
     getrandom::fill(&mut bits)?;
     let secret = URL_SAFE_NO_PAD.encode(bits);
@@ -97,7 +97,7 @@ impl Sessions {
     /// # Errors
     /// If the system has no random numbers.
     pub fn create_link(&self, user: &User) -> Result<String, getrandom::Error> {
-        add(&mut lock(&self.links), user, (now() + LINK_LIFETIME.as_secs(), false))
+        add(&mut lock(&self.links), user, now() + LINK_LIFETIME.as_secs(), false)
     }
 
     /// Returns the user of a link and invalidates the link.
@@ -110,7 +110,7 @@ impl Sessions {
     /// persisted.
     pub(crate) fn sign_in(&self, user: &User, persistent: bool) -> Result<String, getrandom::Error> {
         let mut sessions = lock(&self.sessions);
-        let cookie = add(&mut sessions, user, (now() + SESSION_LIFETIME.as_secs(), persistent))?;
+        let cookie = add(&mut sessions, user, now() + SESSION_LIFETIME.as_secs(), persistent)?;
         self.save(&sessions);
         Ok(cookie)
     }
@@ -185,9 +185,9 @@ mod tests {
     #[test]
     fn the_oldest_entry_is_evicted_at_the_limit() {
         let mut entries = Entries::new();
-        let first = add(&mut entries, &ann(), (now() + 10, true)).expect("random numbers");
+        let first = add(&mut entries, &ann(), now() + 10, true).expect("random numbers");
         for _ in 0..MAX_ENTRIES {
-            add(&mut entries, &ann(), (now() + 20, true)).expect("random numbers");
+            add(&mut entries, &ann(), now() + 20, true).expect("random numbers");
         }
         assert_eq!((entries.len(), entries.contains_key(&hash(&first))), (MAX_ENTRIES, false));
     }

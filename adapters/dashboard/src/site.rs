@@ -52,7 +52,7 @@ struct Shared {
 
 impl Site {
     /// Creates the dashboard for a port, with or without TLS. `api` has no user yet.
-    pub fn new(api: HttpApi, sessions: Arc<Sessions>, files: Files, (port, is_secure): (u16, bool)) -> Self {
+    pub fn new(api: HttpApi, sessions: Arc<Sessions>, files: Files, port: u16, is_secure: bool) -> Self {
         let scheme = if is_secure { "https" } else { "http" };
         Site(Arc::new(Shared { api, files, sessions, scheme, cookie: format!("steersman-{port}") }))
     }

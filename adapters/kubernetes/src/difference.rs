@@ -75,12 +75,12 @@ fn compare(before: &Value, after: &Value, path: String, diffs: &mut Vec<Differen
         (Value::Object(old), Value::Object(new)) => compare_fields(old, new, &path, diffs),
         (Value::Object(old), Value::Null) if !old.is_empty() => compare_fields(old, &none, &path, diffs),
         (Value::Null, Value::Object(new)) if !new.is_empty() => compare_fields(&none, new, &path, diffs),
-        (Value::Array(old), Value::Array(new)) => compare_elements((old, new), (before, after), path, diffs),
+        (Value::Array(old), Value::Array(new)) => compare_elements(old, new, before, after, path, diffs),
         (Value::Array(old), Value::Null) if !old.is_empty() => {
-            compare_elements((old, &empty), (before, after), path, diffs)
+            compare_elements(old, &empty, before, after, path, diffs)
         }
         (Value::Null, Value::Array(new)) if !new.is_empty() => {
-            compare_elements((&empty, new), (before, after), path, diffs)
+            compare_elements(&empty, new, before, after, path, diffs)
         }
         _ => diffs.push(Difference { path, from: before.clone(), to: after.clone() }),
     }
@@ -101,8 +101,10 @@ fn compare_fields(old: &Map<String, Value>, new: &Map<String, Value>, path: &str
 
 /// Compares list elements with the same identifying field. Other lists are compared as a whole.
 fn compare_elements(
-    (old, new): (&[Value], &[Value]),
-    (before, after): (&Value, &Value),
+    old: &[Value],
+    new: &[Value],
+    before: &Value,
+    after: &Value,
     path: String,
     diffs: &mut Vec<Difference>,
 ) {

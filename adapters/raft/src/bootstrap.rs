@@ -22,9 +22,12 @@ use steersman_store::{InitialState, KeyRing, Replica};
 /// # Errors
 /// If the disk already contains a cluster, or cannot be written.
 pub async fn create_single_member(
-    (disk, keys): (Arc<dyn Disk>, Option<KeyRing>),
-    (id, peer): (MemberId, Peer),
-    (initial, term): (InitialState, u64),
+    disk: Arc<dyn Disk>,
+    keys: Option<KeyRing>,
+    id: MemberId,
+    peer: Peer,
+    initial: InitialState,
+    term: u64,
 ) -> Result<(), MemberError> {
     if !disk.list().map_err(LogError::Io)?.is_empty() {
         return Err(MemberError::Raft("the directory already contains a cluster".into()));

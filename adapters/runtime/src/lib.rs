@@ -9,6 +9,7 @@
 
 #![warn(missing_docs)]
 
+mod address_range;
 mod directories;
 pub mod dns;
 mod health;
@@ -21,6 +22,7 @@ mod process_metrics;
 pub mod proxy;
 pub mod task;
 
+pub use address_range::AddressRange;
 pub use directories::{Directories, disk_size};
 #[cfg(target_os = "linux")]
 pub use process::{LocalNodes, LocalNodesConfig};

@@ -42,7 +42,8 @@ pub fn write_whole<T>(path: &Path, write: impl FnOnce(&mut File) -> io::Result<T
 pub fn save_before_migration(
     initial: &InitialState,
     keys: &KeyRing,
-    (store, format): (&Path, u32),
+    store: &Path,
+    format: u32,
 ) -> Result<PathBuf, MigrationBackupError> {
     let mut path = store.as_os_str().to_owned();
     path.push(format!(".format-{format}.state"));
@@ -87,11 +88,11 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let keys = KeyRing::open(dir.path().join("keys")).expect("readable");
         let initial = MemoryStore::new().initial_state();
-        let saved = save_before_migration(&initial, &keys, (&dir.path().join("store"), 7)).expect("written");
+        let saved = save_before_migration(&initial, &keys, &dir.path().join("store"), 7).expect("written");
         assert!(saved.ends_with("store.format-7.state"));
         assert!(StateFile::read(&fs::read_to_string(saved).expect("there")).is_ok());
         let nowhere = dir.path().join("missing/store");
-        let refused = save_before_migration(&initial, &keys, (&nowhere, 7)).expect_err("no such folder").to_string();
+        let refused = save_before_migration(&initial, &keys, &nowhere, 7).expect_err("no such folder").to_string();
         assert!(refused.contains("older format 7") && refused.contains("missing/store.format-7.state"), "{refused}");
     }
 }

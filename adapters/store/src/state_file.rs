@@ -257,7 +257,8 @@ impl StateFile {
         let foreign = |reason: &str| StateFileError::Foreign(reason.to_owned());
         let first = body.lines().next().unwrap_or_default();
         let header: Header = serde_json::from_str(first).map_err(|_| foreign("the header is invalid"))?;
-        let objects: Vec<SavedObject> = (2..).zip(body.lines().skip(1)).map(parse_object).collect::<Result<_, _>>()?;
+        let objects: Vec<SavedObject> =
+            (2..).zip(body.lines().skip(1)).map(|(line, text)| parse_object(line, text)).collect::<Result<_, _>>()?;
         if objects.len() != header.objects {
             return Err(foreign(&format!("it has {} objects instead of {}", objects.len(), header.objects)));
         }
@@ -280,7 +281,7 @@ impl StateFile {
     }
 }
 
-fn parse_object((line, text): (usize, &str)) -> Result<SavedObject, StateFileError> {
+fn parse_object(line: usize, text: &str) -> Result<SavedObject, StateFileError> {
     let invalid = |reason: String| StateFileError::Line { line, what: reason };
     let read: Line = serde_json::from_str(text).map_err(|error| invalid(error.to_string()))?;
     let kind = Kind::ALL.iter().copied().find(|kind| kind.info().kind == read.kind);

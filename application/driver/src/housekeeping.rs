@@ -85,7 +85,7 @@ impl HistorySize {
 pub async fn compact(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Retention, term: u64) {
     let mut size = HistorySize::default();
     loop {
-        match compact_once(&*store, &*clock, (retention, &mut size), term).await {
+        match compact_once(&*store, &*clock, retention, &mut size, term).await {
             Ok(true) => {}
             Ok(false) => return,
             Err(error) => tracing::warn!(%error, "compacting the store failed"),
@@ -98,7 +98,8 @@ pub async fn compact(store: Arc<dyn Store>, clock: Arc<dyn Clock>, retention: Re
 async fn compact_once(
     store: &dyn Store,
     clock: &dyn Clock,
-    (retention, size): (Retention, &mut HistorySize),
+    retention: Retention,
+    size: &mut HistorySize,
     term: u64,
 ) -> Result<bool, StoreError> {
     let now = clock.now();
@@ -241,7 +242,7 @@ mod tests {
     async fn unavailable_store_is_not_compacted() {
         let (clock, store) = fake_store(true);
         clock.advance(Duration::from_secs(1_000));
-        assert!(compact_once(&*store, &*clock, (Retention::default(), &mut HistorySize::default()), 1).await.is_err());
+        assert!(compact_once(&*store, &*clock, Retention::default(), &mut HistorySize::default(), 1).await.is_err());
         assert_eq!(store.oldest(), Revision(0));
     }
 
@@ -250,7 +251,7 @@ mod tests {
         let (clock, store) = fake_store(false);
         let retention = Retention { time: Duration::from_secs(60), revisions: 1_000 };
         clock.advance(Duration::from_secs(100));
-        assert_eq!(compact_once(&*store, &*clock, (retention, &mut HistorySize::default()), 1).await, Ok(true));
+        assert_eq!(compact_once(&*store, &*clock, retention, &mut HistorySize::default(), 1).await, Ok(true));
         assert_eq!(store.oldest(), Revision(40));
         store.set_term(2).await.expect("it is kept");
         clock.advance(Duration::from_secs(3_600));

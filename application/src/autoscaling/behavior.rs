@@ -22,6 +22,13 @@ pub(super) struct LimitedReplicas {
     pub(super) limited: (bool, &'static str, String),
 }
 
+/// `minReplicas` and `maxReplicas`.
+#[derive(Clone, Copy, Debug)]
+struct Bounds {
+    min: i32,
+    max: i32,
+}
+
 /// Applies all limits to the replicas that the metrics request.
 pub(super) fn apply_limits(input: &ScaleInput<'_>, desired: i32) -> LimitedReplicas {
     let (current, history, now) = (input.spec_replicas, input.history, input.now);
@@ -32,7 +39,7 @@ pub(super) fn apply_limits(input: &ScaleInput<'_>, desired: i32) -> LimitedRepli
     };
     let window =
         |rules: Option<&ScalingRules>, default| rules.and_then(|r| r.stabilization_window_seconds).unwrap_or(default);
-    let stable = stabilize(current, desired, (window(up, 0), window(down, DOWN_WINDOW)), (history, now));
+    let stable = stabilize(current, desired, window(up, 0), window(down, DOWN_WINDOW), history, now);
     let able = match stable.cmp(&desired) {
         Ordering::Equal => ("ReadyForNewScale", "recommended size matches current size"),
         Ordering::Greater => (
@@ -44,14 +51,14 @@ pub(super) fn apply_limits(input: &ScaleInput<'_>, desired: i32) -> LimitedRepli
             "recent recommendations were lower than current one, applying the lowest recent recommendation",
         ),
     };
-    let bounds = (input.autoscaler.min_replicas(), spec.max_replicas);
+    let bounds = Bounds { min: input.autoscaler.min_replicas(), max: spec.max_replicas };
     let (replicas, limited) = if input.autoscaler.goes_by_steps() {
-        limit_by_steps(input, stable, bounds, (up, down))
+        limit_by_steps(input, stable, bounds, up, down)
     } else if spec.behavior.is_some() {
-        limit_by_policies(current, stable, bounds, (up, down), (history, now))
+        limit_by_policies(current, stable, bounds, up, down, history, now)
     } else {
         let limit = (current.saturating_mul(UP_FACTOR)).max(MIN_UP_LIMIT);
-        if stable > limit.min(bounds.1) && limit < bounds.1 {
+        if stable > limit.min(bounds.max) && limit < bounds.max {
             (limit, (true, "ScaleUpLimit", TOO_FAST_UP.to_owned()))
         } else {
             clamp_to_bounds(stable, bounds)
@@ -63,7 +70,7 @@ pub(super) fn apply_limits(input: &ScaleInput<'_>, desired: i32) -> LimitedRepli
 const TOO_FAST_UP: &str = "the desired replica count is increasing faster than the maximum scale rate";
 const TOO_FAST_DOWN: &str = "the desired replica count is decreasing faster than the maximum scale rate";
 
-fn clamp_to_bounds(replicas: i32, (min, max): (i32, i32)) -> (i32, (bool, &'static str, String)) {
+fn clamp_to_bounds(replicas: i32, Bounds { min, max }: Bounds) -> (i32, (bool, &'static str, String)) {
     if replicas < min {
         let message = "the desired replica count is less than the minimum replica count";
         return (min, (true, "TooFewReplicas", message.to_owned()));
@@ -82,12 +89,7 @@ fn is_recent(time: Time, seconds: i32, now: Time) -> bool {
 }
 
 /// Returns the recommendation that is stable over the window.
-fn stabilize(
-    current: i32,
-    desired: i32,
-    (up_window, down_window): (i32, i32),
-    (history, now): (&ScaleHistory, Time),
-) -> i32 {
+fn stabilize(current: i32, desired: i32, up_window: i32, down_window: i32, history: &ScaleHistory, now: Time) -> i32 {
     let (mut lowest, mut highest) = (desired, desired);
     for (at, recommendation) in &history.recommendations {
         if is_recent(*at, up_window, now) {
@@ -111,22 +113,24 @@ fn stabilize(
 fn limit_by_policies(
     current: i32,
     stable: i32,
-    (min, max): (i32, i32),
-    (up, down): (Option<&ScalingRules>, Option<&ScalingRules>),
-    past: (&ScaleHistory, Time),
+    Bounds { min, max }: Bounds,
+    up: Option<&ScalingRules>,
+    down: Option<&ScalingRules>,
+    history: &ScaleHistory,
+    now: Time,
 ) -> (i32, (bool, &'static str, String)) {
     if stable > current {
-        let limit = up_limit(current, up, past).max(current);
+        let limit = up_limit(current, up, history, now).max(current);
         if limit < max && stable > limit {
             return (limit.max(min), (true, "ScaleUpLimit", TOO_FAST_UP.to_owned()));
         }
     } else if stable < current {
-        let limit = down_limit(current, down, past).min(current);
+        let limit = down_limit(current, down, history, now).min(current);
         if limit > min && stable < limit {
             return (limit.min(max), (true, "ScaleDownLimit", TOO_FAST_DOWN.to_owned()));
         }
     }
-    clamp_to_bounds(stable, (min, max))
+    clamp_to_bounds(stable, Bounds { min, max })
 }
 
 /// KubernetesOrchestrator compatibility: one replica per step, and no step in either direction
@@ -135,8 +139,9 @@ fn limit_by_policies(
 fn limit_by_steps(
     input: &ScaleInput<'_>,
     stable: i32,
-    bounds: (i32, i32),
-    (up, down): (Option<&ScalingRules>, Option<&ScalingRules>),
+    bounds: Bounds,
+    up: Option<&ScalingRules>,
+    down: Option<&ScalingRules>,
 ) -> (i32, (bool, &'static str, String)) {
     let (current, history) = (input.spec_replicas, input.history);
     let wanted = clamp_to_bounds(stable, bounds);
@@ -172,7 +177,7 @@ fn select_policy(rules: Option<&ScalingRules>) -> &str {
     rules.map_or("", |r| r.select_policy.as_str())
 }
 
-fn up_limit(current: i32, rules: Option<&ScalingRules>, (history, now): (&ScaleHistory, Time)) -> i32 {
+fn up_limit(current: i32, rules: Option<&ScalingRules>, history: &ScaleHistory, now: Time) -> i32 {
     if select_policy(rules) == "Disabled" {
         return current;
     }
@@ -190,7 +195,7 @@ fn up_limit(current: i32, rules: Option<&ScalingRules>, (history, now): (&ScaleH
     limit.unwrap_or(current)
 }
 
-fn down_limit(current: i32, rules: Option<&ScalingRules>, (history, now): (&ScaleHistory, Time)) -> i32 {
+fn down_limit(current: i32, rules: Option<&ScalingRules>, history: &ScaleHistory, now: Time) -> i32 {
     if select_policy(rules) == "Disabled" {
         return current;
     }

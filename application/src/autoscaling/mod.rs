@@ -146,7 +146,7 @@ fn propose(input: &ScaleInput<'_>, metric: &MetricSpec) -> Result<Proposal, Fail
     }
     match (metric.kind.as_str(), &metric.resource, &metric.container_resource) {
         ("Resource", Some(source), _) => {
-            let (result, value, name) = resource_metric(input, (&source.name, None), &source.target)
+            let (result, value, name) = resource_metric(input, &source.name, None, &source.target)
                 .map_err(|e| ("FailedGetResourceMetric", e))?;
             let current =
                 ResourceMetricStatus { name: source.name.clone(), current: value, ..ResourceMetricStatus::default() };
@@ -154,8 +154,7 @@ fn propose(input: &ScaleInput<'_>, metric: &MetricSpec) -> Result<Proposal, Fail
             Ok(Proposal { replicas: result.replicas, name, status })
         }
         ("ContainerResource", _, Some(source)) => {
-            let metric_key = (source.name.as_str(), Some(source.container.as_str()));
-            let (result, value, name) = resource_metric(input, metric_key, &source.target)
+            let (result, value, name) = resource_metric(input, &source.name, Some(&source.container), &source.target)
                 .map_err(|e| ("FailedGetContainerResourceMetric", e))?;
             let current = ContainerResourceMetricStatus {
                 name: source.name.clone(),
@@ -177,7 +176,8 @@ fn propose(input: &ScaleInput<'_>, metric: &MetricSpec) -> Result<Proposal, Fail
 /// Returns replicas, status and name of a resource metric.
 fn resource_metric(
     input: &ScaleInput<'_>,
-    (name, container): (&str, Option<&str>),
+    name: &str,
+    container: Option<&str>,
     target: &MetricTarget,
 ) -> Result<(MetricResult, MetricValueStatus, String), String> {
     let resource = Resource::parse(name)

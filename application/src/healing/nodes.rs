@@ -78,7 +78,7 @@ pub fn turn(last: &Recovery, observed: &NodeObservation<'_>, rules: &RecoveryRul
     let is_reachable = matches!(ready, Some("True" | "False"));
     let has_heartbeat = started && ended.is_none() && is_reachable && renewed.is_some() && renewed != last.heard;
     let elapsed = now.since(last.since.0);
-    let advance = |event, reason: String| transition(last, event, reason, (renewed, now));
+    let advance = |event, reason: String| transition(last, event, reason, renewed, now);
     match last.state {
         NodeLife::Initializing | NodeLife::Recovering => match ended {
             Some(exit) => advance(NodeEvent::Lost, format!("its agent {exit}")),
@@ -124,7 +124,8 @@ fn transition(
     last: &Recovery,
     event: NodeEvent,
     reason: String,
-    (renewed, now): (Option<MicroTime>, Time),
+    renewed: Option<MicroTime>,
+    now: Time,
 ) -> RecoveryDecision {
     // All callers request valid transitions. For an invalid one, doing nothing is the safest
     // result.

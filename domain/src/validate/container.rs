@@ -285,7 +285,7 @@ fn probes(c: &Container, init: bool, path: &Path<'_>, errors: &mut Errors) {
 fn probe(probe: &Probe, kind: ProbeKind, path: &Path<'_>, errors: &mut Errors) {
     let set = [probe.exec.is_some(), probe.http_get.is_some(), probe.tcp_socket.is_some(), probe.grpc.is_some()];
     one_handler(set.iter().filter(|s| **s).count() + probe.extra.iter().count(), path, errors);
-    actions((&probe.exec, &probe.http_get), path, errors);
+    actions(&probe.exec, &probe.http_get, path, errors);
     if let Some(tcp) = &probe.tcp_socket {
         port_or_name(&tcp.port, &path.field("tcpSocket").field("port"), errors);
     }
@@ -325,7 +325,7 @@ fn one_handler(count: usize, path: &Path<'_>, errors: &mut Errors) {
 }
 
 /// Validates the actions that hooks and probes share.
-fn actions((exec, http_get): (&Option<ExecAction>, &Option<HttpGetAction>), path: &Path<'_>, errors: &mut Errors) {
+fn actions(exec: &Option<ExecAction>, http_get: &Option<HttpGetAction>, path: &Path<'_>, errors: &mut Errors) {
     if exec.as_ref().is_some_and(|e| e.command.is_empty()) {
         errors.required(&path.field("exec").field("command"), "");
     }
@@ -352,7 +352,7 @@ fn actions((exec, http_get): (&Option<ExecAction>, &Option<HttpGetAction>), path
 fn handler(handler: &LifecycleHandler, grace: i64, path: &Path<'_>, errors: &mut Errors) {
     let set = [handler.exec.is_some(), handler.http_get.is_some(), handler.sleep.is_some()];
     one_handler(set.iter().filter(|s| **s).count() + handler.extra.iter().count(), path, errors);
-    actions((&handler.exec, &handler.http_get), path, errors);
+    actions(&handler.exec, &handler.http_get, path, errors);
     if let Some(sleep) = &handler.sleep
         && !(0..=grace).contains(&sleep.seconds)
     {

@@ -66,8 +66,10 @@ impl BackupTask {
     /// Returns the task of a server.
     pub(crate) fn new(
         options: Backups,
-        (dir, server): (BackupFolder, &str),
-        (admin, clock): (Arc<dyn ClusterAdmin>, Arc<dyn Clock>),
+        dir: BackupFolder,
+        server: &str,
+        admin: Arc<dyn ClusterAdmin>,
+        clock: Arc<dyn Clock>,
     ) -> Self {
         let series = format!("scheduled-{server}");
         let meter = Arc::<BackupMeter>::default();
@@ -177,12 +179,11 @@ mod tests {
         let clock = executor.clock().clone();
         let begin = clock.now();
         let options = Backups::at("0 */12 * * *").expect("a line").retention(3);
-        let ports = || (cluster.clone() as Arc<dyn ClusterAdmin>, Arc::new(clock.clone()) as Arc<dyn Clock>);
-        let keeping = BackupTask::new(options.clone(), (dir.clone(), "a:6443"), ports());
-        let meter = keeping.meter.clone();
+        let task = BackupTask::new(options.clone(), dir.clone(), "a:6443", cluster.clone(), Arc::new(clock.clone()));
+        let meter = task.meter.clone();
         let days = |count: u64| Duration::from_secs(count * 86_400);
         let life = async {
-            let work = keeping.run();
+            let work = task.run();
             let observed = async {
                 clock.sleep(days(3)).await;
                 let written = dir.list().expect("legible");
@@ -206,7 +207,7 @@ mod tests {
             (meter.failures.load(Ordering::Relaxed), meter.last.load(Ordering::Relaxed)),
             (2, written[2].time.secs())
         );
-        let again = BackupTask::new(options, (dir, "a:6443"), ports());
+        let again = BackupTask::new(options, dir, "a:6443", cluster.clone(), Arc::new(clock.clone()));
         assert_eq!(again.meter.last.load(Ordering::Relaxed), written[2].time.secs(), "a restart forgets nothing");
     }
 

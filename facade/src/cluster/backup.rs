@@ -123,7 +123,7 @@ impl CurrentStore {
             ConcreteStore::Raft(group, store) => {
                 // A server that joins now would get the old store and none of the later changes.
                 group.reject_joins(true);
-                let moved = Box::pin(self.replace_raft_store((&*group, &store), &to, mark_moved)).await;
+                let moved = Box::pin(self.replace_raft_store(&group, &store, &to, mark_moved)).await;
                 group.reject_joins(moved.is_ok());
                 moved?;
             }
@@ -142,7 +142,8 @@ impl CurrentStore {
     #[cfg(feature = "raft")]
     async fn replace_raft_store(
         &mut self,
-        (group, store): (&Group, &ReplaceableStore),
+        group: &Group,
+        store: &ReplaceableStore,
         to: &ClusterBuilder,
         mark_moved: impl FnOnce() -> std::io::Result<()> + Send,
     ) -> Result<(), ClusterAdminError> {

@@ -19,8 +19,9 @@ struct ApiCertificate {
     authority: Arc<Authority>,
     router: Arc<SniRouter<ApiService>>,
     service: ApiService,
-    /// The listen address, and the IP address by which other hosts reach this one.
-    location: (SocketAddr, IpAddr),
+    listen: SocketAddr,
+    /// The IP address by which other hosts reach this one.
+    host: IpAddr,
     /// ClusterIP of the Service `kubernetes`.
     cluster_ip: IpAddr,
     /// IP addresses in the certificate.
@@ -28,7 +29,7 @@ struct ApiCertificate {
 }
 
 /// Returns all IP addresses by which clients can reach a server that listens there.
-fn reachable_ips((listen, host): (SocketAddr, IpAddr)) -> BTreeSet<IpAddr> {
+fn reachable_ips(listen: SocketAddr, host: IpAddr) -> BTreeSet<IpAddr> {
     let local = if listen.ip().is_unspecified() { machine::addresses() } else { Vec::new() };
     local.into_iter().chain([IpAddr::V4(Ipv4Addr::LOCALHOST), listen.ip(), host]).collect()
 }
@@ -36,7 +37,7 @@ fn reachable_ips((listen, host): (SocketAddr, IpAddr)) -> BTreeSet<IpAddr> {
 impl ApiCertificate {
     /// Issues a new certificate and presents it to new connections.
     fn issue(&mut self) -> Result<String, PkiError> {
-        let mut ip_sans = reachable_ips(self.location);
+        let mut ip_sans = reachable_ips(self.listen, self.host);
         ip_sans.insert(self.cluster_ip);
         let addresses: Vec<IpAddr> = ip_sans.iter().copied().collect();
         let hostname = machine::hostname();
@@ -58,15 +59,17 @@ impl CertificateEndpoint for ApiCertificate {
     /// Returns whether the host has an address that the certificate lacks. The server may have
     /// started before its network.
     fn is_outdated(&self) -> bool {
-        !reachable_ips(self.location).is_subset(&self.ip_sans)
+        !reachable_ips(self.listen, self.host).is_subset(&self.ip_sans)
     }
 }
 
 /// Serves the API and writes the kubeconfig.
 pub(super) fn open(
-    (options, core): (&ClusterBuilder, &Core),
+    options: &ClusterBuilder,
+    core: &Core,
     data_dir: Option<&DataDirLease>,
-    (service, authority): (&ApiService, &Arc<Authority>),
+    service: &ApiService,
+    authority: &Arc<Authority>,
     listener: ApiListener,
     certificates: &mut Certificates,
 ) -> Result<(ApiEndpoint, Arc<Kubeconfig>), StartError> {
@@ -78,8 +81,8 @@ pub(super) fn open(
     let (authority, router) = (authority.clone(), listener.router.clone());
     let ip_sans = BTreeSet::new();
     let cluster_ip = core.config.service_cidr.of_api().into();
-    let location = (address, host);
-    let mut api = ApiCertificate { authority, router, service: service.clone(), location, cluster_ip, ip_sans };
+    let mut api =
+        ApiCertificate { authority, router, service: service.clone(), listen: address, host, cluster_ip, ip_sans };
     let certificate = api.issue()?;
     certificates.add("api", &certificate, api);
     if path.is_some() {

@@ -17,6 +17,7 @@ use steersman_domain::Str;
 use steersman_domain::ports::NodeProvisioner;
 use steersman_http::auth::pki::Authority;
 use steersman_http::tunnel::TunnelKeys;
+use steersman_runtime::AddressRange;
 
 /// Returns the names of the nodes of this process, and of the provisioned ones.
 pub(super) fn node_names(options: &ClusterBuilder, data_dir: Option<&DataDirLease>) -> (Vec<Str>, Vec<Str>) {
@@ -55,7 +56,7 @@ async fn start_provisioned(
     let (Some(server), Some(authority)) = (cluster.url(), cluster.authority.clone()) else {
         return Err(StartError::Provisioning("provisioned nodes join through the API: set a listen address".into()));
     };
-    let backend: (Arc<dyn NodeProvisioner>, _) = match provisioner {
+    let (backend, local): (Arc<dyn NodeProvisioner>, _) = match provisioner {
         Provisioner::Own(custom) => (custom.clone(), None),
         Provisioner::Processes(agent) => {
             let data_dir = cluster.data_dir.as_ref().ok_or_else(|| {
@@ -76,7 +77,7 @@ async fn start_provisioned(
     };
     let (api, consensus) = (core.api.clone(), core.consensus.clone());
     let issuer = TokenIssuer { api, authority, server: server.into(), consensus };
-    ProvisionedNodes::start(core, backend, issuer, &node_names(options, cluster.data_dir.as_ref()).1)
+    ProvisionedNodes::start(core, backend, local, issuer, &node_names(options, cluster.data_dir.as_ref()).1)
         .await
         .map_err(StartError::Provisioning)
 }
@@ -84,8 +85,10 @@ async fn start_provisioned(
 async fn start_data_path(
     authority: &Arc<Authority>,
     core: &Core,
-    (names, address, port): (&[Str], IpAddr, u16),
-    remote_range: (Ipv4Addr, u32),
+    names: &[Str],
+    address: IpAddr,
+    port: u16,
+    remote_range: AddressRange,
     certificates: &mut Certificates,
 ) -> Result<DataPath, StartError> {
     let nodes: Vec<&str> = names.iter().map(Str::as_str).collect();
@@ -122,8 +125,9 @@ pub(super) async fn start_nodes(
     let names = cluster.names.clone();
     let host = advertised_ip(cluster, options);
     if let (Some(data_dir), Some(authority), [_, ..]) = (&cluster.data_dir, &cluster.authority, &names[..]) {
-        let share = (&names[..], host, options.tunnel_port);
-        let path = start_data_path(authority, core, share, data_dir.addresses.remote_range(), certificates).await?;
+        let remote_range = data_dir.addresses.remote_range();
+        let path =
+            start_data_path(authority, core, &names, host, options.tunnel_port, remote_range, certificates).await?;
         core.meters.add_of_node(&names[0], path.proxy().clone());
         cluster.data_path = Some(path);
     }
@@ -168,13 +172,13 @@ pub(super) async fn start_nodes(
         };
         cluster.nodes.push(running);
     }
-    // If servers are distinguished by the names of their nodes, provisioned nodes need the same
+    // If servers are distinguished by the names of their nodes, simulated nodes need the same
     // prefix.
     let prefix = options.node_name.as_ref().map(|name| format!("{name}-")).unwrap_or_default();
     for index in 0..options.simulated_nodes {
         let name = format!("{prefix}simulated-{:04}", index + 1);
         let (address, stop) = (host.to_string().into(), cluster.stop_nodes.subscribe());
-        cluster.nodes.push(ports.simulated_node(&name, (simulated_size(), address), stop));
+        cluster.nodes.push(ports.simulated_node(&name, simulated_size(), address, stop));
     }
     if let Some((_, provisioner)) = &options.provisioned {
         cluster.provisioned = start_provisioned(cluster, core, options, provisioner).await?;

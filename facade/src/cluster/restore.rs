@@ -41,7 +41,7 @@ impl ClusterBuilder {
         #[cfg(feature = "postgres")]
         if let Storage::Postgres(url) = &self.storage {
             let old = format!("steersman_before_{}", now.to_string().replace(['-', ':'], "").to_lowercase());
-            let former = steersman_store::SqlStore::replace_postgres(url, (keys, &initial), &old).await?;
+            let former = steersman_store::SqlStore::replace_postgres(url, keys, &initial, &old).await?;
             return Ok(Restored { former: former.then(|| format!("schema {old}")), others: Vec::new() });
         }
         #[cfg(feature = "sqlite")]

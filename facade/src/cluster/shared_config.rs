@@ -24,9 +24,13 @@ const AUTHORITY: &str = "ca.crt";
 /// # Errors
 /// When this server has a different certificate authority.
 pub(super) async fn load_or_create(
-    (store, clock, entropy): (&dyn Store, &dyn Clock, &dyn Entropy),
-    (data_dir, authority): (&DataDirLease, &Authority),
-    (cidr, is_single): (ServiceCidr, bool),
+    store: &dyn Store,
+    clock: &dyn Clock,
+    entropy: &dyn Entropy,
+    data_dir: &DataDirLease,
+    authority: &Authority,
+    cidr: ServiceCidr,
+    is_single: bool,
 ) -> Result<ServiceCidr, StartError> {
     let key = key();
     store.fresh().await.map_err(ApiError::from)?;

@@ -28,7 +28,7 @@ use crate::servers::{HealthMonitor, LeaderMeter, Servers};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{Clock, ClusterAdmin, Consensus, Entropy, Member, Membership, Spawner, Store};
+use steersman_domain::ports::{Clock, ClusterAdmin, Consensus, Entropy, Member, Membership, Store};
 use steersman_driver::api::{ApiConfig, ServiceCidr};
 use steersman_driver::leadership::term_of;
 use steersman_driver::node_agent::Stop;
@@ -60,23 +60,23 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     #[cfg(feature = "raft")]
     if let Some((server, token)) = &options.join {
         let data_dir = data_dir.as_ref().ok_or(StartError::NoPlace)?;
-        replication::join(data_dir.dir.path(), (server, token.as_ref()), &local.name).await?;
+        replication::join(data_dir.dir.path(), server, token.as_ref(), &local.name).await?;
     }
     let authority = authority(&options, data_dir.as_ref())?;
-    let clock = options.clock.clone().map_or_else(|| Arc::new(SystemClock::new()) as Arc<dyn Clock>, |local| local.0);
+    let clock = options.clock.clone().map_or_else(|| Arc::new(SystemClock::new()) as Arc<dyn Clock>, |clock| clock.0);
     let authority = authority.map(|authority| Arc::new(authority.with_clock(clock.clone())));
     let mut certificates = Certificates::new(clock.clone());
     let opener =
         Opener { member: local, clock: clock.clone(), router: socket.as_ref().map(|socket| socket.router.clone()) };
     let objects = storage::open(&options, data_dir.as_ref(), opener).await?;
     let store_admin = StoreAdmin::new(&objects, &options);
-    let OpenStore { store, meter, lease: storage, group, membership, backend: local, .. } = objects;
+    let OpenStore { store, meter, lease: storage, group, membership, backend, .. } = objects;
     let servers = Servers::new(store, group.clone(), authority.as_deref())?;
-    schedule_renewals(&mut certificates, (&servers, authority.as_ref()), &local)?;
+    schedule_renewals(&mut certificates, &servers, authority.as_ref(), &backend)?;
     let admin: Arc<dyn ClusterAdmin> = Arc::new(store_admin.with_peers(servers.peers.clone()));
-    let consensus = consensus(group, &options, data_dir.as_ref(), (&*servers.heartbeats, &clock)).await?;
-    let ports = (servers.heartbeats.clone() as Arc<dyn Store>, clock, consensus);
-    let core = core(&options, (data_dir.as_ref(), authority.as_deref()), ports).await?;
+    let consensus = consensus(group, &options, data_dir.as_ref(), &*servers.heartbeats, &clock).await?;
+    let store = servers.heartbeats.clone();
+    let core = core(&options, data_dir.as_ref(), authority.as_deref(), store, clock, consensus).await?;
     meter.into_iter().chain([certificates.meter()]).for_each(|meter| core.meters.add(meter));
     create_initial_objects(&core, data_dir.is_some()).await?;
     let functions = functions(&options, &core);
@@ -92,16 +92,14 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         ..functions.service_config()
     };
     let service = ApiService::new(core.api.clone(), config);
-    let opened = socket.zip(authority.as_ref());
-    let opened = opened.map(|(socket, authority)| {
-        open((&options, &core), data_dir.as_ref(), (&service, authority), socket, &mut certificates)
+    let opened = socket.zip(authority.as_ref()).map(|(socket, authority)| {
+        open(&options, &core, data_dir.as_ref(), &service, authority, socket, &mut certificates)
     });
     let (api, kubeconfig) = opened.transpose()?.unzip();
     let access =
         api.as_ref().zip(authority.as_deref()).map(|(api, authority)| EndpointPublisher::new(api, authority, &core));
-    let handle = Handle::new(core.client(), core.clock.clone(), Some(functions.board.clone()));
     let mut cluster = Cluster {
-        handle,
+        handle: Handle::new(core.client(), core.clock.clone(), Some(functions.board.clone())),
         api: core.api.clone(),
         consensus: core.consensus.clone(),
         admin,
@@ -111,7 +109,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         names: node_names(&options, data_dir.as_ref()).0,
         provisioned: ProvisionedNodes::default(),
         stop_nodes: watch::Sender::new(Stop::Run),
-        loops: spawn_loops(&core, &functions, (servers, membership), kubeconfig),
+        loops: spawn_loops(&core, &functions, servers, membership, kubeconfig),
         data_path: None,
         functions,
         endpoint: api,
@@ -123,7 +121,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     start_nodes(&mut cluster, &core, &options, &mut certificates).await?;
     cluster.loops.push(spawn(certificates.run()));
     cluster.loops.extend(access.map(|access| spawn(access.run(&core))));
-    start_backups(cluster, &core, (&options, &server))
+    start_backups(cluster, &core, &options, &server)
 }
 
 /// Binds the listener of the API, if it is to be served.
@@ -146,7 +144,8 @@ fn watch_servers(cluster: &mut Cluster, core: &Core) {
 fn start_backups(
     mut cluster: Cluster,
     core: &Core,
-    (options, server): (&ClusterBuilder, &str),
+    options: &ClusterBuilder,
+    server: &str,
 ) -> Result<Cluster, StartError> {
     let Some(backups) = options.backups.clone() else { return Ok(cluster) };
     let dir = match (&backups.folder, &cluster.data_dir) {
@@ -154,8 +153,7 @@ fn start_backups(
         (None, Some(data_dir)) => data_dir.dir.path().join(Backups::FOLDER),
         (None, None) => return Err(StartError::NoPlace),
     };
-    let ports = (cluster.admin.clone(), core.clock.clone());
-    let task = BackupTask::new(backups, (BackupFolder::new(dir), server), ports);
+    let task = BackupTask::new(backups, BackupFolder::new(dir), server, cluster.admin.clone(), core.clock.clone());
     core.meters.add(task.meter());
     cluster.loops.push(spawn(task.run()));
     Ok(cluster)
@@ -176,7 +174,8 @@ async fn create_initial_objects(core: &Core, has_data_dir: bool) -> Result<(), S
 /// Schedules the renewal of this server's certificates.
 fn schedule_renewals(
     certificates: &mut Certificates,
-    (servers, authority): (&Servers, Option<&Arc<Authority>>),
+    servers: &Servers,
+    authority: Option<&Arc<Authority>>,
     backend: &storage::ConcreteStore,
 ) -> Result<(), StartError> {
     if let Some(authority) = authority {
@@ -201,8 +200,8 @@ fn schedule_renewals(
 /// Returns the functions of the host program.
 fn functions(options: &ClusterBuilder, core: &Core) -> Functions {
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
-    let ports = (core.clock.clone(), core.entropy.clone(), spawner as Arc<dyn Spawner>);
-    let functions = Functions::new(options.functions.clone(), core.client(), ports);
+    let functions =
+        Functions::new(options.functions.clone(), core.client(), core.clock.clone(), core.entropy.clone(), spawner);
     core.meters.add(Arc::new(functions.board.clone()));
     functions
 }
@@ -219,8 +218,11 @@ fn authority(options: &ClusterBuilder, data_dir: Option<&DataDirLease>) -> Resul
 
 async fn core(
     options: &ClusterBuilder,
-    (data_dir, authority): (Option<&DataDirLease>, Option<&Authority>),
-    (store, clock, consensus): (Arc<dyn Store>, Arc<dyn Clock>, Arc<dyn Consensus>),
+    data_dir: Option<&DataDirLease>,
+    authority: Option<&Authority>,
+    store: Arc<dyn Store>,
+    clock: Arc<dyn Clock>,
+    consensus: Arc<dyn Consensus>,
 ) -> Result<Arc<Core>, StartError> {
     let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
     let service_cidr = match (data_dir, authority) {
@@ -229,8 +231,7 @@ async fn core(
             let cidr = ServiceCidr::new(data_dir.addresses.services(), 20)?;
             // The database may have further servers that are stopped.
             let is_single = is_replicated(options) && consensus.members().await.len() == 1;
-            shared_config::load_or_create((&*store, &*clock, &*entropy), (data_dir, authority), (cidr, is_single))
-                .await?
+            shared_config::load_or_create(&*store, &*clock, &*entropy, data_dir, authority, cidr, is_single).await?
         }
         (Some(data_dir), _) => ServiceCidr::new(data_dir.addresses.services(), 20)?,
         // No proxy serves these addresses. The range is the Kubernetes default.
@@ -285,7 +286,8 @@ async fn consensus(
     group: Option<Arc<dyn Consensus>>,
     options: &ClusterBuilder,
     data_dir: Option<&DataDirLease>,
-    (store, clock): (&dyn Store, &Arc<dyn Clock>),
+    store: &dyn Store,
+    clock: &Arc<dyn Clock>,
 ) -> Result<Arc<dyn Consensus>, StartError> {
     if let Some(group) = group {
         return Ok(group);
@@ -303,7 +305,8 @@ async fn consensus(
 fn spawn_loops(
     core: &Arc<Core>,
     functions: &Functions,
-    (servers, membership): (Servers, Option<Arc<dyn Membership>>),
+    servers: Servers,
+    membership: Option<Arc<dyn Membership>>,
     kubeconfig: Option<Arc<Kubeconfig>>,
 ) -> Vec<JoinHandle<()>> {
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));

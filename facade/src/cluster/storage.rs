@@ -184,7 +184,7 @@ async fn read_replica(path: &Path, keys: &KeyRing, initial: Option<InitialState>
             return Err(JournalError::Occupied { path: path.join("raft") }.into());
         }
         let term = initial.term();
-        replication::bootstrap_from(path, (keys, &Member::default()), (initial, term)).await?;
+        replication::bootstrap_from(path, keys, &Member::default(), initial, term).await?;
     }
     let (initial, others) = replication::read(path, keys).await?;
     let store = Replica::from(initial).view().clone();
@@ -282,7 +282,7 @@ pub(super) async fn open_local(
         (Storage::DataDir, Some(data_dir)) => {
             let path = data_dir.dir.path();
             let keys = keys.expect("there is a data directory");
-            in_data_dir((path.join(SQLITE_FILE), path.join(JOURNAL)), keys, initial).await
+            in_data_dir(path.join(SQLITE_FILE), path.join(JOURNAL), keys, initial).await
         }
         (Storage::Memory, _) | (Storage::DataDir, None) if initial.is_some() => Err(StartError::NoPlace),
         (Storage::Memory, _) | (Storage::DataDir, None) => Ok(memory(MemoryStore::new(), keys)),
@@ -328,7 +328,8 @@ fn database(store: SqlStore, keys: KeyRing) -> OpenStore {
 
 #[cfg(feature = "sqlite")]
 async fn in_data_dir(
-    (file, journal): (PathBuf, PathBuf),
+    file: PathBuf,
+    journal: PathBuf,
     keys: KeyRing,
     initial: Option<InitialState>,
 ) -> Result<OpenStore, StartError> {
@@ -348,7 +349,8 @@ async fn in_data_dir(
 
 #[cfg(not(feature = "sqlite"))]
 async fn in_data_dir(
-    (file, journal): (PathBuf, PathBuf),
+    file: PathBuf,
+    journal: PathBuf,
     keys: KeyRing,
     beginning: Option<InitialState>,
 ) -> Result<OpenStore, StartError> {

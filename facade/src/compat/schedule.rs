@@ -145,7 +145,7 @@ impl AsyncOrchestrator {
         });
         let creates = creates.collect::<Result<Vec<_>, ApiError>>()?;
         let count = i32::try_from(pods.len()).unwrap_or(i32::MAX);
-        self.write_and_scale(creates, (&first.metadata.namespace, first), count).await
+        self.write_and_scale(creates, &first.metadata.namespace, first, count).await
     }
 
     /// Deletes pods at once, and reduces the ReplicaSet of their deployment so that they are not
@@ -184,7 +184,7 @@ impl AsyncOrchestrator {
         let active = pods.iter().filter(|pod| pod.is_active()).count();
         let count = i32::try_from(active).unwrap_or(i32::MAX);
         let deletes = pods.iter().map(delete).collect();
-        self.write_and_scale(deletes, (&first.metadata.namespace, first), -count).await.map(drop)
+        self.write_and_scale(deletes, &first.metadata.namespace, first, -count).await.map(drop)
     }
 
     /// Writes pods of a deployment, and adjusts the replicas of its ReplicaSet, if any, in the same
@@ -192,7 +192,8 @@ impl AsyncOrchestrator {
     async fn write_and_scale(
         &self,
         writes: Vec<Write>,
-        (namespace, pod): (&str, &steersman_domain::Pod),
+        namespace: &str,
+        pod: &steersman_domain::Pod,
         delta: i32,
     ) -> Result<Vec<Object>, ApiError> {
         let deployment = pod.metadata.labels.get(DEPLOYMENT).cloned().unwrap_or_default();

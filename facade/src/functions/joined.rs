@@ -66,7 +66,7 @@ impl RemoteWorkers for JoinedWorkers {
                 continue;
             }
             state.opened += 1;
-            let mailbox = RemoteMailbox::open(&self.board, (&name.0, &name.1), state.opened);
+            let mailbox = RemoteMailbox::open(&self.board, &name.0, &name.1, state.opened);
             let forwarding = spawn(forward(mailbox, Recipient::pod(&name.0, &name.1), link.clone()));
             // A node can reconnect before its old connection is closed.
             if let Some(before) = state.mailboxes.insert(name.clone(), OpenMailbox { link: id, forwarding }) {

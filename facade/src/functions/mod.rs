@@ -35,6 +35,7 @@ use steersman_domain::{EndpointSlice, Kind, Object, Service, Str};
 use steersman_driver::spawner::{Spawner, Task};
 use steersman_http::ServiceConfig;
 use steersman_http::k4s::FunctionNames;
+use steersman_runtime::AddressRange;
 use steersman_runtime::task::{TaskConfig, TaskRuntime};
 
 pub use steersman_runtime::task::{
@@ -48,7 +49,7 @@ pub const BALANCE: &str = "steersman.io/balance";
 
 /// Address range of functions, as first address and count, on nodes without a range of their own.
 /// Nothing listens there.
-pub(crate) const ADDRESSES: (Ipv4Addr, u32) = (Ipv4Addr::new(127, 80, 0, 1), 1 << 16);
+pub(crate) const ADDRESSES: AddressRange = AddressRange { first: Ipv4Addr::new(127, 80, 0, 1), count: 1 << 16 };
 
 /// Delay before the objects are listed again after an API error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -96,7 +97,7 @@ pub(crate) struct FunctionEnvironment {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) spawner: Arc<dyn Spawner>,
-    pub(crate) addresses: (Ipv4Addr, u32),
+    pub(crate) addresses: AddressRange,
     /// Parent directory for the empty directories of functions, if they have any.
     pub(crate) scratch: Option<PathBuf>,
     pub(crate) live: bool,
@@ -106,7 +107,9 @@ impl Functions {
     pub(crate) fn new(
         registry: Registry,
         client: Arc<dyn Client>,
-        (clock, entropy, spawner): (Arc<dyn Clock>, Arc<dyn Entropy>, Arc<dyn Spawner>),
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
+        spawner: Arc<dyn Spawner>,
     ) -> Self {
         let board = Switchboard::new(clock.clone(), entropy, spawner);
         let host = Arc::new(Host(Handle::new(client.clone(), clock.clone(), Some(board.clone()))));

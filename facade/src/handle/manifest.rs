@@ -35,7 +35,7 @@ pub(super) async fn apply(client: &dyn Client, yaml: &str, now: Time) -> Result<
     let mut applied = Vec::new();
     for document in flatten_lists(yaml_documents(yaml)?) {
         applied.push(match kind_of(&document) {
-            Some(_) => steersman_http::k4s::apply(client, "default", &document, (&options(), now)).await?.stored,
+            Some(_) => steersman_http::k4s::apply(client, "default", &document, &options(), now).await?.stored,
             None => apply_one(client, document).await?,
         });
     }

@@ -11,6 +11,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use steersman_application::controllers::fnv64;
 use steersman_domain::{DNS_SERVICE, EndpointSlice, Service};
+use steersman_runtime::AddressRange;
 use steersman_runtime::dns::{DnsServer, NamedEndpoint, NamedPort, NamedService};
 use steersman_runtime::proxy::{Endpoint, EndpointState, PodUid, PortSpec, ServiceKey, ServiceSpec, SessionAffinity};
 
@@ -27,7 +28,7 @@ pub(super) struct StandInAddresses {
 }
 
 impl StandInAddresses {
-    pub(super) fn new((first, count): (Ipv4Addr, u32)) -> Self {
+    pub(super) fn new(AddressRange { first, count }: AddressRange) -> Self {
         StandInAddresses { first: first.into(), count: count.max(1), assigned: BTreeMap::new() }
     }
 
@@ -210,7 +211,7 @@ mod tests {
 
     async fn names() -> DnsNames {
         let server = DnsServer::start(Zone::new("cluster.local"), Path::new("/dev/null")).await.expect("a port");
-        DnsNames::new(server, StandInAddresses::new((Ipv4Addr::new(127, 96, 0, 1), 100)))
+        DnsNames::new(server, StandInAddresses::new(AddressRange { first: Ipv4Addr::new(127, 96, 0, 1), count: 100 }))
     }
 
     #[tokio::test]

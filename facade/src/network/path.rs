@@ -8,13 +8,14 @@ use super::threads::ProxyThreads;
 use super::{LocalNodeNames, Network};
 use crate::live::spawn;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use steersman_application::client::Client;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{CLUSTER_DOMAIN, Str};
 use steersman_http::tunnel::{TunnelKeys, serve_tunnel};
+use steersman_runtime::AddressRange;
 use steersman_runtime::dns::{DnsServer, Zone};
 use steersman_runtime::proxy::{Proxy, ProxyConfig};
 use tokio::net::TcpListener;
@@ -54,7 +55,7 @@ pub(crate) struct PathOptions {
     /// Port for traffic from other nodes. 0 picks a free one.
     pub(crate) port: u16,
     /// Range of local stand-in addresses for pods on other hosts, as first address and count.
-    pub(crate) remote_range: (Ipv4Addr, u32),
+    pub(crate) remote_range: AddressRange,
     pub(crate) keys: Arc<TunnelKeys>,
     /// Fingerprint of the cluster's CA. It is part of the lock's name.
     pub(crate) fingerprint: String,

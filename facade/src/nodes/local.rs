@@ -22,6 +22,7 @@ use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, Ended, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedRuntime, Stop,
     TrafficDrain,
 };
+use steersman_runtime::AddressRange;
 use steersman_runtime::proxy::Proxy;
 use steersman_runtime::task::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
 use steersman_runtime::{Directories, OpenError, ProcessConfig, ProcessRuntime};
@@ -218,7 +219,7 @@ impl NodePorts {
         self.runtimes.as_ref().is_none_or(|offered| offered.iter().any(|name| name == runtime))
     }
 
-    fn functions(&self, node: &str, addresses: (Ipv4Addr, u32), scratch: Option<PathBuf>) -> Option<Arc<dyn Runtime>> {
+    fn functions(&self, node: &str, addresses: AddressRange, scratch: Option<PathBuf>) -> Option<Arc<dyn Runtime>> {
         if !self.offers("task") {
             return None;
         }
@@ -263,7 +264,8 @@ impl NodePorts {
     pub(crate) fn simulated_node(
         &self,
         name: &str,
-        (capacity, address): (Resources, Str),
+        capacity: Resources,
+        address: Str,
         stop: watch::Receiver<Stop>,
     ) -> RunningNode {
         let mut agent = self.config(name, capacity, Resources::default());

@@ -117,7 +117,8 @@ impl ProvisionedNodes {
     /// join.
     pub(crate) async fn start(
         core: &Core,
-        (provisioner, local): (Arc<dyn NodeProvisioner>, Option<LocalNodes>),
+        provisioner: Arc<dyn NodeProvisioner>,
+        local: Option<LocalNodes>,
         issuer: TokenIssuer,
         names: &[Str],
     ) -> Result<Self, String> {

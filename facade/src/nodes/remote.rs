@@ -190,7 +190,7 @@ impl JoinedNode {
         let stored = || stored_name(&data_dir).unwrap_or_else(machine::node_name);
         let name = options.name.clone().unwrap_or_else(stored);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let config = load_or_join(&options, &data_dir, (&name, clock.now())).await?;
+        let config = load_or_join(&options, &data_dir, &name, clock.now()).await?;
         let failed = |source| JoinError::Client { server: options.server.clone(), source };
         let client: Arc<RemoteClient> = Arc::new(RemoteClient::new(&config).map_err(failed)?);
         let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
@@ -219,7 +219,7 @@ impl JoinedNode {
         let logs = Arc::new(LogRegistry::default());
         let renewal =
             Renewal { file: data_dir.path().join(CREDENTIALS_FILE), node: name.clone(), config, keys, expiries };
-        let (mailboxes, workers) = mailboxes(&client, &name, (clock.clone(), entropy.clone()));
+        let (mailboxes, workers) = mailboxes(&client, &name, clock.clone(), entropy.clone());
         let loops = vec![
             workers,
             spawn(serve_logs(client.clone(), name.clone(), logs.clone())),
@@ -309,7 +309,8 @@ fn stored_name(data_dir: &DataDir) -> Option<String> {
 async fn load_or_join(
     options: &NodeOptions,
     data_dir: &DataDir,
-    (name, now): (&str, Time),
+    name: &str,
+    now: Time,
 ) -> Result<RemoteConfig, JoinError> {
     let path = data_dir.path().join(CREDENTIALS_FILE);
     if let Ok(text) = std::fs::read_to_string(&path) {

@@ -48,7 +48,7 @@ async fn run_steps(path: &Path, keys: &KeyRing, steps: &[Step]) -> Result<(), Gr
     let old_format = identity.format();
     let missing = &steps[(old_format as usize - 1).min(steps.len())..];
     if let Some(first) = missing.first() {
-        save_before_migration(&(first.read)(path, keys).await?, keys, (&path.join(RAFT_DIR), old_format))?;
+        save_before_migration(&(first.read)(path, keys).await?, keys, &path.join(RAFT_DIR), old_format)?;
     }
     for (step, format) in missing.iter().zip(old_format + 1..) {
         (step.migrate)(path, keys).await?;
@@ -94,7 +94,7 @@ mod tests {
         let ops = vec![Op::Put(map.key(), ConfigMap::into_object(Arc::new(map)))];
         let txn = Txn { preconditions: Vec::new(), ops, at: Time::from_secs(9), by: "me".into() };
         store.commit(vec![txn]).await.expect("in memory");
-        bootstrap_from(dir.path(), (&keys, &Member::default()), (store.initial_state(), 1)).await.expect("written");
+        bootstrap_from(dir.path(), &keys, &Member::default(), store.initial_state(), 1).await.expect("written");
         std::fs::write(dir.path().join(identity::MEMBER_FILE), r#"{"format":1,"id":1,"servers":[]}"#).expect("written");
         (dir, keys)
     }

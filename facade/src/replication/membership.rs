@@ -55,8 +55,10 @@ fn to_membership_error(error: MemberError) -> MembershipError {
 impl Group {
     pub(super) fn new(
         member: Member,
-        (path, keys): (PathBuf, KeyRing),
-        (handler, transport): (Arc<RaftHandler>, Arc<TlsPeers>),
+        path: PathBuf,
+        keys: KeyRing,
+        handler: Arc<RaftHandler>,
+        transport: Arc<TlsPeers>,
     ) -> Self {
         Group { member, path, keys, handler, transport, departure: Arc::default() }
     }

@@ -177,11 +177,7 @@ pub(crate) fn check_format(path: &Path) -> Result<(), GroupError> {
 /// # Errors
 /// When the directory belongs to another cluster, or the others reject the server. The directory is
 /// unchanged then.
-pub(crate) async fn join(
-    path: &Path,
-    (server, token): (&str, Option<&JoinToken>),
-    name: &str,
-) -> Result<(), StartError> {
+pub(crate) async fn join(path: &Path, server: &str, token: Option<&JoinToken>, name: &str) -> Result<(), StartError> {
     if Identity::read(path)?.is_some_and(|identity| identity.id != FIRST_MEMBER_ID) {
         return Ok(());
     }
@@ -218,9 +214,9 @@ pub(crate) async fn open(
         Some(identity) => identity,
         None => {
             if !path.join(RAFT_DIR).exists()
-                && let Some(initial) = load_initial().await?
+                && let Some((initial, term)) = load_initial().await?
             {
-                bootstrap_from(path, (&keys, &local), initial).await?;
+                bootstrap_from(path, &keys, &local, initial, term).await?;
             }
             Identity::new(FIRST_MEMBER_ID, Vec::new())
         }
@@ -246,7 +242,7 @@ pub(crate) async fn open(
     let member = if id == FIRST_MEMBER_ID { Member::open_single(settings).await } else { Member::open(settings).await };
     let member = member.map_err(GroupError::from)?;
     let handler = Arc::new(RaftHandler::new(member.clone(), &peer_keys).map_err(unusable)?);
-    let group = Group::new(member.clone(), (path.to_owned(), keys), (handler.clone(), transport));
+    let group = Group::new(member.clone(), path.to_owned(), keys, handler.clone(), transport);
     match router {
         Some(router) => router.register(handler),
         None if is_joining => return Err(GroupError::Unheard.into()),
@@ -272,8 +268,10 @@ pub(crate) async fn open(
 /// content of another store, at a given term.
 pub(crate) async fn bootstrap_from(
     path: &Path,
-    (keys, local): (&KeyRing, &ports::Member),
-    initial: (InitialState, u64),
+    keys: &KeyRing,
+    local: &ports::Member,
+    initial: InitialState,
+    term: u64,
 ) -> Result<(), GroupError> {
     // Built beside its final path and renamed when complete, so that an interrupted start is
     // repeated.
@@ -285,7 +283,7 @@ pub(crate) async fn bootstrap_from(
     let disk = Arc::new(LocalDisk::open(&temp).map_err(failed)?);
     let peer = Peer { name: local.name.clone(), address: local.address.clone() };
     let written =
-        steersman_raft::create_single_member((disk.clone(), Some(keys.clone())), (FIRST_MEMBER_ID, peer), initial)
+        steersman_raft::create_single_member(disk.clone(), Some(keys.clone()), FIRST_MEMBER_ID, peer, initial, term)
             .await;
     disk.close();
     written?;

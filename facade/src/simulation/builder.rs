@@ -375,7 +375,7 @@ impl SimulationBuilder {
         let functions = self.functions.take().map(|registry| {
             let entropy = Arc::new(SeededRng::of(self.seed, RNG_STREAM_FUNCTIONS));
             let spawner: Arc<dyn Spawner> = Arc::new(spawner.clone());
-            Functions::new(registry, core.client(), (core.clock.clone(), entropy, spawner))
+            Functions::new(registry, core.client(), core.clock.clone(), entropy, spawner)
         });
         if let Some(functions) = functions.clone() {
             self.factories.push(Arc::new(move |env: &RuntimeSeat| functions.runtime(function_environment(env))));
@@ -395,7 +395,7 @@ impl SimulationBuilder {
             metrics: self.metrics.source(),
             stands_in_for: self.stands_in_for,
         };
-        SimulatedCluster::new((core, recorder, functions), Nodes::new(shared), (clock, spawner, self.seed))
+        SimulatedCluster::new(core, recorder, functions, Nodes::new(shared), clock, spawner, self.seed)
     }
 }
 

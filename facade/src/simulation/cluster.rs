@@ -81,9 +81,13 @@ const RNG_STREAM_TESTS: u64 = 1;
 
 impl SimulatedCluster {
     pub(super) fn new(
-        (core, recorder, functions): (Core, Arc<Recorder>, Option<Functions>),
+        core: Core,
+        recorder: Arc<Recorder>,
+        functions: Option<Functions>,
         nodes: Nodes,
-        (clock, spawner, seed): (VirtualClock, TaskSpawner, u64),
+        clock: VirtualClock,
+        spawner: TaskSpawner,
+        seed: u64,
     ) -> Self {
         let board = functions.as_ref().map(|functions| functions.board.clone());
         let handle = Handle::new(core.client(), Arc::new(clock.clone()), board);

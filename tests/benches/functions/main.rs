@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use steersman::domain::ports::{ContainerSpec, Identity, Limits, Runtime as _, SandboxSpec};
 use steersman::functions::{Address, Context, Registry, Switchboard};
 use steersman::{OsEntropy, SystemClock, TokioSpawner};
+use steersman_runtime::AddressRange;
 use tokio::sync::{mpsc, oneshot};
 
 /// Requests per turn.
@@ -65,7 +66,7 @@ async fn function() -> Address {
         entropy,
         spawner,
         host: Arc::new(()),
-        addresses: (Ipv4Addr::LOCALHOST, 1),
+        addresses: AddressRange { first: Ipv4Addr::LOCALHOST, count: 1 },
         scratch: None,
         live: true,
     });

@@ -27,14 +27,14 @@ impl Index {
         Index { free, available, names, placed: HashMap::new() }
     }
 
-    fn schedule(&mut self, pod: &Arc<Pod>, (cpu, memory): (i64, i64)) -> Option<(Arc<Pod>, Str)> {
+    fn schedule(&mut self, pod: &Arc<Pod>, cpu: i64, memory: i64) -> Option<(Arc<Pod>, Str)> {
         let fits = |(_, node): &&(i64, u32)| self.available[*node as usize].1 >= memory;
         let found = self.free.range((cpu, 0)..).find(fits).copied()?;
-        self.insert(pod, found.1, (cpu, memory));
+        self.insert(pod, found.1, cpu, memory);
         Some((pod.clone(), self.names[found.1 as usize].clone()))
     }
 
-    fn insert(&mut self, pod: &Pod, node: u32, (cpu, memory): (i64, i64)) {
+    fn insert(&mut self, pod: &Pod, node: u32, cpu: i64, memory: i64) {
         self.change(node, -cpu, -memory);
         self.placed.insert(pod.key(), (node, cpu, memory));
     }
@@ -76,7 +76,8 @@ impl Reference {
             let enough = reference.index.available[node].0 / 5;
             while reference.index.available[node].0 > enough {
                 let (pod, which) = reference.pod();
-                reference.index.insert(&pod, u32::try_from(node).expect("few nodes"), reference.requests[which]);
+                let (cpu, memory) = reference.requests[which];
+                reference.index.insert(&pod, u32::try_from(node).expect("few nodes"), cpu, memory);
             }
         }
         reference
@@ -95,8 +96,10 @@ impl Reference {
     pub(crate) fn round(&mut self, count: usize) {
         let batch: Vec<(Arc<Pod>, usize)> = (0..count).map(|_| self.pod()).collect();
         let start = Instant::now();
-        let results: Vec<_> =
-            batch.iter().filter_map(|(pod, which)| self.index.schedule(pod, self.requests[*which])).collect();
+        let results: Vec<_> = batch
+            .iter()
+            .filter_map(|(pod, which)| self.index.schedule(pod, self.requests[*which].0, self.requests[*which].1))
+            .collect();
         self.times.push(start.elapsed());
         self.running.extend(black_box(results).into_iter().map(|(pod, _)| pod.key()));
         for _ in 0..count.min(self.running.len()) {

@@ -51,7 +51,7 @@ const BATCH: usize = 1000;
 
 /// Decisions per second.
 fn measure(name: &str, nodes: usize, shapes: &[Value], rounds: usize) -> f64 {
-    measure_interleaved(name, nodes, shapes, (rounds, &mut || {}))
+    measure_interleaved(name, nodes, shapes, rounds, &mut || {})
 }
 
 /// Like [`measure`], with another function that runs after each round.
@@ -59,7 +59,8 @@ fn measure_interleaved(
     name: &str,
     nodes: usize,
     shapes: &[Value],
-    (rounds, after_round): (usize, &mut dyn FnMut()),
+    rounds: usize,
+    after_round: &mut dyn FnMut(),
 ) -> f64 {
     let mut cluster = BenchCluster::new(nodes, &fixture::plain());
     cluster.fill(80);
@@ -88,7 +89,7 @@ fn resource_fit() {
         let shapes = shapes(profile);
         let mut reference = index::Reference::new(5000, &shapes);
         let after_round = &mut || reference.round(BATCH);
-        let rate = measure_interleaved(&format!("5,000 nodes, {profile}"), 5000, &shapes, (300, after_round));
+        let rate = measure_interleaved(&format!("5,000 nodes, {profile}"), 5000, &shapes, 300, after_round);
         let bare = fixture::rate(BATCH, reference.times);
         println!(
             "{:<34} {bare:>10.0} decisions/s  the scheduler reaches {:.2} of it",

@@ -39,14 +39,14 @@ pub(crate) async fn shared_client(sim: Arc<Sim>, number: u64, rng: SeededRng) {
             _ => ClientOp::Read,
         };
         let call = sim.oracle().record.invoke(&name, operation);
-        let mut outcome = attempt(&sim, server, &name, (operation, value)).await;
+        let mut outcome = attempt(&sim, server, &name, operation, value).await;
         for _ in 1..MAX_ATTEMPTS {
             if matches!((&outcome, operation), (Attempt::Completed(_), _) | (_, ClientOp::Read)) || sim.is_over() {
                 break;
             }
             sim.clock.sleep(rng.duration(Duration::from_millis(300))).await;
             if let Some(server) = sim.random_server(&rng) {
-                outcome = match (outcome, attempt(&sim, server, &name, (operation, value)).await) {
+                outcome = match (outcome, attempt(&sim, server, &name, operation, value).await) {
                     // The first attempt may still have been applied.
                     (Attempt::Unknown, Attempt::NotApplied) => Attempt::Unknown,
                     (_, outcome) => outcome,
@@ -73,7 +73,7 @@ pub(crate) async fn shared_client(sim: Arc<Sim>, number: u64, rng: SeededRng) {
 /// Reads an object and records the result.
 pub(crate) async fn read_and_record(sim: &Sim, server: Server, name: &str) {
     let number = sim.oracle().record.invoke(name, ClientOp::Read);
-    if let Attempt::Completed(response) = attempt(sim, server, name, (ClientOp::Read, 0)).await {
+    if let Attempt::Completed(response) = attempt(sim, server, name, ClientOp::Read, 0).await {
         sim.oracle().record.complete(name, number, response);
     }
 }
@@ -89,7 +89,7 @@ enum Attempt {
 }
 
 /// Sends a request once.
-async fn attempt(sim: &Sim, server: Server, name: &str, (operation, request): (ClientOp, u64)) -> Attempt {
+async fn attempt(sim: &Sim, server: Server, name: &str, operation: ClientOp, request: u64) -> Attempt {
     let (id, bug) = (server.id, sim.bug);
     let (key, at) = (Key::new(Kind::ConfigMap, NAMESPACE, name), sim.clock.now());
     let call = async move {
@@ -99,7 +99,7 @@ async fn attempt(sim: &Sim, server: Server, name: &str, (operation, request): (C
                 server.member.fresh().await?;
                 read(&server.member, &key).await
             }
-            _ => write(&server.member, key, (operation, request), at).await,
+            _ => write(&server.member, key, operation, request, at).await,
         }
     };
     let response = sim.call(&server.tasks, call).await;
@@ -122,7 +122,8 @@ async fn read(store: &dyn Store, key: &Key) -> Result<OpResult, StoreError> {
 async fn write(
     store: &dyn Store,
     key: Key,
-    (operation, request): (ClientOp, u64),
+    operation: ClientOp,
+    request: u64,
     at: Time,
 ) -> Result<OpResult, StoreError> {
     let (precondition, op) = match operation {

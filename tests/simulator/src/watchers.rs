@@ -23,7 +23,7 @@ pub(crate) async fn watcher(sim: Arc<Sim>, number: u64, rng: SeededRng) {
         };
         // Some watches last long, others change servers soon.
         let deadline = sim.clock.monotonic() + rng.duration(Duration::from_secs(12));
-        seen = watch_until(&sim, number, (server, from), deadline).await;
+        seen = watch_until(&sim, number, server, from, deadline).await;
     }
 }
 
@@ -43,12 +43,7 @@ async fn list(sim: &Sim, number: u64, server: Server) -> Option<Revision> {
 
 /// Watches a server until the deadline or until it ends. Returns the last revision seen, or `None`
 /// if the client must list again.
-async fn watch_until(
-    sim: &Sim,
-    number: u64,
-    (server, from): (Server, Revision),
-    deadline: Duration,
-) -> Option<Revision> {
+async fn watch_until(sim: &Sim, number: u64, server: Server, from: Revision, deadline: Duration) -> Option<Revision> {
     let (mut seen, id, member) = (from, server.id, server.member);
     let mut watch = ServerWatch::spawn(&server.tasks, seen, async move { member.watch(Scope::default(), from).await });
     loop {

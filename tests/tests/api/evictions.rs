@@ -24,7 +24,7 @@ async fn running(env: &TestEnv, name: &str, ready: bool) -> Key {
 }
 
 /// Creates a budget with the given status.
-async fn budget(env: &TestEnv, name: &str, more: Value, (current, desired, allowed): (i32, i32, i32)) -> Key {
+async fn budget(env: &TestEnv, name: &str, more: Value, current: i32, desired: i32, allowed: i32) -> Key {
     let mut value = json!({"metadata": {"name": name, "namespace": "default"},
         "spec": {"minAvailable": desired, "selector": {"matchLabels": {"app": "a"}}}});
     for (field, field_value) in more.as_object().expect("fields") {
@@ -50,7 +50,7 @@ async fn an_eviction_updates_the_budget_atomically() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;
     let (a, b) = (running(&env, "a", true).await, running(&env, "b", true).await);
-    let budget = budget(&env, "two", json!({}), (2, 1, 1)).await;
+    let budget = budget(&env, "two", json!({}), 2, 1, 1).await;
     let plain = options();
     let (first, second) = tokio::join!(env.api.evict(&a, &plain), env.api.evict(&b, &plain));
     let refused = [first, second].into_iter().filter_map(Result::err).collect::<Vec<_>>();
@@ -67,7 +67,7 @@ async fn dry_runs_and_refused_deletions_cost_nothing() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;
     let a = running(&env, "a", true).await;
-    let budget = budget(&env, "one", json!({}), (1, 0, 1)).await;
+    let budget = budget(&env, "one", json!({}), 1, 0, 1).await;
     env.api.evict(&a, &DeleteOptions { dry_run: true, ..options() }).await.expect("it would go");
     let other = env.api.evict(&a, &DeleteOptions { uid: Some("other".into()), ..options() }).await;
     assert!(matches!(&other, Err(ApiError::Conflict { .. })), "{other:?}");
@@ -81,7 +81,7 @@ async fn unready_pods_are_evicted_according_to_the_policy() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;
     let sick = running(&env, "sick", false).await;
-    let key = budget(&env, "strict", json!({}), (1, 2, 0)).await;
+    let key = budget(&env, "strict", json!({}), 1, 2, 0).await;
     assert!(matches!(env.api.evict(&sick, &options()).await, Err(ApiError::TooManyRequests { .. })));
     let lenient = env.update::<PodDisruptionBudget>(&key, Part::Main, |budget| {
         budget.spec.unhealthy_pod_eviction_policy = "AlwaysAllow".into();
@@ -95,7 +95,7 @@ async fn a_blocked_eviction_names_the_budget_without_retry_after() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;
     running(&env, "a", true).await;
-    budget(&env, "one", json!({}), (1, 1, 0)).await;
+    budget(&env, "one", json!({}), 1, 1, 0).await;
     let eviction =
         json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "a", "namespace": "default"}});
     let answer = env.request("POST", "/api/v1/namespaces/default/pods/a/eviction", eviction.clone()).await;
@@ -103,7 +103,7 @@ async fn a_blocked_eviction_names_the_budget_without_retry_after() {
     let cause = "The disruption budget one needs 1 healthy pods and has 1 currently";
     assert_eq!(answer.json()["details"], json!({"causes": [{"reason": "DisruptionBudget", "message": cause}]}));
     assert!(answer.headers.get("retry-after").is_none(), "clients would repeat the eviction by themselves");
-    budget(&env, "another", json!({}), (1, 0, 1)).await;
+    budget(&env, "another", json!({}), 1, 0, 1).await;
     let answer = env.request("POST", "/api/v1/namespaces/default/pods/a/eviction", eviction.clone()).await;
     let message = answer.json()["message"].to_string();
     assert!(message.contains("more than one PodDisruptionBudget"), "{message}");

@@ -155,7 +155,7 @@ struct Group {
 }
 
 impl Group {
-    fn options((lan, env): (&Lan, &ServerEnv), server: usize, more: &[&str]) -> Options {
+    fn options(lan: &Lan, env: &ServerEnv, server: usize, more: &[&str]) -> Options {
         let name = format!("server-{server}");
         let args = [&["--nodes", "0", "--member", &name][..], more].concat();
         let listen = SocketAddr::new(lan.address(server), 6443).to_string();
@@ -172,7 +172,7 @@ impl Group {
     /// Starts a new server.
     fn start(lan: &Lan, env: &ServerEnv, server: usize, more: &[&str]) -> SteerUp {
         let data = Arc::new(tempfile::tempdir_in(env.disk.path()).expect("enough space"));
-        let options = Options { data: Some(data), ..Self::options((lan, env), server, more) };
+        let options = Options { data: Some(data), ..Self::options(lan, env, server, more) };
         lan.on(server, || SteerUp::start_with(options))
     }
 
@@ -253,7 +253,7 @@ impl Group {
     fn restart(&mut self, killed: Vec<(usize, Arc<tempfile::TempDir>)>) {
         let (lan, envs) = (&self.lan, &self.envs);
         let start = |(server, data): (usize, Arc<tempfile::TempDir>)| {
-            let options = Options { data: Some(data), ..Self::options((lan, &envs[server]), server, &[]) };
+            let options = Options { data: Some(data), ..Self::options(lan, &envs[server], server, &[]) };
             (server, lan.on(server, || SteerUp::start_with(options)))
         };
         let revived: Vec<_> = std::thread::scope(|scope| {

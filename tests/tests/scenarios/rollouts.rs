@@ -94,7 +94,7 @@ fn a_deployment_comes_up_and_serves() {
 
 /// Updates `replicas` pods to another version, and checks every revision for at least `min`
 /// available and at most `max` active pods.
-fn check_rollout_bounds(replicas: i32, (surge, unavailable): (Value, Value), (min, max): (usize, usize)) {
+fn check_rollout_bounds(replicas: i32, surge: Value, unavailable: Value, min: usize, max: usize) {
     let web = Web { replicas, surge, unavailable, ..Web::default() };
     let all = usize::try_from(replicas).expect("positive");
     check(
@@ -115,13 +115,13 @@ fn check_rollout_bounds(replicas: i32, (surge, unavailable): (Value, Value), (mi
 
 #[test]
 fn a_rolling_update_keeps_its_bounds_at_every_revision() {
-    check_rollout_bounds(3, (json!(1), json!(0)), (3, 4));
-    check_rollout_bounds(3, (json!(0), json!(1)), (2, 3));
-    check_rollout_bounds(4, (json!("25%"), json!("25%")), (3, 5));
-    check_rollout_bounds(10, (json!("25%"), json!("25%")), (8, 13));
-    check_rollout_bounds(5, (json!("100%"), json!(0)), (5, 10));
-    check_rollout_bounds(5, (json!(0), json!("100%")), (0, 5));
-    check_rollout_bounds(1, (json!(1), json!(0)), (1, 2));
+    check_rollout_bounds(3, json!(1), json!(0), 3, 4);
+    check_rollout_bounds(3, json!(0), json!(1), 2, 3);
+    check_rollout_bounds(4, json!("25%"), json!("25%"), 3, 5);
+    check_rollout_bounds(10, json!("25%"), json!("25%"), 8, 13);
+    check_rollout_bounds(5, json!("100%"), json!(0), 5, 10);
+    check_rollout_bounds(5, json!(0), json!("100%"), 0, 5);
+    check_rollout_bounds(1, json!(1), json!(0), 1, 2);
 }
 
 #[test]

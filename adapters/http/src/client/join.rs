@@ -84,7 +84,7 @@ impl ServerCertVerifier for FingerprintVerifier {
 /// `Unreachable` if the server cannot be reached or belongs to another cluster. `Refused` if the
 /// token is wrong, used or expired, or if the name is taken.
 pub async fn join_cluster(server: &str, token: &JoinToken, node: &str) -> Result<RemoteConfig, ClientError> {
-    redeem_token(server, token, ("node", node)).await.map(|(config, _)| config)
+    redeem_token(server, token, "node", node).await.map(|(config, _)| config)
 }
 
 /// Exchanges a join token for the configuration that all servers share, and for the ID of the new
@@ -93,7 +93,7 @@ pub async fn join_cluster(server: &str, token: &JoinToken, node: &str) -> Result
 /// # Errors
 /// As [`join_cluster`], and if the cluster's servers do not replicate their store.
 pub async fn join_servers(server: &str, token: &JoinToken, name: &str) -> Result<(u64, JoinBundle), ClientError> {
-    let (config, reply) = redeem_token(server, token, ("server", name)).await?;
+    let (config, reply) = redeem_token(server, token, "server", name).await?;
     let missing = |field: &str| {
         ClientError::Refused(format!(
             "the server's response has no {field}: check that client and server \
@@ -116,7 +116,8 @@ pub async fn join_servers(server: &str, token: &JoinToken, name: &str) -> Result
 async fn redeem_token(
     server: &str,
     token: &JoinToken,
-    (field, name): (&str, &str),
+    field: &str,
+    name: &str,
 ) -> Result<(RemoteConfig, Value), ClientError> {
     let fail = |e: &dyn std::fmt::Display| ClientError::Tls(e.to_string());
     let provider = Arc::new(rustls::crypto::ring::default_provider());

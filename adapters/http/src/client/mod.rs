@@ -147,7 +147,7 @@ impl RemoteClient {
             Write::Create(object) => {
                 let key = paths::key_of(&object);
                 let path = format!("{}?{}", paths::collection(key.kind, &key.namespace), paths::options(options));
-                decode_stored(&key, &self.send_idempotent((Method::POST, &path), object.encode(), &key, options).await?)
+                decode_stored(&key, &self.send_idempotent(Method::POST, &path, object.encode(), &key, options).await?)
             }
             Write::Update(object, part) => {
                 let key = paths::key_of(&object);
@@ -165,13 +165,13 @@ impl RemoteClient {
                         &self.exchange(Method::PUT, &path, object.encode().into(), &key).await?,
                     );
                 }
-                decode_stored(&key, &self.send_idempotent((Method::PUT, &path), object.encode(), &key, options).await?)
+                decode_stored(&key, &self.send_idempotent(Method::PUT, &path, object.encode(), &key, options).await?)
             }
             Write::Delete(key, delete) => {
                 let body = delete_body(&delete, options.dry_run).to_string();
                 decode_stored(
                     &key,
-                    &self.send_idempotent((Method::DELETE, &paths::object(&key)), body, &key, options).await?,
+                    &self.send_idempotent(Method::DELETE, &paths::object(&key), body, &key, options).await?,
                 )
             }
             Write::Evict(key, delete) => {
@@ -179,7 +179,7 @@ impl RemoteClient {
                     "deleteOptions": delete_body(&delete, options.dry_run)});
                 let path = format!("{}/eviction?{}", paths::object(&key), paths::options(options));
                 let before = self.get(&key).await?;
-                self.send_idempotent((Method::POST, &path), body.to_string(), &key, options).await?;
+                self.send_idempotent(Method::POST, &path, body.to_string(), &key, options).await?;
                 // Without a grace period the object is already deleted.
                 Ok(self.get(&key).await.unwrap_or(before))
             }
@@ -192,7 +192,7 @@ impl RemoteClient {
                 let body = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name, "uid": uid},
                     "target": {"kind": "Node", "name": node}});
                 let path = format!("{}/binding?{}", paths::object(&pod), paths::options(options));
-                self.send_idempotent((Method::POST, &path), body.to_string(), &pod, options).await?;
+                self.send_idempotent(Method::POST, &path, body.to_string(), &pod, options).await?;
                 self.get(&pod).await
             }
         }

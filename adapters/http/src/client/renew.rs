@@ -53,7 +53,7 @@ impl RemoteClient {
 
 /// Returns when to renew a certificate: after two thirds of its lifetime, minus a random jitter of
 /// up to a tenth. Nodes that joined together thus renew at different times.
-fn renewal_time((from, until): (Time, Time), random: u64) -> Time {
+fn renewal_time(from: Time, until: Time, random: u64) -> Time {
     let lifetime = until.since(from);
     from.after(lifetime * 2 / 3 - jitter(lifetime / 10, random))
 }
@@ -79,7 +79,7 @@ pub async fn keep_renewed(
 ) {
     let mut failures = 0;
     let Some(mut validity) = pki::validity(&certificate) else { return };
-    let mut next = renewal_time(validity, entropy.random());
+    let mut next = renewal_time(validity.0, validity.1, entropy.random());
     loop {
         let wait = next.since(clock.now());
         if !wait.is_zero() {
@@ -95,7 +95,7 @@ pub async fn keep_renewed(
                 certificate = identity.certificate;
                 validity = pki::validity(&certificate).unwrap_or(validity);
                 failures = 0;
-                next = renewal_time(validity, entropy.random());
+                next = renewal_time(validity.0, validity.1, entropy.random());
                 tracing::info!(until = %validity.1, "node certificate renewed");
             }
             Err(error) => {
@@ -120,13 +120,13 @@ mod tests {
     #[test]
     fn renewal_is_jittered_and_well_before_expiry() {
         let (from, until) = (Time::from_secs(1000), Time::from_secs(1000 + 300));
-        assert_eq!(renewal_time((from, until), 0), Time::from_secs(1200));
+        assert_eq!(renewal_time(from, until, 0), Time::from_secs(1200));
         let times: Vec<Time> =
-            [3, 70, 29_999, u64::MAX].iter().map(|random| renewal_time((from, until), *random)).collect();
+            [3, 70, 29_999, u64::MAX].iter().map(|random| renewal_time(from, until, *random)).collect();
         let early = Time::from_secs(1170);
         assert!(times.iter().all(|time| *time <= Time::from_secs(1200) && *time > early), "{times:?}");
         assert!(times.windows(2).all(|pair| pair[0] != pair[1]), "{times:?}");
-        assert_eq!(renewal_time((until, from), 5), until, "a certificate without a life is due at once");
+        assert_eq!(renewal_time(until, from, 5), until, "a certificate without a life is due at once");
     }
 
     #[test]

@@ -31,7 +31,8 @@ impl RemoteClient {
     /// reached at first.
     pub(super) async fn send_idempotent(
         &self,
-        (method, path): (Method, &str),
+        method: Method,
+        path: &str,
         body: impl Into<Bytes>,
         key: &Key,
         options: &WriteOptions,

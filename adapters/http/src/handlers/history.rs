@@ -67,10 +67,10 @@ impl Call<'_> {
             match (before, after) {
                 // The object was replaced: reported as a deletion and a creation.
                 (Some(old), Some(new)) if old.object.meta().uid != new.object.meta().uid => {
-                    items.push(item((Some(old), None), at, &newest.by));
-                    items.push(item((None, Some(new)), at, &newest.by));
+                    items.push(item(Some(old), None, at, &newest.by));
+                    items.push(item(None, Some(new), at, &newest.by));
                 }
-                states => items.push(item(states, at, &newest.by)),
+                _ => items.push(item(before, after, at, &newest.by)),
             }
         }
         let response = json!({"kind": "History", "apiVersion": "steersman.io/v1", "since": point_json(history.since),
@@ -105,7 +105,7 @@ impl Call<'_> {
                 continue;
             }
             let info = key.kind.info();
-            let mut item = item((before.as_deref(), after.as_deref()), last, &by);
+            let mut item = item(before.as_deref(), after.as_deref(), last, &by);
             // The object may have been changed back.
             if item["type"] == "MODIFIED" && item["differences"].as_array().is_some_and(Vec::is_empty) {
                 continue;
@@ -136,7 +136,7 @@ fn parse_resource(resource: &str) -> Result<Kind, Failure> {
 }
 
 /// Returns a change in the format of watch events, with the changed fields.
-fn item((before, after): (Option<&Stored>, Option<&Stored>), at: Point, by: &str) -> Value {
+fn item(before: Option<&Stored>, after: Option<&Stored>, at: Point, by: &str) -> Value {
     let event_type = match (before, after) {
         (None, _) => "ADDED",
         (Some(_), Some(_)) => "MODIFIED",

@@ -81,7 +81,8 @@ pub async fn apply(
     client: &dyn Client,
     namespace: &str,
     document: &Value,
-    (options, now): (&WriteOptions, Time),
+    options: &WriteOptions,
+    now: Time,
 ) -> Result<Applied, ApiError> {
     let subject = format!("{} {}", document["kind"].as_str().unwrap_or_default(), document["metadata"]["name"]);
     let document = Document::read(document).map_err(|error| ApiError::BadRequest(format!("{subject}: {error}")))?;

@@ -136,7 +136,7 @@ impl Call<'_> {
                 Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", format!("Container {name:?}: {reason}"))
             })?;
         }
-        let applied = apply(&**self.api(), namespace, document, (options, self.api().clock().now())).await?;
+        let applied = apply(&**self.api(), namespace, document, options, self.api().clock().now()).await?;
         Ok((applied.change.word(), applied.runs))
     }
 }

@@ -98,7 +98,8 @@ impl MessageLink {
         &self,
         to: &Recipient,
         value: Value,
-        (timeout, wants_reply): (Duration, bool),
+        timeout: Duration,
+        wants_reply: bool,
     ) -> Result<Value, MessageError> {
         let (reply, outcome) = oneshot::channel();
         let id = {
@@ -134,7 +135,8 @@ impl MessageLink {
     fn handle_line(
         self: &Arc<Self>,
         text: &[u8],
-        (local, permits): (&Arc<dyn Messenger>, &Arc<Semaphore>),
+        local: &Arc<dyn Messenger>,
+        permits: &Arc<Semaphore>,
     ) -> Option<PodNames> {
         let mut value: Value = serde_json::from_slice(text).ok()?;
         if let Some(open) = value["open"].as_array() {
@@ -183,7 +185,7 @@ impl MessageLink {
             buffer.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
             while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
                 let text = buffer.split_to(end + 1);
-                if let Some(open) = self.handle_line(&text, (&local, &permits)) {
+                if let Some(open) = self.handle_line(&text, &local, &permits) {
                     on_open(&open);
                 }
             }
@@ -199,11 +201,11 @@ impl MessageLink {
 #[async_trait::async_trait]
 impl Messenger for MessageLink {
     async fn ask(&self, to: &Recipient, value: Value, timeout: Duration) -> Result<Value, MessageError> {
-        self.call(to, value, (timeout, true)).await
+        self.call(to, value, timeout, true).await
     }
 
     async fn send(&self, to: &Recipient, value: Value, timeout: Duration) -> Result<(), MessageError> {
-        self.call(to, value, (timeout, false)).await.map(drop)
+        self.call(to, value, timeout, false).await.map(drop)
     }
 }
 
@@ -265,7 +267,8 @@ impl RemoteClient {
         &self,
         node: &str,
         mut open: watch::Receiver<PodNames>,
-        (local, uplink): (Arc<dyn Messenger>, &Uplink),
+        local: Arc<dyn Messenger>,
+        uplink: &Uplink,
     ) -> ApiError {
         let (link, unsent) = MessageLink::new();
         let path = format!("/apis/steersman.io/v1/nodes/{node}/messages");

@@ -73,7 +73,7 @@ pub(crate) fn to_v2(mut value: Value) -> Value {
     ] {
         let Some(map) = value[part].as_object_mut() else { continue };
         let Some(percent) = map.remove(field).filter(|percent| !percent.is_null()) else { continue };
-        set_percent(map, (list, target), percent);
+        set_percent(map, list, target, percent);
     }
     remove_nulls(&mut value);
     value["apiVersion"] = json!("autoscaling/v2");
@@ -81,7 +81,7 @@ pub(crate) fn to_v2(mut value: Value) -> Value {
 }
 
 /// Sets the percentage of the CPU metric, and adds the metric if it is missing.
-fn set_percent(part: &mut Map<String, Value>, (list, target): (&str, &str), percent: Value) {
+fn set_percent(part: &mut Map<String, Value>, list: &str, target: &str, percent: Value) {
     let metrics = part.entry(list).or_insert_with(|| json!([]));
     let Some(metrics) = metrics.as_array_mut() else { return };
     if let Some(existing) = metrics.iter_mut().find(|metric| cpu_percent(metric, target).is_some()) {

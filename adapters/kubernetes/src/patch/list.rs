@@ -54,8 +54,10 @@ fn keys_match(element: &Value, other: &Value, merge_key: &str, field: &Field) ->
 pub(super) fn merge_by_key(
     old: Vec<Value>,
     patch: &[Value],
-    (key, field): (&str, &Field),
-    (order, info): (Option<&[Value]>, TypeInfo),
+    key: &str,
+    field: &Field,
+    order: Option<&[Value]>,
+    info: TypeInfo,
     path: &mut Path,
 ) -> Result<Vec<Value>, PatchError> {
     let directive = |v: &Value, wanted: &str| v.get(DIRECTIVE).is_some_and(|d| d == wanted);
@@ -83,7 +85,7 @@ pub(super) fn merge_by_key(
         }
     }
     for (_, element) in deletions {
-        delete(&mut list, element, (key, field), order);
+        delete(&mut list, element, key, field, order);
     }
     let order: Vec<Value> = elements.iter().map(|element| key_object(key, &element[key])).collect();
     Ok(interleave(list, &order, &old, Some(key)))
@@ -91,7 +93,7 @@ pub(super) fn merge_by_key(
 
 /// Deletes the elements that match all keys of a deletion. If it has only the merge key, and the
 /// final order still contains some of these elements, the last surplus ones are deleted.
-fn delete(list: &mut Vec<Value>, element: &Value, (key, field): (&str, &Field), order: Option<&[Value]>) {
+fn delete(list: &mut Vec<Value>, element: &Value, key: &str, field: &Field, order: Option<&[Value]>) {
     let others = field.keys.iter().filter(|other| **other != key);
     let named: Vec<&&str> = others.filter(|other| element.get(**other).is_some()).collect();
     let same_key = |other: &Value| other.get(key) == element.get(key);

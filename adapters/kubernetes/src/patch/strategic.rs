@@ -95,7 +95,7 @@ pub(super) fn merge_map(
     retain_keys(&mut original, patch, path)?;
     for (name, value) in patch.iter().filter(|(name, _)| !name.starts_with('$')) {
         let order = patch.get(&format!("{ELEMENT_ORDER}{name}")).and_then(Value::as_array).map(Vec::as_slice);
-        path.with_field(name, |path| merge_field(&mut original, (name, value), order, info, path))?;
+        path.with_field(name, |path| merge_field(&mut original, name, value, order, info, path))?;
     }
     for (name, value) in patch {
         if let Some(field) = name.strip_prefix(DELETE_FROM) {
@@ -105,7 +105,7 @@ pub(super) fn merge_map(
                 Some(ListMerge::By(key)) => Some(key),
                 _ => None,
             };
-            path.with_field(name, |path| set_order(&mut original, (field, key), value, path))?;
+            path.with_field(name, |path| set_order(&mut original, field, key, value, path))?;
         } else if name.starts_with('$') && name != DIRECTIVE && name != RETAIN_KEYS {
             return Err(malformed(path, format_args!("unknown directive {name}")));
         }
@@ -135,7 +135,8 @@ fn retain_keys(original: &mut Map<String, Value>, patch: &Map<String, Value>, pa
 
 fn merge_field(
     original: &mut Map<String, Value>,
-    (name, patch): (&str, &Value),
+    name: &str,
+    patch: &Value,
     order: Option<&[Value]>,
     info: TypeInfo,
     path: &mut Path,
@@ -168,7 +169,7 @@ fn merge_field(
             }
             let list = match (merge, field) {
                 (ListMerge::By(key), Some(field)) => {
-                    merge_by_key(old, patch, (key, field), (order, info.child(name)), path)?
+                    merge_by_key(old, patch, key, field, order, info.child(name), path)?
                 }
                 (ListMerge::Union, _) => merge_union(old, patch),
                 (ListMerge::By(_) | ListMerge::Replace, _) => without_directives(patch),
@@ -208,7 +209,8 @@ fn delete_from(original: &mut Map<String, Value>, field: &str, values: &Value, p
 /// Orders the list of a field as the patch requires, by merge key or by value.
 fn set_order(
     original: &mut Map<String, Value>,
-    (field, key): (&str, Option<&str>),
+    field: &str,
+    key: Option<&str>,
     order: &Value,
     path: &Path,
 ) -> Result<(), PatchError> {

@@ -43,17 +43,19 @@ struct Findings {
     started: u64,
 }
 
-fn to_log_id((term, index): (u64, u64)) -> LogId {
+fn to_log_id(term: u64, index: u64) -> LogId {
     log_id(term, index)
 }
 
 impl Findings {
     fn merge(&mut self, restart: &Restart, from: MemberId, info: &RecoveryInfo) {
-        let last = restart.last.map(to_log_id);
+        let last = restart.last.map(|(term, index)| to_log_id(term, index));
         // On a healthy disk, terms only increase, and so do entries within a term.
-        let lost = info.acknowledged.filter(|(term, entry)| (restart.term, last) < (*term, Some(to_log_id(*entry))));
-        self.lost = self.lost.max(lost.map(|(_, entry)| to_log_id(entry)));
-        self.floor.entry = self.floor.entry.max(self.lost).max(info.committed.map(to_log_id));
+        let lost =
+            info.acknowledged.filter(|(term, entry)| (restart.term, last) < (*term, Some(to_log_id(entry.0, entry.1))));
+        self.lost = self.lost.max(lost.map(|(_, (term, index))| to_log_id(term, index)));
+        self.floor.entry =
+            self.floor.entry.max(self.lost).max(info.committed.map(|(term, index)| to_log_id(term, index)));
         if info.term > self.floor.term {
             (self.floor.term, self.term_source) = (info.term, from);
         }

@@ -163,7 +163,7 @@ impl Zone {
                 let key = ServiceKey::new(namespace, name);
                 Some(self.service_records(&key, self.services.get(&key)?, qtype))
             }
-            [port, protocol, name, namespace, "svc"] => self.port_records((port, protocol), name, namespace, qtype),
+            [port, protocol, name, namespace, "svc"] => self.port_records(port, protocol, name, namespace, qtype),
             [host, name, namespace, "svc"] => {
                 let key = ServiceKey::new(namespace, name);
                 let NamedService::Headless(endpoints) = self.services.get(&key)? else { return None };
@@ -195,7 +195,8 @@ impl Zone {
     /// Resolves `_http._tcp.web.default.svc`: a named port of a Service.
     fn port_records(
         &self,
-        (port, protocol): (&str, &str),
+        port: &str,
+        protocol: &str,
         name: &str,
         namespace: &str,
         qtype: QueryType,

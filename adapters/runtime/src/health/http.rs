@@ -17,15 +17,17 @@ use tokio::io::{AsyncRead, AsyncWrite};
 const MAX_REDIRECTS: usize = 10;
 
 pub(super) async fn get(
-    (ip, host): (Ipv4Addr, &str),
+    ip: Ipv4Addr,
+    host: &str,
     mut port: u16,
-    (mut tls, path): (bool, &str),
+    mut tls: bool,
+    path: &str,
     headers: &[(Str, Str)],
 ) -> Result<(), String> {
     let mut path = path.to_owned();
     let origin_host = if host.is_empty() { ip.to_string() } else { host.to_owned() };
     for _ in 0..=MAX_REDIRECTS {
-        let (status, location) = send_request((ip, host), port, (tls, &path), headers).await?;
+        let (status, location) = send_request(ip, host, port, tls, &path, headers).await?;
         let Some(to) = location.filter(|_| (300..400).contains(&status)) else {
             return if (200..400).contains(&status) {
                 Ok(())
@@ -33,7 +35,7 @@ pub(super) async fn get(
                 Err(format!("HTTP probe failed with statuscode: {status}"))
             };
         };
-        let to = resolve_redirect(&to, (tls, &path));
+        let to = resolve_redirect(&to, tls, &path);
         let to: Uri = to.parse().map_err(|error| format!("invalid redirect to {to:?}: {error}"))?;
         if to.host().is_some_and(|other| other != origin_host) {
             return Ok(());
@@ -49,7 +51,7 @@ pub(super) async fn get(
 
 /// Resolves the target of a redirect against the requested path: either a full URL, or an absolute
 /// path. Source: RFC 3986, section 5.2.
-fn resolve_redirect(to: &str, (tls, from): (bool, &str)) -> String {
+fn resolve_redirect(to: &str, tls: bool, from: &str) -> String {
     let to = to.split('#').next().unwrap_or_default();
     let has_prefix = |prefix: &str| to.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
     if has_prefix("http://") || has_prefix("https://") {
@@ -84,12 +86,14 @@ fn resolve_redirect(to: &str, (tls, from): (bool, &str)) -> String {
 
 /// Returns the status, and the target of a redirect.
 async fn send_request(
-    (ip, host): (Ipv4Addr, &str),
+    ip: Ipv4Addr,
+    host: &str,
     port: u16,
-    (tls, path): (bool, &str),
+    tls: bool,
+    path: &str,
     headers: &[(Str, Str)],
 ) -> Result<(u16, Option<String>), String> {
-    let stream = connect((ip, host), port).await?;
+    let stream = connect(ip, host, port).await?;
     let name = if host.is_empty() { ip.to_string() } else { host.to_owned() };
     let mut request = Request::get(path)
         .header(header::HOST, format!("{name}:{port}"))
@@ -212,7 +216,7 @@ mod tests {
     async fn probe(responses: &[&str]) -> (Result<(), String>, Vec<String>) {
         let (port, heads) = server(responses.iter().map(ToString::to_string).collect()).await;
         let headers = [("X-Probe".into(), "yes".into()), ("Host".into(), "web.example".into())];
-        let outcome = get((Ipv4Addr::LOCALHOST, ""), port, (false, "/healthz?x=1"), &headers).await;
+        let outcome = get(Ipv4Addr::LOCALHOST, "", port, false, "/healthz?x=1", &headers).await;
         let heads = heads.lock().unwrap().clone();
         (outcome, heads)
     }
@@ -261,13 +265,13 @@ mod tests {
             ("HTTPS://elsewhere/x", "HTTPS://elsewhere/x"),
             ("other.example", "/a/other.example"),
         ] {
-            assert_eq!(resolve_redirect(to, (false, "/a/b?x=1")), expected, "{to}");
+            assert_eq!(resolve_redirect(to, false, "/a/b?x=1"), expected, "{to}");
         }
     }
 
     #[tokio::test]
     async fn a_path_cannot_smuggle_a_header() {
-        let outcome = get((Ipv4Addr::LOCALHOST, ""), 1, (false, "/a HTTP/1.1\r\nX: y"), &[]).await;
+        let outcome = get(Ipv4Addr::LOCALHOST, "", 1, false, "/a HTTP/1.1\r\nX: y", &[]).await;
         assert!(outcome.is_err(), "{outcome:?}");
     }
 }

@@ -16,10 +16,10 @@ pub(crate) async fn run_probe(check: &HealthCheck) -> Result<(), Unhealthy> {
         match &check.action {
             HealthAction::Exec(_) => Err("the runtime of this pod cannot run commands".to_owned()),
             HealthAction::Http { tls, host, port, path, headers } => {
-                http::get((check.ip, host), *port, (*tls, path), headers).await
+                http::get(check.ip, host, *port, *tls, path, headers).await
             }
-            HealthAction::Tcp { host, port } => connect((check.ip, host), *port).await.map(drop),
-            HealthAction::Grpc { port, service } => grpc::check(connect((check.ip, ""), *port).await?, service).await,
+            HealthAction::Tcp { host, port } => connect(check.ip, host, *port).await.map(drop),
+            HealthAction::Grpc { port, service } => grpc::check(connect(check.ip, "", *port).await?, service).await,
         }
     };
     match tokio::time::timeout(check.timeout, probe).await {
@@ -53,7 +53,7 @@ fn is_allowed(ip: IpAddr) -> bool {
     !link_local && !METADATA_SERVICES.contains(&ip)
 }
 
-async fn connect((ip, host): (Ipv4Addr, &str), port: u16) -> Result<TcpStream, String> {
+async fn connect(ip: Ipv4Addr, host: &str, port: u16) -> Result<TcpStream, String> {
     let addresses: Vec<SocketAddr> = match host {
         "" => vec![(ip, port).into()],
         host => {

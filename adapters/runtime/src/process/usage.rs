@@ -11,12 +11,7 @@ use steersman_domain::ports::MachineReading;
 
 /// Returns CPU time in nanoseconds and memory in bytes. `None` if the selected source has no
 /// accounting.
-pub(super) fn measure(
-    cgroups: &Cgroups,
-    (pod, group): (&str, &str),
-    main: u32,
-    source: UsageSource,
-) -> Option<(u64, u64)> {
+pub(super) fn measure(cgroups: &Cgroups, pod: &str, group: &str, main: u32, source: UsageSource) -> Option<(u64, u64)> {
     let dirs: Vec<(PathBuf, bool)> =
         pod_groups(cgroups, pod).into_iter().map(|(dir, unified)| (dir.join(group), unified)).collect();
     let from_cgroup = |read: fn(&Path, bool) -> Option<u64>| dirs.iter().find_map(|(dir, unified)| read(dir, *unified));
@@ -139,10 +134,10 @@ mod tests {
             sum = (0..100_000_u64).fold(sum, |sum, n| std::hint::black_box(sum ^ n));
         }
         for source in [UsageSource::Auto, UsageSource::Processes] {
-            let (cpu, memory) = measure(&Cgroups::default(), ("none", "none"), me, source).expect("it is counted");
+            let (cpu, memory) = measure(&Cgroups::default(), "none", "none", me, source).expect("it is counted");
             assert!(cpu >= 50_000_000 && memory > 100_000, "{cpu} ns, {memory} bytes");
         }
-        assert_eq!(measure(&Cgroups::default(), ("none", "none"), me, UsageSource::Cgroups), None, "it has no group");
+        assert_eq!(measure(&Cgroups::default(), "none", "none", me, UsageSource::Cgroups), None, "it has no group");
     }
 
     #[test]

@@ -101,7 +101,8 @@ impl Flow {
     fn poll_copy(
         &mut self,
         cx: &mut Context<'_>,
-        (from, to): (&mut (impl AsyncRead + Unpin), &mut (impl AsyncWrite + Unpin)),
+        from: &mut (impl AsyncRead + Unpin),
+        to: &mut (impl AsyncWrite + Unpin),
         on_bytes: impl Fn(usize),
     ) -> Poll<io::Result<()>> {
         loop {
@@ -131,8 +132,8 @@ where
 {
     let (mut up, mut down) = (Flow::default(), Flow::default());
     poll_fn(|cx| {
-        let up = up.poll_copy(cx, (client, endpoint), |bytes| relayed.add_in(bytes))?;
-        let down = down.poll_copy(cx, (endpoint, client), |bytes| relayed.add_out(bytes))?;
+        let up = up.poll_copy(cx, client, endpoint, |bytes| relayed.add_in(bytes))?;
+        let down = down.poll_copy(cx, endpoint, client, |bytes| relayed.add_out(bytes))?;
         if up.is_ready() && down.is_ready() { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
     .await

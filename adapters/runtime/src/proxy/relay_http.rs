@@ -34,7 +34,8 @@ impl Side {
     fn poll_step(
         &mut self,
         cx: &mut Context<'_>,
-        (from, to): (&mut (impl AsyncRead + Unpin), &mut (impl AsyncWrite + Unpin)),
+        from: &mut (impl AsyncRead + Unpin),
+        to: &mut (impl AsyncWrite + Unpin),
         relayed: impl Fn(usize),
         scan: impl FnOnce(&[u8]) -> Scan,
     ) -> Poll<io::Result<()>> {
@@ -85,10 +86,12 @@ impl Relay<'_> {
                 return Poll::Pending;
             }
             let (exchange, relayed) = (&mut self.exchange, |bytes| self.relayed.add_in(bytes));
-            ready!(self.up.poll_step(cx, (from, to), relayed, |data| Scan {
-                consumed: exchange.on_request(data),
-                edited: None
-            }))?;
+            ready!(
+                self.up.poll_step(cx, from, to, relayed, |data| Scan {
+                    consumed: exchange.on_request(data),
+                    edited: None
+                })
+            )?;
         }
     }
 
@@ -106,7 +109,7 @@ impl Relay<'_> {
             }
             let (exchange, relayed) = (&mut self.exchange, |bytes| self.relayed.add_out(bytes));
             ready!(
-                self.down.poll_step(cx, (from, to), relayed, |data| exchange.on_response(data, backend.is_draining()))
+                self.down.poll_step(cx, from, to, relayed, |data| exchange.on_response(data, backend.is_draining()))
             )?;
         }
     }

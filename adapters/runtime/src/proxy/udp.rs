@@ -86,7 +86,7 @@ pub(super) async fn run(
                 ready?;
                 let received = with_scratch(|scratch| receive(&socket, scratch));
                 if let Some((client, datagram)) = received {
-                    forward(port, &socket, (&mut clients, &mut relays), (client, &datagram)).await;
+                    forward(port, &socket, (&mut clients, &mut relays), client, &datagram).await;
                 }
             }
         }
@@ -109,7 +109,8 @@ async fn forward(
     port: &Arc<Port>,
     socket: &Arc<UdpSocket>,
     (clients, relays): Clients<'_>,
-    (client, datagram): (SocketAddrV4, &[u8]),
+    client: SocketAddrV4,
+    datagram: &[u8],
 ) {
     let mut tried = Vec::new();
     while tried.len() < MAX_ATTEMPTS {
@@ -161,14 +162,14 @@ async fn open(port: &Port, client: Ipv4Addr, tried: &[Arc<Backend>]) -> Option<S
             socket.connect(backend.address).await.ok()?;
             None
         }
-        Some(node) => Some(bridge(port, (node, &backend), &socket).await?),
+        Some(node) => Some(bridge(port, node, &backend, &socket).await?),
     };
     let last_seen = Mutex::new(Instant::now());
     Some(Session { backend, socket, _bridge: bridge, last_seen, _permit: permit, _active: port.counters.open() })
 }
 
 /// Connects the socket to one that relays its datagrams to a pod on another node.
-async fn bridge(port: &Port, (node, backend): (&str, &Backend), socket: &UdpSocket) -> Option<Bridge> {
+async fn bridge(port: &Port, node: &str, backend: &Backend, socket: &UdpSocket) -> Option<Bridge> {
     let target = Target { pod: backend.pod.uid.clone(), address: backend.address, protocol: Protocol::Udp };
     let opened =
         timeout(port.shared.config.dial_timeout, port.shared.tunnel.as_ref()?.open(node, &target)).await.ok()?;

@@ -50,8 +50,8 @@ impl Slot {
     }
 
     /// Opens the mailbox of a run.
-    pub(super) fn open(&self, owner: (Uid, u32), sender: mpsc::Sender<Message>, activity: Arc<Activity>) {
-        *self.inbox.write() = Some(Inbox { owner, sender, activity });
+    pub(super) fn open(&self, pod: Uid, attempt: u32, sender: mpsc::Sender<Message>, activity: Arc<Activity>) {
+        *self.inbox.write() = Some(Inbox { owner: (pod, attempt), sender, activity });
     }
 
     /// Rejects new messages for a run. Those in its mailbox stay there.

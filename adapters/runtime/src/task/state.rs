@@ -4,6 +4,7 @@ use super::activity::Activity;
 use super::log::Log;
 use super::slot::Slot;
 use super::volumes::Volumes;
+use crate::AddressRange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -94,7 +95,7 @@ impl State {
         self.subscribers.retain(|s| s.send(event.clone()).is_ok());
     }
 
-    pub(super) fn allocate_address(&mut self, (first, count): (Ipv4Addr, u32)) -> Option<Ipv4Addr> {
+    pub(super) fn allocate_address(&mut self, AddressRange { first, count }: AddressRange) -> Option<Ipv4Addr> {
         let free = (0..count)
             .map(|step| (self.next_address + step) % count.max(1))
             .find(|at| !self.used_addresses.contains(at))?;

@@ -4,6 +4,7 @@ mod conformance;
 mod services;
 
 use super::*;
+use crate::AddressRange;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -59,7 +60,7 @@ impl Fixture {
             entropy,
             spawner: Arc::new(TokioSpawner),
             host: Arc::new(7_u32),
-            addresses: (Ipv4Addr::new(127, 80, 0, 1), 3),
+            addresses: AddressRange { first: Ipv4Addr::new(127, 80, 0, 1), count: 3 },
             scratch: None,
             live: true,
         });

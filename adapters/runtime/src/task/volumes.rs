@@ -40,7 +40,8 @@ impl Volumes {
         &self,
         name: &str,
         content: &VolumeContent,
-        (scratch, live): (Option<PathBuf>, bool),
+        scratch: Option<PathBuf>,
+        live: bool,
     ) -> Result<(), RuntimeError> {
         let refused = |reason: &str| Err(RuntimeError::Refused(format!("volume {name}: {reason}")));
         let volume = match content {

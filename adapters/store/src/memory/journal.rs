@@ -79,7 +79,7 @@ impl Journal {
         let is_old_format = is_plain(path);
         let (lines, state) = LineFile::open(path, |lines| read_state(lines, &keys))?;
         if is_old_format {
-            save_before_migration(&InitialState(state.clone()), &keys, (path, FORMAT - 1))?;
+            save_before_migration(&InitialState(state.clone()), &keys, path, FORMAT - 1)?;
         }
         Ok((Self::rewritten(lines, keys, &state)?, state))
     }

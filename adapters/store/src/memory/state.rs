@@ -144,7 +144,8 @@ impl State {
     /// If some changes are compacted.
     pub(crate) fn changes_of_node(
         &self,
-        (scope, node): (&Scope, &str),
+        scope: &Scope,
+        node: &str,
         after: Revision,
         limit: usize,
     ) -> Result<(Vec<Change>, Revision), StoreError> {

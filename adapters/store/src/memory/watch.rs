@@ -37,7 +37,7 @@ impl Watcher {
     fn unseen(&self, state: &State, limit: usize) -> Result<(Vec<Change>, Revision), StoreError> {
         // A compaction matters only if it removed changes in this watcher's scope.
         match node_of(&self.scope) {
-            Some(node) => state.changes_of_node((&self.scope, node), self.cursor, limit),
+            Some(node) => state.changes_of_node(&self.scope, node, self.cursor, limit),
             None => state
                 .check_retained(self.scope.kind, self.cursor)
                 .map(|()| state.changes(&self.scope, self.cursor, limit)),

@@ -212,10 +212,11 @@ impl SqlStore {
     #[cfg(feature = "postgres")]
     pub async fn replace_postgres(
         url: &str,
-        (keys, initial): (KeyRing, &InitialState),
+        keys: KeyRing,
+        initial: &InitialState,
         backup_schema: &str,
     ) -> Result<bool, SqlError> {
-        postgres::replace(url, (keys, initial), backup_schema).await
+        postgres::replace(url, keys, initial, backup_schema).await
     }
 
     /// Checks that no process uses a SQLite file, whatever its content.

@@ -191,7 +191,7 @@ async fn migrate_schema(connection: &mut PgConnection, location: &Location, keys
     if let Some(former) = former {
         is_sealed(&mut transaction, location, keys).await?;
         let loaded = read_rows(&mut transaction, location, keys).await?;
-        save_before_migration(&InitialState(loaded.state), keys, (&keys.path().with_file_name("postgres"), former))?;
+        save_before_migration(&InitialState(loaded.state), keys, &keys.path().with_file_name("postgres"), former)?;
     }
     transaction.commit().await.map_err(map_error)
 }

@@ -114,7 +114,7 @@ pub(super) async fn open(path: &Path, keys: KeyRing) -> Result<(Sqlite, LoadedSt
     created.map_err(|error| SqlError::Unavailable { place: location.0.clone(), what: error.to_string() })?;
     let mut connection = options(path).connect().await.map_err(|error| location.map_error(&error))?;
     let format = detect_format(&mut connection, &location).await?;
-    migrate_schema(&mut connection, (&location, path, format), &keys).await?;
+    migrate_schema(&mut connection, &location, path, format, &keys).await?;
     let sealed_by = sealed_by(&mut connection, &location, &keys).await?;
     let loaded = read(&mut connection, &location, &keys).await?;
     let first = keys.ready()?;
@@ -199,7 +199,9 @@ async fn sealed_by(connection: &mut SqliteConnection, location: &Location, keys:
 /// older format is saved beside the file.
 async fn migrate_schema(
     connection: &mut SqliteConnection,
-    (location, path, format): (&Location, &Path, i64),
+    location: &Location,
+    path: &Path,
+    format: i64,
     keys: &KeyRing,
 ) -> Result<(), SqlError> {
     let map_error = |error: sqlx::Error| location.map_error(&error);
@@ -218,7 +220,7 @@ async fn migrate_schema(
     if let Some(former) = u32::try_from(format).ok().filter(|former| *former > 0) {
         sealed_by(&mut transaction, location, keys).await?;
         let loaded = read(&mut transaction, location, keys).await?;
-        save_before_migration(&InitialState(loaded.state), keys, (path, former))?;
+        save_before_migration(&InitialState(loaded.state), keys, path, former)?;
     }
     transaction.commit().await.map_err(map_error)
 }

@@ -24,7 +24,7 @@ pub struct UsageSample {
 }
 
 impl UsageSample {
-    fn new(now: Time, (cpu_nano_cores, memory_bytes): (u64, u64)) -> Self {
+    fn new(now: Time, cpu_nano_cores: u64, memory_bytes: u64) -> Self {
         let saturate = |amount: u64| u32::try_from(amount).unwrap_or(u32::MAX);
         UsageSample {
             minute: minute(now),
@@ -64,12 +64,12 @@ impl UsageHistory {
     /// Records the current usage of nodes and their pods.
     pub fn record<'a>(&self, now: Time, usages: impl Iterator<Item = (&'a Str, &'a NodeUsage)>) {
         let mut all = self.lock();
-        let mut add_sample = |name: Name, amounts| {
+        let mut add_sample = |name: Name, (cpu, memory)| {
             if all.len() >= MAX_SERIES && !all.contains_key(&name) {
                 return;
             }
             let series = all.entry(name).or_default();
-            let sample = UsageSample::new(now, amounts);
+            let sample = UsageSample::new(now, cpu, memory);
             // The clock was set back, or this is a second sample within a minute.
             while series.back().is_some_and(|last| last.minute >= sample.minute) {
                 series.pop_back();

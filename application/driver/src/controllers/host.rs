@@ -204,7 +204,7 @@ impl ControllerHost {
                 controller.counters.work.took(now.saturating_sub(*started));
                 *started = now;
             }
-            let quota_error = self.quota_waits.suppress_writes((index, &key), &mut outcome, &pass.snapshot);
+            let quota_error = self.quota_waits.suppress_writes(index, &key, &mut outcome, &pass.snapshot);
             self.reason_log.record(&key, controller.reconciler.name(), outcome.why, pass.now.time);
             let start = pass.writes.len();
             pass.writes.extend(outcome.writes);
@@ -234,7 +234,7 @@ impl ControllerHost {
                 || vec![Err(ApiError::Unavailable("no response from the server".into())); item.writes.len()];
             let results = results.get(item.writes.clone()).map_or_else(no_response, <[_]>::to_vec);
             let writes = pass.writes.get(item.writes.clone()).unwrap_or_default();
-            events.extend(self.apply_key_results(item, writes, &results, (pass.snapshot.revision(), now)));
+            events.extend(self.apply_key_results(item, writes, &results, pass.snapshot.revision(), now));
         }
         self.record_queue_depths();
         events
@@ -245,7 +245,8 @@ impl ControllerHost {
         item: Reconciliation,
         writes: &[Write],
         results: &[Result<Arc<Stored>, ApiError>],
-        (seen, now): (Revision, Moment),
+        seen: Revision,
+        now: Moment,
     ) -> Vec<Write> {
         let Controller { reconciler, queue, counters } = &mut self.controllers[item.controller];
         let name = reconciler.name();
@@ -264,7 +265,7 @@ impl ControllerHost {
         }
         match (rejected, failed, writes.is_empty()) {
             (Some((write, error)), ..) => {
-                match self.quota_waits.record((item.controller, &item.key), write, error, &self.snapshot) {
+                match self.quota_waits.record(item.controller, &item.key, write, error, &self.snapshot) {
                     // Reconciled once more to record the reason, then not until the quota has
                     // capacity.
                     true => queue.stale(&item.key, newest.max(Revision(seen.0 + 1)), now.monotonic),

@@ -38,7 +38,8 @@ impl QuotaWaits {
     /// Records a create request that exceeded a quota. Returns whether the error was of this kind.
     pub(super) fn record(
         &mut self,
-        waiter: (usize, &Key),
+        controller: usize,
+        owner: &Key,
         write: &Write,
         error: &ApiError,
         snapshot: &Snapshot,
@@ -53,25 +54,26 @@ impl QuotaWaits {
             kind: object.kind(),
             namespace: key.namespace.to_string(),
             exceeded: exceeded.clone(),
-            generation: generation(waiter.1, snapshot),
+            generation: generation(owner, snapshot),
         };
-        self.0.insert((waiter.0, waiter.1.clone()), wait);
+        self.0.insert((controller, owner.clone()), wait);
         true
     }
 
     /// Removes writes that would be rejected again from an outcome. Returns the expected error.
     pub(super) fn suppress_writes(
         &mut self,
-        waiter: (usize, &Key),
+        controller: usize,
+        owner: &Key,
         outcome: &mut Outcome,
         snapshot: &Snapshot,
     ) -> Option<ApiError> {
         if self.0.is_empty() {
             return None;
         }
-        let at = (waiter.0, waiter.1.clone());
+        let at = (controller, owner.clone());
         let wait = self.0.get(&at)?;
-        if wait.generation != generation(waiter.1, snapshot) || !wait.is_still_exceeded(snapshot) {
+        if wait.generation != generation(owner, snapshot) || !wait.is_still_exceeded(snapshot) {
             self.0.remove(&at);
             return None;
         }

@@ -55,13 +55,7 @@ impl EventWrite {
 
 impl EventCorrelator {
     /// Records an event. `random` is the suffix of a new object's name.
-    pub(super) fn record(
-        &mut self,
-        node: &str,
-        pod: &Pod,
-        record: EventRecord,
-        (now, random): (Time, u64),
-    ) -> EventWrite {
+    pub(super) fn record(&mut self, node: &str, pod: &Pod, record: EventRecord, now: Time, random: u64) -> EventWrite {
         let id: EventId = (pod.metadata.uid.clone(), record.reason, record.message.clone(), record.container.clone());
         if let Some(cached) = self.cached.get_mut(&id) {
             let event = Arc::make_mut(cached);
@@ -69,7 +63,7 @@ impl EventCorrelator {
             event.last_timestamp = Some(now);
             return EventWrite::Repeated(Arc::clone(cached));
         }
-        let event = Arc::new(new_event(node, pod, record, (now, random)));
+        let event = Arc::new(new_event(node, pod, record, now, random));
         if self.order.len() >= MAX_CACHED_EVENTS
             && let Some(oldest) = self.order.pop_front()
         {
@@ -81,7 +75,7 @@ impl EventCorrelator {
     }
 }
 
-fn new_event(node: &str, pod: &Pod, record: EventRecord, (now, random): (Time, u64)) -> Event {
+fn new_event(node: &str, pod: &Pod, record: EventRecord, now: Time, random: u64) -> Event {
     let init = pod.spec.init_containers.iter().any(|c| c.name == record.container);
     let list = if init { "initContainers" } else { "containers" };
     let field_path = if record.container.is_empty() {
@@ -132,16 +126,16 @@ mod tests {
         pod.metadata.name = "p".into();
         let record = || EventRecord::warning("BackOff", "c", "back-off");
         let at = Time::from_secs;
-        let EventWrite::New(first) = correlator.record("n", &pod, record(), (at(1), 7)) else { panic!("new") };
+        let EventWrite::New(first) = correlator.record("n", &pod, record(), at(1), 7) else { panic!("new") };
         assert_eq!((first.metadata.name.as_str(), first.count), ("p.0000000000000007", 1));
         assert_eq!(first.involved_object.field_path, "spec.containers{c}");
-        let EventWrite::Repeated(second) = correlator.record("n", &pod, record(), (at(5), 8)) else { panic!("again") };
+        let EventWrite::Repeated(second) = correlator.record("n", &pod, record(), at(5), 8) else { panic!("again") };
         assert_eq!((second.metadata.name.as_str(), second.count), ("p.0000000000000007", 2));
         assert_eq!((second.first_timestamp, second.last_timestamp), (Some(at(1)), Some(at(5))));
         for n in 0..MAX_CACHED_EVENTS {
-            correlator.record("n", &pod, EventRecord::normal("X", "", n.to_string()), (at(6), 9));
+            correlator.record("n", &pod, EventRecord::normal("X", "", n.to_string()), at(6), 9);
         }
         assert_eq!(correlator.cached.len(), MAX_CACHED_EVENTS);
-        assert!(matches!(correlator.record("n", &pod, record(), (at(7), 10)), EventWrite::New(_)));
+        assert!(matches!(correlator.record("n", &pod, record(), at(7), 10), EventWrite::New(_)));
     }
 }

@@ -38,6 +38,6 @@ pub(super) struct Shared {
 impl Shared {
     /// Records an event about a pod.
     pub(super) fn record_event(&self, pod: &Pod, event: EventRecord) {
-        self.writes.push_event(&self.config.node_name, pod, event, (self.clock.now(), self.entropy.random()));
+        self.writes.push_event(&self.config.node_name, pod, event, self.clock.now(), self.entropy.random());
     }
 }

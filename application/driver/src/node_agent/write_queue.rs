@@ -65,9 +65,9 @@ impl WriteQueue {
     }
 
     /// Queues an event.
-    pub(super) fn push_event(&self, node: &str, pod: &Pod, event: EventRecord, stamp: (Time, u64)) {
+    pub(super) fn push_event(&self, node: &str, pod: &Pod, event: EventRecord, now: Time, random: u64) {
         let mut queue = self.lock();
-        let write = queue.correlator.record(node, pod, event, stamp);
+        let write = queue.correlator.record(node, pod, event, now, random);
         if queue.events.len() < MAX_QUEUED_EVENTS {
             queue.events.push_back(write);
         }

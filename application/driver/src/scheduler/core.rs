@@ -390,7 +390,7 @@ impl SchedulerCore {
         }
         let elapsed = self.clock.monotonic().saturating_sub(pass.started_at);
         for ((profile, attempt), pods) in counts {
-            self.meter.record_attempts(profile, attempt, (pods, elapsed));
+            self.meter.record_attempts(profile, attempt, pods, elapsed);
         }
     }
 

@@ -71,7 +71,7 @@ impl Default for SchedulerMeter {
 
 impl SchedulerMeter {
     /// Counts attempts of a profile and their duration.
-    pub(super) fn record_attempts(&self, profile: &str, attempt: Attempt, (pods, elapsed): (usize, Duration)) {
+    pub(super) fn record_attempts(&self, profile: &str, attempt: Attempt, pods: usize, elapsed: Duration) {
         let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         self.profiles.of(profile).histogram(attempt).observe(micros, pods as u64);
     }

@@ -30,13 +30,14 @@ fn decide_at(
     percent: i64,
     history: &ScaleHistory,
 ) -> ScaleDecision {
-    decide_when(autoscaler, (current, percent), history, NOW).0
+    decide_when(autoscaler, current, percent, history, NOW).0
 }
 
 /// Returns the decision at a given time, and the history after it.
 fn decide_when(
     autoscaler: &HorizontalPodAutoscaler,
-    (current, percent): (i32, i64),
+    current: i32,
+    percent: i64,
     history: &ScaleHistory,
     now: Time,
 ) -> (ScaleDecision, ScaleHistory) {
@@ -304,7 +305,7 @@ proptest! {
         let loads = loads.iter().flat_map(|(percent, times)| std::iter::repeat_n(*percent, *times));
         for (at, percent) in loads.enumerate() {
             let now = NOW.after(Duration::from_secs(15 * at as u64));
-            let (decision, next) = decide_when(&scaler, (replicas, percent), &history, now);
+            let (decision, next) = decide_when(&scaler, replicas, percent, &history, now);
             history = if at % forgets == 0 { ScaleHistory::default() } else { next };
             let wanted = decision.replicas.expect("replicas are computed");
             if wanted != replicas {

@@ -37,7 +37,7 @@ fn reports(source: Source<'_>) -> ReportedMetrics {
 }
 
 /// Returns an autoscaler for such a metric, with the field of the target and its thousandths.
-fn autoscaler(source: Source<'_>, (field, milli): (&str, i64), min: i32) -> HorizontalPodAutoscaler {
+fn autoscaler(source: Source<'_>, field: &str, milli: i64, min: i32) -> HorizontalPodAutoscaler {
     let kind = if field == "value" { "Value" } else { "AverageValue" };
     let target = json!({"type": kind, field: format!("{milli}m")});
     let metric = json!({"name": "qps"});
@@ -52,12 +52,12 @@ fn autoscaler(source: Source<'_>, (field, milli): (&str, i64), min: i32) -> Hori
     serde_json::from_value(json!({"metadata": {"name": "web", "namespace": "d"}, "spec": spec})).expect("an autoscaler")
 }
 
-fn decide_by(source: Source<'_>, target: (&str, i64), min: i32, states: &[PodState], now: Time) -> ScaleDecision {
+fn decide_by(source: Source<'_>, field: &str, milli: i64, min: i32, states: &[PodState], now: Time) -> ScaleDecision {
     let states: Vec<(PodState, i64)> = states.iter().map(|stand| (*stand, -1)).collect();
     let current = i32::try_from(states.len()).expect("few");
     let case = case(current, &states, None);
     HorizontalAutoScaler.decide(&ScaleInput {
-        autoscaler: &autoscaler(source, target, min),
+        autoscaler: &autoscaler(source, field, milli, min),
         spec_replicas: current,
         status_replicas: current,
         pods: &case.pods,
@@ -106,8 +106,8 @@ fn replicas_follow_reported_metrics() {
         ("from none, per pod", External(&[9_000]), (AVERAGE, 3_000), &[], 3, 9_000),
         ("to none", External(&[0]), (VALUE, 4_400), &[Ready; 3], 0, 0),
     ];
-    for (name, source, target, states, replicas, value) in cases {
-        let decision = decide_by(source, target, 0, states, NOW);
+    for (name, source, (field, milli), states, replicas, value) in cases {
+        let decision = decide_by(source, field, milli, 0, states, NOW);
         assert_eq!(decision.replicas, Some(replicas), "{name}: {decision:?}");
         let status = &decision.current[0];
         let current = match source {
@@ -122,7 +122,7 @@ fn replicas_follow_reported_metrics() {
 
 #[test]
 fn zero_replicas_stay_zero_if_the_minimum_is_one() {
-    let decision = decide_by(External(&[9_000]), ("value", 1_000), 1, &[], NOW);
+    let decision = decide_by(External(&[9_000]), "value", 1_000, 1, &[], NOW);
     assert_eq!((decision.replicas, decision.conditions[0].2), (Some(0), "ScalingDisabled"));
 }
 
@@ -134,7 +134,7 @@ fn expired_reports_do_not_scale() {
         (External(&[20_000]), "FailedGetExternalMetric"),
     ] {
         let field = if matches!(source, Pods(_)) { "averageValue" } else { "value" };
-        let decision = decide_by(source, (field, 1_000), 1, &[Ready; 2], NOW.after(REPORT_LIFETIME));
+        let decision = decide_by(source, field, 1_000, 1, &[Ready; 2], NOW.after(REPORT_LIFETIME));
         assert_eq!((decision.replicas, decision.conditions[0].2), (None, reason));
         assert!(decision.conditions[0].3.contains("within the last 5 minutes"), "{:?}", decision.conditions);
     }

@@ -127,7 +127,7 @@ impl Reconciler for HealingController {
         let failures = self.failures.of(key);
         let decision = self.decide(snapshot, pod, failures, now.time);
         let mut outcome = Outcome { why: vec![decision.reason.clone()], ..Outcome::default() };
-        let is_pending = apply_decision(pod, failures, (fresh, &decision), now.time, &mut outcome);
+        let is_pending = apply_decision(pod, failures, fresh, &decision, now.time, &mut outcome);
         self.failures.set_pending(key, is_pending);
         outcome
     }
@@ -137,7 +137,8 @@ impl Reconciler for HealingController {
 fn apply_decision(
     pod: &Arc<Pod>,
     failures: &[Failure],
-    (fresh, decision): (usize, &HealDecision),
+    fresh: usize,
+    decision: &HealDecision,
     now: Time,
     outcome: &mut Outcome,
 ) -> bool {
@@ -146,7 +147,7 @@ fn apply_decision(
         Remedy::Restart => {
             for failure in &failures[failures.len().saturating_sub(fresh)..] {
                 let action = format!("restarting on {node}: {}", decision.reason);
-                let mut event = healing_event(HealingKind::PodRestart, pod, (&describe_failure(failure), &action), now);
+                let mut event = healing_event(HealingKind::PodRestart, pod, &describe_failure(failure), &action, now);
                 event.metadata.insert("container".into(), failure.container.clone());
                 event.metadata.insert("exit_code".into(), failure.exit_code.to_string().into());
                 event.metadata.insert("restart_count".into(), failure.restart.to_string().into());
@@ -171,7 +172,7 @@ fn apply_decision(
             failed.status.reason = GAVE_UP.into();
             failed.status.message = decision.reason.as_str().into();
             outcome.writes.push(Write::Update(Object::Pod(Arc::new(failed)), Part::Status));
-            let event = healing_event(HealingKind::PodFailure, pod, (&decision.reason, "failed permanently"), now);
+            let event = healing_event(HealingKind::PodFailure, pod, &decision.reason, "failed permanently", now);
             outcome.heals.push(Heal { about: pod.key(), uid: pod.metadata.uid.clone(), write: Some(0), event });
             true
         }
@@ -222,7 +223,7 @@ fn replace(pod: &Pod, new: Pod, reason: &str, now: Time, outcome: &mut Outcome) 
     } else {
         format!("recreated on {to}")
     };
-    let mut event = healing_event(HealingKind::PodMove, pod, (reason, &action), now);
+    let mut event = healing_event(HealingKind::PodMove, pod, reason, &action, now);
     if !to.is_empty() {
         event.metadata.insert("to".into(), to);
     }
@@ -233,7 +234,7 @@ fn replace(pod: &Pod, new: Pod, reason: &str, now: Time, outcome: &mut Outcome) 
 }
 
 /// Returns the healing event for a pod: the problem and the action.
-pub(super) fn healing_event(kind: HealingKind, pod: &Pod, (problem, action): (&str, &str), now: Time) -> HealingEvent {
+pub(super) fn healing_event(kind: HealingKind, pod: &Pod, problem: &str, action: &str, now: Time) -> HealingEvent {
     let meta = &pod.metadata;
     HealingEvent {
         event_id: Str::default(),

@@ -89,7 +89,7 @@ impl Reconciler for Recoveries {
             return outcome;
         }
         let write = Write::Update(Node::into_object(Arc::new(decided)), Part::Status);
-        match notice_of(node, (&last, &next), now.time) {
+        match notice_of(node, &last, &next, now.time) {
             Some(RecoveryNotice::Heal(event)) => {
                 outcome.writes.push(write);
                 outcome.heals.push(Heal { about: node.key(), uid: node.metadata.uid.clone(), write: Some(0), event });
@@ -125,7 +125,7 @@ enum RecoveryNotice {
     Note(Note),
 }
 
-fn notice_of(node: &Node, (last, next): (&Recovery, &Recovery), now: Time) -> Option<RecoveryNotice> {
+fn notice_of(node: &Node, last: &Recovery, next: &Recovery, now: Time) -> Option<RecoveryNotice> {
     if last.state == next.state {
         return None;
     }

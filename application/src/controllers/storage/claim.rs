@@ -42,7 +42,8 @@ impl Storage {
     fn record_event(
         &mut self,
         claim: &Claim,
-        (is_warning, reason): (bool, &'static str),
+        is_warning: bool,
+        reason: &'static str,
         message: String,
         outcome: &mut Outcome,
     ) {
@@ -50,7 +51,7 @@ impl Storage {
         let key = claim.key();
         if self.last_events.get(&key) != Some(&message) {
             self.last_events.insert(key.clone(), message.clone());
-            outcome.notes.push(note((key, claim.metadata.uid.clone()), is_warning, reason, message));
+            outcome.notes.push(note(key, claim.metadata.uid.clone(), is_warning, reason, message));
         }
     }
 
@@ -81,11 +82,11 @@ impl Storage {
     /// Binds the claim to the volume that it names.
     fn bind_named(&mut self, snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         let name = &claim.spec.volume_name;
-        let failed = (true, "FailedBinding");
         let Some(volume) = snapshot.get::<PersistentVolume>("", name) else {
             return self.record_event(
                 claim,
-                failed,
+                true,
+                "FailedBinding",
                 format!("waiting for volume {name:?}, which does not exist"),
                 outcome,
             );
@@ -93,7 +94,8 @@ impl Storage {
         if volume.spec.claim_ref.is_some() && !volume.is_for(claim) {
             return self.record_event(
                 claim,
-                failed,
+                true,
+                "FailedBinding",
                 format!("volume {name:?} already bound to a different claim."),
                 outcome,
             );
@@ -101,7 +103,7 @@ impl Storage {
         match volume.lacks(claim) {
             Some(reason) => {
                 let message = format!("Cannot bind to requested volume {name:?}: it {reason}");
-                self.record_event(claim, (true, "VolumeMismatch"), message, outcome);
+                self.record_event(claim, true, "VolumeMismatch", message, outcome);
             }
             None => self.assign(volume, claim, outcome),
         }
@@ -130,7 +132,7 @@ impl Storage {
                 Some(pod) => format!("waiting for pod {} to be scheduled", pod.metadata.name),
                 None => "waiting for first consumer to be created before binding".into(),
             };
-            return self.record_event(claim, (false, "WaitForFirstConsumer"), message, outcome);
+            return self.record_event(claim, false, "WaitForFirstConsumer", message, outcome);
         }
         let node = node.flatten();
         let is_unassigned = |volume: &PersistentVolume| !self.assigned.1.contains(&volume.metadata.name);
@@ -140,7 +142,7 @@ impl Storage {
         };
         match (found, class) {
             (Some(volume), _) => self.assign(&volume.clone(), claim, outcome),
-            (None, Some(class)) => self.provision(snapshot, claim, (class, node), outcome),
+            (None, Some(class)) => self.provision(snapshot, claim, class, node, outcome),
             (None, None) => {
                 let classes =
                     || snapshot.all::<StorageClass>().map(|class| class.metadata.name.as_str()).collect::<Vec<_>>();
@@ -153,7 +155,8 @@ impl Storage {
                 let reason = if claim.class().is_empty() { "FailedBinding" } else { "ProvisioningFailed" };
                 self.record_event(
                     claim,
-                    (true, reason),
+                    true,
+                    reason,
                     format!("{message}{}", mismatch_reasons(snapshot, claim)),
                     outcome,
                 );
@@ -166,7 +169,8 @@ impl Storage {
         &mut self,
         snapshot: &Snapshot,
         claim: &Claim,
-        (class, node): (&StorageClass, Option<&Arc<Node>>),
+        class: &StorageClass,
+        node: Option<&Arc<Node>>,
         outcome: &mut Outcome,
     ) {
         let local = class.provisioner == LOCAL_PROVISIONER;
@@ -186,7 +190,7 @@ impl Storage {
                      correctly registered.",
                     class.provisioner
                 );
-                self.record_event(claim, (false, "ExternalProvisioning"), message, outcome);
+                self.record_event(claim, false, "ExternalProvisioning", message, outcome);
             }
             None => {
                 let name = &class.metadata.name;
@@ -199,7 +203,8 @@ impl Storage {
                 };
                 self.record_event(
                     claim,
-                    (true, "FailedBinding"),
+                    true,
+                    "FailedBinding",
                     format!("{message}{}", mismatch_reasons(snapshot, claim)),
                     outcome,
                 );
@@ -238,8 +243,9 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         if claim.status.phase != "Lost" {
             let mut changed = PersistentVolumeClaim::clone(claim);
             changed.status.phase = "Lost".into();
-            let about = (claim.key(), claim.metadata.uid.clone());
-            outcome.write_noting(update_claim(changed, Part::Status), note(about, true, "ClaimLost", message.into()));
+            let (key, uid) = (claim.key(), claim.metadata.uid.clone());
+            outcome
+                .write_noting(update_claim(changed, Part::Status), note(key, uid, true, "ClaimLost", message.into()));
         }
     };
     let Some(volume) = snapshot.get::<PersistentVolume>("", name) else {
@@ -277,8 +283,8 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         Some(node) => {
             let message =
                 format!("Successfully provisioned volume {name}: a directory on node {node}, without a size limit");
-            let about = (claim.key(), claim.metadata.uid.clone());
-            outcome.write_noting(write, note(about, false, "ProvisioningSucceeded", message));
+            let (key, uid) = (claim.key(), claim.metadata.uid.clone());
+            outcome.write_noting(write, note(key, uid, false, "ProvisioningSucceeded", message));
         }
     }
 }

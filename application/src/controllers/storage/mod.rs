@@ -138,6 +138,6 @@ impl Reconciler for Storage {
 }
 
 /// Returns an event of this controller.
-fn note((about, uid): (Key, Uid), is_warning: bool, reason: &'static str, message: String) -> Note {
+fn note(about: Key, uid: Uid, is_warning: bool, reason: &'static str, message: String) -> Note {
     Note { about, uid, is_warning, reason, message }
 }

@@ -35,14 +35,14 @@ pub(super) fn reconcile(snapshot: &Snapshot, volume: &Volume, now: Moment) -> Ou
     }
     let name = &volume.metadata.name;
     match (to, claim) {
-        (None, _) => set_phase(volume, ("Available", "", ""), now, &mut outcome),
+        (None, _) => set_phase(volume, "Available", "", "", now, &mut outcome),
         (Some(to), _) if to.uid.0.is_empty() => {
             outcome.why.push(format!("reserved for claim {}/{}", to.namespace, to.name));
-            set_phase(volume, ("Available", "", ""), now, &mut outcome);
+            set_phase(volume, "Available", "", "", now, &mut outcome);
         }
         (Some(_), Some(claim)) if claim.spec.volume_name == *name => {
             outcome.why.push(format!("bound to claim {}/{}", claim.metadata.namespace, claim.metadata.name));
-            set_phase(volume, ("Bound", "", ""), now, &mut outcome);
+            set_phase(volume, "Bound", "", "", now, &mut outcome);
         }
         // The claim is about to be updated.
         (Some(_), Some(claim)) if claim.spec.volume_name.is_empty() => {
@@ -64,7 +64,7 @@ pub(super) fn reconcile(snapshot: &Snapshot, volume: &Volume, now: Moment) -> Ou
 }
 
 /// Writes the phase if it has changed.
-fn set_phase(volume: &Volume, (phase, reason, message): (&str, &str, &str), now: Moment, outcome: &mut Outcome) {
+fn set_phase(volume: &Volume, phase: &str, reason: &str, message: &str, now: Moment, outcome: &mut Outcome) {
     let status = &volume.status;
     if status.phase == phase && status.reason == reason && status.message == message {
         return;
@@ -97,17 +97,17 @@ fn reclaim(volume: &Volume, now: Moment, outcome: &mut Outcome) {
         ("Delete", None, None) => {
             outcome.why.push(format!("its claim no longer exists: {NOT_DELETED}"));
             if volume.status.phase != "Failed" {
-                let about = (volume.key(), volume.metadata.uid.clone());
-                outcome.notes.push(note(about, true, "VolumeFailedDelete", NOT_DELETED.into()));
+                let (key, uid) = (volume.key(), volume.metadata.uid.clone());
+                outcome.notes.push(note(key, uid, true, "VolumeFailedDelete", NOT_DELETED.into()));
             }
-            set_phase(volume, ("Failed", "VolumeFailedDelete", NOT_DELETED), now, outcome);
+            set_phase(volume, "Failed", "VolumeFailedDelete", NOT_DELETED, now, outcome);
         }
         (policy, _, provisioner) => {
             let handler = provisioner
                 .filter(|_| policy == "Delete")
                 .map_or("a person".into(), |provisioner| format!("{provisioner:?}"));
             outcome.why.push(format!("its claim no longer exists: kept until {handler} handles it"));
-            set_phase(volume, ("Released", "", ""), now, outcome);
+            set_phase(volume, "Released", "", "", now, outcome);
         }
     }
 }

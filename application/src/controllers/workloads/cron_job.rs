@@ -209,18 +209,18 @@ impl CronJobPass<'_> {
         if too_many {
             let message =
                 "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
-            self.record_event("TooManyMissedTimes", (message.into(), due), state, outcome);
+            self.record_event("TooManyMissedTimes", message.into(), due, state, outcome);
         }
         if deadline.is_some_and(|deadline| due.after(deadline) < now) {
             let message = format!("Missed scheduled time to start a job: {due}");
-            return self.record_event("MissSchedule", (message, due), state, outcome);
+            return self.record_event("MissSchedule", message, due, state, outcome);
         }
         let running: Vec<&Arc<Job>> = self.active().collect();
         match spec.concurrency_policy.as_str() {
             "Forbid" if !running.is_empty() => {
                 outcome.why.push(format!("{} is still running: the Job for {due} waits", running[0].metadata.name));
                 let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
-                return self.record_event("JobAlreadyActive", (message.into(), due), state, outcome);
+                return self.record_event("JobAlreadyActive", message.into(), due, state, outcome);
             }
             "Replace" => {
                 running.iter().filter(|job| !job.metadata.is_deleting()).for_each(|job| self.delete(job, outcome))
@@ -249,7 +249,7 @@ impl CronJobPass<'_> {
         let recently = Time::from_micros(now.micros().saturating_sub(SKIPPED_TIME_WINDOW_MICROS)).max(created);
         if let Some((change, missed)) = schedule.skipped(recently, now, zone) {
             let message = format!("The clock change skipped {missed}: no job is started for that time");
-            self.record_event("SkippedByClockChange", (message, change), state, outcome);
+            self.record_event("SkippedByClockChange", message, change, state, outcome);
         }
         let next = schedule.next(now, zone).and_then(|next| schedule.skipped(now, next, zone));
         if let Some((change, _)) = next {
@@ -278,7 +278,8 @@ impl CronJobPass<'_> {
     fn record_event(
         &self,
         reason: &'static str,
-        (message, due): (String, Time),
+        message: String,
+        due: Time,
         state: &mut CronJobState,
         outcome: &mut Outcome,
     ) {

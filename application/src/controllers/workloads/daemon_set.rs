@@ -147,7 +147,7 @@ impl DaemonSetPass<'_> {
         let mut to_delete: Vec<Arc<Pod>> = Vec::new();
         let mut missing: Vec<Str> = Vec::new();
         for node in nodes {
-            self.plan_node(node, state, (&mut to_delete, &mut missing), outcome);
+            self.plan_node(node, state, &mut to_delete, &mut missing, outcome);
         }
         let known: BTreeSet<&Str> = nodes.iter().map(|node| &node.name).collect();
         state.failures.retain(|node, _| known.contains(node));
@@ -167,7 +167,8 @@ impl DaemonSetPass<'_> {
         &self,
         node: &NodePods<'_>,
         state: &mut DaemonSetState,
-        (to_delete, missing): (&mut Vec<Arc<Pod>>, &mut Vec<Str>),
+        to_delete: &mut Vec<Arc<Pod>>,
+        missing: &mut Vec<Str>,
         outcome: &mut Outcome,
     ) {
         if let Some((used, offered)) = state.names.get_mut(&node.name)
@@ -249,7 +250,7 @@ impl DaemonSetPass<'_> {
         outcome.why.push(format!("{} nodes have no pod: creating {}", nodes.len(), nodes.len().min(max)));
         for node in nodes.into_iter().take(max) {
             let (used, offered) = state.names.entry(node.clone()).or_default();
-            let pod = pods::for_node(self.set, &self.revisions.update, (&node, *used), self.snapshot);
+            let pod = pods::for_node(self.set, &self.revisions.update, &node, *used, self.snapshot);
             *offered = Some(pod.metadata.name.clone());
             let note = self.note("SuccessfulCreate", format!("Created pod: {}", pod.metadata.name));
             outcome.write_noting(Write::Create(Object::Pod(Arc::new(pod))), note);

@@ -140,11 +140,11 @@ impl Reconciler for Autoscalers {
                 let decision = validate_decision(self.scaler.decide(&input), &input);
                 let scales = decision.replicas.is_some_and(|replicas| replicas != target.spec_replicas);
                 let history = remember(&input, &decision, scales);
-                apply_decision(autoscaler, &target, decision, (&mut outcome, now.time));
+                apply_decision(autoscaler, &target, decision, &mut outcome, now.time);
                 states.history = history;
                 states.scaled = scales.then_some((now.time, target.spec_replicas));
             }
-            Err(reason) => report_missing_target(autoscaler, &reason, (&mut outcome, now.time)),
+            Err(reason) => report_missing_target(autoscaler, &reason, &mut outcome, now.time),
         }
         self.states.insert(key.clone(), states);
         outcome
@@ -239,7 +239,8 @@ fn apply_decision(
     autoscaler: &HorizontalPodAutoscaler,
     target: &Target<'_>,
     decision: ScaleDecision,
-    (outcome, now): (&mut Outcome, Time),
+    outcome: &mut Outcome,
+    now: Time,
 ) {
     let mut status = autoscaler.status.clone();
     let mut conditions = vec![(
@@ -268,7 +269,7 @@ fn apply_decision(
     status.current_metrics = decision.current;
     status.current_replicas = target.status_replicas;
     status.desired_replicas = AlwaysI32(desired);
-    write_status(autoscaler, status, conditions, (outcome, now));
+    write_status(autoscaler, status, conditions, outcome, now);
 }
 
 fn summarize(conditions: &[(&'static str, bool, &'static str, String)]) -> String {
@@ -277,19 +278,20 @@ fn summarize(conditions: &[(&'static str, bool, &'static str, String)]) -> Strin
 }
 
 /// Reports that the target cannot be scaled.
-fn report_missing_target(autoscaler: &HorizontalPodAutoscaler, reason: &str, (outcome, now): (&mut Outcome, Time)) {
+fn report_missing_target(autoscaler: &HorizontalPodAutoscaler, reason: &str, outcome: &mut Outcome, now: Time) {
     outcome.why.push(format!("FailedGetScale: {reason}"));
     outcome.notes.push(note(autoscaler, true, "FailedGetScale", reason.to_owned()));
     let message = format!("the HPA controller was unable to get the target's current scale: {reason}");
     let conditions = vec![("AbleToScale", false, "FailedGetScale", message)];
-    write_status(autoscaler, autoscaler.status.clone(), conditions, (outcome, now));
+    write_status(autoscaler, autoscaler.status.clone(), conditions, outcome, now);
 }
 
 fn write_status(
     autoscaler: &HorizontalPodAutoscaler,
     mut status: HorizontalPodAutoscalerStatus,
     conditions: Vec<(&'static str, bool, &'static str, String)>,
-    (outcome, now): (&mut Outcome, Time),
+    outcome: &mut Outcome,
+    now: Time,
 ) {
     status.observed_generation = Some(autoscaler.metadata.generation);
     for (kind, value, reason, message) in conditions {

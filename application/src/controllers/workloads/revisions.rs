@@ -56,7 +56,7 @@ impl Revisions {
             }
             return Revisions { update: named(owner, &found, template), others: all, collisions };
         }
-        let (created, collisions) = new_revision(owner, template, (last + 1, collisions), snapshot);
+        let (created, collisions) = new_revision(owner, template, last + 1, collisions, snapshot);
         let update = named(owner, &created, template);
         if !owner.meta().is_deleting() {
             outcome.why.push(format!("new template: revision {}", created.metadata.name));
@@ -103,7 +103,8 @@ fn named<T: Resource>(owner: &T, revision: &ControllerRevision, template: &Share
 fn new_revision<T: Resource>(
     owner: &T,
     template: &Shared<PodTemplateSpec>,
-    (number, mut collisions): (i64, Option<i32>),
+    number: i64,
+    mut collisions: Option<i32>,
     snapshot: &Snapshot,
 ) -> (ControllerRevision, Option<i32>) {
     let meta = owner.meta();

@@ -442,7 +442,7 @@ fn arbitrary_event() -> impl proptest::strategy::Strategy<Value = (u8, usize, u3
 }
 
 impl Machine {
-    fn apply_event(&mut self, (choice, container, attempt, code, seconds): (u8, usize, u32, i32, u64)) {
+    fn apply_event(&mut self, choice: u8, container: usize, attempt: u32, code: i32, seconds: u64) {
         let container = Str::from(["s", "a", "b"][container]);
         let observation = match choice {
             0 => Observation::Sandbox(Ok(("process", Ipv4Addr::LOCALHOST))),
@@ -481,9 +481,9 @@ proptest::proptest! {
                 "containers":[{{"name":"a","ports":[{{"containerPort":80}}]}},{{"name":"b"}}]}}"#
         );
         let mut machine = Machine::new(&spec);
-        for event in history {
+        for (choice, container, attempt, code, seconds) in history {
             let before = machine.status().phase;
-            machine.apply_event(event);
+            machine.apply_event(choice, container, attempt, code, seconds);
             machine.steps();
             let status = machine.status().clone();
             proptest::prop_assert!(before.on(status.phase).is_ok());

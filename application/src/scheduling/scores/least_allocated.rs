@@ -1,6 +1,6 @@
 //! Prefers nodes with more free resources (mean of cpu and memory).
 
-use super::share::{mean, weighted_utilization};
+use super::share::mean_utilization;
 use crate::scheduling::{Basis, Demand, NodeInfo, Preference, Score};
 
 /// The `LeastAllocated` score.
@@ -21,7 +21,7 @@ impl Score for LeastAllocated {
     }
 
     fn of(&self, pod: &Demand, node: &NodeInfo) -> i64 {
-        100 - mean(weighted_utilization(pod, node))
+        100 - mean_utilization(pod, node)
     }
 
     fn order(&self) -> Option<Preference> {

@@ -1,6 +1,6 @@
 //! Prefers utilized nodes: bin packing.
 
-use super::share::{mean, weighted_utilization};
+use super::share::mean_utilization;
 use crate::scheduling::{Basis, Demand, NodeInfo, Preference, Score};
 
 /// The `MostAllocated` score.
@@ -21,7 +21,7 @@ impl Score for MostAllocated {
     }
 
     fn of(&self, pod: &Demand, node: &NodeInfo) -> i64 {
-        mean(weighted_utilization(pod, node))
+        mean_utilization(pod, node)
     }
 
     fn order(&self) -> Option<Preference> {

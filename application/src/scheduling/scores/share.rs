@@ -11,10 +11,10 @@ pub(super) fn utilization(demand: &Demand, node: &NodeInfo) -> (i64, i64) {
     )
 }
 
-/// Like [`utilization`], with requests as scores count them.
-pub(super) fn weighted_utilization(demand: &Demand, node: &NodeInfo) -> (i64, i64) {
+/// Returns the mean of both values of [`utilization`], with requests as scores count them.
+pub(super) fn mean_utilization(demand: &Demand, node: &NodeInfo) -> i64 {
     let (taken, added) = (node.weight, demand.load.weight);
-    (
+    i64::midpoint(
         percent(taken.cpu_milli.saturating_add(added.cpu_milli), node.allocatable.cpu_milli),
         percent(taken.memory_bytes.saturating_add(added.memory_bytes), node.allocatable.memory_bytes),
     )
@@ -30,10 +30,6 @@ pub(super) fn percent(part: i64, whole: i64) -> i64 {
         None => part / (whole / 100).max(1),
     };
     percent.clamp(0, 100)
-}
-
-pub(super) fn mean((a, b): (i64, i64)) -> i64 {
-    i64::midpoint(a, b)
 }
 
 /// Returns the minimum and maximum of raw values; `None` if all are equal.

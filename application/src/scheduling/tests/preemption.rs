@@ -163,7 +163,7 @@ fn anti_affinity_of_a_victim_goes_with_it() {
 }
 
 /// Returns a pod with a label and optionally with anti-affinity to pods of another label.
-fn apart(name: &str, (cpu, priority): (i64, i32), app: &str, from: Option<(&str, &str)>) -> Arc<Pod> {
+fn apart(name: &str, cpu: i64, priority: i32, app: &str, from: Option<(&str, &str)>) -> Arc<Pod> {
     let mut pod = Pod::clone(&ranked(name, cpu, priority));
     pod.metadata.labels.insert("app", app.into());
     if let Some((other, place)) = from {
@@ -194,13 +194,13 @@ fn anti_affinity_alone_causes_preemption() {
     // one is preempted.
     for (there, coming) in [(Some(("new", "host")), None), (None, Some(("old", "host")))] {
         let mut nodes = hosts(&[1000]);
-        nodes.put_pod(&on(&apart("rival", (100, 1), "old", there), "n1", 0));
+        nodes.put_pod(&on(&apart("rival", 100, 1, "old", there), "n1", 0));
         nodes.put_pod(&on(&ranked("other", 100, 0), "n1", 0));
-        assert_eq!(names(&preempts(&mut nodes, &apart("new", (100, 5), "new", coming)).victims), ["rival"]);
+        assert_eq!(names(&preempts(&mut nodes, &apart("new", 100, 5, "new", coming)).victims), ["rival"]);
     }
     let mut nodes = cluster(&[1000, 1000]);
     let spread = |name, priority, node| {
-        let mut pod = Pod::clone(&apart(name, (100, priority), "web", None));
+        let mut pod = Pod::clone(&apart(name, 100, priority, "web", None));
         let rule = serde_json::json!([{"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule",
             "labelSelector": {"matchLabels": {"app": "web"}}}]);
         pod.spec.topology_spread_constraints = serde_json::from_value(rule).expect("a rule");
@@ -218,11 +218,11 @@ fn unresolvable_nodes_do_not_hide_preemptable_ones() {
     let mut nodes = hosts(&[1000; 60]);
     for n in 1..60 {
         // Equal priority; only its anti-affinity is an obstacle.
-        nodes.put_pod(&on(&apart(&format!("web-{n}"), (100, 5), "web", None), &format!("n{n}"), 0));
+        nodes.put_pod(&on(&apart(&format!("web-{n}"), 100, 5, "web", None), &format!("n{n}"), 0));
         nodes.put_pod(&on(&ranked(&format!("small-{n}"), 100, 0), &format!("n{n}"), 0));
     }
     nodes.put_pod(&on(&ranked("large", 1000, 0), "n60", 0));
-    let web = apart("web", (100, 5), "web", Some(("web", "host")));
+    let web = apart("web", 100, 5, "web", Some(("web", "host")));
     assert_eq!(names(&preempts(&mut nodes, &web).victims), ["large"]);
 }
 
@@ -232,8 +232,8 @@ fn terminating_pod_is_not_selected_as_a_victim() {
     let mut ends = Pod::clone(&on(&ranked("ends", 100, 3), "n1", 0));
     ends.metadata.deletion_timestamp = Some(Time::from_secs(1));
     nodes.put_pod(&Arc::new(ends));
-    nodes.put_pod(&on(&apart("low", (900, 0), "old", Some(("new", "host"))), "n1", 0));
-    assert_eq!(names(&preempts(&mut nodes, &apart("new", (500, 5), "new", None)).victims), ["low"]);
+    nodes.put_pod(&on(&apart("low", 900, 0, "old", Some(("new", "host"))), "n1", 0));
+    assert_eq!(names(&preempts(&mut nodes, &apart("new", 500, 5, "new", None)).victims), ["low"]);
 }
 
 #[test]
@@ -274,9 +274,9 @@ proptest! {
             modest.spec.preemption_policy = Some("Never".into());
             decide(&mut nodes, &Arc::new(modest)).placement
         };
-        for (n, (size, app, from)) in pods.iter().enumerate() {
+        for (n, ((cpu, priority), app, from)) in pods.iter().enumerate() {
             let from = from.map(|(app, host)| (APPS[app], if host { "host" } else { "zone" }));
-            let pod = apart(&format!("p{n}"), *size, APPS[*app], from);
+            let pod = apart(&format!("p{n}"), *cpu, *priority, APPS[*app], from);
             match decide(&mut nodes, &pod).placement {
                 Placement::Node(node) => {
                     placed.push(on(&pod, &node, n as i64));

@@ -90,7 +90,7 @@ impl Validate {
 pub(crate) async fn run(apply: Apply) -> anyhow::Result<()> {
     let documents = files::read(&apply.files.files, apply.files.recursive)?;
     let api = Arc::new(Api::new(&apply.target.client)?);
-    apply_documents(&api, &documents, (apply.target.namespace.as_deref(), apply.how)).await?;
+    apply_documents(&api, &documents, apply.target.namespace.as_deref(), apply.how).await?;
     if !apply.wait {
         return Ok(());
     }
@@ -112,7 +112,8 @@ pub(crate) async fn run(apply: Apply) -> anyhow::Result<()> {
 pub(crate) async fn apply_documents(
     api: &Api,
     documents: &[files::Document],
-    (namespace, options): (Option<&str>, ApplyOptions),
+    namespace: Option<&str>,
+    options: ApplyOptions,
 ) -> anyhow::Result<()> {
     let discovery = Discovery::load(api).await?;
     let applier = Applier { api, discovery: &discovery, namespace, options };
@@ -281,7 +282,7 @@ mod tests {
         .await;
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"x": "1"}});
         let document = files::Document { origin: "a.yaml".to_owned(), object };
-        apply_documents(&plain_client(address), &[document], (Some("n"), options)).await.expect("applied");
+        apply_documents(&plain_client(address), &[document], Some("n"), options).await.expect("applied");
         std::mem::take(&mut *requests.lock().expect("no panic"))
     }
 

@@ -122,7 +122,7 @@ pub(crate) fn open(
     };
     let sessions = Arc::new(sessions);
     let files = std::env::var_os(FILES_ENV).map_or(Files::Embedded, |dir| Files::Dir(dir.into()));
-    let site = Site::new(cluster.http(), sessions.clone(), files, (address.port(), !is_plain));
+    let site = Site::new(cluster.http(), sessions.clone(), files, address.port(), !is_plain);
     let tls = match is_plain {
         true => None,
         false => {

@@ -164,7 +164,7 @@ impl Getter<'_> {
                     let skip = if first && lines.len() > 1 && !self.get.no_headers { 0 } else { 1 };
                     text.lines().skip(skip).try_for_each(out::println)
                 };
-                return self.watch(targets, ACCEPT_TABLE, (&revision, table.is_empty()), print).await;
+                return self.watch(targets, ACCEPT_TABLE, &revision, table.is_empty(), print).await;
             }
         }
         self.report_empty(printed, targets);
@@ -207,7 +207,7 @@ impl Getter<'_> {
         if !self.get.watch {
             return Ok(());
         }
-        self.watch(targets, "application/json", (&revision, false), |object, _| named(&targets[0], object)).await
+        self.watch(targets, "application/json", &revision, false, |object, _| named(&targets[0], object)).await
     }
 
     /// Prints lists as one, chunk by chunk, since a large list does not fit in memory.
@@ -238,7 +238,7 @@ impl Getter<'_> {
         let single = matches!(targets, [Target { names, .. }] if names.len() == 1);
         if self.get.watch {
             objects.iter().try_for_each(|object| self.print(object))?;
-            return self.watch(targets, "application/json", (&revision, false), |object, _| self.print(object)).await;
+            return self.watch(targets, "application/json", &revision, false, |object, _| self.print(object)).await;
         }
         match objects.as_slice() {
             [] if single => Ok(()),
@@ -267,7 +267,8 @@ impl Getter<'_> {
         &self,
         targets: &[Target],
         accept: &'static str,
-        (revision, mut first): (&str, bool),
+        revision: &str,
+        mut first: bool,
         print: impl Fn(&Value, bool) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let [target] = targets else { bail!("--watch needs exactly one type") };

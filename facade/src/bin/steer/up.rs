@@ -511,7 +511,7 @@ async fn apply_and_follow(cluster: &Cluster, documents: &[files::Document], opti
     let mut only = None;
     if !documents.is_empty() {
         let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
-        let applied = ignore_closed_output(apply::apply_documents(&api, documents, (None, apply_options)).await);
+        let applied = ignore_closed_output(apply::apply_documents(&api, documents, None, apply_options).await);
         if let Err(error) = applied {
             if options.strict {
                 return Err(error);

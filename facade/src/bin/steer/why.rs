@@ -59,14 +59,14 @@ pub(crate) async fn run(args: Why) -> anyhow::Result<()> {
     if resource.is("", "Pod") {
         return match explain_pod(&api, &path, &name, now).await {
             Err(error) if has_status(&error, 404) => {
-                out::print_escaped(&explain_missing_pod(&api, (&namespace, &name), now).await?.ok_or(error)?)
+                out::print_escaped(&explain_missing_pod(&api, &namespace, &name, now).await?.ok_or(error)?)
             }
             result => out::print_escaped(&result?),
         };
     }
     let object = api.json(now.get(&path)).await?;
     let explained = api.json(now.explain(&path)).await?;
-    out::print_escaped(&explain_object(&api, (&resource, &object), &explained, now).await?)?;
+    out::print_escaped(&explain_object(&api, &resource, &object, &explained, now).await?)?;
     // A service that also selects by names has already reported its number of endpoints.
     if !object["metadata"]["annotations"][steersman_kubernetes::k4s::POD_NAMES].is_null() {
         return Ok(());
@@ -112,7 +112,8 @@ async fn explain_pod(api: &Api, path: &str, name: &str, now: ReadPoint<'_>) -> a
 /// `None` if no set creates pods with this name.
 async fn explain_missing_pod(
     api: &Api,
-    (namespace, pod): (&str, &str),
+    namespace: &str,
+    pod: &str,
     now: ReadPoint<'_>,
 ) -> anyhow::Result<Option<String>> {
     let named = pod.rsplit_once('-').and_then(|(set, ordinal)| Some((set, ordinal.parse::<i64>().ok()?)));
@@ -161,7 +162,8 @@ fn waiting_containers(pod: &Value) -> Vec<String> {
 
 async fn explain_object(
     api: &Api,
-    (resource, object): (&Resource, &Value),
+    resource: &Resource,
+    object: &Value,
     explained: &Value,
     now: ReadPoint<'_>,
 ) -> anyhow::Result<String> {

@@ -40,11 +40,12 @@ pub(super) async fn serve_logs(client: Arc<RemoteClient>, node: String, logs: Ar
 pub(super) fn mailboxes(
     client: &Arc<RemoteClient>,
     node: &str,
-    (clock, entropy): (Arc<dyn Clock>, Arc<dyn Entropy>),
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
 ) -> (Mailboxes, JoinHandle<()>) {
     let board = Switchboard::new(clock, entropy, Arc::new(TokioSpawner::new(Handle::current())));
     let (open, uplink) = (Arc::new(watch::Sender::default()), Uplink::default());
-    let workers = serve_workers(client.clone(), node.to_owned(), (open.subscribe(), board.clone(), uplink.clone()));
+    let workers = serve_workers(client.clone(), node.to_owned(), open.subscribe(), board.clone(), uplink.clone());
     (Mailboxes { board, remote: Some(Arc::new(uplink)), open: Some(open) }, spawn(workers))
 }
 
@@ -53,10 +54,12 @@ pub(super) fn mailboxes(
 async fn serve_workers(
     client: Arc<RemoteClient>,
     node: String,
-    (open, board, uplink): (watch::Receiver<PodNames>, Switchboard, Uplink),
+    open: watch::Receiver<PodNames>,
+    board: Switchboard,
+    uplink: Uplink,
 ) {
     loop {
-        let error = client.serve_workers(&node, open.clone(), (Arc::new(board.clone()), &uplink)).await;
+        let error = client.serve_workers(&node, open.clone(), Arc::new(board.clone()), &uplink).await;
         tracing::debug!(%error, "worker connection lost, reconnecting");
         tokio::time::sleep(RETRY_INTERVAL).await;
     }

@@ -84,10 +84,10 @@ async fn reapplying_a_container_restarts_it_with_its_replicas() {
 }
 
 async fn call(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, Value) {
-    call_as(User::master("test"), cluster, (method, path, body)).await
+    call_as(User::master("test"), cluster, method, path, body).await
 }
 
-async fn call_as(user: User, cluster: &Cluster, (method, path, body): (&str, &str, &str)) -> (u16, Value) {
+async fn call_as(user: User, cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, Value) {
     let request = http::Request::builder().method(method).uri(path).body(Body::whole(body.to_owned()));
     let mut http = cluster.http().as_user(user);
     let answer = http.call(request.expect("a request")).await.expect("infallible");
@@ -117,7 +117,7 @@ async fn documents_are_applied_read_and_deleted_by_http() {
     assert_eq!(call(&cluster, "DELETE", "/k4s/Container/a", "").await.0, 200);
     assert_eq!(call(&cluster, "DELETE", "/k4s/Container/nobody", "").await.0, 404);
     assert_eq!(call(&cluster, "GET", "/k4s/Deployment", "").await.0, 400);
-    assert_eq!(call_as(User::new("ann", &[]), &cluster, ("GET", "/k4s/Container", "")).await.0, 403);
+    assert_eq!(call_as(User::new("ann", &[]), &cluster, "GET", "/k4s/Container", "").await.0, 403);
     cluster
         .apply("apiVersion: v1\nkind: Pod\nmetadata: {name: own}\nspec: {containers: [{name: m, image: x}]}")
         .await

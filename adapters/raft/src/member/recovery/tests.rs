@@ -11,8 +11,8 @@ use std::sync::Arc;
 use steersman_domain::ports::{Op, Store as _, Txn};
 use steersman_domain::{ConfigMap, ObjectMeta, Resource as _};
 
-fn restart(term: u64, last: (u64, u64)) -> Restart {
-    Restart { member: 2, started: 3, term, last: Some(last) }
+fn restart(term: u64, last_term: u64, last_index: u64) -> Restart {
+    Restart { member: 2, started: 3, term, last: Some((last_term, last_index)) }
 }
 
 fn merge_all(state: &Restart, info: &[RecoveryInfo]) -> Findings {
@@ -25,17 +25,17 @@ fn merge_all(state: &Restart, info: &[RecoveryInfo]) -> Findings {
 fn lost_acknowledged_entries_are_detected() {
     let info = RecoveryInfo { term: 3, acknowledged: Some((3, (3, 9))), ..RecoveryInfo::default() };
     let lost = |state: Restart| merge_all(&state, &[RecoveryInfo::default(), info]).lost.map(|entry| entry.index);
-    assert_eq!(lost(restart(3, (3, 9))), None, "it has all");
-    assert_eq!(lost(restart(3, (3, 8))), Some(9));
-    assert_eq!(lost(restart(2, (2, 20))), Some(9), "those were replaced, and it has forgotten that");
-    assert_eq!(lost(restart(4, (2, 7))), None, "a later leader has cut it off");
+    assert_eq!(lost(restart(3, 3, 9)), None, "it has all");
+    assert_eq!(lost(restart(3, 3, 8)), Some(9));
+    assert_eq!(lost(restart(2, 2, 20)), Some(9), "those were replaced, and it has forgotten that");
+    assert_eq!(lost(restart(4, 2, 7)), None, "a later leader has cut it off");
 }
 
 #[test]
 fn vote_floor_is_the_newest_known_committed_entry() {
     let info =
         |term, index| RecoveryInfo { term, committed: Some((term, index)), started: term, ..RecoveryInfo::default() };
-    let findings = merge_all(&restart(3, (3, 9)), &[info(4, 12), info(3, 20)]);
+    let findings = merge_all(&restart(3, 3, 9), &[info(4, 12), info(3, 20)]);
     assert_eq!(findings.floor, VoteFloor { term: 4, entry: Some(log_id(4, 12)) });
     assert_eq!((findings.term_source, findings.lost, findings.started), (1, None, 4));
 }

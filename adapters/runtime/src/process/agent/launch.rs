@@ -26,7 +26,8 @@ fn refuse<T>(message: String) -> Result<T, RuntimeError> {
 pub(super) fn prepare(
     inner: &Inner,
     pod: &Pod,
-    (spec, options): (&ContainerSpec, &StartOptions),
+    spec: &ContainerSpec,
+    options: &StartOptions,
     rewrite_binds: bool,
 ) -> Result<Launch, RuntimeError> {
     if !layout::is_safe_name(&spec.name) {
@@ -144,7 +145,7 @@ fn mounts(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<MountPoi
                 placeholder: false,
             });
         } else {
-            link(pod, spec, mount, (&source, &kind))?;
+            link(pod, spec, mount, &source, &kind)?;
         }
     }
     if inner.privileges.can_mount() {
@@ -170,12 +171,7 @@ fn resolver_mounts(pod: &Pod, spec: &ContainerSpec) -> Vec<MountPoint> {
     found
 }
 
-fn link(
-    pod: &Pod,
-    spec: &ContainerSpec,
-    mount: &Mount,
-    (source, kind): (&Path, &VolumeFile),
-) -> Result<(), RuntimeError> {
+fn link(pod: &Pod, spec: &ContainerSpec, mount: &Mount, source: &Path, kind: &VolumeFile) -> Result<(), RuntimeError> {
     let shown = mount.path.display();
     let below = spec.working_dir.as_ref().is_some_and(|dir| mount.path.starts_with(dir) && mount.path != *dir);
     if !below || mount.path.components().any(|c| c == Component::ParentDir) {

@@ -78,8 +78,8 @@ impl Pod {
             self.containers.lock().iter().filter(|c| c.exit.is_none()).cloned().collect();
         let reading = |container: ContainerState| {
             let group = format!("{}-{}", container.name, container.attempt);
-            let cgroup_id = (self.uid().as_str(), group.as_str());
-            let (cpu_nanos, memory) = usage::measure(&self.sandbox.cgroups, cgroup_id, container.pid, gauge)?;
+            let (cpu_nanos, memory) =
+                usage::measure(&self.sandbox.cgroups, self.uid().as_str(), &group, container.pid, gauge)?;
             let memory_bytes = Some(memory);
             Some(ContainerReading { name: container.name, attempt: container.attempt, cpu_nanos, memory_bytes })
         };

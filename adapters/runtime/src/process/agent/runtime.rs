@@ -90,7 +90,7 @@ impl Runtime for ProcessRuntime {
             return Ok(known.to_record());
         }
         let rewrite = self.inner.rewriting().await.is_ok();
-        let launch = launch::prepare(&self.inner, &pod, (spec, options), rewrite)?;
+        let launch = launch::prepare(&self.inner, &pod, spec, options, rewrite)?;
         self.inner.ensure_shim(&pod).await?;
         match pod.request(&self.inner, Request::Start(Box::new(launch))).await? {
             Reply::Started(state) => {

@@ -36,8 +36,8 @@ pub(super) async fn serve(stream: UnixStream, run: Arc<Run>) {
     let (read, write) = stream.into_split();
     let (out, unsent) = mpsc::channel(MAX_UNSENT);
     let (pending, credits) = (Arc::new(Mutex::new(PendingRequests::default())), Arc::new(Semaphore::new(0)));
-    let deliver = deliver(run.clone(), (pending.clone(), credits.clone()), out.clone());
-    let listen = listen(BufReader::new(read), (&run, &pending, &credits), out);
+    let deliver = deliver(run.clone(), pending.clone(), credits.clone(), out.clone());
+    let listen = listen(BufReader::new(read), &run, &pending, &credits, out);
     tokio::select! {
         () = run.ended() => {}
         () = send(write, unsent) => {}
@@ -60,7 +60,8 @@ async fn send(mut write: OwnedWriteHalf, mut unsent: mpsc::Receiver<String>) {
 /// Sends as many messages as the worker has requested.
 async fn deliver(
     run: Arc<Run>,
-    (pending, credits): (Arc<Mutex<PendingRequests>>, Arc<Semaphore>),
+    pending: Arc<Mutex<PendingRequests>>,
+    credits: Arc<Semaphore>,
     out: mpsc::Sender<String>,
 ) {
     while let Ok(permit) = credits.acquire().await {
@@ -93,7 +94,9 @@ async fn deliver(
 /// Executes the requests of the worker.
 async fn listen(
     mut read: impl AsyncBufRead + Unpin,
-    (run, pending, credits): (&Arc<Run>, &Mutex<PendingRequests>, &Semaphore),
+    run: &Arc<Run>,
+    pending: &Mutex<PendingRequests>,
+    credits: &Semaphore,
     out: mpsc::Sender<String>,
 ) -> io::Result<()> {
     let (mut line, mut calls) = (Vec::new(), JoinSet::new());
@@ -126,7 +129,7 @@ async fn listen(
 async fn call(run: Arc<Run>, call: Call, out: mpsc::Sender<String>) {
     let Call { id, to, value, timeout, expects_reply } = call;
     let outcome = match Recipient::parse(&to, run.namespace()) {
-        Ok(to) => run.call(&to, value, (timeout, expects_reply)).await,
+        Ok(to) => run.call(&to, value, timeout, expects_reply).await,
         Err(error) => Err(MessageError::Form(error)),
     };
     // The worker may have stopped reading.

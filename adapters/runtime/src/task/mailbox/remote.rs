@@ -21,7 +21,7 @@ impl std::fmt::Debug for RemoteMailbox {
 impl RemoteMailbox {
     /// Opens a mailbox for the messages of a pod. `number` distinguishes it from other mailboxes of
     /// the same pod.
-    pub fn open(switchboard: &Switchboard, (namespace, name): (&str, &str), number: u64) -> Self {
+    pub fn open(switchboard: &Switchboard, namespace: &str, name: &str, number: u64) -> Self {
         let slot = switchboard.slot(namespace, name);
         slot.add_sandbox();
         let owner = Owner {

@@ -54,7 +54,7 @@ impl Run {
     pub(super) fn begin(owner: Owner, attempt: u32, capacity: usize) -> Arc<Self> {
         let (sender, waiting) = mpsc::channel(capacity);
         let activity = Arc::new(Activity::default());
-        owner.slot.open((owner.pod.clone(), attempt), sender, activity.clone());
+        owner.slot.open(owner.pod.clone(), attempt, sender, activity.clone());
         owner.publish_state();
         Arc::new(Run { owner, attempt, activity, waiting: Mutex::new(waiting), ended: watch::Sender::new(false) })
     }
@@ -121,7 +121,8 @@ impl Run {
         &self,
         to: &Recipient,
         value: Value,
-        (timeout, expects_reply): (Duration, bool),
+        timeout: Duration,
+        expects_reply: bool,
     ) -> Result<Value, MessageError> {
         let local = self.owner.switchboard.address_from(to, Some(self.owner.slot.clone())).within(timeout);
         // A Service can have workers outside this process.

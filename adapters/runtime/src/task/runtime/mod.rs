@@ -19,9 +19,9 @@ use super::run::{self, RunResult};
 use super::state::State;
 use super::switchboard::Switchboard;
 use super::volumes;
+use crate::AddressRange;
 use parking_lot::Mutex;
 use std::any::Any;
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use steersman_domain::ports::{
@@ -45,7 +45,7 @@ pub struct TaskConfig {
     /// The value of [`super::Worker::host`].
     pub host: Arc<dyn Any + Send + Sync>,
     /// Address range of its pods, as first address and count.
-    pub addresses: (Ipv4Addr, u32),
+    pub addresses: AddressRange,
     /// Parent directory of the pods' empty directories. It belongs to this runtime, which clears it
     /// at the start. `None`: pods cannot have any.
     pub scratch: Option<PathBuf>,

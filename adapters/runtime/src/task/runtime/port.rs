@@ -69,7 +69,7 @@ impl Runtime for TaskRuntime {
         }
         let addresses = self.0.config.addresses;
         let Some(ip) = state.allocate_address(addresses) else {
-            let reason = format!("all {} addresses for functions on this node are in use", addresses.1);
+            let reason = format!("all {} addresses for functions on this node are in use", addresses.count);
             return Err(RuntimeError::Unavailable(reason));
         };
         let slot = self.0.config.switchboard.slot(&spec.namespace, &spec.name);
@@ -105,7 +105,7 @@ impl Runtime for TaskRuntime {
             return Err(RuntimeError::Refused(reason));
         }
         let scratch = self.0.config.scratch.as_ref().map(|scratch| scratch.join(pod.0.as_str()));
-        volumes.put(name, content, (scratch, self.0.config.live))
+        volumes.put(name, content, scratch, self.0.config.live)
     }
 
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {
@@ -196,7 +196,7 @@ impl Runtime for TaskRuntime {
         if let Some(sandbox) = sandboxes.get_mut(pod).filter(|s| !s.released) {
             sandbox.released = true;
             sandbox.slot.remove_sandbox();
-            used_addresses.remove(&(u32::from(sandbox.ip) - u32::from(self.0.config.addresses.0)));
+            used_addresses.remove(&(u32::from(sandbox.ip) - u32::from(self.0.config.addresses.first)));
             drop(state);
             volumes::clear(self.0.config.scratch.as_deref(), Some(pod));
         }

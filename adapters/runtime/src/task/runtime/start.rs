@@ -112,7 +112,7 @@ impl TaskRuntime {
         let (log, activity) = (Arc::new(Log::new(MAX_LOG_BYTES)), Arc::new(Activity::default()));
         let (sender, mailbox) = mpsc::channel::<Message>(capacity);
         if sandbox.spec.main_container == spec.name {
-            sandbox.slot.open((spec.pod.clone(), spec.attempt), sender, activity.clone());
+            sandbox.slot.open(spec.pod.clone(), spec.attempt, sender, activity.clone());
         }
         let worker = self.worker(spec, sandbox, &log, &activity, &stop);
         let record = ContainerRecord {

@@ -34,7 +34,8 @@ fn swap(new: &str, backup: &str) -> String {
 /// `backup` then.
 pub(in crate::sql) async fn replace(
     url: &str,
-    (keys, initial): (KeyRing, &InitialState),
+    keys: KeyRing,
+    initial: &InitialState,
     backup: &str,
 ) -> Result<bool, SqlError> {
     let (options, location) = parse_url(url)?;

@@ -143,24 +143,30 @@ async fn try_once(api: &Api, writes: &[Write], options: &WriteOptions, check_exi
             };
             Attempt::Done(outcomes.into_iter().map(resolve).collect())
         }
-        Some(Err(Rejected::Exists(taken))) => {
+        Some(Err(rejected)) => after_rejection(api, writes, rejected).await,
+        None => Attempt::Conflict,
+    }
+}
+
+/// Returns the outcome of a transaction that the store rejected.
+async fn after_rejection(api: &Api, writes: &[Write], rejected: Rejected) -> Attempt {
+    match rejected {
+        Rejected::Exists(taken) => {
             let named = |write: &Write| matches!(write, Write::Create(object) if !object.meta().name.is_empty());
             match writes.iter().position(|write| named(write) && key_of_write(write) == taken) {
                 Some(at) => Attempt::Rejected(at, ApiError::AlreadyExists(taken)),
                 None => Attempt::Conflict,
             }
         }
-        Some(Err(Rejected::Done { revision, .. })) => {
+        Rejected::Done { revision, .. } => {
             let mut results = Vec::with_capacity(writes.len());
             for write in writes {
                 results.push(api.object_after(&key_of_write(write), revision).await);
             }
             Attempt::Done(results)
         }
-        Some(Err(rejected @ Rejected::Term { .. })) => {
-            Attempt::Rejected(0, stale_leader_error(key_of_write(&writes[0]), &rejected))
-        }
-        Some(Err(_)) | None => Attempt::Conflict,
+        Rejected::Term { .. } => Attempt::Rejected(0, stale_leader_error(key_of_write(&writes[0]), &rejected)),
+        _ => Attempt::Conflict,
     }
 }
 

@@ -196,14 +196,15 @@ impl AgentFixture {
             starts: Mutex::default(),
         });
         let api = Arc::new(MemoryApi::default());
-        AgentFixture::from_parts(api, clock, runtime, (journal, Arc::new(SimulatedDirectories::new("/volumes"))))
+        AgentFixture::from_parts(api, clock, runtime, journal, Arc::new(SimulatedDirectories::new("/volumes")))
     }
 
     fn from_parts(
         api: Arc<MemoryApi>,
         clock: Arc<ManualClock>,
         runtime: Arc<ScriptedRuntime>,
-        (journal, directories): (Journal, Arc<SimulatedDirectories>),
+        journal: Journal,
+        directories: Arc<SimulatedDirectories>,
     ) -> Self {
         let mut config = AgentConfig::new("n1");
         config.host_ips = vec!["127.0.0.1".into()];
@@ -242,8 +243,14 @@ impl AgentFixture {
                 self.runtime.inner.remove_sandbox(&record.spec.uid).await.expect("removed");
             }
         }
-        let disk = (self.journal.clone(), Arc::clone(&self.directories));
-        AgentFixture::from_parts(Arc::clone(&self.api), Arc::clone(&self.clock), Arc::clone(&self.runtime), disk)
+        let (journal, directories) = (self.journal.clone(), Arc::clone(&self.directories));
+        AgentFixture::from_parts(
+            Arc::clone(&self.api),
+            Arc::clone(&self.clock),
+            Arc::clone(&self.runtime),
+            journal,
+            directories,
+        )
     }
 
     pub(super) fn create(&self, object: Object) {

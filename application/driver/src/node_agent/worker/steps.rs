@@ -72,10 +72,8 @@ impl Worker {
                 self.effects.remove(&Effect::Start(container.clone()));
                 self.effects.remove(&Effect::Ports(container.clone()));
                 // Readiness of a terminating pod is probed until it is gone.
-                self.stop_probes(
-                    &container,
-                    if self.state.termination.is_some() { RESTART_PROBES } else { &ProbeKind::ALL },
-                );
+                let probes = if self.state.termination.is_some() { RESTART_PROBES } else { &ProbeKind::ALL };
+                self.stop_probes(&container, probes);
                 self.deadline.send_replace(deadline);
                 let reason = self.stop_reason(&container);
                 let target = effects::ContainerTarget { runtime, ip, container: spec, attempt };

@@ -82,7 +82,7 @@ impl NodeEviction<'_> {
             false => write,
         };
         let problem = format!("it does not tolerate the taints of node {node}");
-        let event = healing_event(HealingKind::PodEvacuation, pod, (&problem, "it will be stopped there"), self.now);
+        let event = healing_event(HealingKind::PodEvacuation, pod, &problem, "it will be stopped there", self.now);
         let write_at = Some(outcome.writes.len());
         outcome.heals.push(Heal { about: pod.key(), uid: meta.uid.clone(), write: write_at, event });
         let note = Note {

@@ -48,7 +48,7 @@ pub(super) fn named_node(pod: &Pod) -> Option<Str> {
 
 /// Returns the pod for a node. `used` is the number of names used there so far. The name stays the
 /// same until the pod is observed, so that a repeated create request conflicts.
-pub(super) fn for_node(set: &DaemonSet, revision: &Revision, (node, used): (&Str, u64), snapshot: &Snapshot) -> Pod {
+pub(super) fn for_node(set: &DaemonSet, revision: &Revision, node: &Str, used: u64, snapshot: &Snapshot) -> Pod {
     let prefix = format!("{}-", set.metadata.name);
     let name = (used..)
         .map(|attempt| {

@@ -75,7 +75,7 @@ impl<'a> PodCounts<'a> {
         };
         let recorded = status.uncounted_terminated_pods.clone().unwrap_or_default();
         let mut tracked: BTreeSet<&Uid> = BTreeSet::new();
-        let mut new_indexes = (BTreeSet::new(), BTreeSet::new());
+        let (mut completed_indexes, mut failed_indexes) = (BTreeSet::new(), BTreeSet::new());
         for pod in snapshot.controlled::<Pod>(&job.metadata.uid) {
             if is_tracked(pod) {
                 tracked.insert(&pod.metadata.uid);
@@ -86,14 +86,14 @@ impl<'a> PodCounts<'a> {
                     counts.active.push(pod);
                 }
                 PodOutcome::Terminating => counts.terminating += 1,
-                PodOutcome::Succeeded => counts.add_success(job, pod, &recorded, &mut new_indexes.0),
+                PodOutcome::Succeeded => counts.add_success(job, pod, &recorded, &mut completed_indexes),
                 PodOutcome::Failed => {
                     counts.terminating += usize::from(!pod.is_terminal());
-                    counts.add_failure(job, pod, &recorded, &mut new_indexes.1);
+                    counts.add_failure(job, pod, &recorded, &mut failed_indexes);
                 }
             }
         }
-        counts.sum(job, recorded, &tracked, new_indexes);
+        counts.sum(job, recorded, &tracked, completed_indexes, failed_indexes);
         counts.active.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
         counts
     }
@@ -165,7 +165,8 @@ impl<'a> PodCounts<'a> {
         job: &Job,
         recorded: UncountedTerminatedPods,
         tracked: &BTreeSet<&Uid>,
-        (completed, failed): (BTreeSet<i32>, BTreeSet<i32>),
+        completed: BTreeSet<i32>,
+        failed: BTreeSet<i32>,
     ) {
         // Released pods move to the counters.
         for uid in recorded.succeeded {

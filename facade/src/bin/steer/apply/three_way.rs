@@ -94,9 +94,9 @@ fn diff_lists(
                 (Some(type_id), Some(field))
                     if [original, modified, current].iter().any(|list| has_duplicate_keys(list, key)) =>
                 {
-                    replace_list(name, (type_id, field), [original, modified, current], patch);
+                    replace_list(name, type_id, field, [original, modified, current], patch);
                 }
-                _ => diff_keyed_list((name, key, rule), [original, modified, current], patch),
+                _ => diff_keyed_list(name, key, rule, [original, modified, current], patch),
             }
         }
         ListMerge::Union => diff_primitive_list(name, [original, modified, current], patch),
@@ -126,7 +126,8 @@ fn references(list: &[Value]) -> Vec<&Value> {
 /// added by other clients stay.
 fn replace_list(
     name: &str,
-    (type_id, field): (TypeId, &Field),
+    type_id: TypeId,
+    field: &Field,
     [original, modified, current]: [&[Value]; 3],
     patch: &mut Map<String, Value>,
 ) {
@@ -153,7 +154,7 @@ fn replace_list(
     }
 }
 
-fn diff_keyed_list((name, key, rule): (&str, &str, MergeRule), lists: [&[Value]; 3], patch: &mut Map<String, Value>) {
+fn diff_keyed_list(name: &str, key: &str, rule: MergeRule, lists: [&[Value]; 3], patch: &mut Map<String, Value>) {
     let [original, modified, current] = lists;
     let find = |list: &'_ [Value], item: &Value| list.iter().find(|other| other[key] == item[key]).cloned();
     let mut changes = Vec::new();

@@ -247,12 +247,17 @@ impl Cluster {
         if self.proxy_url.is_some() {
             bail!("proxy-url is not supported");
         }
-        let data = ("certificate-authority-data", self.certificate_authority_data.as_deref());
+        let data = self.certificate_authority_data.as_deref();
         Ok(ResolvedConfig {
             server: self.server.clone(),
             other_servers: self.other_servers(),
             tls_server_name: self.tls_server_name.clone(),
-            ca_certificate: data_or_file(data, self.certificate_authority.as_deref(), dir)?,
+            ca_certificate: data_or_file(
+                "certificate-authority-data",
+                data,
+                self.certificate_authority.as_deref(),
+                dir,
+            )?,
             ..ResolvedConfig::default()
         })
     }
@@ -271,10 +276,11 @@ impl User {
         if self.exec.is_some() || self.auth_provider.is_some() || self.username.is_some() {
             bail!("only client certificates and tokens are supported, not exec, auth-provider or password");
         }
-        let certificate = ("client-certificate-data", self.client_certificate_data.as_deref());
-        access.certificate = data_or_file(certificate, self.client_certificate.as_deref(), dir)?;
-        let key = ("client-key-data", self.client_key_data.as_deref());
-        access.key = data_or_file(key, self.client_key.as_deref(), dir)?;
+        let certificate = self.client_certificate_data.as_deref();
+        access.certificate =
+            data_or_file("client-certificate-data", certificate, self.client_certificate.as_deref(), dir)?;
+        let key = self.client_key_data.as_deref();
+        access.key = data_or_file("client-key-data", key, self.client_key.as_deref(), dir)?;
         access.token = match (&self.token, &self.token_file) {
             (Some(token), _) => Some(token.clone()),
             (None, Some(file)) => {
@@ -287,11 +293,7 @@ impl User {
     }
 }
 
-fn data_or_file(
-    (name, data): (&str, Option<&str>),
-    file: Option<&Path>,
-    dir: &Path,
-) -> anyhow::Result<Option<Vec<u8>>> {
+fn data_or_file(name: &str, data: Option<&str>, file: Option<&Path>, dir: &Path) -> anyhow::Result<Option<Vec<u8>>> {
     match (data.filter(|data| !data.is_empty()), file) {
         (Some(data), _) => {
             // `base64` wraps its output, and people paste it with the line breaks.

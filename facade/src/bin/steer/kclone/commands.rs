@@ -69,7 +69,7 @@ async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
         }
         Command::DeployCreate { name, image, replicas, selector, labels, cpu, mem, command } => {
             let template = Template { image, command, labels: Labels::default(), request: Size { cpu, mem } };
-            create_deployment(db, deployment(name, replicas, template, (selector, labels))?).await
+            create_deployment(db, deployment(name, replicas, template, selector, labels)?).await
         }
         Command::DeployScale { name, replicas } => {
             let scale = |state: &mut State| {
@@ -82,7 +82,7 @@ async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
         }
         Command::ServiceCreate { name, selector, port, target_port } => {
             let selector = selector.unwrap_or_else(|| Labels::app(&name));
-            let vip = change(db, |state| state.add_service(name.clone(), selector, (port, target_port))).await?;
+            let vip = change(db, |state| state.add_service(name.clone(), selector, port, target_port)).await?;
             out::println(format!("Created service {name} with VIP {vip}"))
         }
         Command::ServiceRoute { name } => {
@@ -138,7 +138,8 @@ fn deployment(
     name: String,
     replicas: u32,
     template: Template,
-    (selector, labels): (Option<Labels>, Option<Labels>),
+    selector: Option<Labels>,
+    labels: Option<Labels>,
 ) -> anyhow::Result<Deployment> {
     let labels = labels.unwrap_or_else(|| match &selector {
         Some(selector) => Labels::app(&name).selected_by(selector),

@@ -240,7 +240,8 @@ impl State {
         &mut self,
         name: String,
         selector: Labels,
-        ports: (u16, u16),
+        port: u16,
+        target_port: u16,
     ) -> anyhow::Result<Ipv4Addr> {
         if self.services.iter().any(|service| service.name == name) {
             bail!("service {name} already exists");
@@ -250,7 +251,6 @@ impl State {
         }
         self.vip_counter += 1;
         let vip = Ipv4Addr::from(u32::from(VIP_BASE) + self.vip_counter);
-        let (port, target_port) = ports;
         self.services.push(Service { name, selector, port, target_port, vip, rr_index: 0 });
         Ok(vip)
     }
@@ -319,14 +319,13 @@ mod tests {
     #[test]
     fn addresses_count_up_and_are_never_reused() {
         let mut state = State::default();
-        let mut add =
-            |name: &str| state.add_service(name.into(), Labels::app(name), (80, 80)).map(|vip| vip.to_string());
+        let mut add = |name: &str| state.add_service(name.into(), Labels::app(name), 80, 80).map(|vip| vip.to_string());
         assert_eq!(add("a").expect("new"), "10.96.0.1");
         assert!(add("a").expect_err("there").to_string().contains("service a already exists"));
         assert_eq!(add("b").expect("new"), "10.96.0.2");
         state.vip_counter = 255;
         state.services.clear();
-        let vip = state.add_service("c".into(), Labels::default(), (80, 80)).expect("new");
+        let vip = state.add_service("c".into(), Labels::default(), 80, 80).expect("new");
         assert_eq!((vip.to_string().as_str(), vip_number(vip)), ("10.96.1.0", Some(256)));
         assert_eq!(state.normalize().expect("fine").vip_counter, 256);
     }

@@ -104,7 +104,7 @@ fn services_reach_running_pods_in_order() {
     state.nodes[0].capacity.cpu = 3;
     decisions::schedule(&mut state).expect("placed");
     for (name, selector) in [("web", "app=web"), ("all", ""), ("none", "app=x")] {
-        state.add_service(name.into(), selector.parse().expect("labels"), (80, 8080)).expect("new");
+        state.add_service(name.into(), selector.parse().expect("labels"), 80, 8080).expect("new");
     }
     let endpoints = decisions::endpoints(&state.services, &state.pods).expect("settled");
     assert_eq!(endpoints, [vec![1, 3], vec![1, 2, 3], vec![]]);

@@ -155,7 +155,7 @@ async fn find(node: &NodeService, call: &RouteRequest) -> Result<(PodRecord, Arc
 
 /// Runs a pod on this node, or returns it if it already runs.
 async fn run_here(node: &NodeService, id: u32, request: &PodRequest) -> Result<Arc<Pod>, ErrorResponse> {
-    if node.pods.create((id, request), Some(&node.object_name)).await?.is_none() {
+    if node.pods.create(id, request, Some(&node.object_name)).await?.is_none() {
         let (_, pod) = node.pods.find(id).await?;
         if pod.spec.node_name != node.object_name {
             return Err(ErrorResponse::bad_request(format!("pod_id: pod {id} already exists on another node")));

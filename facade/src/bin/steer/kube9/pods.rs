@@ -38,7 +38,8 @@ impl Pods {
     /// Creates the objects of a pod; returns `None` if the ID is in use.
     pub(super) async fn create(
         &self,
-        (id, request): (u32, &PodRequest),
+        id: u32,
+        request: &PodRequest,
         node: Option<&str>,
     ) -> Result<Option<Arc<Pod>>, ErrorResponse> {
         let cluster = &self.cluster;

@@ -258,7 +258,7 @@ impl Service {
             loop {
                 let id = next_id(&self.cluster, "pod").await?;
                 // Nodes also assign IDs through their own routes.
-                if self.pods.create((id, request), None).await?.is_some() {
+                if self.pods.create(id, request, None).await?.is_some() {
                     break id;
                 }
             }

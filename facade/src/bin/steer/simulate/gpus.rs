@@ -215,7 +215,7 @@ impl Scheduler for SequentialBatches {
         for batch in pods.chunk_by(same_batch) {
             for decision in DefaultScheduler.schedule(nodes, batch, context) {
                 if let (Placement::Node(node), Some(want)) = (&decision.placement, want(&decision.pod)) {
-                    self.0.reserve(nodes, &decision.pod, (node, want));
+                    self.0.reserve(nodes, &decision.pod, node, want);
                 }
                 decisions.push(decision);
             }
@@ -226,7 +226,7 @@ impl Scheduler for SequentialBatches {
 
 impl Gpus {
     /// Reserves devices for a pod that is about to be bound.
-    fn reserve(&self, nodes: &Nodes, pod: &Pod, (node, want): (&Str, GpuRequest)) {
+    fn reserve(&self, nodes: &Nodes, pod: &Pod, node: &Str, want: GpuRequest) {
         let uid = &pod.metadata.uid;
         let Some(info) =
             nodes.get(node).filter(|_| self.lock().assignments.get(uid).is_none_or(|assigned| !assigned.bound))

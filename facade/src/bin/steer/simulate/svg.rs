@@ -46,8 +46,8 @@ pub(super) fn render(report: &Report, result: &SimulationResult) -> String {
         span(report.simulated_seconds),
         report.seed
     );
-    text(&mut svg, (LEFT, 24.0), "start", "#1b1f24", &format!("What if: {title}"));
-    time.axis(&mut svg, height - 14.0, (TOP, height - 30.0));
+    text(&mut svg, LEFT, 24.0, "start", "#1b1f24", &format!("What if: {title}"));
+    time.axis(&mut svg, height - 14.0, TOP, height - 30.0);
     shares(&mut svg, report, &time);
     pods(&mut svg, report, &time);
     lanes_of(&mut svg, &nodes, lanes, lanes_top, &time);
@@ -71,7 +71,7 @@ impl TimeAxis {
     }
 
     /// Draws four to ten ticks at round times.
-    fn axis(&self, svg: &mut String, y: f64, (top, bottom): (f64, f64)) {
+    fn axis(&self, svg: &mut String, y: f64, top: f64, bottom: f64) {
         const ROUND: [f64; 14] = [
             1.0,
             5.0,
@@ -92,26 +92,26 @@ impl TimeAxis {
         let mut at = 0.0;
         while at <= self.seconds {
             let x = self.x(at);
-            line(svg, (x, top), (x, bottom), "#e4e6ea");
-            text(svg, (x, y), "middle", GREY, &span(at));
+            line(svg, x, top, x, bottom, "#e4e6ea");
+            text(svg, x, y, "middle", GREY, &span(at));
             at += step;
         }
     }
 }
 
-fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, colour: &str, words: &str) {
+fn text(svg: &mut String, x: f64, y: f64, anchor: &str, colour: &str, words: &str) {
     let words = words.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     let _ = writeln!(svg, "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\" fill=\"{colour}\">{words}</text>");
 }
 
-fn line(svg: &mut String, (x1, y1): (f64, f64), (x2, y2): (f64, f64), colour: &str) {
+fn line(svg: &mut String, x1: f64, y1: f64, x2: f64, y2: f64, colour: &str) {
     let _ = writeln!(
         svg,
         "<line x1=\"{x1:.1}\" y1=\"{y1:.1}\" x2=\"{x2:.1}\" y2=\"{y2:.1}\" stroke=\"{colour}\" stroke-width=\"1\"/>"
     );
 }
 
-fn area(svg: &mut String, (x, y): (f64, f64), (width, height): (f64, f64), (colour, opacity): (&str, f64)) {
+fn area(svg: &mut String, x: f64, y: f64, width: f64, height: f64, colour: &str, opacity: f64) {
     let _ = writeln!(
         svg,
         "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" fill=\"{colour}\" fill-opacity=\"{opacity:.3}\"/>"
@@ -119,7 +119,7 @@ fn area(svg: &mut String, (x, y): (f64, f64), (width, height): (f64, f64), (colo
 }
 
 /// Draws a step chart through the points, extended to the end of the plot.
-fn steps(svg: &mut String, points: impl Iterator<Item = (f64, f64)>, (colour, fill): (&str, bool), base: f64) {
+fn steps(svg: &mut String, points: impl Iterator<Item = (f64, f64)>, colour: &str, fill: bool, base: f64) {
     let mut path = String::new();
     let mut last: Option<(f64, f64)> = None;
     let mut first = LEFT;
@@ -156,7 +156,7 @@ fn steps(svg: &mut String, points: impl Iterator<Item = (f64, f64)>, (colour, fi
 fn legend(svg: &mut String, y: f64, words: &[(&str, &str)]) {
     let mut x = LEFT;
     for (word, colour) in words {
-        text(svg, (x, y), "start", colour, word);
+        text(svg, x, y, "start", colour, word);
         #[expect(clippy::cast_precision_loss, reason = "a few words")]
         let width = word.chars().count() as f64 * 7.0 + 16.0;
         x += width;
@@ -168,12 +168,12 @@ fn shares(svg: &mut String, report: &Report, time: &TimeAxis) {
     let y = |share: f64| base - CHART * share.clamp(0.0, 1.0);
     legend(svg, TOP - 8.0, &[("cpu requested", BLUE), ("memory requested", ORANGE)]);
     for share in [0.0, 0.5, 1.0] {
-        line(svg, (LEFT, y(share)), (LEFT + PLOT, y(share)), "#d5d8dd");
-        text(svg, (LEFT - 8.0, y(share) + 4.0), "end", GREY, &format!("{:.0} %", share * 100.0));
+        line(svg, LEFT, y(share), LEFT + PLOT, y(share), "#d5d8dd");
+        text(svg, LEFT - 8.0, y(share) + 4.0, "end", GREY, &format!("{:.0} %", share * 100.0));
     }
     let points = |of: fn(&super::report::Point) -> f64| report.timeline.iter().map(move |p| (time.x(p.at), y(of(p))));
-    steps(svg, points(|p| p.cpu), (BLUE, false), base);
-    steps(svg, points(|p| p.memory), (ORANGE, false), base);
+    steps(svg, points(|p| p.cpu), BLUE, false, base);
+    steps(svg, points(|p| p.memory), ORANGE, false, base);
 }
 
 fn pods(svg: &mut String, report: &Report, time: &TimeAxis) {
@@ -184,18 +184,18 @@ fn pods(svg: &mut String, report: &Report, time: &TimeAxis) {
     let y = |pods: usize| base - CHART * pods as f64 / max as f64;
     let legend_of = [("pods on nodes", BLUE), ("pending pods", RED), ("on failed nodes, not evicted yet", GREY)];
     legend(svg, top - 8.0, &legend_of);
-    line(svg, (LEFT, base), (LEFT + PLOT, base), "#d5d8dd");
-    text(svg, (LEFT - 8.0, base + 4.0), "end", GREY, "0");
-    text(svg, (LEFT - 8.0, top + 4.0), "end", GREY, &max.to_string());
+    line(svg, LEFT, base, LEFT + PLOT, base, "#d5d8dd");
+    text(svg, LEFT - 8.0, base + 4.0, "end", GREY, "0");
+    text(svg, LEFT - 8.0, top + 4.0, "end", GREY, &max.to_string());
     let placed = report.timeline.iter().map(|p| (time.x(p.at), y(p.placed)));
-    steps(svg, placed, (BLUE, true), base);
+    steps(svg, placed, BLUE, true, base);
     // Stacked on top of the running pods.
     let until = report.timeline.iter().skip(1).map(|p| time.x(p.at)).chain([LEFT + PLOT]);
     for (point, until) in report.timeline.iter().zip(until).filter(|(point, _)| point.lost > 0) {
         let (x, top) = (time.x(point.at), y(point.placed + point.lost));
-        area(svg, (x, top), (until - x, y(point.placed) - top), (GREY, 0.5));
+        area(svg, x, top, until - x, y(point.placed) - top, GREY, 0.5);
     }
-    steps(svg, report.timeline.iter().map(|p| (time.x(p.at), y(p.waiting))), (RED, false), base);
+    steps(svg, report.timeline.iter().map(|p| (time.x(p.at), y(p.waiting))), RED, false, base);
 }
 
 /// Draws a lane for each node or group of nodes: the requested share of its scarcest resource, red
@@ -213,12 +213,12 @@ fn lanes_of(svg: &mut String, nodes: &[(&str, &NodeLoad)], lanes: usize, top: f6
         };
         let short: String =
             if name.chars().count() > 14 { name.chars().take(13).chain(['…']).collect() } else { name };
-        text(svg, (LEFT - 8.0, base - 2.0), "end", GREY, &short);
-        line(svg, (LEFT, base), (LEFT + PLOT, base), "#e4e6ea");
+        text(svg, LEFT - 8.0, base - 2.0, "end", GREY, &short);
+        line(svg, LEFT, base, LEFT + PLOT, base, "#e4e6ea");
         for (_, load) in group {
-            outages(svg, load, (base, group.len()), time);
+            outages(svg, load, base, group.len(), time);
         }
-        steps(svg, lane(group, base, time), (BLUE, true), base);
+        steps(svg, lane(group, base, time), BLUE, true, base);
     }
 }
 
@@ -241,7 +241,7 @@ fn lane<'a>(group: &'a [(&str, &'a NodeLoad)], base: f64, time: &'a TimeAxis) ->
 }
 
 /// Draws the outages of a node after it was first ready.
-fn outages(svg: &mut String, load: &NodeLoad, (base, group_size): (f64, usize), time: &TimeAxis) {
+fn outages(svg: &mut String, load: &NodeLoad, base: f64, group_size: usize, time: &TimeAxis) {
     let mut changes = load.transitions.iter().skip_while(|(_, is_up)| !is_up).peekable();
     while let Some((at, is_up)) = changes.next() {
         if *is_up {
@@ -252,6 +252,6 @@ fn outages(svg: &mut String, load: &NodeLoad, (base, group_size): (f64, usize), 
         let (y, width) = (base - (LANE - 4.0), (to - from).max(1.0));
         #[expect(clippy::cast_precision_loss, reason = "a picture")]
         let opacity = 0.5 / group_size as f64;
-        area(svg, (from, y), (width, LANE - 4.0), (RED, opacity));
+        area(svg, from, y, width, LANE - 4.0, RED, opacity);
     }
 }

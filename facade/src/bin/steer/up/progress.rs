@@ -216,9 +216,9 @@ mod tests {
             "status": {"replicas": updated, "updatedReplicas": updated, "readyReplicas": available, "availableReplicas": available}})
     }
 
-    fn owned(kind: &str, name: &str, owner: (&str, &str), status: Value) -> Value {
+    fn owned(kind: &str, name: &str, owner_kind: &str, owner: &str, status: Value) -> Value {
         json!({"kind": kind, "metadata": {"namespace": "default", "name": name, "uid": name, "ownerReferences": [
-            {"controller": true, "kind": owner.0, "name": owner.1, "uid": owner.1}]}, "status": status})
+            {"controller": true, "kind": owner_kind, "name": owner, "uid": owner}]}, "status": status})
     }
 
     #[test]
@@ -239,11 +239,11 @@ mod tests {
     fn a_pod_problem_is_shown_on_its_deployment() {
         let mut progress = Progress::default();
         progress.observe("ADDED", &web(2, 1));
-        progress.observe("ADDED", &owned("ReplicaSet", "web-1", ("Deployment", "web"), json!({})));
+        progress.observe("ADDED", &owned("ReplicaSet", "web-1", "Deployment", "web", json!({})));
         let waiting = json!({"containerStatuses": [{"state": {"waiting": {"reason": "CrashLoopBackOff", "message": "again in 10s"}}}]});
-        let lines = progress.observe("ADDED", &owned("Pod", "web-1-x", ("ReplicaSet", "web-1"), waiting));
+        let lines = progress.observe("ADDED", &owned("Pod", "web-1-x", "ReplicaSet", "web-1", waiting));
         assert_eq!(lines, ["deployment/web 1/2 ready: web-1-x: CrashLoopBackOff (again in 10s)"]);
-        let lines = progress.observe("MODIFIED", &owned("Pod", "web-1-x", ("ReplicaSet", "web-1"), json!({})));
+        let lines = progress.observe("MODIFIED", &owned("Pod", "web-1-x", "ReplicaSet", "web-1", json!({})));
         assert_eq!(lines, ["deployment/web 1/2 ready: 1 of 2 updated replicas are available"]);
     }
 
