@@ -196,12 +196,18 @@ impl WriteOptions {
 
     /// Returns the author as stored in the history: `controllers`, `steersman-admin
     /// (kubectl-edit)`.
-    pub fn who(&self) -> Str {
+    pub fn author(&self) -> Str {
         match (&self.user, &self.field_manager) {
             (user, manager) if user.is_empty() => manager.clone(),
             (user, manager) if manager.is_empty() => user.clone(),
             (user, manager) => format!("{user} ({manager})").into(),
         }
+    }
+
+    /// Former name of [`Self::author`].
+    #[deprecated(note = "renamed to `author`")]
+    pub fn who(&self) -> Str {
+        self.author()
     }
 }
 

@@ -78,7 +78,7 @@ impl Explainer for RecordExplainer {
         Some(result)
     }
 
-    fn foresee(&self, pods: &[Arc<Pod>], objects: &[Arc<Stored>], now: Time) -> Option<Vec<PredictedPlacement>> {
+    fn predict(&self, pods: &[Arc<Pod>], objects: &[Arc<Stored>], now: Time) -> Option<Vec<PredictedPlacement>> {
         let Scheduling { scheduler, profiles } = self.scheduling.clone();
         let context = SchedulingContext::new(profiles, &self.default_runtime);
         let (records, clock) = (Records::default(), Arc::new(DryRunClock(now)));

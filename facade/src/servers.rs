@@ -153,7 +153,7 @@ async fn watch_heartbeats(
 ) -> Result<Infallible, ApiError> {
     let record = |stored: &Arc<Stored>| {
         heartbeats.apply_renewal(stored);
-        stored.typed::<Lease>().into_iter().for_each(|lease| tracker.hear(lease, clock.monotonic()));
+        stored.typed::<Lease>().into_iter().for_each(|lease| tracker.on_renewal(lease, clock.monotonic()));
     };
     let selection = Selection { scope: Scope::namespaced(Kind::Lease, LEASE_NAMESPACE), ..Selection::default() };
     let page = leader.list(&selection).await?;

@@ -81,7 +81,7 @@ impl std::fmt::Debug for Gate {
 impl Gate {
     /// Runs the tasks whenever this server leads, until the future is dropped. Drops them at once
     /// when another server may have become leader.
-    pub async fn keep(self, make_tasks: Leading) {
+    pub async fn run(self, make_tasks: Leading) {
         let mut current = self.consensus.leadership();
         loop {
             let next = match current.is_self {
@@ -91,6 +91,12 @@ impl Gate {
             tracing::info!(term = next.term, leads = next.is_self, "the leader has changed");
             current = next;
         }
+    }
+
+    /// Former name of [`Self::run`].
+    #[deprecated(note = "renamed to `run`")]
+    pub async fn keep(self, make_tasks: Leading) {
+        self.run(make_tasks).await
     }
 
     /// Runs the tasks until the leadership changes.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Part, Selection, WriteOptions};
-use steersman_application::healing::nodes::{RecoveryStep, begin, deed, surplus};
+use steersman_application::healing::nodes::{RecoveryStep, begin, next_step, surplus};
 use steersman_domain::ports::{
     Change, Clock, Fleet, JoinCredentials, NodeProvisioner, NodeRequest, ProvisionError, ProvisionedNode, Scope,
     SpawnHandle, Spawner,
@@ -167,7 +167,7 @@ impl Provisioning {
             let Fleet { turn, nodes } = self.provisioner.nodes().await?;
             let found = nodes.iter().find(|found| found.name == *name);
             let now = self.clock.now();
-            let written = match deed(name, node.as_deref(), found, (wanted, now)) {
+            let written = match next_step(name, node.as_deref(), found, (wanted, now)) {
                 RecoveryStep::Enter(initial) => Some(self.write_node(*initial, node.is_some()).await?),
                 RecoveryStep::Provision(start) => self.request_start(name, start, node.as_deref(), true).await?,
                 RecoveryStep::Restart(start) => self.request_start(name, start, node.as_deref(), false).await?,

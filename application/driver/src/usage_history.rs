@@ -9,7 +9,7 @@ use steersman_domain::usage::NodeUsage;
 use steersman_domain::{Kind, Lease, Str};
 
 /// Runs until the future is dropped.
-pub async fn keep(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
+pub async fn run(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
     loop {
         clock.sleep(STEP).await;
         let selection = Selection { scope: Scope::namespaced(Kind::Lease, LEASE_NAMESPACE), ..Selection::default() };
@@ -20,4 +20,10 @@ pub async fn keep(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Ar
             leases.filter_map(|lease| Some((lease.metadata.name.clone(), NodeUsage::of(lease)?))).collect();
         history.record(clock.now(), usages.iter().map(|(node, usage)| (node, usage)));
     }
+}
+
+/// Former name of [`run`].
+#[deprecated(note = "renamed to `run`")]
+pub async fn keep(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
+    run(history, client, clock).await
 }

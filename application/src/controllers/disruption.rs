@@ -213,7 +213,7 @@ fn disrupted(budget: &PodDisruptionBudget, pods: &[&Arc<Pod>], now: Time, outcom
         let end = since.after(EVICTION_TIMEOUT);
         // An eviction in the future was allowed before the clock was set back.
         if is_active && end > now && *since <= now {
-            outcome.look_again(end.since(now));
+            outcome.requeue_after(end.since(now));
             left.push((name.clone(), *since));
         }
     }

@@ -67,7 +67,7 @@ pub fn all(settings: &Settings) -> Vec<Box<dyn Reconciler>> {
         Box::new(healing::HealingController::new(healer.clone(), finder)),
         Box::new(Overdue),
         Box::new(Recoveries::new(settings.recovery)),
-        Box::new(NodeLifecycle::new(settings.node_grace, healer).knowing(heartbeats)),
+        Box::new(NodeLifecycle::new(settings.node_grace, healer).with_tracker(heartbeats)),
         Box::new(garbage::Garbage::new(garbage)),
         Box::new(JoinTokens),
         Box::new(Housekeeping::default()),

@@ -21,7 +21,7 @@ pub struct NodeFinder {
 
 impl std::fmt::Debug for NodeFinder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Places").field("nodes", &self.nodes.len()).finish_non_exhaustive()
+        f.debug_struct("NodeFinder").field("nodes", &self.nodes.len()).finish_non_exhaustive()
     }
 }
 

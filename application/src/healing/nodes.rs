@@ -71,7 +71,7 @@ pub enum RecoveryDecision {
 /// Decides about a node from its last recovery state and the observations. Returns one transition
 /// at a time. After finitely many transitions it returns [`RecoveryDecision::Stays`] until an
 /// observation changes.
-pub fn turn(last: &Recovery, observed: &NodeObservation<'_>, rules: &RecoveryRules) -> RecoveryDecision {
+pub fn decide_recovery(last: &Recovery, observed: &NodeObservation<'_>, rules: &RecoveryRules) -> RecoveryDecision {
     let NodeObservation { instance, renewed, ready, now } = *observed;
     let started = instance.start == last.start;
     let ended = instance.ended.as_ref().filter(|_| started);
@@ -113,6 +113,12 @@ pub fn turn(last: &Recovery, observed: &NodeObservation<'_>, rules: &RecoveryRul
         },
         NodeLife::PermanentlyFailed => RecoveryDecision::Stays(None),
     }
+}
+
+/// Former name of [`decide_recovery`].
+#[deprecated(note = "renamed to `decide_recovery`")]
+pub fn turn(last: &Recovery, observed: &NodeObservation<'_>, rules: &RecoveryRules) -> RecoveryDecision {
+    decide_recovery(last, observed, rules)
 }
 
 fn times(count: u32) -> String {
@@ -210,7 +216,7 @@ pub enum RecoveryStep {
 
 /// Compares the desired state of a node with its instance. Repeated steps lead to the desired
 /// state; each is idempotent.
-pub fn deed(
+pub fn next_step(
     name: &str,
     node: Option<&Node>,
     found: Option<&ProvisionedNode>,
@@ -245,6 +251,17 @@ pub fn deed(
         Some(_) if !decided.fresh => RecoveryStep::Restart(start),
         Some(_) | None => RecoveryStep::Provision(start),
     }
+}
+
+/// Former name of [`next_step`].
+#[deprecated(note = "renamed to `next_step`")]
+pub fn deed(
+    name: &str,
+    node: Option<&Node>,
+    found: Option<&ProvisionedNode>,
+    (wanted, now): (bool, Time),
+) -> RecoveryStep {
+    next_step(name, node, found, (wanted, now))
 }
 
 /// Returns existing nodes that are no longer wanted, left by an earlier run with more nodes.

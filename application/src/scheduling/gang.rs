@@ -93,7 +93,7 @@ fn revert_gang(nodes: &mut Nodes, decisions: &mut [Decision], required: &GangReq
             Placement::Unschedulable(_) => continue,
             Placement::Node(_) => {}
             Placement::Preempt(preemption) => {
-                preemption.victims.iter().for_each(|victim| nodes.set_going(victim, false))
+                preemption.victims.iter().for_each(|victim| nodes.set_terminating(victim, false))
             }
         }
         found += 1;

@@ -42,7 +42,7 @@ pub struct HealInput<'a> {
 
 impl fmt::Debug for HealInput<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HealQuestion")
+        f.debug_struct("HealInput")
             .field("pod", &self.pod.metadata.name)
             .field("failures", &self.failures)
             .field("departures", &self.departures)

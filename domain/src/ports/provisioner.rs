@@ -17,7 +17,7 @@ pub struct JoinCredentials {
 
 impl fmt::Debug for JoinCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Invitation").field("server", &self.server).finish_non_exhaustive()
+        f.debug_struct("JoinCredentials").field("server", &self.server).finish_non_exhaustive()
     }
 }
 

@@ -247,7 +247,7 @@ pub(super) fn service_address(state: &StateFile, keys: &KeyRing) -> Option<Ipv4A
 
 impl ClusterBuilder {
     /// Saves the objects of this cluster while it is stopped. For a running cluster, use
-    /// [`Cluster::keeper`](super::Cluster::keeper).
+    /// [`Cluster::admin`](super::Cluster::admin).
     ///
     /// # Errors
     /// When the data directory or the store is in use, or cannot be read.

@@ -284,9 +284,15 @@ impl ClusterBuilder {
 
     /// Sets the name of this server in the cluster. By default the host name.
     #[must_use]
-    pub fn member(mut self, name: &str) -> Self {
+    pub fn server_name(mut self, name: &str) -> Self {
         self.member = Some(name.into());
         self
+    }
+
+    /// Former name of [`Self::server_name`].
+    #[deprecated(note = "renamed to `server_name`")]
+    pub fn member(self, name: &str) -> Self {
+        self.server_name(name)
     }
 
     /// Sets the command that starts the shim, the process that supervises a pod. The program must

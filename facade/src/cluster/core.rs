@@ -111,13 +111,13 @@ impl Core {
     pub(crate) fn run_when_leader(self: &Arc<Self>, spawner: Arc<dyn Spawner>) -> Task {
         let (consensus, store) = (self.consensus.clone(), self.store.clone());
         let gate = Gate { consensus, store, clock: self.clock.clone(), spawner };
-        Box::pin(gate.keep(self.clone().leader_tasks()))
+        Box::pin(gate.run(self.clone().leader_tasks()))
     }
 
     /// Starts the controllers with empty caches.
     pub(crate) fn controllers(&self, client: Arc<dyn Client>) -> Task {
         let host = ControllerHost::new(steersman_application::controllers::all(&self.settings), self.reasons.clone());
-        let host = host.counted_by(self.controller_meter.clone());
+        let host = host.with_meter(self.controller_meter.clone());
         Box::pin(controllers::run(host, client, self.clock.clone()))
     }
 
@@ -127,7 +127,7 @@ impl Core {
         let Scheduling { scheduler, profiles } = self.scheduling.clone();
         let context = SchedulingContext::new(profiles, &self.config.default_runtime);
         let core = SchedulerCore::new(scheduler, context, self.records.clone(), self.clock.clone(), entropy);
-        let core = core.counted_by(self.scheduler_meter.clone());
+        let core = core.with_meter(self.scheduler_meter.clone());
         let core = core.rebalancing(self.settings.rebalancing);
         Box::pin(scheduler::run(core, client, self.clock.clone()))
     }

@@ -12,7 +12,7 @@ pub(super) struct StoreLease(Mutex<Vec<Cleanup>>);
 
 impl std::fmt::Debug for StoreLease {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Lease").finish_non_exhaustive()
+        f.debug_struct("StoreLease").finish_non_exhaustive()
     }
 }
 

@@ -232,24 +232,36 @@ impl Cluster {
 
     /// Completes when this server was removed from the Raft cluster, and never otherwise. The only
     /// thing left to do is to stop it.
-    pub async fn dismissed(&self) {
+    pub async fn removed(&self) {
         match &self.membership {
             Some(group) => group.dismissed().await,
             None => std::future::pending().await,
         }
     }
 
-    /// Returns the reason why this server left the Raft cluster, once [`Cluster::dismissed`] has
+    /// Former name of [`Self::removed`].
+    #[deprecated(note = "renamed to `removed`")]
+    pub async fn dismissed(&self) {
+        self.removed().await
+    }
+
+    /// Returns the reason why this server left the Raft cluster, once [`Cluster::removed`] has
     /// completed.
     #[cfg(feature = "raft")]
-    pub fn dismissal(&self) -> StartError {
+    pub fn removal_reason(&self) -> StartError {
         let failure = self.membership.as_ref().and_then(|group| group.failure());
         failure.map_or(crate::GroupError::Dismissed, crate::GroupError::Replaced).into()
     }
 
     /// Returns the port for backup, migration and key rotation. It works while the cluster runs.
-    pub fn keeper(&self) -> &Arc<dyn ClusterAdmin> {
+    pub fn admin(&self) -> &Arc<dyn ClusterAdmin> {
         &self.admin
+    }
+
+    /// Former name of [`Self::admin`].
+    #[deprecated(note = "renamed to `admin`")]
+    pub fn keeper(&self) -> &Arc<dyn ClusterAdmin> {
+        self.admin()
     }
 
     pub(crate) fn node_names(&self) -> &[Str] {

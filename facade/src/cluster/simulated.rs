@@ -36,7 +36,7 @@ impl ClusterBuilder {
         };
         let builder = if self.provisioned.is_some() { builder.provisioned() } else { builder };
         let builder = match &self.member {
-            Some(member) => builder.member(member),
+            Some(member) => builder.server_name(member),
             None => builder,
         };
         let builder = builder.functions(self.functions).scheduling(self.scheduling).autoscaling(self.autoscaling);

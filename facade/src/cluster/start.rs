@@ -165,8 +165,8 @@ async fn create_initial_objects(core: &Core, has_data_dir: bool) -> Result<(), S
     core.meters.add(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION"))));
     core.api.bootstrap().await?;
     if has_data_dir {
-        core.api.offer_names().await?;
-        core.api.offer_directories().await?;
+        core.api.ensure_dns_service().await?;
+        core.api.ensure_storage_class().await?;
     }
     Ok(())
 }
@@ -313,7 +313,7 @@ fn spawn_loops(
     // Without other servers the file never changes.
     let kubeconfig = kubeconfig.filter(|_| servers.peers.is_some()).map(|kubeconfig| kubeconfig.run(core));
     let listening = servers.sync_heartbeats(core);
-    let usage: Task = Box::pin(usage_history::keep(core.api.used().clone(), core.client(), core.clock.clone()));
+    let usage: Task = Box::pin(usage_history::run(core.api.usage_history().clone(), core.client(), core.clock.clone()));
     let tasks = [core.run_when_leader(spawner), functions.route(), listening, usage].into_iter().chain(kubeconfig);
     let mut loops: Vec<_> = tasks.map(tokio::spawn).collect();
     // Only servers of a Raft cluster have votes.

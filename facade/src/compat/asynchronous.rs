@@ -80,7 +80,7 @@ impl AsyncOrchestrator {
 
     /// See [`KubernetesOrchestrator::get_node_status`](super::KubernetesOrchestrator::get_node_status).
     pub async fn get_node_status(&self, node_id: &str) -> Option<Node> {
-        let snapshot = log_error(self.handle.world().await)?;
+        let snapshot = log_error(self.handle.snapshot().await)?;
         let node = snapshot.get::<steersman_domain::Node>("", node_id)?;
         Some(objects::node(&snapshot, node))
     }
@@ -112,13 +112,13 @@ impl AsyncOrchestrator {
     /// See [`KubernetesOrchestrator::get_healing_events`](super::KubernetesOrchestrator::get_healing_events).
     pub async fn get_healing_events(&self, limit: usize) -> Vec<SelfHealingEvent> {
         let Some(events) = log_error(self.handle.healing_events(limit).await) else { return Vec::new() };
-        let Some(snapshot) = log_error(self.handle.world().await) else { return Vec::new() };
+        let Some(snapshot) = log_error(self.handle.snapshot().await) else { return Vec::new() };
         events.into_iter().map(|event| healing_event(&snapshot, event)).collect()
     }
 
     /// See [`KubernetesOrchestrator::get_cluster_stats`](super::KubernetesOrchestrator::get_cluster_stats).
     pub async fn get_cluster_stats(&self) -> ClusterStats {
-        let snapshot = log_error(self.handle.world().await).unwrap_or_default();
+        let snapshot = log_error(self.handle.snapshot().await).unwrap_or_default();
         let events = log_error(self.handle.healing_events(MAX_HEALING_EVENTS).await).unwrap_or_default();
         let group = self.consensus.state().await;
         let (mut capacity, mut requested) = (Resources::default(), Resources::default());

@@ -90,7 +90,7 @@ pub enum StartError {
 ///
 /// They are `node-1` to `node-3` in three zones, with 16 cores and 64,000 MB each. One core and
 /// 4,000 MB of that are reserved for the system.
-pub fn founding_nodes() -> [SimulatedNode; 3] {
+pub fn default_nodes() -> [SimulatedNode; 3] {
     let size = |cores: i64, megabytes: i64, pods: i64| Resources {
         cpu_milli: cores * 1000,
         memory_bytes: megabytes * 1_000_000,
@@ -106,13 +106,19 @@ pub fn founding_nodes() -> [SimulatedNode; 3] {
     })
 }
 
+/// Former name of [`default_nodes`].
+#[deprecated(note = "renamed to `default_nodes`")]
+pub fn founding_nodes() -> [SimulatedNode; 3] {
+    default_nodes()
+}
+
 /// The synchronous `KubernetesOrchestrator` interface. Every method blocks until it has a result.
 ///
 /// The methods can be called from anywhere: `main`, any thread, any tokio runtime, and functions of
 /// the cluster itself. In async code they block the thread; [`KubernetesOrchestrator::as_async`]
 /// has the same methods as futures.
 ///
-/// Each orchestrator has its own cluster with the three [`founding_nodes`], on its own threads.
+/// Each orchestrator has its own cluster with the three [`default_nodes`], on its own threads.
 /// Dropping it stops everything.
 pub struct KubernetesOrchestrator {
     orchestrator: AsyncOrchestrator,
@@ -158,7 +164,7 @@ impl KubernetesOrchestrator {
     /// Starts a cluster with the given configuration. With a data directory it persists its pods
     /// and its log, and runs commands. With a listen address it serves `kubectl`.
     ///
-    /// Its nodes are the [`founding_nodes`], unless the configuration declares others.
+    /// Its nodes are the [`default_nodes`], unless the configuration declares others.
     ///
     /// # Errors
     /// When the cluster cannot start.
@@ -351,10 +357,10 @@ impl KubernetesOrchestrator {
 
 /// Applies the defaults of the original service to settings that are not set.
 fn with_compat_defaults(node_id: &str, cluster: ClusterBuilder) -> ClusterBuilder {
-    let cluster = cluster.member(node_id);
+    let cluster = cluster.server_name(node_id);
     if cluster.declares_nodes() {
         cluster
     } else {
-        founding_nodes().into_iter().fold(cluster, ClusterBuilder::declared_node)
+        default_nodes().into_iter().fold(cluster, ClusterBuilder::declared_node)
     }
 }

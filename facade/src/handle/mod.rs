@@ -253,7 +253,7 @@ impl Handle {
                 changed = watch.next() => drop(changed?),
                 () = self.clock.sleep(remaining) => {
                     let description = format!("the condition on {} {}", T::KIND.info().singular, key.name);
-                    return Err(Timeout::new(&description, timeout, &self.world().await?, "").into());
+                    return Err(Timeout::new(&description, timeout, &self.snapshot().await?, "").into());
                 }
             }
         }
@@ -263,12 +263,18 @@ impl Handle {
     ///
     /// # Errors
     /// When the API is unavailable.
-    pub async fn world(&self) -> Result<Snapshot, ApiError> {
+    pub async fn snapshot(&self) -> Result<Snapshot, ApiError> {
         let page = self.client.list(&Selection::default()).await?;
         let mut snapshot = Snapshot::default();
         page.items.iter().for_each(|stored| snapshot.put(stored));
         snapshot.advance(page.revision);
         Ok(snapshot)
+    }
+
+    /// Former name of [`Self::snapshot`].
+    #[deprecated(note = "renamed to `snapshot`")]
+    pub async fn world(&self) -> Result<Snapshot, ApiError> {
+        self.snapshot().await
     }
 
     /// Waits until a condition holds for the whole cluster, and returns the snapshot in which it
@@ -288,7 +294,7 @@ impl Handle {
     ) -> Result<Snapshot, WaitError> {
         let deadline = self.clock.monotonic() + timeout;
         loop {
-            let mut snapshot = self.world().await?;
+            let mut snapshot = self.snapshot().await?;
             let mut changes = self.client.watch(&Selection::default(), snapshot.revision()).await?;
             loop {
                 if condition(&snapshot) {

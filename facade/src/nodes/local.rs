@@ -120,7 +120,7 @@ struct NodeRuntimes {
 
 /// Returns volume directories for simulated pods, which store nothing in them.
 fn simulated_directories() -> Arc<dyn VolumeDirectories> {
-    Arc::new(SimulatedDirectories::new("/simulated").after_another_life())
+    Arc::new(SimulatedDirectories::new("/simulated").assume_existing())
 }
 
 /// A running agent.

@@ -104,9 +104,15 @@ impl Healing {
     /// Sets the total time without heartbeats until pods with the compatibility rule for healing
     /// are evicted. Never less than the grace period of the node.
     #[must_use]
-    pub fn evacuate_founding_after(mut self, timeout: Duration) -> Self {
+    pub fn evacuate_compat_after(mut self, timeout: Duration) -> Self {
         self.compat = whole_seconds(timeout);
         self
+    }
+
+    /// Former name of [`Self::evacuate_compat_after`].
+    #[deprecated(note = "renamed to `evacuate_compat_after`")]
+    pub fn evacuate_founding_after(self, timeout: Duration) -> Self {
+        self.evacuate_compat_after(timeout)
     }
 
     pub(crate) fn eviction_timeouts(&self) -> EvictionTimeouts {
@@ -138,7 +144,7 @@ mod tests {
         assert_eq!(times(&default), [secs(50), secs(300), secs(10)]);
         let former = Healing::default().node_grace(secs(40));
         assert_eq!(times(&former), [secs(40), secs(300), secs(20)], "a minute in all");
-        let brief = default.node_grace(Duration::ZERO).evacuate_after(secs(1)).evacuate_founding_after(secs(1));
+        let brief = default.node_grace(Duration::ZERO).evacuate_after(secs(1)).evacuate_compat_after(secs(1));
         assert_eq!(times(&brief), [secs(1), secs(1), secs(0)]);
         let uneven = brief.default_unreachable_toleration(secs(7));
         assert_eq!((times(&uneven)[1], uneven.not_ready_toleration()), (secs(7), secs(1)));

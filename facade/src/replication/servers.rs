@@ -94,7 +94,7 @@ impl ServersBuilder {
 impl Servers {
     fn builder(&self, number: usize, listen: SocketAddr) -> ClusterBuilder {
         let builder = self.options.clone().data_dir(self.dir.join(name(number))).storage(Storage::Raft);
-        let mut builder = builder.listen(listen).member(&name(number)).node_name(&name(number));
+        let mut builder = builder.listen(listen).server_name(&name(number)).node_name(&name(number));
         builder.partitions = Some(self.partitions.clone());
         builder
     }
@@ -122,13 +122,19 @@ impl Servers {
     }
 
     /// Waits until there is a leader, and returns its number.
-    pub async fn led(&self) -> usize {
+    pub async fn wait_for_leader(&self) -> usize {
         loop {
             match self.leader() {
                 Some(leader) => return leader,
                 None => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
+    }
+
+    /// Former name of [`Self::wait_for_leader`].
+    #[deprecated(note = "renamed to `wait_for_leader`")]
+    pub async fn led(&self) -> usize {
+        self.wait_for_leader().await
     }
 
     /// Waits until the cluster has the most useful number of voters: all servers, or one fewer if

@@ -127,9 +127,15 @@ impl SimulationBuilder {
 
     /// Sets the name of the only server. By default `simulation`.
     #[must_use]
-    pub fn member(mut self, name: &str) -> Self {
+    pub fn server_name(mut self, name: &str) -> Self {
         self.member = name.into();
         self
+    }
+
+    /// Former name of [`Self::server_name`].
+    #[deprecated(note = "renamed to `server_name`")]
+    pub fn member(self, name: &str) -> Self {
+        self.server_name(name)
     }
 
     /// Sets the order of concurrent events. By default the seed determines it. [`Order::Arrival`]
@@ -331,7 +337,7 @@ impl SimulationBuilder {
         let mut simulation = Simulation { executor, cluster };
         simulation.run(async |cluster| {
             cluster.api().bootstrap().await?;
-            cluster.api().offer_directories().await?;
+            cluster.api().ensure_storage_class().await?;
             cluster.start_loops();
             let names: Vec<Str> = nodes.iter().map(|node| node.name().into()).collect();
             let add = if provisioned { SimulatedCluster::offer_machine } else { SimulatedCluster::add_machine };

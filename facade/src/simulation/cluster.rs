@@ -177,8 +177,14 @@ impl SimulatedCluster {
     }
 
     /// Returns a snapshot of all objects except heartbeats, in constant time.
-    pub fn world(&self) -> Snapshot {
+    pub fn snapshot(&self) -> Snapshot {
         self.0.recorder.snapshot()
+    }
+
+    /// Former name of [`Self::snapshot`].
+    #[deprecated(note = "renamed to `snapshot`")]
+    pub fn world(&self) -> Snapshot {
+        self.snapshot()
     }
 
     /// Returns the history up to now.
@@ -203,7 +209,7 @@ impl SimulatedCluster {
         loop {
             // Subscribed before the check, so that no commit in between is missed.
             let committed = self.0.recorder.committed.notified();
-            let snapshot = self.world();
+            let snapshot = self.snapshot();
             if condition(&snapshot) {
                 return Ok(snapshot);
             }
@@ -222,14 +228,14 @@ impl SimulatedCluster {
     fn timeout_error(&self, description: &str, timeout: Duration) -> Timeout {
         let lines = self.trace().lines(Names::Real);
         let last = lines[lines.len().saturating_sub(MAX_TRACE_LINES)..].join("\n");
-        Timeout::new(description, timeout, &self.world(), &format!("last changes:\n{last}"))
+        Timeout::new(description, timeout, &self.snapshot(), &format!("last changes:\n{last}"))
     }
 
     /// Waits until nothing but heartbeats has been written for `quiet`. Fails after `timeout`.
     ///
     /// # Errors
     /// [`Timeout`] if the cluster keeps writing.
-    pub async fn rest(&self, quiet: Duration, timeout: Duration) -> Result<(), Timeout> {
+    pub async fn wait_until_idle(&self, quiet: Duration, timeout: Duration) -> Result<(), Timeout> {
         let deadline = self.now() + timeout;
         loop {
             let before = self.0.recorder.len();
@@ -241,6 +247,12 @@ impl SimulatedCluster {
                 return Err(self.timeout_error("the cluster is idle", timeout));
             }
         }
+    }
+
+    /// Former name of [`Self::wait_until_idle`].
+    #[deprecated(note = "renamed to `wait_until_idle`")]
+    pub async fn rest(&self, quiet: Duration, timeout: Duration) -> Result<(), Timeout> {
+        self.wait_until_idle(quiet, timeout).await
     }
 
     /// Returns the names of all machines in order, including those without power.

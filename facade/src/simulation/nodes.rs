@@ -283,7 +283,7 @@ impl Nodes {
             make(&RuntimeSeat { node: node.to_owned(), clock: clock.clone(), spawner: spawner.clone(), entropy })
         });
         let mut others: Vec<_> = others.collect();
-        let stand_in = |handler: &&'static str| Arc::new(simulated.under(handler)) as Arc<dyn Runtime>;
+        let stand_in = |handler: &&'static str| Arc::new(simulated.with_handler(handler)) as Arc<dyn Runtime>;
         others.extend(shared.stands_in_for.iter().map(stand_in));
         (simulated, others)
     }

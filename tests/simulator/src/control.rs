@@ -81,7 +81,7 @@ impl ServerConfig {
         };
         let tasks = self.tasks.clone();
         let leading = self.leader_tasks(api.clone(), store, tracker);
-        tasks.spawn("gate", Box::pin(gate.keep(leading))).detach();
+        tasks.spawn("gate", Box::pin(gate.run(leading))).detach();
         api
     }
 
@@ -200,7 +200,10 @@ impl HeartbeatForwarder {
                     listening.get_or_insert_with(|| tracker.listen(&*clock));
                     for stored in &leases {
                         heartbeats.apply_renewal(stored);
-                        stored.typed::<Lease>().into_iter().for_each(|lease| tracker.hear(lease, clock.monotonic()));
+                        stored
+                            .typed::<Lease>()
+                            .into_iter()
+                            .for_each(|lease| tracker.on_renewal(lease, clock.monotonic()));
                     }
                 }
             }

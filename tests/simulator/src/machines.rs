@@ -109,7 +109,7 @@ impl Machines {
             entropy: Arc::new(self.next_rng()),
             spawner: Arc::new(machine.tasks.clone()),
             traffic: Arc::new(NoTraffic),
-            directories: Some(Arc::new(SimulatedDirectories::new("/simulated").after_another_life())),
+            directories: Some(Arc::new(SimulatedDirectories::new("/simulated").assume_existing())),
         };
         let agent = Agent::new(config, ports);
         let (stop, stopped) = watch::channel(Stop::Run);

@@ -34,7 +34,7 @@ async fn written(handle: &Handle, name: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_loss_of_a_minority_of_servers_is_tolerated() {
     let mut servers = Cluster::builder().nodes(0).simulated_nodes(1).servers(3).start().await.expect("they start");
-    let first = servers.led().await;
+    let first = servers.wait_for_leader().await;
     servers.handle().apply(WEB).await.expect("applied");
     let ready = |web: Option<&Deployment>| web.is_some_and(|web| web.status.ready_replicas == 3);
     servers.handle().wait_for(("", "web"), TIMEOUT, ready).await.expect("in time");
@@ -43,13 +43,13 @@ async fn the_loss_of_a_minority_of_servers_is_tolerated() {
     servers.cut_off(&[first]);
     let other = (first + 1) % 3;
     written(servers.server(other).handle(), "without-it").await;
-    assert_ne!(servers.led().await, first);
+    assert_ne!(servers.wait_for_leader().await, first);
     servers.cut_off(&[]);
     let there = |map: Option<&ConfigMap>| map.is_some();
     servers.server(first).wait_for(("", "without-it"), TIMEOUT, there).await.expect("it catches up");
 
     // The new leader crashes and returns with its data.
-    let second = servers.led().await;
+    let second = servers.wait_for_leader().await;
     servers.crash(second).await;
     written(servers.handle(), "without-the-next").await;
     servers.start(second).await.expect("it starts again");

@@ -182,7 +182,7 @@ fn metrics_that_vanish_or_go_backwards_scale_nothing() {
         cluster.apply(BY_CPU).await.expect("applied");
         // Nodes read the meter every ten seconds; it changes between two readings.
         cluster.sleep(Duration::from_secs(15)).await;
-        let pods = cluster.world().all::<Pod>().map(|pod| pod.metadata.uid.clone()).collect::<Vec<_>>();
+        let pods = cluster.snapshot().all::<Pod>().map(|pod| pod.metadata.uid.clone()).collect::<Vec<_>>();
         // Each pod uses one core, which is the target.
         let mut used = 1000;
         let mut measure = async |steps: u64, each: i64| {

@@ -242,13 +242,13 @@ impl TestEnv {
 
     /// Waits for a minute with only heartbeats; continued writes indicate a loop.
     async fn wait_until_idle(&self) {
-        let rest = self.cluster.rest(Duration::from_secs(60), IDLE_TIMEOUT).await;
+        let rest = self.cluster.wait_until_idle(Duration::from_secs(60), IDLE_TIMEOUT).await;
         rest.unwrap_or_else(|never| panic!("{never}"));
     }
 
     /// Returns the current state.
     pub(crate) async fn state(&self) -> State {
-        State::of(self.cluster.world())
+        State::of(self.cluster.snapshot())
     }
 
     /// Waits until a condition holds, checking it after every change, and returns that state.

@@ -107,7 +107,7 @@ async fn panic_and_recover(cluster: &SimulatedCluster) -> Vec<String> {
     })
     .await;
     let state = |pod: &Pod| pod.status.container_statuses[0].last_state.terminated.clone();
-    let ended = cluster.world().all::<Pod>().find_map(|pod| state(pod)).expect("one has ended");
+    let ended = cluster.snapshot().all::<Pod>().find_map(|pod| state(pod)).expect("one has ended");
     assert_eq!((ended.exit_code.0, ended.message.as_str()), (101, "panicked: as requested"));
     results.push(ask(cluster, "Bob").await.expect("answered"));
     results
@@ -211,7 +211,7 @@ fn each_request_has_an_independent_timeout() {
     simulate(13, async |cluster| {
         cluster.apply(&deployment(1, "test/stuck", "null")).await.expect("applied");
         until(cluster, "it is ready", |snapshot| ready(snapshot, 1)).await;
-        let pod = cluster.world().all::<Pod>().next().expect("one pod").metadata.name.to_string();
+        let pod = cluster.snapshot().all::<Pod>().next().expect("one pod").metadata.name.to_string();
         let began = cluster.now();
         let late = async |within: Duration| {
             let address = cluster.reach(&format!("pod/{pod}"), "default").expect("a name").within(within);

@@ -136,7 +136,7 @@ impl Server {
             let run = controllers::run(host, Arc::new(Fenced::new(client.clone(), term)), clock.clone());
             vec![("controllers-of-a-term", Box::pin(PausableTask(held.clone(), Box::pin(run))))]
         };
-        let gate = PausableTask(pause.clone(), Box::pin(gate.keep(Box::new(leading))));
+        let gate = PausableTask(pause.clone(), Box::pin(gate.run(Box::new(leading))));
         Server { election, pause, counter, _gate: env.cluster.spawn("gate", gate) }
     }
 

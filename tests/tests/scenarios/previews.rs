@@ -44,7 +44,7 @@ fn a_past_placement_is_explained_with_the_state_at_that_time() {
         };
         cluster.until("one waits", TIMEOUT, waits).await.expect("in time");
         let api = cluster.api();
-        let (_, full) = api.kept().await.expect("there");
+        let (_, full) = api.retained_range().await.expect("there");
         let snapshot = cluster.until("one waits", TIMEOUT, waits).await.expect("in time");
         let waiting =
             snapshot.all::<Pod>().find(|pod| pod.spec.node_name.is_empty()).expect("one").metadata.name.clone();
@@ -54,7 +54,7 @@ fn a_past_placement_is_explained_with_the_state_at_that_time() {
             .until("it has a place", TIMEOUT, |snapshot| snapshot.all::<Pod>().count() == 2 && bound(snapshot) == 2)
             .await
             .expect("in time");
-        let (_, now) = api.kept().await.expect("there");
+        let (_, now) = api.retained_range().await.expect("there");
         let key = |name: &str| Key::new(Kind::Pod, "default", name);
         let then = api.explain_at(&key(&waiting), full.revision).await.expect("kept");
         let later = api.explain_at(&key(&waiting), now.revision).await.expect("kept");
@@ -81,7 +81,7 @@ fn placement_is_previewed_for_objects_that_do_not_exist() {
         let web = Deployment::clone(snapshot.all::<Deployment>().next().expect("there"));
         cluster.delete::<Deployment>("default", "web").await.expect("deleted");
         cluster.until("all is gone", TIMEOUT, |snapshot| snapshot.all::<Pod>().count() == 0).await.expect("in time");
-        let preview = cluster.api().foresee(&Object::Deployment(Arc::new(web)), &WriteOptions::default()).await;
+        let preview = cluster.api().predict(&Object::Deployment(Arc::new(web)), &WriteOptions::default()).await;
         let left = cluster.until("nothing came of it", TIMEOUT, |snapshot| snapshot.all::<Pod>().count() == 0).await;
         left.expect("in time");
         preview.expect("admitted")

@@ -35,7 +35,7 @@ use std::time::Duration;
 
 use datadriven::TestCase;
 use steersman::Rebalancing;
-use steersman::compat::{AsyncOrchestrator, founding_nodes};
+use steersman::compat::{AsyncOrchestrator, default_nodes};
 use steersman::simulation::{Names, Order, SimulatedCluster, SimulatedNode, Simulation, SimulationBuilder, size};
 use steersman_application::client::DeleteOptions;
 use steersman_domain::{Key, Kind, Pod, Str, spans};
@@ -123,7 +123,7 @@ impl ScriptRunner {
         args.end()?;
         let builder = Simulation::builder().seed(seed).order(Order::Arrival);
         let builder = match founding {
-            true => founding_nodes().into_iter().fold(builder, SimulationBuilder::machine),
+            true => default_nodes().into_iter().fold(builder, SimulationBuilder::machine),
             false => builder.nodes(nodes, size),
         };
         let builder = if rebalance { builder.rebalancing(Rebalancing::default()) } else { builder };
@@ -151,7 +151,7 @@ impl ScriptRunner {
 
     fn pods(&self) -> String {
         let Some(simulation) = &self.simulation else { return "error: a script begins with `cluster`\n".into() };
-        let (snapshot, trace) = (simulation.cluster().world(), simulation.trace());
+        let (snapshot, trace) = (simulation.cluster().snapshot(), simulation.trace());
         let mut lines: Vec<String> = snapshot.all::<Pod>().map(|pod| trace.counted(&pod_line(pod))).collect();
         lines.sort();
         lines.concat()
@@ -192,7 +192,7 @@ async fn act(cluster: &SimulatedCluster, case: &mut TestCase) -> Outcome {
         "delete" => delete(cluster, args.object()?).await?,
         "run" => cluster.sleep(args.duration("for")?).await,
         "rest" => {
-            let rest = cluster.rest(Duration::from_secs(120), Duration::from_secs(24 * 3600)).await;
+            let rest = cluster.wait_until_idle(Duration::from_secs(120), Duration::from_secs(24 * 3600)).await;
             rest.map_err(|error| error.to_string())?;
         }
         "crash" => {
@@ -214,7 +214,7 @@ fn real_pod(cluster: &SimulatedCluster, counted: &str) -> Str {
             let shown = trace.counted(name);
             shown.len() >= begin.len() + end.len() && shown.starts_with(begin) && shown.ends_with(end)
         };
-        if let Some(found) = cluster.world().all::<Pod>().map(|pod| pod.metadata.name.clone()).find(fits) {
+        if let Some(found) = cluster.snapshot().all::<Pod>().map(|pod| pod.metadata.name.clone()).find(fits) {
             return found;
         }
     }

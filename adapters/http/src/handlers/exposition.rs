@@ -62,7 +62,7 @@ impl ApiService {
     }
 
     async fn render_metrics(&self, format: TextFormat, with_pods: bool) -> Result<String, ApiError> {
-        let state = self.api().census(with_pods).await?;
+        let state = self.api().state_metrics(with_pods).await?;
         let snapshot = self.metrics_snapshot();
         // Runs on a blocking thread: encoding tens of thousands of pods takes tens of milliseconds.
         let output = tokio::task::spawn_blocking(move || {

@@ -42,7 +42,7 @@ impl Call<'_> {
 
     /// Returns the range of readable revisions, and with `at` the revision at that time.
     pub(crate) async fn revisions(self) -> Result<Response<Body>, Failure> {
-        let (oldest, newest) = self.api().kept().await?;
+        let (oldest, newest) = self.api().retained_range().await?;
         let mut response = json!({"kind": "Revisions", "apiVersion": "steersman.io/v1",
             "oldest": point_json(oldest), "newest": point_json(newest)});
         if let Some(revision) = self.revision_param("at").await? {

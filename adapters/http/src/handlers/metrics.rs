@@ -154,7 +154,7 @@ impl Call<'_> {
         let window = format!("{}.{:03}s", usage.window_ms / 1000, usage.window_ms % 1000);
         let mut fields = json!({"metadata": metadata, "timestamp": usage.at.0, "window": window});
         if self.query.flag("samples").unwrap_or(false) {
-            fields["samples"] = samples(&self.api().used().of(&meta.namespace, &meta.name));
+            fields["samples"] = samples(&self.api().usage_history().of(&meta.namespace, &meta.name));
         }
         fields
     }

@@ -21,7 +21,7 @@ impl Call<'_> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let stored = match self.list_revision(0, None).await? {
             (Some(at), _) => self.api().get_at(&key, at).await?,
-            (None, true) => self.api().known(&key).await?,
+            (None, true) => self.api().get_local(&key).await?,
             (None, false) => self.api().get(&key).await?,
         };
         Ok(self.renderer(address).response(StatusCode::OK, &stored))

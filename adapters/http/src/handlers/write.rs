@@ -36,7 +36,7 @@ impl Call<'_> {
         else {
             return Ok(None);
         };
-        let applied = self.api().done(request, &address.partial_key()).await?;
+        let applied = self.api().earlier_result(request, &address.partial_key()).await?;
         Ok(applied.map(|stored| match address.subresource.as_str() {
             "scale" => self.json(StatusCode::OK, &scale_of(&stored)),
             _ => self.renderer(address).response(StatusCode::OK, &stored),
@@ -94,7 +94,7 @@ impl Call<'_> {
     /// Returns a dry-run object with the expected scheduling of its pods in the annotation
     /// [`PLACEMENT`].
     async fn with_placement(&self, stored: &Stored, options: &WriteOptions) -> Result<Arc<Stored>, Failure> {
-        let pods: Vec<Value> = match self.api().foresee(&stored.object, options).await {
+        let pods: Vec<Value> = match self.api().predict(&stored.object, options).await {
             Ok(predicted) => predicted.iter().map(placement_json).collect(),
             // The object would be created, but its pods would not.
             Err(error @ (ApiError::Unavailable(_) | ApiError::Late(_))) => return Err(error.into()),

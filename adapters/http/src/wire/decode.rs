@@ -122,7 +122,7 @@ impl Call<'_> {
     /// Returns the object of an address from this server's state. The write itself checks whether
     /// it exists.
     pub(crate) async fn get_cached(&self, address: &Address) -> Option<Arc<Stored>> {
-        self.api().known(&address.key()?).await.ok()
+        self.api().get_local(&address.key()?).await.ok()
     }
 
     /// Warns about probable mistakes in a write that replaces `old`.

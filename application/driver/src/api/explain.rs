@@ -15,7 +15,7 @@ pub trait Explainer: Send + Sync + 'static {
 
     /// Returns the scheduling decisions for pods, one after the other, as if `objects` were all
     /// objects; `None`: unsupported.
-    fn foresee(&self, _pods: &[Arc<Pod>], _objects: &[Arc<Stored>], _now: Time) -> Option<Vec<PredictedPlacement>> {
+    fn predict(&self, _pods: &[Arc<Pod>], _objects: &[Arc<Stored>], _now: Time) -> Option<Vec<PredictedPlacement>> {
         None
     }
 }

@@ -46,9 +46,15 @@ pub struct ObjectDiff {
 
 impl Api {
     /// Returns the oldest and the newest readable revision.
-    pub async fn kept(&self) -> Result<(Point, Point), ApiError> {
+    pub async fn retained_range(&self) -> Result<(Point, Point), ApiError> {
         let head = self.head().await?;
         Ok((self.point(head.oldest).await?, self.point(head.revision).await?))
+    }
+
+    /// Former name of [`Self::retained_range`].
+    #[deprecated(note = "renamed to `retained_range`")]
+    pub async fn kept(&self) -> Result<(Point, Point), ApiError> {
+        self.retained_range().await
     }
 
     /// Returns the commit time of a revision.
@@ -69,7 +75,7 @@ impl Api {
         match self.store.revision_at(time).await {
             Ok(revision) => Ok(revision),
             Err(StoreError::Compacted { .. }) => {
-                let (oldest, _) = self.kept().await?;
+                let (oldest, _) = self.retained_range().await?;
                 Err(ApiError::Expired(format!(
                     "{time} is before the retained history: the oldest readable revision is {}, of {}",
                     oldest.revision, oldest.time
@@ -94,7 +100,7 @@ impl Api {
     /// # Errors
     /// [`ApiError::NotFound`] if no such object existed in that time.
     pub async fn history(&self, key: &Key, max: usize) -> Result<History, ApiError> {
-        let (since, newest) = self.kept().await?;
+        let (since, newest) = self.retained_range().await?;
         let (mut changes, mut left_out) = (VecDeque::new(), 0);
         let scope = Scope::namespaced(key.kind, &key.namespace);
         let collect = |change: Change| {

@@ -166,7 +166,7 @@ impl Api {
     }
 
     /// Returns the usage of nodes and pods over the last hour, if it is recorded.
-    pub fn used(&self) -> &Arc<UsageHistory> {
+    pub fn usage_history(&self) -> &Arc<UsageHistory> {
         &self.used
     }
 
@@ -202,8 +202,14 @@ impl Api {
     }
 
     /// Returns an object as this server knows it. Other servers may have changed it since.
-    pub async fn known(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
+    pub async fn get_local(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
         self.store.get(key, None).await?.ok_or_else(|| ApiError::NotFound(key.clone()))
+    }
+
+    /// Former name of [`Self::get_local`].
+    #[deprecated(note = "renamed to `get_local`")]
+    pub async fn known(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
+        self.get_local(key).await
     }
 
     /// Deletes every selected object, like Kubernetes' delete-collection. Returns the deleted
@@ -264,7 +270,7 @@ impl Client for Api {
                 return writes.iter().map(|_| Err(ApiError::BadRequest(message.into()))).collect();
             };
             if request.told.is_some() {
-                match self.done(request, &crate::api::write::keys::key_of_write(write)).await {
+                match self.earlier_result(request, &crate::api::write::keys::key_of_write(write)).await {
                     Ok(None) => {}
                     Ok(Some(done)) => return vec![Ok(done)],
                     Err(error) => return vec![Err(error)],

@@ -73,7 +73,7 @@ impl Api {
     ///
     /// # Errors
     /// If the pods would be rejected by admission.
-    pub async fn foresee(&self, object: &Object, options: &WriteOptions) -> Result<Vec<PredictedPlacement>, ApiError> {
+    pub async fn predict(&self, object: &Object, options: &WriteOptions) -> Result<Vec<PredictedPlacement>, ApiError> {
         let Some((count, pod)) = expected_pods(object).filter(|(count, _)| *count > 0) else { return Ok(Vec::new()) };
         let pod = match object {
             Object::Pod(pod) => pod.clone(),
@@ -93,7 +93,7 @@ impl Api {
         };
         let pods: Vec<Arc<Pod>> = (0..count.min(MAX_PREDICTED_PODS)).map(replica).collect();
         let objects = self.scheduler_objects(None).await?;
-        Ok(self.explainer().and_then(|explainer| explainer.foresee(&pods, &objects, self.now())).unwrap_or_default())
+        Ok(self.explainer().and_then(|explainer| explainer.predict(&pods, &objects, self.now())).unwrap_or_default())
     }
 
     /// Explains an object at an earlier revision. For a pod, the scheduler runs again with the
@@ -117,7 +117,7 @@ impl Api {
                 }
             };
             let (objects, time) = (self.scheduler_objects(Some(before)).await?, self.point(before).await?.time);
-            let predicted = self.explainer().and_then(|explainer| explainer.foresee(&[pending], &objects, time));
+            let predicted = self.explainer().and_then(|explainer| explainer.predict(&[pending], &objects, time));
             let Some(PredictedPlacement { node, explanation, .. }) = predicted.and_then(|mut all| all.pop()) else {
                 return Ok(recorded);
             };

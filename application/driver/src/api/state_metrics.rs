@@ -52,7 +52,7 @@ pub struct StateMetrics {
 
 impl Api {
     /// Lists nodes and pods. The metrics are computed when the result is read.
-    pub async fn census(&self, each_pod: bool) -> Result<StateMetrics, ApiError> {
+    pub async fn state_metrics(&self, each_pod: bool) -> Result<StateMetrics, ApiError> {
         Ok(StateMetrics {
             nodes: self.list_cached(None).await?,
             leases: self.list_cached(Some(LEASE_NAMESPACE)).await?,
@@ -60,6 +60,12 @@ impl Api {
             each_pod,
             now: self.now(),
         })
+    }
+
+    /// Former name of [`Self::state_metrics`].
+    #[deprecated(note = "renamed to `state_metrics`")]
+    pub async fn census(&self, each_pod: bool) -> Result<StateMetrics, ApiError> {
+        self.state_metrics(each_pod).await
     }
 
     async fn list_cached<T: Resource>(&self, namespace: Option<&str>) -> Result<Vec<Arc<T>>, ApiError> {

@@ -110,12 +110,18 @@ impl ControllerHost {
 
     /// Records metrics in this meter, which may contain values of earlier hosts.
     #[must_use]
-    pub fn counted_by(mut self, meter: Arc<ControllerMeter>) -> Self {
+    pub fn with_meter(mut self, meter: Arc<ControllerMeter>) -> Self {
         for controller in &mut self.controllers {
             controller.counters = meter.counters(controller.reconciler.name());
         }
         self.meter = Some(meter);
         self
+    }
+
+    /// Former name of [`Self::with_meter`].
+    #[deprecated(note = "renamed to `with_meter`")]
+    pub fn counted_by(self, meter: Arc<ControllerMeter>) -> Self {
+        self.with_meter(meter)
     }
 
     fn record_queue_depths(&self) {
@@ -125,8 +131,14 @@ impl ControllerHost {
     }
 
     /// Returns the controllers' snapshot.
-    pub fn world(&self) -> &Snapshot {
+    pub fn snapshot(&self) -> &Snapshot {
         &self.snapshot
+    }
+
+    /// Former name of [`Self::snapshot`].
+    #[deprecated(note = "renamed to `snapshot`")]
+    pub fn world(&self) -> &Snapshot {
+        self.snapshot()
     }
 
     /// Resets the state from a full list and queues every key.
@@ -147,7 +159,7 @@ impl ControllerHost {
     }
 
     /// Applies changes, in order.
-    pub fn take_in(&mut self, changes: &[Change]) {
+    pub fn apply_changes(&mut self, changes: &[Change]) {
         for change in changes {
             self.snapshot.apply(change);
             for controller in &mut self.controllers {
@@ -160,6 +172,12 @@ impl ControllerHost {
             }
         }
         self.record_queue_depths();
+    }
+
+    /// Former name of [`Self::apply_changes`].
+    #[deprecated(note = "renamed to `apply_changes`")]
+    pub fn take_in(&mut self, changes: &[Change]) {
+        self.apply_changes(changes)
     }
 
     /// Sets the revision up to which all changes have been applied.
@@ -278,7 +296,7 @@ impl ControllerHost {
             }
             (None, true, _) => queue.stale(&item.key, newest.max(Revision(seen.0 + 1)), now.monotonic),
             (None, false, false) => queue.written(&item.key, newest, now.monotonic),
-            (None, false, true) => queue.settled(&item.key),
+            (None, false, true) => queue.converged(&item.key),
         }
         if self.snapshot.object(&item.key).is_none() {
             queue.forget(&item.key);

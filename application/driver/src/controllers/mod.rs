@@ -88,13 +88,13 @@ async fn collect_changes(
     let wait = host.wait(clock.monotonic());
     tokio::select! {
         biased;
-        changes = watch.next() => host.take_in(&changes?),
+        changes = watch.next() => host.apply_changes(&changes?),
         () = sleep(wait, clock) => {}
     }
     for _ in 0..MAX_EVENTS_PER_PASS {
         tokio::select! {
             biased;
-            changes = watch.next() => host.take_in(&changes?),
+            changes = watch.next() => host.apply_changes(&changes?),
             () = std::future::ready(()) => break,
         }
     }

@@ -109,8 +109,14 @@ impl Queue {
     }
 
     /// Reports that this key needed no write.
-    pub fn settled(&mut self, key: &Key) {
+    pub fn converged(&mut self, key: &Key) {
         self.failures.remove(key);
+    }
+
+    /// Former name of [`Self::converged`].
+    #[deprecated(note = "renamed to `converged`")]
+    pub fn settled(&mut self, key: &Key) {
+        self.converged(key)
     }
 
     /// Reports a stale snapshot for this key: it is retried when the snapshot reaches `revision`,
@@ -206,7 +212,7 @@ mod tests {
             assert_eq!(queue.take(1, Revision(0), MAX_BACKOFF).len(), 1);
         }
         assert_eq!((waits[0], waits[1], waits[19]), (INITIAL_BACKOFF, 2 * INITIAL_BACKOFF, MAX_BACKOFF));
-        queue.settled(&key("a"));
+        queue.converged(&key("a"));
         queue.failed(&key("a"), Revision(0), NOW);
         assert_eq!(queue.wait(Revision(0), NOW), Some(INITIAL_BACKOFF));
         queue.add(key("a"));

@@ -59,16 +59,16 @@ fn key_waits_until_the_snapshot_contains_its_writes() {
     let (count, events) = send(&mut host, &mut cluster);
     assert_eq!((count, events.len()), (2, 1), "a set and a status, and an event");
     assert!(host.pass(cluster.now()).is_empty(), "the watch has not brought them yet");
-    host.take_in(&cluster.log[seen..]);
+    host.apply_changes(&cluster.log[seen..]);
     let seen = cluster.log.len();
     let (count, events) = send(&mut host, &mut cluster);
     assert_eq!(cluster.all::<Pod>().len(), 3);
     assert!(count >= 3 && events.len() == 3, "{count} {events:?}");
-    host.take_in(&cluster.log[seen..]);
+    host.apply_changes(&cluster.log[seen..]);
     while host.wait(cluster.now().monotonic) == Some(Duration::ZERO) {
         let seen = cluster.log.len();
         send(&mut host, &mut cluster);
-        host.take_in(&cluster.log[seen..]);
+        host.apply_changes(&cluster.log[seen..]);
     }
     assert_eq!((cluster.all::<ReplicaSet>().len(), cluster.all::<Pod>().len()), (1, 3));
     assert!(host.wait(cluster.now().monotonic) > Some(Duration::from_secs(500)), "only the deadline is left");
@@ -84,7 +84,7 @@ fn refusals_become_one_counted_event_and_back_off() {
     let mut seen = cluster.log.len();
     for _ in 0..40 {
         send(&mut host, &mut cluster);
-        host.take_in(&cluster.log[seen..]);
+        host.apply_changes(&cluster.log[seen..]);
         seen = cluster.log.len();
         let wait = host.wait(cluster.now().monotonic).unwrap_or_default();
         cluster.advance(wait.as_secs() + 1);

@@ -71,8 +71,14 @@ impl SchedulerCore {
 
     /// Records metrics in this meter, which may contain values of earlier schedulers.
     #[must_use]
-    pub fn counted_by(self, meter: Arc<SchedulerMeter>) -> Self {
+    pub fn with_meter(self, meter: Arc<SchedulerMeter>) -> Self {
         SchedulerCore { meter, ..self }
+    }
+
+    /// Former name of [`Self::with_meter`].
+    #[deprecated(note = "renamed to `with_meter`")]
+    pub fn counted_by(self, meter: Arc<SchedulerMeter>) -> Self {
+        self.with_meter(meter)
     }
 
     /// Clears the state except the records, before a new list.
@@ -245,7 +251,7 @@ impl SchedulerCore {
                 self.evict(&victim, &preemptor, &mut writes).map(|at| (at, victim, preemptor))
             })
             .collect();
-        self.meter.set_pending(self.queue.census(), self.gated.len());
+        self.meter.set_pending(self.queue.lengths(), self.gated.len());
         Pass { decisions, writes, bound, groups, started_at, victims }
     }
 
@@ -368,7 +374,7 @@ impl SchedulerCore {
                 // Already gone; the watch reports it.
                 Some(Err(ApiError::NotFound(_))) | None => {}
                 Some(Err(error)) => {
-                    self.nodes.set_going(victim, false);
+                    self.nodes.set_terminating(victim, false);
                     self.queue.failed(&preemptor.key(), self.clock.monotonic());
                     self.records.record_failure(
                         &preemptor.key(),
@@ -378,7 +384,7 @@ impl SchedulerCore {
                 }
             }
         }
-        self.meter.set_pending(self.queue.census(), self.gated.len());
+        self.meter.set_pending(self.queue.lengths(), self.gated.len());
         events
     }
 

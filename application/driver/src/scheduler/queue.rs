@@ -180,7 +180,7 @@ impl Queue {
     }
 
     /// Counts the pending pods.
-    pub fn census(&self) -> QueueLengths {
+    pub fn lengths(&self) -> QueueLengths {
         let mut lengths = QueueLengths::default();
         for waiting in self.pods.values() {
             match waiting.state {
@@ -190,6 +190,12 @@ impl Queue {
             }
         }
         lengths
+    }
+
+    /// Former name of [`Self::lengths`].
+    #[deprecated(note = "renamed to `lengths`")]
+    pub fn census(&self) -> QueueLengths {
+        self.lengths()
     }
 
     /// Returns whether no pod is ready.
@@ -233,7 +239,7 @@ mod tests {
         queue.unschedulable(&pod("a").key());
         queue.failed(&pod("b").key(), Duration::ZERO);
         assert!(queue.is_idle());
-        assert_eq!(queue.census(), QueueLengths { ready: 0, backing_off: 1, unschedulable: 1 });
+        assert_eq!(queue.lengths(), QueueLengths { ready: 0, backing_off: 1, unschedulable: 1 });
         assert_eq!(queue.next_tick(), Some(INITIAL_BACKOFF));
         let mut status_only = Pod::clone(&pod("a"));
         status_only.status.reason = "x".into();

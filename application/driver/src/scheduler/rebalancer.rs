@@ -123,7 +123,7 @@ impl SchedulerCore {
         // The moving pods will change the cluster when they terminate.
         rebalancer.balanced_at = plan.moves.is_empty().then_some(changes);
         for step in &plan.moves {
-            nodes.set_going(&step.pod.key(), true);
+            nodes.set_terminating(&step.pod.key(), true);
             rebalancer.moving.push((step.pod.key(), step.pod.metadata.uid.clone()));
         }
         plan.moves
@@ -151,7 +151,7 @@ impl SchedulerCore {
                     events.push(self.event(&step.pod, "Normal", "Rebalanced", message));
                 }
                 Err(error) => {
-                    self.nodes.set_going(&key, false);
+                    self.nodes.set_terminating(&key, false);
                     if let Some(rebalancer) = &mut self.rebalancer {
                         rebalancer.moving.retain(|(moving, _)| *moving != key);
                     }

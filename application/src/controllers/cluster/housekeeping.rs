@@ -72,7 +72,7 @@ impl Reconciler for Housekeeping {
         if let Some(remaining) =
             self.last_pass.and_then(|at| (at + MIN_PASS_INTERVAL).checked_sub(now.monotonic)).filter(|r| !r.is_zero())
         {
-            outcome.look_again(remaining);
+            outcome.requeue_after(remaining);
             return outcome;
         }
         self.last_pass = Some(now.monotonic);
@@ -99,7 +99,7 @@ impl Reconciler for Housekeeping {
         if old > 0 {
             outcome.why.push(format!("{old} events are older than {} s", self.event_ttl.as_secs()));
         }
-        outcome.look_again(next.max(MIN_PASS_INTERVAL));
+        outcome.requeue_after(next.max(MIN_PASS_INTERVAL));
         outcome
     }
 }
@@ -199,7 +199,7 @@ mod tests {
         assert_eq!(gone, ["e0 at Some(1)", "e3 at Some(4)"]);
         assert_eq!(outcome.requeue_after, Some(Duration::from_secs(1)));
         let settled = reconcile(&snapshot_with([600]));
-        assert!(settled.is_settled());
+        assert!(settled.is_converged());
         assert_eq!(settled.requeue_after, Some(Duration::from_secs(3_000)));
         assert_eq!(reconcile(&Snapshot::default()).requeue_after, Some(EVENT_TTL));
     }
@@ -225,7 +225,11 @@ mod tests {
         let mut housekeeping = Housekeeping::default();
         assert_eq!(housekeeping.reconcile(&snapshot, &Housekeeping::events_key(), NOW).writes.len(), 3);
         let rests = housekeeping.reconcile(&snapshot, &Housekeeping::events_key(), NOW);
-        assert_eq!((rests.is_settled(), rests.requeue_after), (true, Some(MIN_PASS_INTERVAL)), "not with every event");
+        assert_eq!(
+            (rests.is_converged(), rests.requeue_after),
+            (true, Some(MIN_PASS_INTERVAL)),
+            "not with every event"
+        );
     }
 
     #[test]

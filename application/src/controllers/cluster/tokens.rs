@@ -56,7 +56,7 @@ impl Reconciler for JoinTokens {
                 let uid = Some(secret.metadata.uid.clone());
                 outcome.writes.push(Write::Delete(key.clone(), DeleteOptions { uid, ..DeleteOptions::default() }));
             }
-            Some(at) => outcome.look_again(at.since(now.time)),
+            Some(at) => outcome.requeue_after(at.since(now.time)),
             None => {}
         }
         outcome

@@ -78,7 +78,7 @@ impl Reconciler for EndpointsReconciler {
         let members: Vec<PodEndpoint<'_>> = pods.filter_map(|pod| PodEndpoint::new(service, pod)).collect();
         slices::plan(snapshot, service, &members, &mut outcome);
         legacy::plan(snapshot, service, &members, &mut outcome);
-        if members.is_empty() && names::is_by_name(service) && !outcome.is_settled() {
+        if members.is_empty() && names::is_by_name(service) && !outcome.is_converged() {
             outcome.notes.push(no_endpoints_event(service));
         }
         outcome

@@ -203,7 +203,7 @@ impl Cluster {
         }
         for key in reconciler.all(&self.snapshot) {
             let outcome = reconciler.reconcile(&self.snapshot, &key, self.now);
-            assert!(outcome.is_settled(), "{key} has not converged: {:?}", outcome.writes);
+            assert!(outcome.is_converged(), "{key} has not converged: {:?}", outcome.writes);
         }
         count
     }
@@ -223,7 +223,7 @@ impl Cluster {
 
     /// Performs an outcome twice: the second time, every write must be rejected or have no effect.
     pub(in crate::controllers) fn perform_twice(&mut self, outcome: &Outcome) {
-        assert!(!outcome.is_settled(), "the outcome has no writes");
+        assert!(!outcome.is_converged(), "the outcome has no writes");
         for write in &outcome.writes {
             self.write(write.clone()).expect("fresh");
         }

@@ -36,7 +36,7 @@ impl Garbage {
         let left = self.config.node_grace.saturating_sub(now.monotonic.saturating_sub(since));
         if !left.is_zero() {
             outcome.why.push(format!("node {node} no longer exists; its pods are removed in {} s", left.as_secs()));
-            outcome.look_again(left);
+            outcome.requeue_after(left);
             return;
         }
         // Pods that are being deleted without grace period only wait for finalizers.
@@ -54,7 +54,7 @@ impl Garbage {
         if let Some(at) = self.last_count {
             let left = COUNT_INTERVAL.saturating_sub(now.monotonic.saturating_sub(at));
             if !left.is_zero() {
-                outcome.look_again(left);
+                outcome.requeue_after(left);
                 return;
             }
         }
@@ -68,7 +68,7 @@ impl Garbage {
         pods.sort_by_key(|p| (p.metadata.creation_timestamp, p.key()));
         outcome.why.push(format!("{excess} terminated pods above the limit of {}", self.config.ended_pods));
         outcome.writes.extend(pods.into_iter().take(excess.min(MAX_DELETES_PER_PASS)).map(remove));
-        outcome.look_again(COUNT_INTERVAL);
+        outcome.requeue_after(COUNT_INTERVAL);
     }
 }
 

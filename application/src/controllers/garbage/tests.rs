@@ -244,21 +244,21 @@ fn pods_of_a_vanished_node_are_removed_after_a_while() {
     assert_eq!(cluster.process_changes(&mut garbage), 0);
     cluster.advance(30);
     let outcome = garbage.reconcile(&cluster.snapshot, &node, cluster.now);
-    assert_eq!((outcome.is_settled(), outcome.requeue_after), (true, Some(Duration::from_secs(10))));
+    assert_eq!((outcome.is_converged(), outcome.requeue_after), (true, Some(Duration::from_secs(10))));
     // The node returns and disappears again: the grace period restarts.
     cluster.put(object::<Node>("", "n1", &[]));
     cluster.process_changes(&mut garbage);
     cluster.remove(&node);
     cluster.process_changes(&mut garbage);
     cluster.advance(39);
-    assert!(garbage.reconcile(&cluster.snapshot, &node, cluster.now).is_settled());
+    assert!(garbage.reconcile(&cluster.snapshot, &node, cluster.now).is_converged());
     cluster.advance(1);
     assert_eq!(cluster.converge(&mut garbage), 2);
     assert!(cluster.names(Kind::Pod, "ns").is_empty());
     // A new instance does not know the earlier time and waits for the full grace period.
     cluster.put(running_pod("ns", "c", "n1", "10.0.0.1"));
     let outcome = Garbage::default().reconcile(&cluster.snapshot, &node, cluster.now);
-    assert_eq!((outcome.is_settled(), outcome.requeue_after), (true, Some(Duration::from_secs(40))));
+    assert_eq!((outcome.is_converged(), outcome.requeue_after), (true, Some(Duration::from_secs(40))));
 }
 
 #[test]

@@ -35,7 +35,7 @@ pub struct HealingController {
 
 impl std::fmt::Debug for HealingController {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Healings").field("failures", &self.failures).finish_non_exhaustive()
+        f.debug_struct("HealingController").field("failures", &self.failures).finish_non_exhaustive()
     }
 }
 

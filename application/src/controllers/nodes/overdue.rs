@@ -60,7 +60,7 @@ impl Reconciler for Overdue {
         // The end of its grace period, plus the same time again for the confirmation.
         let due = pod.metadata.deletion_timestamp.unwrap_or(now.time).after(grace);
         if now.time <= due {
-            outcome.look_again(due.since(now.time) + Duration::from_secs(1));
+            outcome.requeue_after(due.since(now.time) + Duration::from_secs(1));
             return outcome;
         }
         let message = "Termination is overdue: the pod no longer counts for the resource quotas of its namespace";

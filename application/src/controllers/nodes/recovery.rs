@@ -7,7 +7,7 @@ use super::node_lifecycle::LEASE_NAMESPACE;
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::{Heal, Moment, Note, Outcome, Reconciler};
 use crate::healing::RecoveryRules;
-use crate::healing::nodes::{NodeObservation, RecoveryDecision, turn};
+use crate::healing::nodes::{NodeObservation, RecoveryDecision, decide_recovery};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,10 +76,10 @@ impl Reconciler for Recoveries {
             ready: condition(&node.status.conditions, "Ready").map(|ready| ready.status.as_str()),
             now: now.time,
         };
-        let next = match turn(&last, &observed, &self.rules) {
+        let next = match decide_recovery(&last, &observed, &self.rules) {
             RecoveryDecision::To(next) => next,
             RecoveryDecision::Stays(wait) => {
-                wait.into_iter().for_each(|wait| outcome.look_again(wait));
+                wait.into_iter().for_each(|wait| outcome.requeue_after(wait));
                 last.clone()
             }
         };
@@ -94,7 +94,7 @@ impl Reconciler for Recoveries {
                 outcome.writes.push(write);
                 outcome.heals.push(Heal { about: node.key(), uid: node.metadata.uid.clone(), write: Some(0), event });
             }
-            Some(RecoveryNotice::Note(note)) => outcome.write_noting(write, note),
+            Some(RecoveryNotice::Note(note)) => outcome.write_with_event(write, note),
             None => outcome.writes.push(write),
         }
         outcome
@@ -110,7 +110,7 @@ fn retire(snapshot: &Snapshot, node: &Node, since: Time, now: Time, outcome: &mu
     let left = DRAIN_TIMEOUT.saturating_sub(now.since(since));
     if pods > 0 && !left.is_zero() {
         outcome.why.push(format!("no longer wanted: deleted after its {pods} pods have moved"));
-        outcome.look_again(left.min(POLL_INTERVAL));
+        outcome.requeue_after(left.min(POLL_INTERVAL));
         return;
     }
     let options = DeleteOptions { uid: Some(node.metadata.uid.clone()), ..DeleteOptions::default() };

@@ -244,8 +244,10 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
             let mut changed = PersistentVolumeClaim::clone(claim);
             changed.status.phase = "Lost".into();
             let (key, uid) = (claim.key(), claim.metadata.uid.clone());
-            outcome
-                .write_noting(update_claim(changed, Part::Status), note(key, uid, true, "ClaimLost", message.into()));
+            outcome.write_with_event(
+                update_claim(changed, Part::Status),
+                note(key, uid, true, "ClaimLost", message.into()),
+            );
         }
     };
     let Some(volume) = snapshot.get::<PersistentVolume>("", name) else {
@@ -284,7 +286,7 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
             let message =
                 format!("Successfully provisioned volume {name}: a directory on node {node}, without a size limit");
             let (key, uid) = (claim.key(), claim.metadata.uid.clone());
-            outcome.write_noting(write, note(key, uid, false, "ProvisioningSucceeded", message));
+            outcome.write_with_event(write, note(key, uid, false, "ProvisioningSucceeded", message));
         }
     }
 }

@@ -97,6 +97,6 @@ mod tests {
         // A claim without an owner is not adopted.
         cluster.edit::<PersistentVolumeClaim>("d", "p-v", |claim| claim.metadata.owner_references.clear());
         let outcome = EphemeralVolumes.reconcile(&cluster.snapshot, &pod.key(), cluster.now);
-        assert!(outcome.is_settled() && outcome.notes[0].message.contains("pod is not owner"), "{outcome:?}");
+        assert!(outcome.is_converged() && outcome.notes[0].message.contains("pod is not owner"), "{outcome:?}");
     }
 }

@@ -131,7 +131,7 @@ fn finalize(snapshot: &Snapshot, volume: &Volume, is_bound: bool, now: Moment, o
             outcome.why.push(format!("waiting for node {node} to remove its directory"));
         } else if now.time < end {
             outcome.why.push(format!("waiting for node {node}, which no longer exists"));
-            outcome.look_again(end.since(now.time));
+            outcome.requeue_after(end.since(now.time));
         } else {
             outcome.why.push(format!("node {node} no longer exists: its directory is left there"));
             outcome.writes.push(without(DIRECTORY));

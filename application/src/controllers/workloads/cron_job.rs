@@ -173,7 +173,7 @@ impl CronJobPass<'_> {
             ..DeleteOptions::default()
         };
         let note = self.note(false, "SuccessfulDelete", format!("Deleted job {}", job.metadata.name));
-        outcome.write_noting(Write::Delete(job.key(), options), note);
+        outcome.write_with_event(Write::Delete(job.key(), options), note);
     }
 
     /// Creates the Job that is due, or sets a timer for the next one.
@@ -193,7 +193,7 @@ impl CronJobPass<'_> {
         let schedule = schedule.starting(status.last_schedule_time.unwrap_or(created));
         self.report_skipped_time(&schedule, &zone, state, outcome);
         match schedule.next(now, &zone) {
-            Some(next) => outcome.look_again(next.since(now)),
+            Some(next) => outcome.requeue_after(next.since(now)),
             None => outcome.why.push("the schedule has no future time".into()),
         }
         let mut after = status.last_schedule_time.unwrap_or(created).max(state.taken.unwrap_or(created));
@@ -233,12 +233,12 @@ impl CronJobPass<'_> {
         let job = self.job(due);
         outcome.why.push(format!("scheduled for {due}: creating Job {}", job.metadata.name));
         let note = self.note(false, "SuccessfulCreate", format!("Created job {}", job.metadata.name));
-        outcome.write_noting(Write::Create(Object::Job(Arc::new(job))), note);
+        outcome.write_with_event(Write::Create(Object::Job(Arc::new(job))), note);
         // The new Job triggers the next pass; a rejected write triggers a retry.
         if self.snapshot.get::<Job>(&self.key.namespace, &self.name(due)).is_some() {
             state.taken = Some(due);
         }
-        outcome.look_again(Duration::from_secs(10));
+        outcome.requeue_after(Duration::from_secs(10));
     }
 
     /// Reports a scheduled time that does not exist because clocks were put forward, and sets a
@@ -253,7 +253,7 @@ impl CronJobPass<'_> {
         }
         let next = schedule.next(now, zone).and_then(|next| schedule.skipped(now, next, zone));
         if let Some((change, _)) = next {
-            outcome.look_again(change.since(now));
+            outcome.requeue_after(change.since(now));
         }
     }
 

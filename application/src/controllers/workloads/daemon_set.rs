@@ -218,7 +218,7 @@ impl DaemonSetPass<'_> {
         }
         if *due > now {
             outcome.why.push(format!("pods on {node} fail repeatedly: the next one is created in {:?}", *due - now));
-            outcome.look_again(*due - now);
+            outcome.requeue_after(*due - now);
             return false;
         }
         true
@@ -228,7 +228,7 @@ impl DaemonSetPass<'_> {
         for pod in pods.iter().take(MAX_CHANGES_PER_PASS) {
             let options = DeleteOptions { uid: Some(pod.metadata.uid.clone()), ..DeleteOptions::default() };
             let note = self.note("SuccessfulDelete", format!("Deleted pod: {}", pod.metadata.name));
-            outcome.write_noting(Write::Delete(pod.key(), options), note);
+            outcome.write_with_event(Write::Delete(pod.key(), options), note);
         }
     }
 
@@ -253,7 +253,7 @@ impl DaemonSetPass<'_> {
             let pod = pods::for_node(self.set, &self.revisions.update, &node, *used, self.snapshot);
             *offered = Some(pod.metadata.name.clone());
             let note = self.note("SuccessfulCreate", format!("Created pod: {}", pod.metadata.name));
-            outcome.write_noting(Write::Create(Object::Pod(Arc::new(pod))), note);
+            outcome.write_with_event(Write::Create(Object::Pod(Arc::new(pod))), note);
         }
     }
 

@@ -178,7 +178,7 @@ impl Rollout<'_> {
         for set in std::mem::take(&mut self.sets) {
             if let Some((write, note)) = set.into_write() {
                 match note {
-                    Some(note) => self.outcome.write_noting(write, note),
+                    Some(note) => self.outcome.write_with_event(write, note),
                     None => self.outcome.writes.push(write),
                 }
             }

@@ -257,7 +257,7 @@ fn apply_decision(
         let message = format!("New size: {desired}; reason: {}", decision.reason);
         outcome.why.push(message.clone());
         let write = Write::Update(scaled(&target.object, desired), Part::Main);
-        outcome.write_noting(write, note(autoscaler, false, "SuccessfulRescale", message));
+        outcome.write_with_event(write, note(autoscaler, false, "SuccessfulRescale", message));
         let able = format!("the HPA controller was able to update the target scale to {desired}");
         conditions.push(("AbleToScale", true, "SucceededRescale", able));
         status.last_scale_time = Some(now);

@@ -137,7 +137,7 @@ fn sync_finished(job: &Arc<Job>, ended: Option<steersman_domain::Time>, snapshot
     let due = ended.unwrap_or(now.time).after(Duration::from_secs(u64::try_from(ttl).unwrap_or(0)));
     if due > now.time {
         outcome.why.push(format!("will be deleted {ttl} s after it finished"));
-        outcome.look_again(due.since(now.time));
+        outcome.requeue_after(due.since(now.time));
     } else {
         let options = DeleteOptions {
             uid: Some(job.metadata.uid.clone()),
@@ -191,7 +191,7 @@ impl JobPass<'_> {
         }
         let options = DeleteOptions { uid: Some(pod.metadata.uid.clone()), ..DeleteOptions::default() };
         let note = self.note(false, "SuccessfulDelete", format!("Deleted pod: {}", pod.metadata.name));
-        outcome.write_noting(Write::Delete(pod.key(), options), note);
+        outcome.write_with_event(Write::Delete(pod.key(), options), note);
     }
 
     /// Creates or deletes pods until the desired number runs.
@@ -232,7 +232,7 @@ impl JobPass<'_> {
         }
         for pod in new_pods {
             let note = self.note(false, "SuccessfulCreate", format!("Created pod: {}", pod.metadata.name));
-            outcome.write_noting(Write::Create(Object::Pod(Arc::new(pod))), note);
+            outcome.write_with_event(Write::Create(Object::Pod(Arc::new(pod))), note);
         }
     }
 

@@ -91,7 +91,7 @@ impl Reconciler for ReplicaSets {
             .next_pass
             .filter(|(until, generation)| *until > now.monotonic && *generation == set.metadata.generation);
         if let Some((until, _)) = next_pass.filter(|_| !set.metadata.is_deleting()) {
-            outcome.look_again(until.saturating_sub(now.monotonic));
+            outcome.requeue_after(until.saturating_sub(now.monotonic));
             return outcome;
         }
         let selector = match Selector::from_labels(&set.spec.selector) {
@@ -199,7 +199,7 @@ impl ReplicaSetPass<'_> {
         outcome.why.push(format!("{missing} pods are missing: creating {count}"));
         for name in state.names.next_names(&self.set.metadata, self.snapshot, count) {
             let note = self.note("SuccessfulCreate", format!("Created pod: {name}"));
-            outcome.write_noting(
+            outcome.write_with_event(
                 Write::Create(Object::Pod(Arc::new(pod_of(&**self.set, &self.set.spec.template, name)))),
                 note,
             );
@@ -213,7 +213,7 @@ impl ReplicaSetPass<'_> {
         for pod in rank::to_delete(self.set, self.pods, self.snapshot).into_iter().take(count) {
             let options = DeleteOptions { uid: Some(pod.metadata.uid.clone()), ..DeleteOptions::default() };
             let note = self.note("SuccessfulDelete", format!("Deleted pod: {}", pod.metadata.name));
-            outcome.write_noting(Write::Delete(pod.key(), options), note);
+            outcome.write_with_event(Write::Delete(pod.key(), options), note);
             deleted.insert(pod.metadata.name.clone());
         }
         deleted

@@ -166,7 +166,7 @@ impl StatefulSetPass<'_> {
                 }
                 Some(pod) if !self.available(pod) => {
                     outcome.why.push(format!("pod {} has not been ready for minReadySeconds yet", pod.metadata.name));
-                    outcome.look_again(Duration::from_secs(1));
+                    outcome.requeue_after(Duration::from_secs(1));
                     true
                 }
                 Some(_) => false,
@@ -254,14 +254,14 @@ impl StatefulSetPass<'_> {
         }
         let message = format!("create Pod {} in StatefulSet {} successful", pod.metadata.name, self.set.metadata.name);
         let note = self.note("SuccessfulCreate", message);
-        outcome.write_noting(Write::Create(Object::Pod(Arc::new(pod))), note);
+        outcome.write_with_event(Write::Create(Object::Pod(Arc::new(pod))), note);
         true
     }
 
     fn delete(&self, pod: &Pod, outcome: &mut Outcome) {
         let options = DeleteOptions { uid: Some(pod.metadata.uid.clone()), ..DeleteOptions::default() };
         let message = format!("delete Pod {} in StatefulSet {} successful", pod.metadata.name, self.set.metadata.name);
-        outcome.write_noting(Write::Delete(pod.key(), options), self.note("SuccessfulDelete", message));
+        outcome.write_with_event(Write::Delete(pod.key(), options), self.note("SuccessfulDelete", message));
     }
 
     fn note(&self, reason: &'static str, message: String) -> Note {

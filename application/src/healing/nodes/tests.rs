@@ -37,7 +37,7 @@ impl Model {
     /// Executes steps and decisions until neither changes anything.
     fn converge(&mut self) {
         for _ in 0..100 {
-            match deed("n", self.node.as_ref(), self.found.as_ref(), (true, self.now)) {
+            match next_step("n", self.node.as_ref(), self.found.as_ref(), (true, self.now)) {
                 RecoveryStep::Enter(node) => self.node = Some(*node),
                 RecoveryStep::Provision(start) | RecoveryStep::Restart(start) => self.start(start),
                 RecoveryStep::Remove => self.found = None,
@@ -63,7 +63,7 @@ impl Model {
         let node = self.node.as_ref()?;
         let signs =
             NodeObservation { instance: &node.instance(), renewed: self.renewed, ready: self.ready(), now: self.now };
-        match turn(&node.recovery()?, &signs, &RULES) {
+        match decide_recovery(&node.recovery()?, &signs, &RULES) {
             RecoveryDecision::To(next) => Some(next),
             RecoveryDecision::Stays(_) => None,
         }
@@ -197,7 +197,7 @@ fn startup_recreates_initializing_nodes_and_adopts_the_others() {
         let node = begin("n", model.node.as_ref(), model.found.as_ref(), false, now);
         let recovery = node.recovery().expect("decided");
         assert_eq!((recovery.state, recovery.attempts), (NodeLife::Initializing, 0));
-        deed("n", Some(&node), model.found.as_ref(), (true, now))
+        next_step("n", Some(&node), model.found.as_ref(), (true, now))
     };
     let mut model = Model::new();
     assert_eq!(begun(&model), RecoveryStep::Provision(1));
@@ -218,7 +218,7 @@ fn surplus_nodes_are_removed_completely() {
     let (node, found) = (model.node.expect("there"), model.found.expect("there"));
     let names = surplus([&node, &Node::default()].into_iter(), std::slice::from_ref(&found), &["m".into()]);
     assert_eq!(names, ["n"], "nodes without a provisioner are ignored");
-    let unwanted = |node: Option<&Node>, found| deed("n", node, found, (false, model.now));
+    let unwanted = |node: Option<&Node>, found| next_step("n", node, found, (false, model.now));
     let RecoveryStep::Enter(mut retired) = unwanted(Some(&node), Some(&found)) else { panic!("its pods are to move") };
     assert_eq!(unwanted(Some(&retired), Some(&found)), RecoveryStep::Remove);
     let RecoveryStep::Report(gone) = unwanted(Some(&retired), None) else { panic!("others may take over") };

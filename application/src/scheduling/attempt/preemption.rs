@@ -232,7 +232,7 @@ impl Attempt<'_> {
                     nodes.displaced.extend(displaced);
                 }
                 false => {
-                    nodes.set_going(&key, true);
+                    nodes.set_terminating(&key, true);
                     victims.push(key);
                 }
             }

@@ -105,7 +105,7 @@ pub(crate) async fn wait_for_stop(cluster: &Cluster, stop: &mut StopSignals) -> 
     tokio::select! {
         biased;
         () = stop.signalled() => Ok(()),
-        () = cluster.dismissed() => Err(cluster.dismissal().into()),
+        () = cluster.removed() => Err(cluster.removal_reason().into()),
     }
 }
 

@@ -284,7 +284,7 @@ impl ServeOptions {
             Some((server, token)) => builder.join(server, token.clone()),
             None => builder,
         };
-        let builder = self.server_name.iter().fold(builder, |builder, name| builder.member(name));
+        let builder = self.server_name.iter().fold(builder, |builder, name| builder.server_name(name));
         let builder = self.encryption_keys.iter().fold(builder, ClusterBuilder::encryption_keys);
         Ok(match self.address {
             Some(address) => builder.address(address),

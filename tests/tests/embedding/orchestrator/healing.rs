@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use steersman::application::driver::world::Snapshot;
 use steersman::compat::{
-    AsyncOrchestrator, AutoScalingConfig, NodeState, Pod, PodPhase, Program, SelfHealingEvent, founding_nodes,
+    AsyncOrchestrator, AutoScalingConfig, NodeState, Pod, PodPhase, Program, SelfHealingEvent, default_nodes,
 };
 use steersman::domain::PodPhase::Running;
 use steersman::domain::{Node, Pod as Object};
@@ -73,8 +73,7 @@ fn a_function_that_returns_ok_has_succeeded() {
 /// a pod of its own and for one of a replicated set.
 fn failover_seconds(healing: Healing) -> u64 {
     let builder = Simulation::builder().healing(healing);
-    let mut simulation =
-        founding_nodes().into_iter().fold(builder, SimulationBuilder::machine).start().expect("starts");
+    let mut simulation = default_nodes().into_iter().fold(builder, SimulationBuilder::machine).start().expect("starts");
     let silence = simulation.run(async |cluster| {
         let k8s = AsyncOrchestrator::from(cluster);
         let (deployment_name, min_replicas) = ("counted".into(), 3);
@@ -109,8 +108,8 @@ fn pods_leave_a_silent_node_after_a_minute_or_the_configured_timeout() {
     let secs = Duration::from_secs;
     for (healing, min) in [
         (Healing::default(), 60),
-        (Healing::default().node_grace(secs(1)).evacuate_founding_after(secs(1)), 1),
-        (Healing::default().evacuate_founding_after(secs(200)), 200),
+        (Healing::default().node_grace(secs(1)).evacuate_compat_after(secs(1)), 1),
+        (Healing::default().evacuate_compat_after(secs(200)), 200),
     ] {
         let silence = failover_seconds(healing);
         // The replacement starts within a second.
@@ -128,7 +127,7 @@ async fn the_process_of_a_node_that_dies_runs_on_another_within_seconds() {
         .data_dir(server_dir.path())
         .shim(crate::shim())
         .listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))
-        .healing(Healing::default().node_grace(silence).evacuate_founding_after(silence))
+        .healing(Healing::default().node_grace(silence).evacuate_compat_after(silence))
         .declared_node(SimulatedNode::new("home", size(8, 8)));
     let cluster = cluster.start().await.expect("starts");
     let k8s = AsyncOrchestrator::from(&cluster);

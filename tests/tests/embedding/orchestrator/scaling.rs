@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use steersman::application::driver::world::Snapshot;
 use steersman::compat::{
-    AsyncOrchestrator, AutoScalingConfig, KubernetesOrchestrator, Pod, ScalingDirection, founding_nodes,
+    AsyncOrchestrator, AutoScalingConfig, KubernetesOrchestrator, Pod, ScalingDirection, default_nodes,
 };
 use steersman::domain::ReplicaSet;
 use steersman::domain::ports::ContainerSpec;
@@ -113,17 +113,17 @@ fn a_step_up_soon_after_one_down_is_one_step_too() {
     let load = Arc::new(AtomicU64::new(0));
     let used = load.clone();
     let life = move |_: &ContainerSpec| Life { cpu_milli: used.load(Ordering::Relaxed), ..Life::default() };
-    let builder = founding_nodes().into_iter().fold(Simulation::builder().life(life), SimulationBuilder::machine);
+    let builder = default_nodes().into_iter().fold(Simulation::builder().life(life), SimulationBuilder::machine);
     let mut simulation = builder.start().expect("starts");
     let sizes = simulation.run(async move |cluster| {
         let k8s = AsyncOrchestrator::from(cluster);
         assert!(k8s.schedule_pod(Pod { replicas: 5, ..pod("p", "app", "nginx") }).await);
         k8s.configure_autoscaling(config("app")).await.expect("taken");
-        let size = || cluster.world().get::<ReplicaSet>("default", "app").map_or(0, |set| set.replicas());
+        let size = || cluster.snapshot().get::<ReplicaSet>("default", "app").map_or(0, |set| set.replicas());
         let less = |_: &Snapshot| size() == 4;
         cluster.until("there is one less", Duration::from_secs(900), less).await.expect("nothing is used");
         load.store(2000, Ordering::Relaxed);
-        for pod in cluster.world().all::<steersman::domain::Pod>().filter(|pod| pod.is_active()) {
+        for pod in cluster.snapshot().all::<steersman::domain::Pod>().filter(|pod| pod.is_active()) {
             cluster.crash_pod("default", &pod.metadata.name, 1).await.expect("it runs");
         }
         let mut sizes = vec![(0, 4)];

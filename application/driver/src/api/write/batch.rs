@@ -113,7 +113,7 @@ impl<'a> WriteBatch<'a> {
 
     /// Sets the author from the write options.
     pub(crate) fn with_options(self, options: &WriteOptions) -> Self {
-        WriteBatch { author: options.who(), ..self }
+        WriteBatch { author: options.author(), ..self }
     }
 
     /// Creates a dry-run round.

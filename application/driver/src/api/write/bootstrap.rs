@@ -72,7 +72,7 @@ impl Api {
 
     /// Creates the default storage class if it does not exist. For clusters whose nodes provide
     /// directories.
-    pub async fn offer_directories(&self) -> Result<(), ApiError> {
+    pub async fn ensure_storage_class(&self) -> Result<(), ApiError> {
         let class = local_class();
         if !matches!(self.get(&class.key()).await, Err(ApiError::NotFound(_))) {
             return Ok(());
@@ -83,9 +83,15 @@ impl Api {
         }
     }
 
+    /// Former name of [`Self::ensure_storage_class`].
+    #[deprecated(note = "renamed to `ensure_storage_class`")]
+    pub async fn offer_directories(&self) -> Result<(), ApiError> {
+        self.ensure_storage_class().await
+    }
+
     /// Creates the DNS service if it does not exist. For clusters with service proxies. It has no
     /// selector: every host answers DNS queries itself, unless a selector is added.
-    pub async fn offer_names(&self) -> Result<(), ApiError> {
+    pub async fn ensure_dns_service(&self) -> Result<(), ApiError> {
         let (namespace, name) = DNS_SERVICE;
         if !matches!(self.get(&Key::new(Kind::Service, namespace, name)).await, Err(ApiError::NotFound(_))) {
             return Ok(());
@@ -109,5 +115,11 @@ impl Api {
             }
         }
         Ok(())
+    }
+
+    /// Former name of [`Self::ensure_dns_service`].
+    #[deprecated(note = "renamed to `ensure_dns_service`")]
+    pub async fn offer_names(&self) -> Result<(), ApiError> {
+        self.ensure_dns_service().await
     }
 }

@@ -22,7 +22,7 @@ impl Api {
     /// # Errors
     /// If the outcome cannot be determined; [`ApiError::Late`] if it is no longer remembered,
     /// because too many changes followed the first attempt.
-    pub async fn done(&self, request: IdempotencyKey, key: &Key) -> Result<Option<Arc<Stored>>, ApiError> {
+    pub async fn earlier_result(&self, request: IdempotencyKey, key: &Key) -> Result<Option<Arc<Stored>>, ApiError> {
         self.store.fresh().await?;
         // This transaction writes nothing. The store rejects it if the request was committed
         // before.
@@ -36,6 +36,12 @@ impl Api {
             ))),
             _ => Ok(None),
         }
+    }
+
+    /// Former name of [`Self::earlier_result`].
+    #[deprecated(note = "renamed to `earlier_result`")]
+    pub async fn done(&self, request: IdempotencyKey, key: &Key) -> Result<Option<Arc<Stored>>, ApiError> {
+        self.earlier_result(request, key).await
     }
 
     /// Returns whether an earlier attempt may have been committed but is no longer remembered.

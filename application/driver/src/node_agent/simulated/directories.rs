@@ -23,8 +23,14 @@ impl SimulatedDirectories {
     /// Treats every directory as existing. Those of an earlier process are unknown, and since they
     /// had no content, no data is lost.
     #[must_use]
-    pub fn after_another_life(self) -> Self {
+    pub fn assume_existing(self) -> Self {
         SimulatedDirectories { assume_exists: true, ..self }
+    }
+
+    /// Former name of [`Self::assume_existing`].
+    #[deprecated(note = "renamed to `assume_existing`")]
+    pub fn after_another_life(self) -> Self {
+        self.assume_existing()
     }
 
     /// Returns the existing names; an error if `name` is invalid.

@@ -131,8 +131,14 @@ impl SimulatedRuntime {
     /// Returns the same runtime under another handler, whose pods are then simulated too. Addresses
     /// come from one range. Each handler sees only its own pods.
     #[must_use]
-    pub fn under(&self, handler: &'static str) -> Self {
+    pub fn with_handler(&self, handler: &'static str) -> Self {
         SimulatedRuntime(self.0.clone(), handler)
+    }
+
+    /// Former name of [`Self::with_handler`].
+    #[deprecated(note = "renamed to `with_handler`")]
+    pub fn under(&self, handler: &'static str) -> Self {
+        self.with_handler(handler)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

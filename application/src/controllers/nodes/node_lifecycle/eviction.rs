@@ -54,7 +54,7 @@ impl NodeEviction<'_> {
             match eviction_time(pod, &taints, self.now) {
                 None => {}
                 Some(at) if at <= self.now => self.evict(pod, &mut budgets, outcome),
-                Some(at) => outcome.look_again(at.since(self.now)),
+                Some(at) => outcome.requeue_after(at.since(self.now)),
             }
         }
     }
@@ -92,7 +92,7 @@ impl NodeEviction<'_> {
             reason: "TaintManagerEviction",
             message: format!("Marking for deletion Pod {}/{}", meta.namespace, meta.name),
         };
-        outcome.write_noting(write, note);
+        outcome.write_with_event(write, note);
     }
 
     /// Marks a pod that no controller would recreate, so that it is recreated elsewhere. It may
@@ -133,7 +133,7 @@ impl NodeEviction<'_> {
                 outcome.why.push(format!("{} has terminated: node {name} must have stopped it by now", pod.key()));
                 outcome.writes.push(mark_terminated(pod));
             }
-            Some(left) => outcome.look_again(left),
+            Some(left) => outcome.requeue_after(left),
         }
     }
 }

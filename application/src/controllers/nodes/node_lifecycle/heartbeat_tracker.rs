@@ -27,7 +27,7 @@ pub struct ListenGuard<'a> {
 
 impl std::fmt::Debug for ListenGuard<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Listening").finish_non_exhaustive()
+        f.debug_struct("ListenGuard").finish_non_exhaustive()
     }
 }
 
@@ -53,11 +53,17 @@ impl HeartbeatTracker {
     }
 
     /// Records the current lease of a node. An unchanged lease is ignored.
-    pub fn hear(&self, lease: &Lease, now: Duration) {
+    pub fn on_renewal(&self, lease: &Lease, now: Duration) {
         let (mut state, renewed) = (self.lock(), lease.spec.renew_time);
         if state.renewals.get(&lease.metadata.name).is_none_or(|(known, _)| *known != renewed) {
             state.renewals.insert(lease.metadata.name.clone(), (renewed, now));
         }
+    }
+
+    /// Former name of [`Self::on_renewal`].
+    #[deprecated(note = "renamed to `on_renewal`")]
+    pub fn hear(&self, lease: &Lease, now: Duration) {
+        self.on_renewal(lease, now)
     }
 
     /// Drops a deleted node.
@@ -92,9 +98,9 @@ mod tests {
         let silence = |lease: &Lease| tracker.silence(lease, clock.monotonic()).as_secs();
         let pass = |secs| clock.advance(Duration::from_secs(secs));
         let listening = tracker.listen(&clock);
-        tracker.hear(&first, clock.monotonic());
+        tracker.on_renewal(&first, clock.monotonic());
         pass(10);
-        tracker.hear(&first, clock.monotonic());
+        tracker.on_renewal(&first, clock.monotonic());
         assert_eq!((silence(&first), silence(&second)), (10, 0), "an unobserved renewal has no silence");
         drop(listening);
         pass(100);
@@ -102,7 +108,7 @@ mod tests {
         let _listening = tracker.listen(&clock);
         pass(5);
         assert_eq!(silence(&first), 15);
-        tracker.hear(&second, clock.monotonic());
+        tracker.on_renewal(&second, clock.monotonic());
         pass(1);
         assert_eq!((silence(&first), silence(&second)), (0, 1));
         tracker.forget("n");

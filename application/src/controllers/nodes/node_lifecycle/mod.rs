@@ -105,8 +105,14 @@ impl NodeLifecycle {
 
     /// Continues from the heartbeats that the server has observed.
     #[must_use]
-    pub fn knowing(self, tracker: Arc<HeartbeatTracker>) -> Self {
+    pub fn with_tracker(self, tracker: Arc<HeartbeatTracker>) -> Self {
         NodeLifecycle { tracker, ..self }
+    }
+
+    /// Former name of [`Self::with_tracker`].
+    #[deprecated(note = "renamed to `with_tracker`")]
+    pub fn knowing(self, tracker: Arc<HeartbeatTracker>) -> Self {
+        self.with_tracker(tracker)
     }
 
     /// Returns the time since the last heartbeat of a node. Its lease lasts at least for the grace
@@ -128,7 +134,7 @@ impl NodeLifecycle {
             None => {
                 let before = lease.filter(|_| known.is_none()).map(|lease| self.tracker.silence(lease, now));
                 let at = now.saturating_sub(before.filter(|before| is_plausible(*before)).unwrap_or_default());
-                lease.into_iter().for_each(|lease| self.tracker.hear(lease, now));
+                lease.into_iter().for_each(|lease| self.tracker.on_renewal(lease, now));
                 self.seen.insert(
                     node.metadata.name.clone(),
                     LastHeartbeat { uid: uid.clone(), renew_time, at, first_seen: now },
@@ -202,7 +208,7 @@ impl Reconciler for NodeLifecycle {
         if is_silent {
             mark_unreachable(snapshot, node, now.time, &mut outcome);
         } else {
-            outcome.look_again(silence.lease_duration - silence.total);
+            outcome.requeue_after(silence.lease_duration - silence.total);
         }
         // A new leader has not observed long enough to confirm that the node is still unreachable.
         let uncertain = ready_status(node) == Some("Unknown") && !is_silent;
@@ -245,7 +251,7 @@ impl NodeLifecycle {
             outcome
                 .why
                 .push(format!("its pods stay for {} s more, after those of other nodes: {reason}", wait.as_secs() + 1));
-            outcome.look_again(wait);
+            outcome.requeue_after(wait);
         } else {
             outcome.why.push(format!("its pods stay: {reason}"));
         }
@@ -327,7 +333,7 @@ fn mark_unreachable(snapshot: &Snapshot, node: &Arc<Node>, now: Time, outcome: &
                 reason: "NodeNotReady",
                 message: format!("Node {name} status is now: NodeNotReady"),
             };
-            outcome.write_noting(write, note);
+            outcome.write_with_event(write, note);
         } else {
             outcome.writes.push(write);
         }

@@ -87,7 +87,7 @@ fn a_silent_node_becomes_unknown_at_the_end_of_its_grace() {
     cluster.process_changes(&mut lifecycle);
     advance(&mut cluster, 49);
     let outcome = lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now);
-    assert_eq!((outcome.is_settled(), outcome.requeue_after), (true, Some(Duration::from_secs(1))));
+    assert_eq!((outcome.is_converged(), outcome.requeue_after), (true, Some(Duration::from_secs(1))));
     advance(&mut cluster, 1);
     let outcome = lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now);
     assert_eq!(outcome.notes_of_writes.iter().map(|(_, n)| n.reason).collect::<Vec<_>>(), ["NodeNotReady"]);
@@ -143,7 +143,7 @@ fn after_a_start_every_node_has_a_full_grace() {
     advance(&mut cluster, 3_600);
     let mut fresh = NodeLifecycle::default();
     let outcome = fresh.reconcile(&cluster.snapshot, &key(), cluster.now);
-    assert_eq!((outcome.is_settled(), outcome.requeue_after), (true, Some(NODE_GRACE)));
+    assert_eq!((outcome.is_converged(), outcome.requeue_after), (true, Some(NODE_GRACE)));
 }
 
 #[test]
@@ -154,10 +154,10 @@ fn new_leader_continues_counting_and_releases_no_unique_pod_early() {
     cluster.put(pod);
     // Another server leads, and this one receives the heartbeats through it.
     let tracker = Arc::new(HeartbeatTracker::default());
-    tracker.hear(&cluster.get::<Lease>(LEASE_NAMESPACE, "n1"), cluster.now.monotonic);
+    tracker.on_renewal(&cluster.get::<Lease>(LEASE_NAMESPACE, "n1"), cluster.now.monotonic);
     advance(&mut cluster, 40);
 
-    let mut next = NodeLifecycle::default().knowing(tracker);
+    let mut next = NodeLifecycle::default().with_tracker(tracker);
     assert_eq!(cluster.converge(&mut next), 0);
     let wait = next.reconcile(&cluster.snapshot, &key(), cluster.now).requeue_after;
     assert_eq!(wait, Some(Duration::from_secs(10)), "of its grace 40 s are over");
@@ -181,9 +181,12 @@ fn suspended_controller_marks_no_node_unreachable() {
     // The whole machine is suspended for an hour, including the agent.
     advance(&mut cluster, 3_600);
     let outcome = lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now);
-    assert_eq!((outcome.is_settled(), outcome.requeue_after), (true, Some(NODE_GRACE)));
+    assert_eq!((outcome.is_converged(), outcome.requeue_after), (true, Some(NODE_GRACE)));
     advance(&mut cluster, 50);
-    assert!(!lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now).is_settled(), "now the silence is the node's");
+    assert!(
+        !lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now).is_converged(),
+        "now the silence is the node's"
+    );
 }
 
 #[test]
@@ -212,7 +215,7 @@ fn recreated_node_gets_a_new_grace_period() {
     cluster.put(again);
     cluster.process_changes(&mut lifecycle);
     advance(&mut cluster, 39);
-    assert!(lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now).is_settled());
+    assert!(lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now).is_converged());
 }
 
 #[test]
@@ -287,7 +290,7 @@ fn pods_are_evicted_when_their_toleration_expires() {
     assert_eq!(leaving(&cluster), ["negative", "none", "other"]);
     advance(&mut cluster, 299);
     let outcome = lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now);
-    assert_eq!((outcome.is_settled(), outcome.requeue_after), (true, Some(Duration::from_secs(1))));
+    assert_eq!((outcome.is_converged(), outcome.requeue_after), (true, Some(Duration::from_secs(1))));
     advance(&mut cluster, 1);
     let outcome = lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now);
     let notes: Vec<_> = outcome.notes_of_writes.iter().map(|(_, n)| (n.reason, n.message.as_str())).collect();

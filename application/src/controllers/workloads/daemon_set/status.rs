@@ -34,7 +34,7 @@ pub(super) fn report(pass: &DaemonSetPass<'_>, nodes: &[NodePods<'_>], outcome: 
         status.number_available += i32::from(active().any(|pod| available(&pod)));
         status.updated_number_scheduled += i32::from(active().any(|pod| is_new(pod)));
         if active().any(|pod| pod.is_ready() && !available(&pod)) {
-            outcome.look_again(std::time::Duration::from_secs(1));
+            outcome.requeue_after(std::time::Duration::from_secs(1));
         }
     }
     status.number_unavailable = status.desired_number_scheduled.0 - status.number_available;

@@ -143,7 +143,7 @@ impl Rollout<'_> {
             return;
         }
         if let Some(from) = condition.last_update_time {
-            self.outcome.look_again(from.after(deadline).since(self.now) + AFTER_DEADLINE);
+            self.outcome.requeue_after(from.after(deadline).since(self.now) + AFTER_DEADLINE);
         }
     }
 

@@ -27,7 +27,7 @@ pub(super) fn missing(
     let wait = backoff::of_job(pass.job, counts, pass.now.time);
     if wait > Duration::ZERO {
         outcome.why.push(format!("{} pods have failed: the next one is created in {wait:?}", counts.failed));
-        outcome.look_again(wait);
+        outcome.requeue_after(wait);
         return Vec::new();
     }
     if !pass.job.is_indexed() {
@@ -58,7 +58,7 @@ fn indexes(pass: &JobPass<'_>, counts: &PodCounts<'_>, max: usize, outcome: &mut
             Duration::ZERO => free.push(index),
             wait => {
                 outcome.why.push(format!("index {index} has failed: retrying in {wait:?}"));
-                outcome.look_again(wait);
+                outcome.requeue_after(wait);
             }
         }
     }

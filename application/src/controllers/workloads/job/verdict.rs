@@ -59,7 +59,7 @@ fn failure_cause(job: &Job, counts: &PodCounts<'_>, now: Moment, outcome: &mut O
         if end <= now.time {
             return Some(cause("DeadlineExceeded", "Job was active longer than specified deadline"));
         }
-        outcome.look_again(end.since(now.time));
+        outcome.requeue_after(end.since(now.time));
     }
     let failed = counts.failed_indexes.as_ref().map_or(0, Indexes::len);
     if job.spec.max_failed_indexes.is_some_and(|max| failed > max) {

@@ -18,7 +18,7 @@ pub(super) fn report(set: &Arc<ReplicaSet>, pods: &[Arc<Pod>], error: Option<&st
     for pod in pods.iter().filter(|p| p.is_ready() && !p.is_available(set.spec.min_ready_seconds, now)) {
         let since = meta::condition(&pod.status.conditions, "Ready").and_then(|c| c.last_transition_time);
         if let Some(since) = since {
-            outcome.look_again(since.after(minimum).since(now));
+            outcome.requeue_after(since.after(minimum).since(now));
         }
     }
     if status != set.status {

@@ -76,7 +76,7 @@ impl StatefulSetPass<'_> {
         let message = format!("create Claim {name} Pod {set_name}-{ordinal} in StatefulSet {set_name} success");
         outcome.why.push(format!("creating claim {name} for pod {set_name}-{ordinal}"));
         let note = self.note("SuccessfulCreate", message);
-        outcome.write_noting(Write::Create(Object::PersistentVolumeClaim(Arc::new(claim))), note);
+        outcome.write_with_event(Write::Create(Object::PersistentVolumeClaim(Arc::new(claim))), note);
     }
 
     /// Sets the owners of a claim according to the retention policy. Returns whether they are

@@ -262,8 +262,14 @@ impl Nodes {
     }
 
     /// Marks a pod as being preempted, or reverts that.
-    pub fn set_going(&mut self, key: &Key, terminating: bool) {
+    pub fn set_terminating(&mut self, key: &Key, terminating: bool) {
         self.set_state(key, if terminating { PlacementState::Terminating } else { PlacementState::Bound });
+    }
+
+    /// Former name of [`Self::set_terminating`].
+    #[deprecated(note = "renamed to `set_terminating`")]
+    pub fn set_going(&mut self, key: &Key, terminating: bool) {
+        self.set_terminating(key, terminating)
     }
 
     /// Returns the lowest priority of all placed pods.

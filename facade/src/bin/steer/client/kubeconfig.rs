@@ -30,7 +30,10 @@ pub(super) struct ResolvedConfig {
 impl std::fmt::Debug for ResolvedConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // The other fields are secrets.
-        f.debug_struct("Access").field("from", &self.source).field("server", &self.server).finish_non_exhaustive()
+        f.debug_struct("ResolvedConfig")
+            .field("from", &self.source)
+            .field("server", &self.server)
+            .finish_non_exhaustive()
     }
 }
 

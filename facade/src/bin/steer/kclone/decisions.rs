@@ -110,8 +110,8 @@ fn run_until_converged(
     simulation.run(async |cluster| {
         cluster.kill_scheduler();
         prepare(cluster).await?;
-        cluster.rest(QUIET_PERIOD, CONVERGE_TIMEOUT).await?;
-        Ok(cluster.world())
+        cluster.wait_until_idle(QUIET_PERIOD, CONVERGE_TIMEOUT).await?;
+        Ok(cluster.snapshot())
     })?
 }
 

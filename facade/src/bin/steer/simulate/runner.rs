@@ -135,7 +135,7 @@ pub(super) fn run(script: &Script) -> anyhow::Result<SimulationResult> {
     let mut simulation = builder.start()?;
     let start = simulation.cluster().now();
     let (end, unfinished) = simulation.run(async |cluster| run_script(script, cluster, &stats, start).await)??;
-    let snapshot = simulation.cluster().world();
+    let snapshot = simulation.cluster().snapshot();
     stats.counts().integrate(end);
     Ok(SimulationResult { stats, snapshot, span: end.saturating_sub(start), start, unfinished })
 }

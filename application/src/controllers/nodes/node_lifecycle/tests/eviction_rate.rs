@@ -110,7 +110,7 @@ fn budget_limits_evictions_of_ready_pods_only() {
     assert!(outcome.why.iter().any(|reason| reason.contains("is exhausted for now")), "{:?}", outcome.why);
     budget(&mut cluster, 0);
     let outcome = lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now);
-    assert!(outcome.is_settled() && outcome.why[0].contains("web needs 3 healthy pods"), "{outcome:?}");
+    assert!(outcome.is_converged() && outcome.why[0].contains("web needs 3 healthy pods"), "{outcome:?}");
     let before = |allowed: i32| {
         let mut cluster = Cluster::new();
         budget(&mut cluster, allowed);
