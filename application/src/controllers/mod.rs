@@ -17,6 +17,7 @@ mod hash;
 pub mod healing;
 pub mod nodes;
 mod outcome;
+mod ownership;
 mod reconciler;
 mod settings;
 pub mod storage;

@@ -19,7 +19,7 @@ async fn the_dashboard_resumes_after_a_server_restart() {
     let site = origin(&link).trim_start_matches("http://").to_owned();
     let data = up.data();
     up.stop(Signal::KILL);
-    page.wait_text("Last heard").await;
+    page.wait_text("Last update").await;
     page.wait_text("Nothing runs yet.").await;
 
     // The session and the history survive a restart of the server.

@@ -78,7 +78,7 @@ function show() {
   }
   root.dataset.when = link.out ? 'out' : link.lost ? 'lost' : past ? 'past' : 'now';
   const state = link.lost
-    ? `Last heard ${span(time - link.lost)} ago`
+    ? `Last update ${span(time - link.lost)} ago`
     : past
       ? then
         ? `As it was ${span(time - past)} ago`

@@ -18,8 +18,7 @@ use steersman_kubernetes::schema::{KINDS, Kind, Subresource};
 const MAJOR: &str = "1";
 const MINOR: &str = "34";
 
-/// API groups other than core, with their versions, preferred first. `policy` exists only for
-/// evictions.
+/// API groups other than core, with their versions, preferred first.
 const GROUPS: &[(&str, &[&str])] = &[
     ("apps", &["v1"]),
     ("authentication.k8s.io", &["v1"]),

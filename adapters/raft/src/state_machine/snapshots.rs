@@ -111,7 +111,7 @@ impl SnapshotFile {
         self.0.disk.read(&name, offset, frames::HEADER_LEN + length)
     }
 
-    /// Calls `line` for every line in order. The header is a separate frame.
+    /// Calls `line` for every line in order.
     fn lines(&self, mut line: impl FnMut(&[u8]) -> Result<(), String>) -> io::Result<()> {
         let mut offset = 0;
         loop {

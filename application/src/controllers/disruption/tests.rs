@@ -22,7 +22,7 @@ fn cluster(replicas: i32, ready: usize) -> TestCluster {
         let mut pod = Pod::default();
         pod.metadata.name = format!("p{n}").into();
         pod.metadata.labels.insert("app", "a".into());
-        pod.metadata.owner_references = vec![crate::controllers::storage::claims::controller_reference(&*set)];
+        pod.metadata.owner_references = vec![crate::controllers::ownership::controller_reference(&*set)];
         cluster.create(pod);
     }
     cluster.agents();

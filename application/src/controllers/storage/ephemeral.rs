@@ -2,8 +2,8 @@
 //! so that both are deleted together. Source of the rules: Kubernetes
 //! `pkg/controller/volume/ephemeral/controller.go`.
 
-use super::claims::controller_reference;
 use crate::client::Write;
+use crate::controllers::ownership::controller_reference;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use std::sync::Arc;

@@ -9,7 +9,6 @@
 //! `pkg/controller/volume/{pvcprotection,pvprotection}`.
 
 mod claim;
-pub(crate) mod claims;
 pub mod ephemeral;
 #[cfg(test)]
 mod tests;

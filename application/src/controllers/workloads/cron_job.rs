@@ -4,7 +4,7 @@
 //! `pkg/controller/cronjob/cronjob_controllerv2.go`.
 
 use crate::client::{DeleteOptions, Part, Propagation, Write};
-use crate::controllers::storage::claims::controller_reference;
+use crate::controllers::ownership::controller_reference;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeMap;

@@ -10,7 +10,7 @@ mod status;
 use super::replica_set::{is_owner_gone, pod_versions};
 use super::revisions::Revisions;
 use crate::client::{ApiError, DeleteOptions, Write};
-use crate::controllers::storage::claims::claim;
+use crate::controllers::ownership::claim;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use node_pods::NodePods;

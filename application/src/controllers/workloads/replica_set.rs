@@ -12,7 +12,7 @@ mod tests;
 use super::pod_names::PodNames;
 use super::template::pod_of;
 use crate::client::{ApiError, DeleteOptions, Write};
-use crate::controllers::storage::claims::claim;
+use crate::controllers::ownership::claim;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};

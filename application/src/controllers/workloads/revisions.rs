@@ -5,7 +5,7 @@
 use super::deployment::revision::hash;
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::Outcome;
-use crate::controllers::storage::claims::controller_reference;
+use crate::controllers::ownership::controller_reference;
 use crate::snapshot::Snapshot;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -12,7 +12,7 @@ mod tests;
 use super::replica_set::{is_owner_gone, pod_versions};
 use super::revisions::{Revision, Revisions};
 use crate::client::{DeleteOptions, Write};
-use crate::controllers::storage::claims::claim;
+use crate::controllers::ownership::claim;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Builds pods from a template, the same way for all controllers.
 
-use crate::controllers::storage::claims::controller_reference;
+use crate::controllers::ownership::controller_reference;
 use steersman_domain::{Pod, PodTemplateSpec, Resource, Str};
 
 /// Returns a pod from the template with this name and owner.

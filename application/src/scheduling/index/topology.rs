@@ -272,7 +272,7 @@ impl Topology {
         count
     }
 
-    /// Drops all queries that no placed pod uses. They are counted again when needed.
+    /// Drops all queries. They are counted again when needed.
     pub(crate) fn clear_queries(&mut self) {
         self.queries.clear();
         self.by_hash.clear();

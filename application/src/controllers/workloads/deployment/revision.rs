@@ -4,7 +4,7 @@
 use super::conditions::{self, CREATE_ERROR, NEW_SET_CREATED, NEW_SET_FOUND, PROGRESSING};
 use super::sets::Set;
 use super::{Rollout, bounds};
-use crate::controllers::storage::claims::controller_reference;
+use crate::controllers::ownership::controller_reference;
 use std::sync::Arc;
 use steersman_domain::{Deployment, ObjectMeta, PodTemplateSpec, ReplicaSet, Str, meta, names};
 

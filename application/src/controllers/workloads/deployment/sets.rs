@@ -3,7 +3,7 @@
 use super::{Rollout, bounds, revision};
 use crate::client::{DeleteOptions, Part, Write};
 use crate::controllers::Note;
-use crate::controllers::storage::claims::controller_reference;
+use crate::controllers::ownership::controller_reference;
 use std::sync::Arc;
 use steersman_domain::selector::Selector;
 use steersman_domain::{Deployment, Object, Pod, ReplicaSet, Resource};

@@ -1,5 +1,5 @@
 use super::*;
-use crate::controllers::storage::claims::controller_reference;
+use crate::controllers::ownership::controller_reference;
 use crate::controllers::testing::TestCluster;
 use proptest::prelude::*;
 use steersman_domain::meta::{condition, set_condition};

@@ -6,7 +6,7 @@
 use super::{MAX_CHANGES_PER_PASS, StatefulSetPass};
 use crate::client::{Part, Write};
 use crate::controllers::Outcome;
-use crate::controllers::storage::claims::controller_reference;
+use crate::controllers::ownership::controller_reference;
 use crate::snapshot::Snapshot;
 use std::sync::Arc;
 use steersman_domain::{
