@@ -1,7 +1,9 @@
 //! The application layer under its published paths: pure decisions of `steersman-application`, and
 //! the loops of `steersman-driver` that carry them out.
 
-pub use steersman_application::{autoscaling, client, controllers, healing, pod, scheduling, snapshot, storage};
+pub use steersman_application::{autoscaling, client, healing, scheduling, snapshot};
+#[doc(hidden)]
+pub use steersman_application::{controllers, pod, storage};
 pub use steersman_driver::api;
 
 /// Former name of [`controllers`].
@@ -23,6 +25,7 @@ pub mod usecase {
 }
 
 /// Event loops: scheduler, controllers and node agents.
+#[doc(hidden)]
 pub mod driver {
     #[doc(hidden)]
     pub use steersman_application::snapshot as world;

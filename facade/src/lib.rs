@@ -90,9 +90,12 @@ mod certificates;
 mod cluster;
 pub mod compat;
 mod data_dir;
+pub mod domain;
 mod explain;
 pub mod functions;
 mod handle;
+pub mod http;
+pub mod kubernetes;
 mod live;
 mod network;
 pub(crate) mod nodes;
@@ -113,6 +116,7 @@ pub use crate::options::scheduling::Scheduling;
 #[cfg(feature = "raft")]
 pub use crate::replication::{GroupError, Servers, ServersBuilder};
 pub use cluster::{Cluster, ClusterBuilder, InvalidStorage, Restored, StartError, Storage};
+#[doc(hidden)]
 pub use compat as orchestrator;
 pub use data_dir::DataDirError;
 pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEvent};
@@ -123,9 +127,6 @@ pub use steersman_application::controllers::cluster::housekeeping::Retention;
 pub use steersman_application::healing::RecoveryRules;
 pub use steersman_application::scheduling::Rebalancing;
 pub use steersman_application::snapshot::Snapshot;
-pub use steersman_domain as domain;
-pub use steersman_http as http;
-pub use steersman_kubernetes as kubernetes;
 #[doc(hidden)]
 pub use steersman_store::write_whole;
 pub use steersman_store::{KeyError, KeyRing, SavedObject, StateFile, StateFileError};
