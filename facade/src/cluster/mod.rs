@@ -264,6 +264,12 @@ impl Cluster {
         self.admin()
     }
 
+    /// Returns the names of the nodes on this machine, whose pods end when the cluster stops.
+    /// Simulated nodes are not included.
+    pub fn local_nodes(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().chain(&self.provisioned.local_names).map(Str::as_str)
+    }
+
     pub(crate) fn node_names(&self) -> &[Str] {
         &self.names
     }

@@ -110,6 +110,8 @@ pub(crate) struct ProvisionedNodes {
     loops: Vec<SpawnHandle>,
     /// The nodes that stop with the cluster.
     local: Option<LocalNodes>,
+    /// Their names.
+    pub(crate) local_names: Vec<Str>,
 }
 
 impl ProvisionedNodes {
@@ -129,7 +131,8 @@ impl ProvisionedNodes {
             clock: core.clock.clone(),
             spawner: Arc::new(TokioSpawner::new(tokio::runtime::Handle::current())),
         };
-        Ok(ProvisionedNodes { loops: provisioning.start(names).await?, local })
+        let local_names = if local.is_some() { names.to_vec() } else { Vec::new() };
+        Ok(ProvisionedNodes { loops: provisioning.start(names).await?, local, local_names })
     }
 
     /// Stops the nodes of this machine in order. A second call stops them at once. Cancel safe.

@@ -293,7 +293,7 @@ fn a_second_interrupt_kills_slow_pods() {
     let before = pods(&k);
     let data = up.data();
     assert!(process::signal(up.pid(), Signal::INT));
-    until(TIMEOUT, "it says that it stops", || up.output().contains("stopping;"), || up.output());
+    until(TIMEOUT, "it says that it stops", || up.output().contains("stopping 1 pod (up to "), || up.output());
     let started = Instant::now();
     assert!(up.stop(Signal::INT).success(), "{}", up.output());
     // Its grace period is thirty seconds.

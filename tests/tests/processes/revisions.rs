@@ -40,7 +40,10 @@ fn the_history_is_readable_before_and_after_a_restart() {
         has(&steer(&up, &format!("get configmap menu -o yaml --at {second}")), &["dish: stew"]);
         has(&steer(&up, &format!("get configmap menu -o yaml --at {soup}")), &["dish: soup"]);
         has(&steer(&up, &format!("get configmap menu -o yaml --at {stew}")), &["dish: stew"]);
-        has(&steer(&up, "get configmaps --at 9h"), &["the cluster did not exist at that time"]);
+        has(
+            &steer(&up, "get configmaps --at 9h"),
+            &["the cluster did not exist at that time: it was created at 2", "s ago)"],
+        );
         has(&steer(&up, "get configmap menu"), &["NotFound"]);
         has(&steer(&up, "get configmaps --at 999999"), &["Too large resource version"]);
         let history = steer(&up, "history configmap/menu");

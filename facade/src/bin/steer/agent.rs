@@ -182,7 +182,7 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
         let watchdog = notify::ready(&format!("joined as {}", joined.name()));
         stop.signalled().await;
         drop(watchdog);
-        options.pods.announce();
+        options.pods.announce(&[]);
         match options.pods {
             PodShutdown::Terminate => {
                 stop::stop_with_signals(&mut stop, async |force| joined.stop_or_kill(force).await).await

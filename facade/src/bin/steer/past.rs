@@ -34,6 +34,9 @@ impl FromStr for PointInTime {
     }
 }
 
+/// The endpoint that maps times to revisions.
+const REVISIONS: &str = "/apis/steersman.io/v1/revisions";
+
 impl PointInTime {
     /// Formats the point in time for the server: a revision or a time.
     fn to_query(&self) -> String {
@@ -53,10 +56,14 @@ impl PointInTime {
         if let PointInTime::Revision(revision) = self {
             return Ok(revision.to_string());
         }
-        let response =
-            api.json(ApiRequest::get("/apis/steersman.io/v1/revisions").query("at", self.to_query())).await?;
+        let response = api.json(ApiRequest::get(REVISIONS).query("at", self.to_query())).await?;
         let revision = text(&response["at"]["resourceVersion"]);
-        anyhow::ensure!(revision != "0", "the cluster did not exist at that time");
+        if revision == "0" {
+            let first = api.json(ApiRequest::get(REVISIONS).query("at", "1")).await?;
+            let created = &first["at"]["time"];
+            let age = crate::out::age(created, Timestamp::now().as_second());
+            anyhow::bail!("the cluster did not exist at that time: it was created at {} ({age} ago)", text(created));
+        }
         Ok(revision)
     }
 }

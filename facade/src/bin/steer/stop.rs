@@ -6,7 +6,10 @@ use anyhow::Context as _;
 use std::future::Future;
 use std::io::IsTerminal as _;
 use std::pin::Pin;
-use steersman::{Cluster, ClusterBuilder};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman::domain::Pod;
+use steersman::{Cluster, ClusterBuilder, Query};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -119,20 +122,35 @@ pub(crate) enum PodShutdown {
 }
 
 impl PodShutdown {
-    /// Prints what the shutdown does to the pods.
-    pub(crate) fn announce(self) {
+    /// Prints what the shutdown does to the pods. `running` is empty if they are unknown.
+    pub(crate) fn announce(self, running: &[Arc<Pod>]) {
         notify::stopping(self);
-        out::eprintln(match self {
-            PodShutdown::Terminate => "stopping; a second Ctrl-C or SIGTERM stops immediately",
-            PodShutdown::Leave => "stopping; pods keep running: the next start adopts them, `steer down` ends them",
-        });
+        if self == PodShutdown::Leave {
+            return out::eprintln("stopping; pods keep running: the next start adopts them, `steer down` ends them");
+        }
+        let pods = match running.iter().map(|pod| pod.grace_seconds()).max() {
+            Some(grace) if running.len() == 1 => format!(" 1 pod (up to {grace}s)"),
+            Some(grace) => format!(" {} pods (up to {grace}s)", running.len()),
+            None => String::new(),
+        };
+        let hint = if std::io::stderr().is_terminal() { "; a second Ctrl-C stops immediately" } else { "" };
+        out::eprintln(format!("stopping{pods}{hint}"));
     }
+}
+
+/// Returns the pods that end with this process, or none if they cannot be listed at once: a server
+/// without a quorum must not delay its shutdown for a message.
+async fn local_pods(cluster: &Cluster) -> Vec<Arc<Pod>> {
+    let listed = tokio::time::timeout(Duration::from_millis(500), cluster.list::<Pod>(&Query::all())).await;
+    let Ok(Ok(mut pods)) = listed else { return Vec::new() };
+    pods.retain(|pod| !pod.is_terminal() && cluster.local_nodes().any(|node| node == pod.spec.node_name));
+    pods
 }
 
 /// Stops a cluster gracefully. A second signal skips the grace period, and a third one exits
 /// without waiting.
 pub(crate) async fn shut_down(cluster: Cluster, stop: &mut StopSignals, pods: PodShutdown) {
-    pods.announce();
+    pods.announce(&local_pods(&cluster).await);
     match pods {
         PodShutdown::Terminate => stop_with_signals(stop, async |force| cluster.stop_or_kill(force).await).await,
         PodShutdown::Leave => {

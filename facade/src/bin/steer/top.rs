@@ -14,7 +14,7 @@ use steersman::domain::Quantity;
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     /// `pods` or `nodes`
-    #[arg(value_enum)]
+    #[arg(value_enum, value_name = "RESOURCE")]
     what: TopTarget,
     #[command(flatten)]
     scope: ScopeFlags,

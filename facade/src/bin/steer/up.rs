@@ -110,7 +110,7 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "FILE")]
     encryption_keys: Option<PathBuf>,
     /// Address of the API, as IP:PORT
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:6443")]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:6443", value_parser = crate::config::listen_address)]
     listen: SocketAddr,
     /// Address of the dashboard, or `off`. Default: 127.0.0.1:6480, or a free port if that is in
     /// use. Any address other than loopback uses TLS

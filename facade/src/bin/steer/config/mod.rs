@@ -9,7 +9,7 @@ mod show;
 mod values;
 
 pub(crate) use show::{Config, run};
-pub(crate) use values::{DashboardAddress, REBALANCE_AFTER};
+pub(crate) use values::{DashboardAddress, REBALANCE_AFTER, listen_address};
 
 use clap::error::{ContextKind, ContextValue};
 use clap::parser::ValueSource;

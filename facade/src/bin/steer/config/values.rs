@@ -6,6 +6,11 @@ use std::str::FromStr;
 /// Default for `--rebalance-after`, in seconds.
 pub(crate) const REBALANCE_AFTER: u64 = 300;
 
+/// Parses the value of `--listen`.
+pub(crate) fn listen_address(text: &str) -> Result<SocketAddr, &'static str> {
+    text.trim().parse().map_err(|_| "write IP:PORT, such as 0.0.0.0:6443")
+}
+
 /// The `--dashboard` option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DashboardAddress {
@@ -27,6 +32,14 @@ impl FromStr for DashboardAddress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn invalid_listen_address_shows_the_form() {
+        assert_eq!(listen_address("0.0.0.0:1"), Ok(([0, 0, 0, 0], 1).into()));
+        for text in ["6443", "localhost:6443"] {
+            assert_eq!(listen_address(text), Err("write IP:PORT, such as 0.0.0.0:6443"));
+        }
+    }
 
     #[test]
     fn dashboard_option_is_an_address_or_off() {

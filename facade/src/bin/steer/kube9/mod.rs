@@ -59,7 +59,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Kube9 {
     /// Address to listen on; any address other than loopback needs a token
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5000")]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5000", value_parser = crate::config::listen_address)]
     listen: SocketAddr,
     /// Directory that keeps nodes and pods for the next start. Default: nothing is kept
     #[arg(long, value_name = "DIR")]

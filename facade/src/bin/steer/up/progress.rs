@@ -139,8 +139,14 @@ impl Progress {
         if state.updated < state.desired {
             status.push_str(&format!(", {} updated", state.updated));
         }
-        if !state.waiting_for.is_empty() {
-            status.push_str(&format!(": {}", self.problem_of(key).unwrap_or(&state.waiting_for)));
+        if state.waiting_for.is_empty() {
+            return status;
+        }
+        match self.problem_of(key) {
+            Some(problem) => status.push_str(&format!(": {problem}")),
+            // The counts already show that the rollout waits for updated pods.
+            None if state.waiting_for.ends_with("have been updated") => {}
+            None => status.push_str(&format!(": {}", state.waiting_for)),
         }
         status
     }
@@ -226,7 +232,7 @@ mod tests {
         let mut progress = Progress::default();
         assert!(progress.is_ready());
         let lines = progress.observe("ADDED", &web(0, 0));
-        assert_eq!(lines, ["deployment/web 0/2 ready, 0 updated: 0 out of 2 new replicas have been updated"]);
+        assert_eq!(lines, ["deployment/web 0/2 ready, 0 updated"]);
         assert!(progress.observe("MODIFIED", &web(0, 0)).is_empty());
         assert!(!progress.is_ready());
         assert_eq!(progress.observe("MODIFIED", &web(2, 2)), ["deployment/web 2/2 ready"]);
