@@ -6,8 +6,6 @@ mod check;
 #[cfg(test)]
 mod tests;
 
-pub use check::{ExceededQuota, ExceededResource};
-
 use crate::amounts::Amounts;
 use crate::entity::Omit;
 use crate::limits::is_bytes;
@@ -17,6 +15,7 @@ use crate::{
     ClaimShare, Container, Kind, Map, Object, PersistentVolumeClaim, Pod, PodAffinityTerm, PodShare, Quantity,
     QuotaLedger, ResourceQuota, ResourceQuotaStatus, Service, Shared, Str, meta,
 };
+pub use check::{ExceededQuota, ExceededResource};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 

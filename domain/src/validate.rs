@@ -21,11 +21,10 @@ mod sets;
 mod storage;
 mod workload;
 
-pub use advice::advice;
-pub use service::NODE_PORTS;
-
 use crate::Object;
+pub use advice::advice;
 use path::{Errors, Path};
+pub use service::NODE_PORTS;
 use std::fmt;
 
 /// Type of a validation error, named as in Kubernetes' status causes.

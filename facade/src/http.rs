@@ -1,9 +1,8 @@
 //! The HTTP API: mounting it in a host program, its users, and a client for remote clusters.
 
-pub use steersman_http::{
-    Body, ClientError, HttpApi, InvalidToken, JoinToken, RemoteClient, RemoteConfig, TokenTable, User, pki,
-};
-
 // Everything else of the crate stays reachable for programs written for earlier versions.
 #[doc(hidden)]
 pub use steersman_http::*;
+pub use steersman_http::{
+    Body, ClientError, HttpApi, InvalidToken, JoinToken, RemoteClient, RemoteConfig, TokenTable, User, pki,
+};

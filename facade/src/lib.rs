@@ -122,7 +122,6 @@ pub use data_dir::DataDirError;
 pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEvent};
 pub use live::{OsEntropy, SystemClock, TokioSpawner};
 pub use network::PathError;
-
 pub use steersman_application::controllers::cluster::housekeeping::Retention;
 pub use steersman_application::healing::RecoveryRules;
 pub use steersman_application::scheduling::Rebalancing;

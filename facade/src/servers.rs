@@ -3,9 +3,8 @@
 
 mod conditions;
 
-pub(crate) use conditions::HealthMonitor;
-
 use crate::cluster::core::Core;
+pub(crate) use conditions::HealthMonitor;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,11 @@
 //! A running `steer agent`: a node in its own process, as on another host.
 
+use crate::process::{self, Signal};
+use crate::steer::{SteerUp, binary};
 use std::net::IpAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-
-use crate::process::{self, Signal};
-use crate::steer::{SteerUp, binary};
 
 /// Creates a join token for one node.
 ///

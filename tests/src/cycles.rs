@@ -4,12 +4,10 @@
 //! in. A module and the modules that it contains are one subject, so imports between them do not
 //! count. Neither do tests.
 
+use crate::tree::File;
 use std::collections::{BTreeMap, BTreeSet};
-
 use syn::visit::{self, Visit};
 use syn::{Attribute, Item, ItemMod, ItemUse, UseTree};
-
-use crate::tree::File;
 
 /// Largest cycle that is allowed.
 const MAX_FILES: usize = 2;

@@ -3,9 +3,8 @@
 //! All types of dependencies are checked (normal, build, development). Tests that need a concrete
 //! adapter belong in this crate, which may use anything.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Allowed workspace dependencies of each crate. `steersman-tests`, `steersman-simulator` and
 /// `xtask` may use any and are not listed.
@@ -142,9 +141,8 @@ fn list(value: &Value) -> &[Value] {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use serde_json::json;
 
     /// Metadata of a workspace with the given edges; `kind` is null for a normal dependency.
     fn workspace(edges: &[(&str, &str, Value)]) -> Value {

@@ -3,6 +3,7 @@
 //! Each [`Kubectl`] has its own home directory, so that clusters, versions and tests do not share a
 //! discovery cache.
 
+use crate::wait::eventually;
 use std::ffi::OsStr;
 use std::io::{Read, Write as _};
 use std::net::SocketAddr;
@@ -10,8 +11,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
-
-use crate::wait::eventually;
 
 /// Timeout of a command; kubectl's own waits are shorter.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
@@ -369,9 +368,8 @@ fn read_minor(version: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
 
     /// Creates a fake kubectl that prints a version and otherwise runs `script`.
     fn fake_kubectl(script: &str) -> (tempfile::TempDir, Kubectl) {

@@ -1,7 +1,7 @@
 //! Fixtures for the system tests of Steersman.
 //!
-//! - [`dependencies`], [`cycles`], [`links`], [`messages`] and [`tree`]: the rules for crates, documents and files as
-//!   functions over data
+//! - [`dependencies`], [`cycles`], [`links`], [`messages`], [`style`] and [`tree`]: the rules for
+//!   crates, documents and files as functions over data
 //! - [`steer`]: starts the real binary with a new data directory
 //! - [`kubectl`]: drives it like users do
 //! - [`load`]: sends requests and counts lost ones
@@ -34,6 +34,7 @@ pub mod prometheus;
 pub mod register;
 pub mod search;
 pub mod steer;
+pub mod style;
 pub mod tree;
 pub mod unpacked;
 pub mod wait;

@@ -1,10 +1,9 @@
 //! Rules for links between the documents: each relative link must lead to an existing file and, with
 //! an anchor, to a heading of that page.
 
+use crate::tree::File;
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
-
-use crate::tree::File;
 
 /// Returns the broken links of all Markdown files. `exists` checks paths of other files.
 #[must_use]

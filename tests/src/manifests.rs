@@ -114,9 +114,8 @@ pub fn config_map(name: &str, data: &[(&str, &str)]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
-
     use super::*;
+    use serde_json::Value;
 
     fn read(text: &str) -> Vec<Value> {
         serde_saphyr::from_multiple(text).unwrap_or_else(|error| panic!("{error}\n{text}"))

@@ -1,14 +1,13 @@
 //! Simulated hosts on one machine: network namespaces with a virtual cable between them. Needs root
 //! and the programs `ip` and, to block traffic, `nft`.
 
+use crate::unpacked::set_library_path;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-
-use crate::unpacked::set_library_path;
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// Two hosts with their own loopback interfaces, connected by a virtual cable. Dropping it removes
 /// them.

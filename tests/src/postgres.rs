@@ -2,17 +2,16 @@
 
 mod sql;
 
+use crate::process::{self, Signal};
+use crate::steer::{free_port, watchdog};
+use crate::unpacked::set_library_path;
+use crate::wait::eventually;
 use std::collections::BTreeSet;
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-
-use crate::process::{self, Signal};
-use crate::steer::{free_port, watchdog};
-use crate::unpacked::set_library_path;
-use crate::wait::eventually;
 
 /// Timeout for a start or stop on a machine that is busy with other tests.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,12 +2,11 @@
 //!
 //! Signals only go to IDs that a caller found or started, never to names.
 
+pub use rustix::process::Signal;
+use rustix::process::{Pid, kill_process, kill_process_group};
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
-
-pub use rustix::process::Signal;
-use rustix::process::{Pid, kill_process, kill_process_group};
 
 /// Sends a signal to a process; returns whether it exists.
 #[must_use]
@@ -110,12 +109,11 @@ fn to_pid(pid: u32) -> Option<Pid> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::wait::until;
     use std::os::unix::process::CommandExt as _;
     use std::process::{Child, Command, Stdio};
     use std::time::Duration;
-
-    use super::*;
-    use crate::wait::until;
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -1,16 +1,14 @@
 //! A real Prometheus server that scrapes a cluster and responds to queries.
 
+use crate::steer::{free_port, watchdog};
+use crate::wait::eventually;
+use serde_json::Value;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-
-use serde_json::Value;
-
-use crate::steer::{free_port, watchdog};
-use crate::wait::eventually;
 
 /// Startup timeout on a machine that is busy with other tests.
 const START_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,6 +2,9 @@
 //!
 //! It uses the binary like users do: flags, the ready line and signals.
 
+use crate::kubectl::{Kubectl, binaries};
+use crate::process::{self, Signal};
+use crate::wait::eventually;
 use std::io::{BufRead as _, BufReader, Read};
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::process::CommandExt as _;
@@ -9,10 +12,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
-
-use crate::kubectl::{Kubectl, binaries};
-use crate::process::{self, Signal};
-use crate::wait::eventually;
 
 /// Startup timeout, for a debug build on a machine that is busy with other tests.
 const START_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,12 +1,11 @@
 //! Applies the architecture rules to the current tree. The tests next to each rule check that it
 //! detects violations.
 
+use serde_json::Value;
 use std::process::Command;
 use std::sync::OnceLock;
-
-use serde_json::Value;
 use steersman_tests::tree::{self, File};
-use steersman_tests::{cycles, dependencies, links, messages, tree::root};
+use steersman_tests::{cycles, dependencies, links, messages, style, tree::root};
 
 fn metadata() -> &'static Value {
     static METADATA: OnceLock<Value> = OnceLock::new();
@@ -101,4 +100,14 @@ fn links_between_documents_are_valid() {
 fn quoted_messages_are_current() {
     let page = files().iter().find(|file| file.path == "docs/troubleshooting.md").expect("the page exists");
     assert_none(&messages::outdated_messages(&page.text, files()));
+}
+
+#[test]
+fn imports_form_one_sorted_block() {
+    assert_none(&style::split_imports(files()));
+}
+
+#[test]
+fn private_functions_take_no_tuples() {
+    assert_none(&style::tuple_parameters(files()));
 }

@@ -5,13 +5,12 @@
 mod duplicate;
 mod value;
 
-pub use duplicate::{DuplicateError, duplicate_fields, unite_problems};
-pub(crate) use value::strip_line_breaks;
-
 use crate::schema::{Base, Field, Gvk, Shape, TypeId, schema};
+pub use duplicate::{DuplicateError, duplicate_fields, unite_problems};
 use serde_json::{Map, Value};
 use std::fmt;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
+pub(crate) use value::strip_line_breaks;
 
 /// A problem with one field of an object.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,9 +7,8 @@ mod strategic;
 
 pub use list::pair_elements;
 pub use operations::json_patch;
-pub use strategic::{strategic_merge, strategic_merge_of};
-
 use serde_json::{Map, Value};
+pub use strategic::{strategic_merge, strategic_merge_of};
 
 /// Errors of applying a patch.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

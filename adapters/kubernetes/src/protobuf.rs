@@ -8,10 +8,9 @@
 mod decode;
 mod wire;
 
-pub(crate) use wire::Writer;
-
 use crate::schema::{Gvk, schema};
 use serde_json::Value;
+pub(crate) use wire::Writer;
 use wire::{Reader, WireValue};
 
 /// Media type of Kubernetes' protobuf bodies.

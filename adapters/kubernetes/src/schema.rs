@@ -10,7 +10,6 @@ mod kinds;
 mod load;
 
 pub use kinds::{KINDS, Kind, Subresource, kind_of};
-
 use serde_json::Value;
 use std::sync::LazyLock;
 

@@ -4,8 +4,6 @@
 
 mod text;
 
-pub(crate) use text::push_fmt;
-
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::fmt;
@@ -13,6 +11,7 @@ use std::sync::Arc;
 use steersman_domain::ports::Txn;
 use steersman_domain::{Kind, Revision};
 use steersman_store::KeyRing;
+pub(crate) use text::push_fmt;
 use text::{operation_text, read, write, write_list};
 
 /// Replicated operation.

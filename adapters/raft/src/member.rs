@@ -12,8 +12,6 @@ pub(crate) mod settings;
 pub(crate) mod status;
 pub(crate) mod store;
 
-pub use settings::{MemberError, Settings, Timing};
-
 use crate::command::Operation;
 use crate::disk::{Disk, Lane};
 use crate::log::{Log, LogError};
@@ -32,6 +30,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::{EntryPayload, Raft, RaftMetrics};
 use parking_lot::Mutex;
+pub use settings::{MemberError, Settings, Timing};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;

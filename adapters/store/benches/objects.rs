@@ -4,11 +4,10 @@
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
+use serde_json::Value;
 use std::fmt::Write as _;
 use std::fs;
 use std::time::Instant;
-
-use serde_json::Value;
 use steersman_domain::ports::{Store as _, Txn};
 use steersman_domain::{Kind, Object, Resource as _, Time};
 use steersman_store::MemoryStore;

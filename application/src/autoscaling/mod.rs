@@ -9,7 +9,6 @@ mod reported;
 mod tests;
 
 pub use board::MetricBoard;
-
 use calculator::{MetricQuery, MetricResult, Resource, Tolerances};
 use std::time::Duration;
 use steersman_domain::ports::{AutoScaler, ScaleDecision, ScaleHistory, ScaleInput};

@@ -27,15 +27,14 @@ pub mod storage;
 pub mod testing;
 pub mod workloads;
 
-pub use hash::fnv64;
-pub use outcome::{Heal, Note, Outcome};
-pub use reconciler::{Moment, Reconciler};
-pub use settings::Settings;
-
 use crate::healing::NodeFinder;
 use cluster::api_access::{ApiService, RootCertificates};
 use cluster::{housekeeping::Housekeeping, namespace::NamespaceReconciler, tokens::JoinTokens};
+pub use hash::fnv64;
 use nodes::{node_lifecycle::NodeLifecycle, overdue::Overdue, recovery::Recoveries};
+pub use outcome::{Heal, Note, Outcome};
+pub use reconciler::{Moment, Reconciler};
+pub use settings::Settings;
 use storage::ephemeral::EphemeralVolumes;
 use workloads::{
     cron_job::CronJobs, daemon_set::DaemonSets, deployment::Deployments, horizontal::Autoscalers, job::Jobs,

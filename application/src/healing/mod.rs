@@ -12,7 +12,6 @@ mod tests;
 
 pub use node_finder::NodeFinder;
 pub use nodes::RecoveryRules;
-
 use std::time::Duration;
 use steersman_domain::healing::HealingRule;
 use steersman_domain::ports::{EvictionRate, HealDecision, HealInput, Remedy, SelfHealer, ZoneHealth};

@@ -16,16 +16,15 @@ pub mod spawner;
 pub mod store;
 mod time;
 
+use crate::ports::Clock;
 pub use differential::differential;
 #[doc(hidden)]
 pub use randomness as chance;
-pub use time::{ManualClock, SeededEntropy};
-
-use crate::ports::Clock;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
+pub use time::{ManualClock, SeededEntropy};
 
 /// Timeout for expected results, far above their usual duration.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(30);

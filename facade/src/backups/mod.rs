@@ -14,7 +14,6 @@ mod schedule;
 
 pub use folder::{Backup, BackupFolder};
 pub(crate) use schedule::BackupTask;
-
 use std::path::PathBuf;
 use steersman_domain::cron::{Cron, CronError};
 

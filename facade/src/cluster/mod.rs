@@ -26,19 +26,17 @@ mod storage;
 mod storage_kind;
 mod store_files;
 
+use crate::Handle;
+use crate::functions::{Functions, Registry};
+use crate::network::DataPath;
+use crate::nodes::local::RunningNode;
+use crate::nodes::provisioned::ProvisionedNodes;
 pub use builder::ClusterBuilder;
 pub(crate) use core::{Core, CorePorts};
 use data_dir_lease::DataDirLease;
 pub use error::StartError;
 use listener::ApiListener;
 pub use restore::Restored;
-pub use storage_kind::{InvalidStorage, Storage};
-
-use crate::Handle;
-use crate::functions::{Functions, Registry};
-use crate::network::DataPath;
-use crate::nodes::local::RunningNode;
-use crate::nodes::provisioned::ProvisionedNodes;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -51,6 +49,7 @@ use steersman_driver::api::Api;
 use steersman_driver::node_agent::Stop;
 use steersman_http::auth::pki::Authority;
 use steersman_http::{ApiService, HttpApi};
+pub use storage_kind::{InvalidStorage, Storage};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

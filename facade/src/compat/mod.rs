@@ -48,7 +48,11 @@ mod program;
 mod scale;
 mod schedule;
 
+use crate::functions::Registry;
+use crate::simulation::SimulatedNode;
+use crate::{Cluster, ClusterBuilder, Handle, WaitError};
 pub use asynchronous::AsyncOrchestrator;
+use driver::{ClusterDriver, Live, Simulated};
 pub use model::{
     AutoScalingConfig, ClusterStats, ConsensusRole, LogEntry, Node, NodeState, Pod, PodPhase, RaftState,
     ScalingDirection, SelfHealingEvent,
@@ -56,11 +60,6 @@ pub use model::{
 pub use program::Program;
 pub use scale::NotConfigured;
 pub use schedule::NotScheduled;
-
-use crate::functions::Registry;
-use crate::simulation::SimulatedNode;
-use crate::{Cluster, ClusterBuilder, Handle, WaitError};
-use driver::{ClusterDriver, Live, Simulated};
 use serde::Serialize;
 use std::sync::OnceLock;
 use std::time::Duration;

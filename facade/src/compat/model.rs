@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use steersman_domain::MicroTime;
 use steersman_domain::ports::Clock;
-
 pub use steersman_domain::ports::{ConsensusRole, LogEntry};
 
 fn now() -> MicroTime {

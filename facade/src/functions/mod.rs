@@ -36,12 +36,11 @@ use steersman_driver::spawner::{Spawner, Task};
 use steersman_http::ServiceConfig;
 use steersman_http::k4s::FunctionNames;
 use steersman_runtime::AddressRange;
-use steersman_runtime::task::{TaskConfig, TaskRuntime};
-
 pub use steersman_runtime::task::{
     Address, Balance, BoxError, Context, HANG_AFTER, MAILBOX, Message, Outcome, PodIdentity, RegisterError, Registry,
     Reply, Switchboard, Worker, block_on,
 };
+use steersman_runtime::task::{TaskConfig, TaskRuntime};
 
 /// Annotation of a Service that selects how it balances messages among its functions: `round-robin`
 /// (the default), `random` or `least-loaded`.

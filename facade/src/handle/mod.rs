@@ -8,19 +8,18 @@ mod query;
 mod timeout;
 mod watch;
 
+use crate::functions::{Address, Switchboard};
 pub use manifest::ApplyError;
 pub(crate) use manifest::with_defaults;
 pub use query::Query;
-pub use timeout::{Timeout, WaitError};
-pub use watch::{Watch, WatchEvent};
-
-use crate::functions::{Address, Switchboard};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Selection, Write, WriteOptions};
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::ports::{Clock, MessageError, Recipient, StoreError};
 use steersman_domain::{Key, MetricReport, Resource, Stored};
+pub use timeout::{Timeout, WaitError};
+pub use watch::{Watch, WatchEvent};
 
 /// Field manager of writes, as it appears in the metadata of objects and in conflicts.
 pub(crate) const FIELD_MANAGER: &str = "steersman";

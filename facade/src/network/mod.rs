@@ -10,12 +10,11 @@ mod proxy_lock;
 mod specs;
 mod threads;
 
-pub use path::PathError;
-pub(crate) use path::{DataPath, PathOptions};
-
 use self::naming::{DnsNames, owner};
 use self::peers::Peers;
 use async_trait::async_trait;
+pub use path::PathError;
+pub(crate) use path::{DataPath, PathOptions};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

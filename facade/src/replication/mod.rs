@@ -10,16 +10,15 @@ mod promotion;
 mod raft_handler;
 mod servers;
 
-pub(crate) use membership::Group;
-pub(crate) use partitions::Partitions;
-pub(crate) use promotion::promote_learners;
-pub use servers::{Servers, ServersBuilder};
-
 use crate::cluster::StartError;
 use crate::live::{OsEntropy, TokioSpawner};
 use identity::{FIRST_MEMBER_ID, Identity, MEMBER_FILE};
+pub(crate) use membership::Group;
 use partitions::PartitionedPeers;
+pub(crate) use partitions::Partitions;
+pub(crate) use promotion::promote_learners;
 use raft_handler::RaftHandler;
+pub use servers::{Servers, ServersBuilder};
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::pin::pin;

@@ -57,20 +57,19 @@ mod provisioner;
 mod record;
 mod trace;
 
+use crate::Timeout;
 pub use builder::{SimulationBuilder, StartError, size};
 pub use cluster::SimulatedCluster;
 pub use nodes::{FaultError, Life, RuntimeFactory, RuntimeSeat, SimulatedNode};
+use std::time::Duration;
+use steersman_application::snapshot::Snapshot;
 pub use steersman_domain::ledger::Resources;
 pub use steersman_driver::node_agent::SimulatedLife;
+use steersman_driver::virtual_time::Executor;
 #[doc(hidden)]
 pub use steersman_driver::virtual_time::SeededRng as Dice;
 pub use steersman_driver::virtual_time::{Order, SeededRng, Stalled};
 pub use trace::{Entry, Names, Trace, TraceHash};
-
-use crate::Timeout;
-use std::time::Duration;
-use steersman_application::snapshot::Snapshot;
-use steersman_driver::virtual_time::Executor;
 
 /// Stack size of a run. Unoptimised builds of deeply nested async code need more than the default
 /// of a test thread.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-
 use steersman_tests::agent::{Agent, token};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::process::Signal;

@@ -1,12 +1,10 @@
 //! Atomic writes of several objects.
 
-use std::sync::atomic::Ordering;
-
+use crate::fixture::{TestEnv, object, pod};
 use serde_json::json;
+use std::sync::atomic::Ordering;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Write, WriteOptions};
 use steersman_domain::{Key, Kind, Pod, Uid};
-
-use crate::fixture::{TestEnv, object, pod};
 
 fn atomic() -> WriteOptions {
     WriteOptions { atomic: true, ..WriteOptions::default() }

@@ -1,12 +1,10 @@
 //! Node capacity: no binding, outdated or concurrent, exceeds it.
 
-use std::sync::Arc;
-
+use crate::fixture::{TestEnv, pod};
 use serde_json::json;
+use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Write, WriteOptions};
 use steersman_domain::{Key, Kind, NodeLedger, Pod, PodPhase, Uid};
-
-use crate::fixture::{TestEnv, pod};
 
 fn bind(pod: &Key, node: &str) -> Write {
     Write::Bind { pod: pod.clone(), uid: Uid::default(), node: node.into() }

@@ -1,9 +1,8 @@
 //! Defaults that new pods get from their runtime and priority classes.
 
+use crate::fixture::{TestEnv, key, pod};
 use serde_json::{Value, json};
 use steersman_domain::{Kind, Pod};
-
-use crate::fixture::{TestEnv, key, pod};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 

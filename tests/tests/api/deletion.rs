@@ -1,13 +1,11 @@
 //! Deletion: grace periods, namespaces, preconditions, collections.
 
-use std::time::Duration;
-
+use crate::fixture::{TestEnv, config, deployment, key};
 use serde_json::json;
+use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Propagation, Selection, WriteOptions};
 use steersman_domain::ports::Scope;
 use steersman_domain::{Kind, Namespace, Pod, PodPhase, Uid};
-
-use crate::fixture::{TestEnv, config, deployment, key};
 
 #[tokio::test]
 async fn a_bound_pod_waits_for_its_agent() {

@@ -1,8 +1,7 @@
 //! Discovery, health endpoints and authentication.
 
-use serde_json::{Value, json};
-
 use crate::fixture::TestEnv;
+use serde_json::{Value, json};
 
 #[tokio::test]
 async fn only_health_endpoints_allow_anonymous_requests() {

@@ -1,11 +1,10 @@
 //! Evictions and disruption budgets.
 
+use crate::fixture::{TestEnv, pod};
 use http::StatusCode;
 use serde_json::{Value, json};
 use steersman_application::client::{ApiError, DeleteOptions, Part};
 use steersman_domain::{Condition, Key, Kind, Pod, PodDisruptionBudget, PodPhase, Time};
-
-use crate::fixture::{TestEnv, pod};
 
 /// Creates a running pod with a label.
 async fn running(env: &TestEnv, name: &str, ready: bool) -> Key {

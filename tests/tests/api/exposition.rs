@@ -1,9 +1,8 @@
 //! `/metrics`: authorization, formats, and the metrics of nodes and pods.
 
-use serde_json::{Value, json};
-
 use crate::fixture::TestEnv;
 use crate::metrics::measured;
+use serde_json::{Value, json};
 
 async fn text(env: &TestEnv, path: &str, headers: &[(&str, &str)]) -> String {
     let response = env.send("GET", path, headers, Vec::new()).await;

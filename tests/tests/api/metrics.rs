@@ -1,8 +1,7 @@
 //! `metrics.k8s.io`: usage from node heartbeats in the format of metrics-server.
 
-use serde_json::{Value, json};
-
 use crate::fixture::TestEnv;
+use serde_json::{Value, json};
 
 /// Creates a node, a pod, and a heartbeat with the usage of this pod and of a deleted one.
 pub(crate) async fn measured() -> TestEnv {

@@ -1,5 +1,7 @@
 //! Permissions of a joined node's agent.
 
+use crate::fixture::{TestEnv, key, object, pod};
+use crate::remote::TestServer;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Selection, Write, WriteOptions};
@@ -7,9 +9,6 @@ use steersman_domain::ports::Scope;
 use steersman_domain::selector::FieldSelector;
 use steersman_domain::{Key, Kind, Lease, Node, Object, Pod, Resource as _, Stored, Uid};
 use steersman_http::RemoteClient;
-
-use crate::fixture::{TestEnv, key, object, pod};
-use crate::remote::TestServer;
 
 fn secret(name: &str) -> Value {
     json!({"metadata": {"name": name}, "stringData": {"password": "hush"}})

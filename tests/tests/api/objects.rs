@@ -1,12 +1,10 @@
 //! Creating and updating through the use cases.
 
-use std::sync::atomic::Ordering;
-
+use crate::fixture::{TestEnv, config, deployment, key, object, pod};
 use serde_json::json;
+use std::sync::atomic::Ordering;
 use steersman_application::client::{ApiError, Client as _, Part, Write, WriteOptions};
 use steersman_domain::{ConfigMap, Deployment, Kind, Namespace, Pod, PodPhase, Secret, Str};
-
-use crate::fixture::{TestEnv, config, deployment, key, object, pod};
 
 #[tokio::test]
 async fn a_new_object_gets_its_identity() {

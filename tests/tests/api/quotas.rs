@@ -1,10 +1,10 @@
 //! Quotas and limit ranges: the recorded usage equals the sum over all objects, at every revision
 //! and with concurrent writers.
 
+use crate::fixture::{TestEnv, config, key, object, pod};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-use serde_json::{Value, json};
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Write, WriteOptions};
 use steersman_domain::ports::{Change, Scope, Store as _};
 use steersman_domain::quota::{charge, is_counted};
@@ -12,8 +12,6 @@ use steersman_domain::{
     Key, Kind, Object, Pod, PodPhase, QuotaLedger, Resource as _, ResourceQuota, Revision, Service,
 };
 use steersman_driver::api::Api;
-
-use crate::fixture::{TestEnv, config, key, object, pod};
 
 fn quota(name: &str, hard: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": name}, "spec": {"hard": hard}})

@@ -1,14 +1,15 @@
 //! The API over TLS: certificates, joining, the remote client, and logs of remote nodes.
 
-use std::sync::Arc;
-use std::time::Duration;
-
+use crate::connections::websocket;
+use crate::fixture::{TestEnv, config, key, object, pod};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use http::Response;
 use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Selection, Write, WriteOptions};
 use steersman_domain::ports::{Change, LogQuery, LogStream, RuntimeError, Scope, Store as _, StoreError};
 use steersman_domain::selector::FieldSelector;
@@ -23,9 +24,6 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_tungstenite::tungstenite::Message;
-
-use crate::connections::websocket;
-use crate::fixture::{TestEnv, config, key, object, pod};
 
 pub(crate) struct TestServer {
     pub(crate) env: TestEnv,

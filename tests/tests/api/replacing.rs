@@ -1,11 +1,10 @@
 //! Replacement of a pod by another one with the same name.
 
+use crate::fixture::{TestEnv, pod};
 use serde_json::json;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, Write, WriteOptions};
 use steersman_domain::{Key, Kind, NodeLedger, Object, Pod, PodPhase};
-
-use crate::fixture::{TestEnv, pod};
 
 /// Creates the same pod again for another node.
 fn replacement(old: &Pod, node: &str) -> Object {

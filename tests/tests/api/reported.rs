@@ -1,8 +1,7 @@
 //! Reported metrics: written with `POST`, and read in the form that autoscalers use.
 
-use serde_json::{Value, json};
-
 use crate::fixture::TestEnv;
+use serde_json::{Value, json};
 
 const QUEUE: &str = "/apis/external.metrics.k8s.io/v1beta1/namespaces/default/queue";
 const CUSTOM: &str = "/apis/custom.metrics.k8s.io/v1beta2/namespaces/default";

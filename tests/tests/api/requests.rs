@@ -1,10 +1,9 @@
 //! Writes over HTTP: bodies, validation, patches, subresources and rejections.
 
+use crate::fixture::{TestEnv, config, deployment, key, pod};
 use serde_json::{Value, json};
 use steersman_application::client::Client as _;
 use steersman_domain::{Kind, Pod};
-
-use crate::fixture::{TestEnv, config, deployment, key, pod};
 
 const CONFIGS: &str = "/api/v1/namespaces/default/configmaps";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";

@@ -1,10 +1,9 @@
 //! Self reviews: own identity and own permissions.
 
+use crate::fixture::{TestEnv, TestResponse, pod};
 use serde_json::{Value, json};
 use steersman_application::client::Write;
 use steersman_domain::{Kind, Uid};
-
-use crate::fixture::{TestEnv, TestResponse, pod};
 
 async fn review(env: &TestEnv, token: &str, path: &str, spec: Value) -> TestResponse {
     let value = if spec.is_null() { json!({}) } else { json!({"spec": spec}) };

@@ -1,10 +1,9 @@
 //! Virtual IP addresses of services.
 
+use crate::fixture::{TestEnv, key, object};
 use serde_json::{Value, json};
 use steersman_application::client::{Client as _, Part, Write};
 use steersman_domain::{Kind, Service};
-
-use crate::fixture::{TestEnv, key, object};
 
 fn service(name: &str, spec: Value) -> Value {
     let mut whole = json!({"ports": [{"port": 80}]});

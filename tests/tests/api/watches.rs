@@ -1,14 +1,12 @@
 //! Lists and watches, in process and over HTTP.
 
-use std::time::Duration;
-
+use crate::fixture::{TestEnv, config, key, object};
 use serde_json::{Value, json};
+use std::time::Duration;
 use steersman_application::client::{Client as _, Part, Selection, Write};
 use steersman_domain::ports::{Change, Scope, Store as _};
 use steersman_domain::selector::Selector;
 use steersman_domain::{ConfigMap, Key, Kind, Revision};
-
-use crate::fixture::{TestEnv, config, key, object};
 
 const JSON: &str = "application/json";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";

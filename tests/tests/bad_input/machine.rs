@@ -1,17 +1,15 @@
 //! Problems of the machine: ports and directories in use, and programs that cannot run.
 
+use crate::{TIMEOUT, assert_error, cluster, kubectl, steer, steer_fails};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-
-use serde_json::Value;
 use steersman_tests::load::fetch;
 use steersman_tests::manifests::Web;
 use steersman_tests::process::Signal;
 use steersman_tests::steer::{Options, SteerUp, free_port};
 use steersman_tests::wait::eventually;
-
-use crate::{TIMEOUT, assert_error, cluster, kubectl, steer, steer_fails};
 
 /// Returns the message of a service condition once it has this status.
 fn ports_bound(k: &steersman_tests::kubectl::Kubectl, service: &str, status: &str) -> String {

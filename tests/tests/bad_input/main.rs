@@ -12,7 +12,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
-
 use steersman_tests::kubectl::{Kubectl, Output};
 use steersman_tests::steer::{SteerUp, binary};
 use steersman_tests::wait::eventually;

@@ -1,12 +1,10 @@
 //! Manifests that are invalid YAML, not objects, or invalid objects.
 
+use crate::{TIMEOUT, assert_error, cluster, each, kubectl, steer, steer_fails};
 use std::path::PathBuf;
-
 use steersman_tests::manifests::Web;
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::until;
-
-use crate::{TIMEOUT, assert_error, cluster, each, kubectl, steer, steer_fails};
 
 /// A temporary file with a text.
 struct File {

@@ -1,13 +1,11 @@
 //! Nodes that must not join, and nodes that are removed.
 
+use crate::{TIMEOUT, steer, steer_fails};
 use std::time::Duration;
-
 use steersman_tests::agent::{self, Agent};
 use steersman_tests::manifests::Web;
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::until;
-
-use crate::{TIMEOUT, steer, steer_fails};
 
 /// Time for the grace period of silent nodes, and the quarantine before their pods are removed.
 const NODE_LOSS_TIMEOUT: Duration = Duration::from_secs(120);

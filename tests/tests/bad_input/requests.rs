@@ -1,8 +1,7 @@
 //! Requests that are late, too large, or not JSON.
 
-use std::fmt::Write as _;
-
 use crate::{assert_error, cluster, each, kubectl, steer};
+use std::fmt::Write as _;
 
 #[test]
 fn an_update_of_a_stale_object_is_a_conflict() {

@@ -1,8 +1,7 @@
 //! `steer simulate` with user input. It needs no cluster.
 
-use std::path::Path;
-
 use crate::{steer, steer_fails};
+use std::path::Path;
 
 /// Returns the directory of the simulation examples.
 fn examples() -> String {

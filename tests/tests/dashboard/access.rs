@@ -1,13 +1,11 @@
 //! Access control of the dashboard's listener, without a browser.
 
+use super::{cluster, origin};
+use serde_json::Value;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
-
-use serde_json::Value;
 use steersman_tests::steer::{Options, SteerUp, binary};
-
-use super::{cluster, origin};
 
 /// Sends a request with additional headers and returns the status, the headers and the body.
 fn request(origin: &str, line: &str, head: &[&str], body: &str) -> (u16, String, String) {

@@ -1,13 +1,12 @@
 //! A headless Chromium, controlled over the DevTools protocol, to test the dashboard like a user.
 
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 use steersman_tests::steer::watchdog;
 use steersman_tests::unpacked::set_library_path;
 use steersman_tests::wait::eventually;

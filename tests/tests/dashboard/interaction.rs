@@ -1,10 +1,9 @@
 //! User interactions: responsive pages, actions with a preview, and the history.
 
-use serde_json::json;
-use steersman_tests::steer::Options;
-
 use super::browser::{Browser, Page};
 use super::cluster;
+use serde_json::json;
+use steersman_tests::steer::Options;
 
 /// A healthy deployment, one with unschedulable pods, and one whose log contains markup and
 /// terminal escape sequences.

@@ -1,11 +1,10 @@
 //! A page with 10,000 pods. Creating them in a real cluster would take too long, so the browser
 //! generates the first list, and later changes are real.
 
-use serde_json::{Value, json};
-use steersman_tests::steer::Options;
-
 use super::browser::Browser;
 use super::cluster;
+use serde_json::{Value, json};
+use steersman_tests::steer::Options;
 
 /// Responds to the first request for the cluster with 10,000 pods of realistic size.
 const LIST: &str = r#"{

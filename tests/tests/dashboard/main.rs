@@ -7,7 +7,6 @@ mod large_cluster;
 mod outages;
 
 use std::time::Duration;
-
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::eventually;
 

@@ -1,10 +1,9 @@
 //! Behaviour of the dashboard when the server, the session or the history is gone.
 
-use steersman_tests::process::Signal;
-use steersman_tests::steer::{Options, SteerUp};
-
 use super::browser::Browser;
 use super::{cluster, origin};
+use steersman_tests::process::Signal;
+use steersman_tests::steer::{Options, SteerUp};
 
 #[tokio::test]
 async fn the_dashboard_resumes_after_a_server_restart() {

@@ -1,12 +1,12 @@
 //! A custom provisioner whose nodes are tasks of the test program.
 
+use super::{TIMEOUT, shim};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-
 use steersman::application::driver::world::Snapshot;
 use steersman::compat::{AsyncOrchestrator, NodeState};
 use steersman::domain::healing::HealingEvent;
@@ -16,8 +16,6 @@ use steersman::domain::{Event, Node};
 use steersman::http::JoinToken;
 use steersman::{Cluster, Healing, JoinedNode, Metrics, NodeOptions, Provisioner, RecoveryRules};
 use tokio::sync::watch;
-
-use super::{TIMEOUT, shim};
 
 /// Start number and agent of a node; `None` after the agent has ended.
 type NodeEntry = (u32, Option<JoinedNode>);

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
-
 use steersman_tests::agent::Agent;
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::eventually;

@@ -6,7 +6,6 @@ mod states;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-
 use steersman_tests::process::{self, Signal};
 use steersman_tests::steer::binary;
 use steersman_tests::wait::{eventually, until};

@@ -4,13 +4,12 @@
 mod guide;
 mod refusals;
 
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::OnceLock;
 use std::time::Duration;
-
-use serde_json::{Value, json};
 use steersman_tests::process::{self, Signal};
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::{eventually, until};

@@ -1,15 +1,13 @@
 //! `kubectl auth`: identity and permissions of the current user.
 
-use std::path::Path;
-
+use crate::{TIMEOUT, apply, each, has};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use std::path::Path;
 use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::{Kubectl, binaries};
 use steersman_tests::steer::{Options, SteerUp};
-
-use crate::{TIMEOUT, apply, each, has};
 
 fn assert_allowed(k: &Kubectl, args: &[&str]) {
     let all: Vec<&str> = ["auth", "can-i"].iter().chain(args).copied().collect();

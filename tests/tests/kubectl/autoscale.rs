@@ -1,11 +1,9 @@
 //! Autoscalers: created with `kubectl autoscale`, read in both API versions, and driven by real
 //! process usage.
 
-use std::time::Duration;
-
-use steersman_tests::manifests::Web;
-
 use crate::{TIMEOUT, apply, each, has};
+use std::time::Duration;
+use steersman_tests::manifests::Web;
 
 /// Two measurement windows, one evaluation of the autoscaler, and a margin.
 const SCALE_TIMEOUT: Duration = Duration::from_secs(90);

@@ -1,13 +1,11 @@
 //! The compatibility interface and kubectl see the same cluster.
 
+use crate::{TIMEOUT, has};
 use std::net::{Ipv4Addr, SocketAddr};
-
 use steersman::Cluster;
 use steersman::compat::{AutoScalingConfig, KubernetesOrchestrator, Pod, PodPhase};
 use steersman_tests::kubectl::{Kubectl, binaries};
 use steersman_tests::wait;
-
-use crate::{TIMEOUT, has};
 
 fn pod(pod_id: &str, name: &str) -> Pod {
     Pod { pod_id: pod_id.into(), name: name.into(), container_image: "nginx:latest".into(), ..Pod::default() }

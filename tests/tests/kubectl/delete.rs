@@ -1,10 +1,9 @@
 //! Deletion: waiting, grace periods, cascades, finalizers, namespaces.
 
+use crate::{TIMEOUT, apply, cluster, each, has};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::{Web, config_map, example_pod};
 use steersman_tests::wait::{eventually, until};
-
-use crate::{TIMEOUT, apply, cluster, each, has};
 
 /// Returns the names of the selected objects.
 fn names(kubectl: &Kubectl, kind: &str) -> String {

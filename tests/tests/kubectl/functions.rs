@@ -1,13 +1,11 @@
 //! Functions as pods: `kubectl` shows them like other pods, and `steer ask` and `steer send`
 //! communicate with them.
 
+use crate::{TIMEOUT, apply, cluster, each, has};
 use std::process::{Command, Output};
-
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::steer::binary;
 use steersman_tests::wait::eventually;
-
-use crate::{TIMEOUT, apply, cluster, each, has};
 
 fn steer(k: &Kubectl, args: &[&str]) -> Output {
     let mut command = Command::new(binary());

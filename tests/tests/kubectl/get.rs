@@ -1,11 +1,9 @@
 //! Reads: all output formats, selectors, chunks, watches, describe.
 
+use crate::{TIMEOUT, apply, each, has};
 use std::collections::BTreeSet;
-
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::{Web, config_map};
-
-use crate::{TIMEOUT, apply, each, has};
 
 /// Creates ConfigMaps c0 to c4; even ones have tier a, odd ones tier b.
 fn create_five_maps(kubectl: &Kubectl) {

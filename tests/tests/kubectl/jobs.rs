@@ -1,8 +1,7 @@
 //! Jobs with kubectl.
 
-use steersman_tests::kubectl::Kubectl;
-
 use crate::{TIMEOUT, apply, each, has};
+use steersman_tests::kubectl::Kubectl;
 
 fn job(name: &str, script: &str, more: &str) -> String {
     format!(

@@ -1,9 +1,8 @@
 //! Logs: complete, last lines, by time, of several pods, of the previous run, and live.
 
+use crate::{TIMEOUT, each, has};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::wait::eventually;
-
-use crate::{TIMEOUT, each, has};
 
 /// Creates a pod that runs a shell script, with the label `app=NAME`.
 fn script(kubectl: &Kubectl, name: &str, restart: &str, text: &str) {

@@ -26,7 +26,6 @@ mod why;
 
 use std::sync::OnceLock;
 use std::time::Duration;
-
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::steer::SteerUp;
 

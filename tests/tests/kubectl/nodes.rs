@@ -1,12 +1,11 @@
 //! Nodes: cordon, taint, drain. They use their own clusters, since a drained node would affect
 //! other tests.
 
+use crate::sets::set;
+use crate::{TIMEOUT, apply, has};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::Web;
 use steersman_tests::steer::{Options, SteerUp};
-
-use crate::sets::set;
-use crate::{TIMEOUT, apply, has};
 
 /// Runs a test with every kubectl on a cluster with two nodes.
 fn with_two_nodes(test: impl Fn(&Kubectl, &str)) {

@@ -1,10 +1,9 @@
 //! Writes: apply, create and its generators, edit, replace, patch, label, annotate, set, scale,
 //! validation.
 
+use crate::{apply, each, has};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::{Web, config_map};
-
-use crate::{apply, each, has};
 
 /// Returns one JSONPath of an object.
 #[track_caller]

@@ -1,10 +1,8 @@
 //! Probes of real processes: exec, TCP and HTTP.
 
-use std::time::{Duration, Instant};
-
-use steersman_tests::kubectl::Kubectl;
-
 use crate::{TIMEOUT, apply, each, has};
+use std::time::{Duration, Instant};
+use steersman_tests::kubectl::Kubectl;
 
 const READY: &str = "{.status.conditions[?(@.type=='Ready')].status}";
 const RESTARTS: &str = "{.status.containerStatuses[0].restartCount}";

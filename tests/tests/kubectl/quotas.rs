@@ -1,8 +1,7 @@
 //! Quotas and limit ranges with kubectl.
 
-use steersman_tests::manifests::Web;
-
 use crate::{TIMEOUT, apply, each, has};
+use steersman_tests::manifests::Web;
 
 /// A workload whose pods request a tenth of a core.
 fn web(replicas: u32) -> String {

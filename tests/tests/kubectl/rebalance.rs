@@ -1,12 +1,10 @@
 //! Load balancing of pods with the `--rebalance` flag.
 
+use crate::{TIMEOUT, apply, has};
 use std::collections::BTreeMap;
 use std::process::Command;
-
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::eventually;
-
-use crate::{TIMEOUT, apply, has};
 
 const WEB: &str = "
 apiVersion: apps/v1

@@ -1,11 +1,9 @@
 //! Deployments: rollout status, history, undo, pause, resume, restart, and waiting for them.
 
+use crate::{TIMEOUT, apply, each, has};
 use std::collections::BTreeSet;
-
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::Web;
-
-use crate::{TIMEOUT, apply, each, has};
 
 const COLOUR: &str = "{.spec.template.spec.containers[0].env[0].value}";
 

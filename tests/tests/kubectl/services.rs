@@ -1,10 +1,9 @@
 //! Manual use of services and pods: expose, run, endpoints, environment, events.
 
+use crate::{TIMEOUT, apply, each, has};
 use steersman_tests::load::{Phase, fetch};
 use steersman_tests::manifests::{Web, example_pod};
 use steersman_tests::wait::{eventually, until};
-
-use crate::{TIMEOUT, apply, each, has};
 
 #[test]
 fn an_exposed_deployment_responds_at_its_address() {

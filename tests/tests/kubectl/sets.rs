@@ -1,8 +1,7 @@
 //! DaemonSets, StatefulSets and disruption budgets.
 
-use steersman_tests::kubectl::Kubectl;
-
 use crate::{TIMEOUT, apply, each, has};
+use steersman_tests::kubectl::Kubectl;
 
 pub(crate) fn set(kind: &str, name: &str, colour: &str, more: &str) -> String {
     format!(

@@ -1,11 +1,9 @@
 //! `kubectl top`: measured usage of real processes.
 
+use crate::{apply, each};
 use std::time::{Duration, Instant};
-
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::example_pod;
-
-use crate::{apply, each};
 
 /// Two measurement windows and a margin.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(60);

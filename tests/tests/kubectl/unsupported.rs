@@ -1,8 +1,7 @@
 //! Unsupported features are rejected immediately with a message.
 
-use steersman_tests::manifests::example_pod;
-
 use crate::{apply, each, has};
+use steersman_tests::manifests::example_pod;
 
 #[test]
 fn unsupported_features_are_rejected_with_a_message() {

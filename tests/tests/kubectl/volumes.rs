@@ -1,11 +1,9 @@
 //! Persistent volumes, as in the example.
 
+use crate::{TIMEOUT, apply, each, has};
 use std::path::PathBuf;
-
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::wait::eventually;
-
-use crate::{TIMEOUT, apply, each, has};
 
 /// The example with two pods.
 fn example() -> String {

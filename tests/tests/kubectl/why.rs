@@ -1,12 +1,10 @@
 //! Explanations of scheduling decisions with `steer why` and the API.
 
-use std::process::Command;
-
+use crate::{TIMEOUT, apply, has};
 use serde_json::Value;
+use std::process::Command;
 use steersman_tests::process::Signal;
 use steersman_tests::steer::{Options, SteerUp, binary};
-
-use crate::{TIMEOUT, apply, has};
 
 const PODS: &str = "
 apiVersion: v1

@@ -1,17 +1,15 @@
 //! A cluster in the background, the user's kubeconfig, and notifications to the service manager.
 
+use super::TIMEOUT;
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
-
 use steersman_tests::kubectl::{Kubectl, binaries};
 use steersman_tests::process::{self, Signal};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::until;
-
-use super::TIMEOUT;
 
 /// A user with a home of its own. Whatever still runs there at the end is killed.
 struct User(tempfile::TempDir);

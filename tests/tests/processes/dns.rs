@@ -1,16 +1,14 @@
 //! Pods that resolve each other by DNS name, on one host and across two.
 
+use super::TIMEOUT;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-
 use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::load::fetch;
 use steersman_tests::netns::Hosts;
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::eventually;
-
-use super::TIMEOUT;
 
 const PODS: usize = 4;
 

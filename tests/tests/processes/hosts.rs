@@ -1,8 +1,8 @@
 //! A service with pods of several agents, on one host and on two connected ones.
 
+use super::{TIMEOUT, serve, version, wait_for_responses};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-
 use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::load::{Load, LoadConfig, fetch};
@@ -10,8 +10,6 @@ use steersman_tests::manifests::Web;
 use steersman_tests::netns::Hosts;
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::wait::{eventually, until};
-
-use super::{TIMEOUT, serve, version, wait_for_responses};
 
 const READY: &str = "{.status.conditions[?(@.type==\"Ready\")].status}";
 

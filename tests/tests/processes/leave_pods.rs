@@ -1,13 +1,11 @@
 //! Pods that keep running without `steer`, after a requested stop and after a crash.
 
+use super::{TIMEOUT, pods, serve, serving, version};
 use std::process::Command;
-
 use steersman_tests::manifests::Web;
 use steersman_tests::process::Signal;
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::until;
-
-use super::{TIMEOUT, pods, serve, serving, version};
 
 const LEAVE_PODS: [&str; 3] = ["--default-runtime", "process", "--leave-pods"];
 

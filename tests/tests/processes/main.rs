@@ -21,7 +21,6 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
-
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::load::{Load, LoadConfig, Phase, fetch};
 use steersman_tests::manifests::Web;

@@ -1,15 +1,13 @@
 //! A real Prometheus scrapes `/metrics`, with a client certificate and with a bearer token.
 
+use super::{Options, SteerUp, TIMEOUT, Web, fetch, serve, version};
+use base64::Engine as _;
+use serde_json::{Value, json};
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
-
-use base64::Engine as _;
-use serde_json::{Value, json};
 use steersman_tests::agent::Agent;
 use steersman_tests::prometheus::{Prometheus, program};
-
-use super::{Options, SteerUp, TIMEOUT, Web, fetch, serve, version};
 
 /// Writes the certificates of a kubeconfig to files and returns Prometheus' `tls_config`.
 fn tls(kubeconfig: &Path, dir: &Path) -> Value {

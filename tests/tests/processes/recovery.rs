@@ -1,16 +1,14 @@
 //! Nodes as processes: recovery of nodes and pods after a kill, a pause or a permanent failure.
 
+use super::{TIMEOUT, pods, serving, version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
-
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::Web;
 use steersman_tests::process::{self, Signal};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::{eventually, until};
-
-use super::{TIMEOUT, pods, serving, version};
 
 /// Returns the agents of a cluster by node name.
 fn agents(data: &Path) -> BTreeMap<String, u32> {

@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-
 use steersman::simulation::{SimulatedCluster, Simulation, size};
 use steersman::{Autoscaling, Metrics};
 use steersman_domain::ports::{AutoScaler, ContainerReading, MetricsSource, PodReading, ScaleDecision, ScaleInput};

@@ -1,14 +1,12 @@
 //! Containers that crash repeatedly.
 
-use std::time::Duration;
-
+use crate::Web;
+use crate::fixture::{Setup, check, slow_to_open};
 use serde_json::json;
+use std::time::Duration;
 use steersman_domain::ports::ContainerSpec;
 use steersman_domain::{Pod, Time};
 use steersman_driver::node_agent::SimulatedLife;
-
-use crate::Web;
-use crate::fixture::{Setup, check, slow_to_open};
 
 /// Exits two seconds after its start.
 fn crashes_after_2s(spec: &ContainerSpec) -> SimulatedLife {

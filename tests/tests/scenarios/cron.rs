@@ -1,16 +1,14 @@
 //! CronJobs: days pass in milliseconds, and every scheduled time gets exactly one Job.
 
+use crate::fixture::{Setup, TestEnv, check};
+use crate::history::{History, State};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-use serde_json::{Value, json};
 use steersman_application::client::Propagation;
 use steersman_domain::ports::{Change, ContainerSpec};
 use steersman_domain::{CronJob, Event, Job, Kind, Object, Time};
 use steersman_driver::node_agent::SimulatedLife;
-
-use crate::fixture::{Setup, TestEnv, check};
-use crate::history::{History, State};
 
 /// The image contains the duration in seconds and the result: `90`, `5-failed`.
 fn life_from_image(spec: &ContainerSpec) -> SimulatedLife {

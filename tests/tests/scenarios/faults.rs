@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
 use steersman_domain::ports::{ListPage, WatchStream};
 use steersman_domain::{Key, Revision, Stored};

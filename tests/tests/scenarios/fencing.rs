@@ -1,14 +1,12 @@
 //! Unique pods on unreachable nodes: they end there before a replacement starts.
 
+use crate::fixture::{Setup, TestEnv, check, node_name};
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-
-use serde_json::{Value, json};
 use steersman::simulation::SimulatedCluster;
 use steersman_domain::Pod;
-
-use crate::fixture::{Setup, TestEnv, check, node_name};
 
 /// A StatefulSet with one pod, which tolerates an unreachable node for this many seconds.
 fn database(toleration_s: i64) -> Value {

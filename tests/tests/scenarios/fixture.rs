@@ -1,10 +1,11 @@
 //! The simulated cluster with helpers for the scenarios, and components that can crash.
 
+use crate::faults::CrashingClient;
+use crate::history::{self, History, State};
+use serde_json::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-
-use serde_json::Value;
 use steersman::simulation::{Resources, SimulatedCluster, SimulatedLife, Simulation, SimulationBuilder, size};
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Propagation, WriteOptions};
 use steersman_application::controllers as reconcile;
@@ -15,9 +16,6 @@ use steersman_driver::api::Api;
 use steersman_driver::controllers::{self, ControllerHost, ReasonLog};
 use steersman_driver::scheduler::{self, Records, SchedulerCore};
 use steersman_driver::spawner::SpawnHandle;
-
-use crate::faults::CrashingClient;
-use crate::history::{self, History, State};
 
 /// Time limit for an undisturbed cluster to go idle, above the longest back-off plus a rollout
 /// deadline.

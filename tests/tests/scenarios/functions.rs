@@ -1,9 +1,8 @@
 //! Functions as pods in virtual time: they are healed, scaled and called like other workloads, and
 //! a seed determines the trace.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
+use std::time::Duration;
 use steersman::functions::{BALANCE, Context, InCluster, Registry};
 use steersman::simulation::{SimulatedCluster, Simulation, size};
 use steersman_application::snapshot::Snapshot;

@@ -1,11 +1,10 @@
 //! Garbage collection: the three deletion policies for owners, and the deletion of a namespace.
 
+use crate::Web;
+use crate::fixture::{Setup, TestEnv, check, key};
 use serde_json::json;
 use steersman_application::client::{Client as _, DeleteOptions, Propagation};
 use steersman_domain::{Deployment, Key, Kind, Pod, ReplicaSet};
-
-use crate::Web;
-use crate::fixture::{Setup, TestEnv, check, key};
 
 async fn up(env: &TestEnv) {
     env.create(Web::default().deployment()).await;

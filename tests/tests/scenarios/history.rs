@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-
 use steersman::simulation::{Entry, Trace};
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::ledger::{Resources, counts};

@@ -1,17 +1,15 @@
 //! Jobs: required successes, limits on failures, and exact pod counts in all cases.
 
+use crate::fixture::{Setup, TestEnv, check};
+use crate::history::{History, State};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-use serde_json::{Value, json};
 use steersman_application::client::{Client as _, DeleteOptions, Propagation};
 use steersman_domain::meta::condition;
 use steersman_domain::ports::{Change, ContainerSpec};
 use steersman_domain::{Condition, Event, Job, Kind, Namespace, Object, Pod, PodPhase, Resource as _, Time};
 use steersman_driver::node_agent::SimulatedLife;
-
-use crate::fixture::{Setup, TestEnv, check};
-use crate::history::{History, State};
 
 /// Exits after four seconds with the result in its image: `exit-1`, or `exit-1-of-2` if only index
 /// 2 fails.

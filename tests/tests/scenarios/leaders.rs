@@ -1,15 +1,17 @@
 //! Leader changes. A paused former leader that resumes without knowing about its successor must not
 //! change anything.
 
+use crate::Web;
+use crate::fixture::{Setup, TestEnv, check};
+use crate::history::State;
+use async_trait::async_trait;
+use serde_json::{Value, json};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-
-use async_trait::async_trait;
-use serde_json::{Value, json};
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
 use steersman_application::controllers as reconcile;
 use steersman_domain::ports::{
@@ -20,10 +22,6 @@ use steersman_driver::controllers::{self, ControllerHost, ReasonLog};
 use steersman_driver::leadership::{Fenced, Gate};
 use steersman_driver::spawner::{SpawnHandle, Task};
 use tokio::sync::watch;
-
-use crate::Web;
-use crate::fixture::{Setup, TestEnv, check};
-use crate::history::State;
 
 /// The leadership information of a server.
 struct FakeConsensus(watch::Sender<Leadership>);

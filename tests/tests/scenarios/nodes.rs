@@ -1,15 +1,13 @@
 //! Nodes that become silent, return, shrink, or are lost permanently.
 
+use crate::Web;
+use crate::fixture::{Setup, check, node_name};
+use crate::history::State;
 use std::time::Duration;
-
 use steersman_application::client::Propagation;
 use steersman_domain::ledger::Resources;
 use steersman_domain::meta::condition;
 use steersman_domain::{Kind, Node, Pod};
-
-use crate::Web;
-use crate::fixture::{Setup, check, node_name};
-use crate::history::State;
 
 /// Returns the active pods on a node.
 fn pods_on<'a>(state: &'a State, node: &str) -> Vec<&'a Pod> {

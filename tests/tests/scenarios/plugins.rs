@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::time::Duration;
-
 use steersman::Scheduling;
 use steersman::simulation::{Simulation, size};
 use steersman_application::scheduling::{

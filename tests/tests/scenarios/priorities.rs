@@ -1,16 +1,14 @@
 //! Preemption by priority, and gang scheduling.
 
-use std::time::Duration;
-
+use crate::Web;
+use crate::fixture::{Setup, TestEnv, check, key, node_name};
+use crate::history::State;
 use serde_json::{Value, json};
+use std::time::Duration;
 use steersman_application::client::Write;
 use steersman_domain::ledger::Resources;
 use steersman_domain::meta::condition;
 use steersman_domain::{Event, GANG, GANG_SIZE, Kind, Pod, Uid};
-
-use crate::Web;
-use crate::fixture::{Setup, TestEnv, check, key, node_name};
-use crate::history::State;
 
 /// Nodes with one core.
 fn small(nodes: usize) -> Setup {

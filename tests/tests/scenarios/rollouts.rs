@@ -1,18 +1,16 @@
 //! Deployments: creation, scaling, updates, rollbacks, stuck rollouts, and crashing controllers.
 
+use crate::fixture::{Setup, TestEnv, check, slow_to_open};
+use crate::history::{State, image};
+use crate::{Web, set_version};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-use serde_json::{Value, json};
 use steersman_application::client::{Client as _, WriteOptions};
 use steersman_domain::meta::condition;
 use steersman_domain::ports::ContainerSpec;
 use steersman_domain::{Deployment, EndpointSlice, Kind, Object, ReplicaSet};
 use steersman_driver::node_agent::SimulatedLife;
-
-use crate::fixture::{Setup, TestEnv, check, slow_to_open};
-use crate::history::{State, image};
-use crate::{Web, set_version};
 
 /// Creates `web` and waits until all its pods are ready.
 async fn up(env: &TestEnv, web: &Web) {

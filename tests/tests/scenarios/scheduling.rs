@@ -1,15 +1,13 @@
 //! Many pods, many nodes and several schedulers.
 
+use crate::Web;
+use crate::fixture::{Setup, check};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-use serde_json::json;
 use steersman_domain::ledger::Resources;
 use steersman_domain::meta::condition;
 use steersman_domain::{Deployment, Node, Pod};
-
-use crate::Web;
-use crate::fixture::{Setup, check};
 
 /// Returns the number of pods per node.
 fn spread(state: &crate::history::State) -> BTreeMap<String, usize> {

@@ -31,9 +31,8 @@
 //!
 //! For objects outside the namespace `default`, add `in=NAMESPACE`.
 
-use std::time::Duration;
-
 use datadriven::TestCase;
+use std::time::Duration;
 use steersman::Rebalancing;
 use steersman::compat::{AsyncOrchestrator, default_nodes};
 use steersman::simulation::{Names, Order, SimulatedCluster, SimulatedNode, Simulation, SimulationBuilder, size};

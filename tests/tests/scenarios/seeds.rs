@@ -1,19 +1,17 @@
 //! Runs are a function of the seed: the same seed gives the same trace. Other seeds give other
 //! interleavings, and the invariants hold in all of them.
 
+use crate::fixture::{Setup, TestEnv, check, node_name, slow_to_open};
+use crate::history::History;
+use crate::{Web, set_version};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
-
-use serde_json::json;
 use steersman::simulation::{SimulatedLife, Simulation, TraceHash, size};
 use steersman_application::client::Propagation;
 use steersman_domain::ports::ContainerSpec;
 use steersman_domain::{Kind, Pod};
-
-use crate::fixture::{Setup, TestEnv, check, node_name, slow_to_open};
-use crate::history::History;
-use crate::{Web, set_version};
 
 /// Number of seeds.
 const SEEDS: u64 = 30;

@@ -1,14 +1,12 @@
 //! DaemonSets and StatefulSets: one pod per node, and pods with stable names.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
-use serde_json::{Value, json};
-use steersman_application::client::Propagation;
-use steersman_domain::{ControllerRevision, DaemonSet, Kind, Pod, StatefulSet};
-
 use crate::fixture::{Setup, check};
 use crate::history::{History, State, image};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use steersman_application::client::Propagation;
+use steersman_domain::{ControllerRevision, DaemonSet, Kind, Pod, StatefulSet};
 
 fn set(kind: &str, version: &str, spec: Value) -> Value {
     let mut set = json!({

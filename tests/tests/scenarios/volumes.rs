@@ -1,15 +1,13 @@
 //! Persistent volumes that bind pods to their nodes.
 
+use crate::fixture::{Setup, check};
+use crate::history::{History, State};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-use serde_json::{Value, json};
 use steersman_application::client::Propagation;
 use steersman_domain::meta::condition;
 use steersman_domain::{Kind, PersistentVolume, PersistentVolumeClaim, Pod};
-
-use crate::fixture::{Setup, check};
-use crate::history::{History, State};
 
 /// A StatefulSet `own` with a claim `data` per pod.
 fn set(replicas: i32, when_scaled: &str) -> Value {

@@ -1,11 +1,9 @@
 //! Test binaries built by cargo.
 
+use crate::run::{capture, cargo};
+use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::Stdio;
-
-use anyhow::{Context, Result};
-
-use crate::run::{capture, cargo};
 
 /// The packages of all tests except the simulator's. Every task uses the same selection, since
 /// cargo unifies features and would otherwise compile the same crates again.

@@ -1,15 +1,13 @@
 //! `compare`: sends the same requests to `steer` and to a real kube-apiserver. See `tests/compare`
 //! for the requests and the comparison.
 
-use std::path::PathBuf;
-use std::process::Command;
-
-use anyhow::{Context, Result};
-
 use crate::binaries::SELECTED;
 use crate::conda;
 use crate::kubectl::on_path;
 use crate::run::{cargo, run, target_dir};
+use anyhow::{Context, Result};
+use std::path::PathBuf;
+use std::process::Command;
 
 /// Downloads Kubernetes, builds both sides and compares them with these files, or with those of the
 /// tree by default.

@@ -1,13 +1,11 @@
 //! Programs from conda-forge, installed once in `target/tools` with `micromamba`.
 
-use std::path::PathBuf;
-use std::process::{Command, Stdio};
-
-use anyhow::{Context, Result};
-
 use crate::kubectl::on_path;
 use crate::run::run;
 use crate::tools::tools_dir;
+use anyhow::{Context, Result};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 /// Returns the directory with the programs of some packages, installed as `name` in `target/tools`.
 ///

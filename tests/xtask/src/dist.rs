@@ -9,12 +9,10 @@ mod elf;
 mod licences;
 mod machine;
 
+use crate::run::{capture, run, target_dir};
+use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-use anyhow::{Context, Result, bail};
-
-use crate::run::{capture, run, target_dir};
 
 /// Version of the packages, that of the workspace.
 const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -1,14 +1,12 @@
 //! The kubectl versions for end-to-end tests: Debian's (1.20), downloaded once, and that of the
 //! machine if there is one.
 
+use crate::packages::programs;
+use crate::run::capture;
+use anyhow::{Context, Result};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-
-use anyhow::{Context, Result};
-
-use crate::packages::programs;
-use crate::run::capture;
 
 /// The Debian package with kubectl 1.20, the oldest supported client.
 const PACKAGE: &str = "kubernetes-client";

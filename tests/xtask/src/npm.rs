@@ -1,13 +1,11 @@
 //! npm packages, downloaded once to `target/tools`. Tests only read their files; nothing of them is
 //! executed here.
 
-use std::path::PathBuf;
-use std::process::{Command, Stdio};
-
-use anyhow::{Context, Result};
-
 use crate::run::run;
 use crate::tools::tools_dir;
+use anyhow::{Context, Result};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 /// Returns the directory with the files of a package, given as `NAME@VERSION`.
 ///

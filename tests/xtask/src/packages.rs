@@ -1,14 +1,12 @@
 //! Debian packages, downloaded once and unpacked in `target/tools` without installing them.
 
+use crate::run::{capture, is_root, run};
+use crate::tools::tools_dir;
+use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-
-use anyhow::{Context, Result, bail};
-
-use crate::run::{capture, is_root, run};
-use crate::tools::tools_dir;
 
 /// Packages with required files other than libraries.
 const DATA: [&str; 1] = ["chromium-common"];

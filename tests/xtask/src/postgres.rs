@@ -1,11 +1,9 @@
 //! PostgreSQL for store tests: the installed Debian package, or else that package and its missing
 //! libraries, unpacked once.
 
-use std::path::{Path, PathBuf};
-
-use anyhow::{Context, Result};
-
 use crate::packages::{depends, with_libraries};
+use anyhow::{Context, Result};
+use std::path::{Path, PathBuf};
 
 /// The Debian package that depends on the current server package.
 const PACKAGE: &str = "postgresql";

@@ -1,11 +1,9 @@
 //! Packages of PyPI, installed once below `target`.
 
+use crate::run::{run, target_dir};
+use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-
-use anyhow::{Context, Result};
-
-use crate::run::{run, target_dir};
 
 /// The only dependency of the Python package.
 const PACKAGE: &str = "PyYAML==6.0.3";

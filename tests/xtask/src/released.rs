@@ -1,14 +1,12 @@
 //! `released` and `semver`: this tree beside the commit whose interfaces it promises to keep. See `docs/compatibility.md`.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use anyhow::{Context, Result};
-
 use crate::binaries::SELECTED;
 use crate::kubectl::kubectls;
 use crate::run::{Steps, cargo, run, target_dir};
 use crate::tools;
+use anyhow::{Context, Result};
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// The commit that counts as released.
 const COMMIT: &str = "790b5b7";

@@ -2,11 +2,10 @@
 //!
 //! Output is only captured on request, so that users see the original messages of each tool.
 
+use anyhow::{Context, Result, bail};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Instant;
-
-use anyhow::{Context, Result, bail};
 
 /// Returns the root of the workspace, based on the location of this crate.
 ///

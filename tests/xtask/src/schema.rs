@@ -11,13 +11,12 @@ mod bindings;
 mod messages;
 
 use anyhow::{Context as _, Result, bail};
+use bindings::{Binding, BindingField};
+use messages::{Message, MessageField};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-use bindings::{Binding, BindingField};
-use messages::{Message, MessageField};
 
 /// The Kubernetes release of `k8s-openapi` whose fields match the `k8s-pb` in use.
 const RELEASE: &str = "v1_35";

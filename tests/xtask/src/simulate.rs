@@ -1,9 +1,8 @@
 //! `cargo xtask simulate`: builds the simulator with optimization and assertions, and runs it with
 //! the given arguments.
 
-use anyhow::Result;
-
 use crate::run::{cargo, run};
+use anyhow::Result;
 
 /// Runs the simulator.
 ///

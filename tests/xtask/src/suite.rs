@@ -1,13 +1,5 @@
 //! `test`: runs all unit, integration and documentation tests with the required tools.
 
-use std::ffi::OsString;
-use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
-use std::process::{Command, Stdio};
-use std::time::Instant;
-
-use anyhow::{Context, Result, bail};
-
 use crate::binaries::{self, Binary};
 use crate::kubectl::{kubectls, version};
 use crate::npm;
@@ -16,6 +8,12 @@ use crate::postgres::postgres;
 use crate::python;
 use crate::run::{cargo, is_root, run, target_dir};
 use crate::tally::Tally;
+use anyhow::{Context, Result, bail};
+use std::ffi::OsString;
+use std::io::{BufRead as _, BufReader};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Instant;
 
 /// The simulator covers minutes of virtual time per seed, which is only fast with optimization.
 const SIMULATOR: [&str; 4] = ["--package", "steersman-simulator", "--profile", "simulation"];

@@ -1,12 +1,10 @@
 //! Tools that are built or downloaded once to `target/tools`.
 
-use std::path::PathBuf;
-use std::process::Command;
-
-use anyhow::{Context, Result};
-
 use crate::conda;
 use crate::run::{capture, cargo, run, target_dir};
+use anyhow::{Context, Result};
+use std::path::PathBuf;
+use std::process::Command;
 
 /// Versions of cargo-deny that support `deny.toml`.
 const CARGO_DENY: [&str; 2] = ["0.19.", "0.20."];

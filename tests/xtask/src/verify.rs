@@ -1,10 +1,9 @@
 //! `verify` and `fix`: all checks of the tree except tests.
 
-use anyhow::Result;
-
 use crate::run::{Steps, cargo, run};
 use crate::schema;
 use crate::tools;
+use anyhow::Result;
 
 /// Checks formatting, lints, the minimal crate, the documentation, the licences, bans and sources
 /// of all dependencies, and that the generated field tables are current.

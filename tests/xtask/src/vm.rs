@@ -5,19 +5,17 @@
 //! Needs the Debian package `qemu-system-x86` (installed, or on `PATH`), and downloads the kernel
 //! and busybox.
 
-use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-
-use anyhow::{Context, Result, bail};
-
 use crate::binaries;
 use crate::kubectl::on_path;
 use crate::packages::{apt_options, download};
 use crate::run::{capture, is_root, run};
 use crate::tools::tools_dir;
+use anyhow::{Context, Result, bail};
+use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 /// The package that depends on the newest kernel for virtual machines.
 const KERNEL: &str = "linux-image-cloud-amd64";

@@ -15,9 +15,6 @@ mod servers;
 mod status;
 mod watch;
 
-pub use join::{join_cluster, join_servers};
-pub use renew::keep_renewed;
-
 use crate::auth::pki::Identity;
 use crate::node::log_relay::decode_log_request;
 use crate::wire::body::Body;
@@ -28,6 +25,8 @@ use futures_util::stream;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+pub use join::{join_cluster, join_servers};
+pub use renew::keep_renewed;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

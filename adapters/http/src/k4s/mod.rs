@@ -8,7 +8,6 @@ mod functions;
 mod serve;
 
 pub use functions::FunctionNames;
-
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client, Part, Selection, Write, WriteOptions};

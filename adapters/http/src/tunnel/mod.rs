@@ -14,12 +14,11 @@ mod stream;
 mod tests;
 
 pub use client::{OpenFailure, TunnelClient};
+use http::{HeaderMap, HeaderValue};
 pub use keys::TunnelKeys;
 pub use server::{Call, serve_tunnel};
-pub use stream::TunnelStream;
-
-use http::{HeaderMap, HeaderValue};
 use std::net::SocketAddrV4;
+pub use stream::TunnelStream;
 
 /// Header with the UID of the pod.
 const POD_HEADER: &str = "steersman-pod";

@@ -1,10 +1,9 @@
 //! Detection of duplicate keys in JSON objects, which a parsed value no longer shows.
 
+use super::{FieldProblem, Path, ProblemKind};
 use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeSet;
 use std::fmt;
-
-use super::{FieldProblem, Path, ProblemKind};
 
 /// Invalid JSON, with line and column.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -13,14 +13,13 @@ mod segments;
 #[cfg(test)]
 mod tests;
 
+use self::memory::LogCache;
 pub(crate) use self::records::{Ballot, MembersText, Record, VoteFloor};
 pub use self::segments::LogError;
-pub(crate) use crate::log::reader::EntryReader;
-
-use self::memory::LogCache;
 use self::segments::{LogLimits, Segments};
 use crate::disk::{Disk, Lane, is_full};
 use crate::log::index::FrameIndex;
+pub(crate) use crate::log::reader::EntryReader;
 use crate::types::{Entry, LogId, Types, Vote};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use parking_lot::Mutex;

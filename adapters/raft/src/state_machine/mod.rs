@@ -9,7 +9,6 @@ pub(crate) use self::applied_requests::AppliedRequests;
 pub(crate) use self::pending_results::{ApplyResult, PendingResults};
 pub(crate) use self::snapshots::SnapshotFile;
 pub(crate) use self::snapshots::SnapshotStore;
-
 use crate::command::{Operation, ProposalId};
 use crate::disk::is_full;
 use crate::log::Log;

@@ -1,12 +1,11 @@
 //! A minimal relay as the baseline of the proxy: one thread, one epoll, no choice of endpoints, no
 //! metrics, no limits. It shows the least that any relay between two sockets costs on this machine.
 
+use rustix::event::epoll;
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddrV4, TcpListener, TcpStream};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-
-use rustix::event::epoll;
 
 /// Maximum number of events per poll.
 const EVENTS: usize = 64;

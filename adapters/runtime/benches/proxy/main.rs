@@ -13,16 +13,15 @@
 
 mod bare;
 
-use std::error::Error;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::time::{Duration, Instant};
-
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
+use std::error::Error;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::time::{Duration, Instant};
 use steersman_runtime::proxy::{
     AppProtocol, Endpoint, EndpointState, PodUid, PortSpec, Protocol, Proxy, ProxyConfig, ServiceKey, ServiceSpec,
     SessionAffinity,

@@ -4,16 +4,14 @@
 //! draining flag under one lock, so that no connection is missed by a drain. A [`Backend`] is that
 //! pod behind one Service port.
 
+use super::spec::{Endpoint, PodUid};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-
-use super::spec::{Endpoint, PodUid};
 
 #[derive(Debug)]
 pub(super) struct Pod {

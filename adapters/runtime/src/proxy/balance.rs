@@ -1,15 +1,13 @@
 //! Load balancing: round robin over the ready endpoints. Endpoints with a recent connect failure
 //! come last, and session affinity prefers the client's previous endpoint.
 
+use super::backend::{Backend, Lease, Pod};
+use super::spec::{Endpoint, EndpointState, SessionAffinity};
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
-
 use tokio::time::Instant;
-
-use super::backend::{Backend, Lease, Pod};
-use super::spec::{Endpoint, EndpointState, SessionAffinity};
 
 /// The endpoints of one Service port.
 #[derive(Debug)]

@@ -1,12 +1,10 @@
 //! Binds Service ports. An error names the address, the cause and the remedy.
 
+use super::spec::{Protocol, ServiceKey};
+use socket2::{Domain, SockRef, Socket, Type};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4, TcpListener, UdpSocket};
 use std::sync::Arc;
-
-use socket2::{Domain, SockRef, Socket, Type};
-
-use super::spec::{Protocol, ServiceKey};
 
 /// First unprivileged port on Linux by default.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;

@@ -2,7 +2,6 @@
 //! as log files and new processes. So excess connections wait in the backlog instead.
 
 use std::sync::Arc;
-
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// File descriptors per proxied connection: the sockets of client and endpoint.

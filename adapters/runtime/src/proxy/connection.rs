@@ -1,20 +1,18 @@
 //! A client connection from accept to close: choose an endpoint, connect, relay.
 
-use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::Arc;
-use std::time::Duration;
-
-use socket2::SockRef;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
-use tokio::time::timeout;
-
 use super::backend::{Backend, Lease};
 use super::bind::tune_for_loopback;
 use super::port::Port;
 use super::tunnel::{Target, Upstream};
 use super::{relay, relay_http};
+use socket2::SockRef;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
 
 /// Maximum number of retries for connects that fail for lack of local resources. Delays start at 10
 /// ms and double, 310 ms in all; then the client gets an error.

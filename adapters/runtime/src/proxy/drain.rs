@@ -1,9 +1,8 @@
 //! The handle of a pod that was removed from the proxy.
 
+use super::backend::Pod;
 use std::sync::Arc;
 use std::time::Duration;
-
-use super::backend::Pod;
 
 /// A draining pod, which gets no new connections. Dropping this value changes nothing.
 #[derive(Debug, Clone)]

@@ -5,9 +5,8 @@
 //! Anything that the parser does not understand makes the exchange *opaque*: all further bytes pass
 //! unchanged and untracked, which is always safe.
 
-use std::collections::VecDeque;
-
 use super::http_body::Body;
+use std::collections::VecDeque;
 
 /// Maximum size of a tracked head. Servers commonly reject far smaller ones.
 pub(super) const MAX_HEAD_BYTES: usize = 16 * 1024;

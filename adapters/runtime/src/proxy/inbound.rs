@@ -4,16 +4,6 @@
 //! clients. So this proxy alone decides when a terminating pod has no connections left, however
 //! many hosts send traffic to it.
 
-use std::fmt;
-use std::io;
-use std::net::Ipv4Addr;
-use std::sync::Arc;
-use std::time::Duration;
-
-use tokio::net::{TcpStream, UdpSocket};
-use tokio::sync::{OwnedSemaphorePermit, watch};
-use tokio::time::timeout;
-
 use super::backend::{ConnectionGuard, Pod};
 use super::connection::connect;
 use super::datagrams;
@@ -23,6 +13,14 @@ use super::server::Proxy;
 use super::shared::halted;
 use super::spec::Protocol;
 use super::tunnel::{PodStream, Target};
+use std::fmt;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::timeout;
 
 /// Time to wait for an unknown pod: the other node may have received the endpoint list earlier.
 const UNKNOWN_POD_TIMEOUT: Duration = Duration::from_secs(1);

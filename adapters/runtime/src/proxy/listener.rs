@@ -1,21 +1,19 @@
 //! The task of one Service port. It binds the port with retries, accepts connections within the
 //! descriptor budget, and owns them, so that they end with the task.
 
-use std::future::Future;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
-use std::time::Duration;
-
-use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
-use tokio::task::JoinSet;
-
 use super::bind::{BoundSocket, PortProblem, PortState, bind_port, out_of_descriptors};
 use super::budget::PER_LISTENER;
 use super::connection::{is_local_exhaustion, serve};
 use super::port::Port;
 use super::shared::halted;
 use super::udp;
+use std::future::Future;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
+use tokio::task::JoinSet;
 
 /// Bounds of the delay after a failed accept: long enough for file descriptors to be freed, and
 /// short enough to go unnoticed.

@@ -1,12 +1,10 @@
 //! Metrics of a Service, stored as atomics and read as one snapshot.
 
+use super::spec::ServiceKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-
 use steersman_domain::ports::{Family, Page, Value};
-
-use super::spec::ServiceKey;
 
 const CONNECTIONS: Family<'_> =
     Family::counter("steersman_service_connections", "Connections to a Service, and clients of its UDP ports.");

@@ -1,10 +1,9 @@
 //! The pods behind all ports of a proxy.
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
-
 use super::backend::Pod;
 use super::spec::{Endpoint, PodUid};
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
 /// Maximum number of drained pods to remember, so that an endpoint list from before the drain does
 /// not revive them. Such lists are seconds old, and fewer pods than this end on one host in that

@@ -1,17 +1,15 @@
 //! The state that all tasks of one Service port share.
 
-use std::net::Ipv4Addr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use parking_lot::Mutex;
-use tokio::time::Instant;
-
 use super::backend::{Backend, Lease};
 use super::balance::Table;
 use super::bind::{BindRequest, PortReport, PortState};
 use super::metrics::Counters;
 use super::shared::Shared;
+use parking_lot::Mutex;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::time::Instant;
 
 /// One Service port on one virtual IP.
 pub(super) struct Port {

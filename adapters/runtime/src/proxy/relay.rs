@@ -2,15 +2,13 @@
 //! connections of a worker thread share a scratch buffer. A connection allocates memory only for
 //! bytes that the other side does not accept yet.
 
+use super::metrics::RelayedBytes;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-use super::metrics::RelayedBytes;
 
 /// Maximum number of bytes per read. The largest UDP datagram fits, too.
 const SCRATCH_BYTES: usize = 64 * 1024;

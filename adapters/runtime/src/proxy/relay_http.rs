@@ -2,21 +2,19 @@
 //! `Connection: close` to responses of a draining endpoint, and leaves that endpoint as soon as no
 //! request is pending.
 
-use std::future::{Future, poll_fn};
-use std::io;
-use std::mem::MaybeUninit;
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll, ready};
-
-use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
-
 use super::backend::Backend;
 use super::http::{Exchange, Scan};
 use super::metrics::RelayedBytes;
 use super::relay::{Flow, with_scratch};
 use super::tunnel::Upstream;
+use socket2::SockRef;
+use std::future::{Future, poll_fn};
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 
 /// One direction, and an incomplete head.
 #[derive(Debug, Default)]

@@ -1,18 +1,6 @@
 //! The proxy itself: turns Service specs into listening ports, and tracks which pods accept
 //! connections.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::Arc;
-
-use parking_lot::Mutex;
-use steersman_domain::ports::{Meter, Page};
-use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::task::JoinSet;
-use tokio::time::Instant;
-
 use super::backend::Pod;
 use super::bind::{BindRequest, Binder, PortReport, SystemBinder};
 use super::budget::Budget;
@@ -25,6 +13,16 @@ use super::port::Port;
 use super::shared::Shared;
 use super::spec::{AppProtocol, ApplyError, Endpoint, PodUid, PortSpec, Protocol, ServiceKey, ServiceSpec};
 use super::tunnel::Tunnel;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+use steersman_domain::ports::{Meter, Page};
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 /// Maximum number of queued reports. Further ones are dropped; [`Proxy::ports`] always has the
 /// current state.

@@ -1,13 +1,11 @@
 //! The state that all ports of a proxy share.
 
-use std::sync::Arc;
-
-use tokio::sync::{mpsc, watch};
-
 use super::bind::{Binder, PortReport};
 use super::budget::Budget;
 use super::config::ProxyConfig;
 use super::tunnel::Tunnel;
+use std::sync::Arc;
+use tokio::sync::{mpsc, watch};
 
 /// The state that all ports of a proxy share.
 pub(super) struct Shared {

@@ -1,16 +1,14 @@
 //! Connections to pods on other nodes. The proxy does not know the addresses or keys of other
 //! nodes: its owner provides a [`Tunnel`].
 
+use super::spec::{PodUid, Protocol};
+use async_trait::async_trait;
 use std::io;
 use std::net::SocketAddrV4;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-
-use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-
-use super::spec::{PodUid, Protocol};
 
 /// The destination of a connection between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,17 +1,6 @@
 //! UDP ports. Each client address has its own endpoint and socket, so that responses can be
 //! matched, until its idle timeout.
 
-use std::collections::HashMap;
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::sync::Arc;
-
-use parking_lot::Mutex;
-use tokio::net::UdpSocket;
-use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
-use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, timeout, timeout_at};
-
 use super::backend::Backend;
 use super::datagrams;
 use super::metrics::ActiveGuard;
@@ -20,6 +9,15 @@ use super::relay::with_scratch;
 use super::shared::halted;
 use super::spec::Protocol;
 use super::tunnel::Target;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::sync::Arc;
+use tokio::net::UdpSocket;
+use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// Maximum number of endpoints per datagram before it is dropped, as in any network.
 const MAX_ATTEMPTS: usize = 4;

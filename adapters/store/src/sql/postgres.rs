@@ -13,9 +13,6 @@ mod notifications;
 mod replace;
 mod session;
 
-pub use election::DatabaseGroup;
-pub(super) use replace::replace;
-
 use self::key_rotation::{reencrypt_all, swap_active_key};
 use self::notifications::Notifications;
 use self::session::{Location, Session, parse_url, with_timeout};
@@ -26,6 +23,8 @@ use crate::keys::KeyRing;
 use crate::memory::{InitialState, TimedChange};
 use crate::migration_backup::save_before_migration;
 use async_trait::async_trait;
+pub use election::DatabaseGroup;
+pub(super) use replace::replace;
 use sqlx::postgres::{PgConnection, PgRow};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _};
 use steersman_domain::{Revision, Time};

@@ -1,7 +1,10 @@
 //! Conformance tests for every log, and tests of damaged SQLite files.
 
+use super::log::LogError;
 use super::*;
+use crate::KeyRing;
 use crate::MemoryStore;
+use crate::memory::TimedChange;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -10,10 +13,6 @@ use steersman_domain::ports::{Op, Precondition};
 use steersman_domain::testing::differential;
 use steersman_domain::testing::store::conformance;
 use steersman_domain::{ConfigMap, ObjectMeta, Resource as _};
-
-use super::log::LogError;
-use crate::KeyRing;
-use crate::memory::TimedChange;
 
 /// A file that the test reopens repeatedly.
 struct File {

@@ -21,15 +21,14 @@ pub use crate::api::read::page::{Page, PageQuery};
 pub use crate::api::write::address::{InvalidCidr, ServiceCidr};
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;
 pub use crate::api::write::evict::EVICTION_REFUSED;
+use explain::{Explainer, Explanation};
 pub use fields::supported_fields;
 pub use history::{History, ObjectDiff, Point};
+use logs::LogSource;
 pub use prediction::MAX_PREDICTED_PODS;
 #[doc(hidden)]
 pub use state_metrics::StateMetrics as Census;
 pub use state_metrics::StateMetrics;
-
-use explain::{Explainer, Explanation};
-use logs::LogSource;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use steersman_application::autoscaling::MetricBoard;

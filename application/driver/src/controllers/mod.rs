@@ -10,14 +10,13 @@ mod queue;
 mod quota_waits;
 mod reason_log;
 
+use crate::background_write::BackgroundWrite;
 #[doc(hidden)]
 pub use crate::controllers::ReasonLog as Whys;
 pub use host::{ControllerHost, Pass};
 pub use meter::ControllerMeter;
 pub use queue::Queue;
 pub use reason_log::{ReasonLog, Reasons};
-
-use crate::background_write::BackgroundWrite;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;

@@ -41,16 +41,12 @@ pub use crate::node_agent::simulated::behavior::{
 };
 pub use crate::node_agent::simulated::directories::SimulatedDirectories;
 pub use crate::node_agent::simulated::runtime::{Script, SimulatedConfig, SimulatedRuntime};
-pub use config::AgentConfig;
-pub use logs::AgentLogs;
-pub use node::LEASE_NAMESPACE;
-pub use steersman_application::pod::config::expand;
-pub use traffic::{NoTraffic, TrafficDrain};
-pub use usage::Unmeasured;
-
 use crate::spawner::Spawner;
 use claim_directories::ClaimDirectories;
+pub use config::AgentConfig;
 use lease_fence::LeaseFence;
+pub use logs::AgentLogs;
+pub use node::LEASE_NAMESPACE;
 use panic_monitor::{MonitoredSpawner, PanicMonitor};
 use registry::Registry;
 use shared::Shared;
@@ -59,10 +55,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::Client;
+pub use steersman_application::pod::config::expand;
 use steersman_application::pod::{Observation, grace};
 use steersman_domain::Uid;
 use steersman_domain::ports::{Clock, Entropy, MetricsSource, Runtime, VolumeDirectories};
 use tokio::sync::watch;
+pub use traffic::{NoTraffic, TrafficDrain};
+pub use usage::Unmeasured;
 use write_queue::WriteQueue;
 
 /// Stop request for an agent, sent through a watch channel with the initial value `Run`.

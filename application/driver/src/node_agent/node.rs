@@ -11,14 +11,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Part, WriteOptions};
+pub use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_domain::meta::set_condition;
 use steersman_domain::usage::{NodeUsage, USAGE};
 use steersman_domain::{
     Condition, Key, Kind, Lease, Map, MicroTime, Node, NodeRuntimeHandler, NodeStatus, Object, OwnerReference,
     Quantity, Resource, Revision, Time, VOLUMES_DIRECTORY,
 };
-
-pub use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 
 /// Delay before a failed registration or renewal is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -17,7 +17,6 @@ pub use self::pass::{Group, Pass};
 pub use self::phase::{Outcome, Phase, WaitReason};
 pub use self::queue::{Queue, QueueLengths};
 pub use self::records::{Record, Records};
-
 use crate::background_write::BackgroundWrite;
 use crate::node_agent::LEASE_NAMESPACE;
 use std::future::pending;

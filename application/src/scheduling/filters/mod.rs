@@ -27,6 +27,7 @@ mod taint_toleration;
 mod volume_binding;
 mod volume_restrictions;
 
+use super::Filter;
 pub use inter_pod_affinity::InterPodAffinity;
 pub use node_affinity::NodeAffinity;
 pub use node_name::NodeName;
@@ -36,12 +37,10 @@ pub use node_resources_fit::NodeResourcesFit;
 pub use node_unschedulable::NodeUnschedulable;
 pub use pod_topology_spread::PodTopologySpread;
 pub use runtime_offered::RuntimeOffered;
+use std::sync::Arc;
 pub use taint_toleration::TaintToleration;
 pub use volume_binding::VolumeBinding;
 pub use volume_restrictions::VolumeRestrictions;
-
-use super::Filter;
-use std::sync::Arc;
 
 /// Returns all built-in filters in execution order. The first rejection is the reported reason.
 pub fn built_in() -> Vec<Arc<dyn Filter>> {

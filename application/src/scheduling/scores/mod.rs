@@ -24,6 +24,7 @@ mod share;
 mod taint_toleration;
 mod volume_locality;
 
+use super::Score;
 pub use balanced_allocation::BalancedAllocation;
 pub use image_locality::ImageLocality;
 pub use inter_pod_affinity::InterPodAffinity;
@@ -31,11 +32,9 @@ pub use least_allocated::LeastAllocated;
 pub use most_allocated::MostAllocated;
 pub use node_affinity::NodeAffinity;
 pub use pod_topology_spread::PodTopologySpread;
+use std::sync::Arc;
 pub use taint_toleration::TaintToleration;
 pub use volume_locality::VolumeLocality;
-
-use super::Score;
-use std::sync::Arc;
 
 /// Returns the scores of the profile that spreads pods, with their weights.
 pub(super) fn spreading() -> Vec<(Arc<dyn Score>, i64)> {

@@ -9,20 +9,18 @@ mod objects;
 mod retries;
 mod target;
 
-pub(crate) use discovery::{Discovery, Resource};
-pub(crate) use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
-pub(crate) use kubeconfig::default_state_dir;
-pub(crate) use objects::items;
-pub(crate) use target::{Target, resolve, resolve_one};
-
 use anyhow::Context as _;
 use bytes::Bytes;
 use connect::Connector;
+pub(crate) use discovery::{Discovery, Resource};
+pub(crate) use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::{Method, Response, StatusCode};
+pub(crate) use kubeconfig::default_state_dir;
+pub(crate) use objects::items;
 use retries::{AttemptError, Retries};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -31,6 +29,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use steersman_application::client::IdempotencyKey;
+pub(crate) use target::{Target, resolve, resolve_one};
 
 /// Timeout for response headers. Watches and logs send theirs immediately; the slowest regular
 /// response is a commit on a busy disk.

@@ -3,13 +3,12 @@
 mod history;
 mod status;
 
-pub(crate) use status::{Progress, progress};
-
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, STRATEGIC_PATCH, TargetFlags};
 use crate::out;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+pub(crate) use status::{Progress, progress};
 
 /// Subcommands of `rollout`.
 #[derive(Debug, Subcommand)]

@@ -1,17 +1,15 @@
 //! Embedded use: documents with `Cluster::apply` and over HTTP, and misbehaving functions.
 
-use std::time::Duration;
-
+use super::TIMEOUT;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
+use std::time::Duration;
 use steersman::Cluster;
 use steersman::domain::Pod;
 use steersman::domain::ports::MessageError;
 use steersman::functions::{Context, workers};
 use steersman::http::{Body, User};
 use tower_service::Service as _;
-
-use super::TIMEOUT;
 
 async fn start() -> Cluster {
     let cluster = Cluster::builder().start().await.expect("starts");

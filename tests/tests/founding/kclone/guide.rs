@@ -1,8 +1,7 @@
 //! Runs the commands of the guide.
 
-use steersman_tests::steer::binary;
-
 use super::WorkDir;
+use steersman_tests::steer::binary;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/kclone.md");
 

@@ -1,8 +1,7 @@
 //! Runs the commands of the guide in order.
 
-use std::process::Command;
-
 use super::{address, get, start};
+use std::process::Command;
 
 /// Returns the arguments of each command in the guide, with its expected output.
 fn guide() -> Vec<(String, Vec<String>)> {

@@ -1,11 +1,9 @@
 //! Invalid and unauthorized requests: each is rejected with a message and has no side effects.
 
-use std::process::Command;
-
-use serde_json::{Value, json};
-use steersman_tests::steer::binary;
-
 use super::{address, exchange, send, shared, start};
+use serde_json::{Value, json};
+use std::process::Command;
+use steersman_tests::steer::binary;
 
 #[test]
 fn bad_bodies_are_refused_and_name_the_field() {

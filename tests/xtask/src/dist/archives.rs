@@ -1,14 +1,12 @@
 //! The Debian package and the tar archive. The same files give the same bytes.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use anyhow::{Context, Result};
-
 use super::contents::{Contents, asset, write};
 use super::elf::Requirements;
 use super::recreate_dir;
 use crate::run::{capture, root, run};
+use anyhow::{Context, Result};
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 const DESCRIPTION: &str = "\

@@ -1,13 +1,11 @@
 //! Compiles `steer`, with zig as linker: it links against the symbols of any version of glibc.
 
-use std::path::PathBuf;
-use std::process::Command;
-
-use anyhow::{Context, Result, bail};
-
 use super::Plan;
 use crate::python;
 use crate::run::{capture, cargo, run, target_dir};
+use anyhow::{Context, Result, bail};
+use std::path::PathBuf;
+use std::process::Command;
 
 /// The oldest glibc on which packages run, that of RHEL 8.
 pub(super) const GLIBC: (u32, u32) = (2, 28);

@@ -1,12 +1,10 @@
 //! `dist --check`: installs, starts, updates and removes the Debian package in an emulated machine.
 
-use std::path::Path;
-
-use anyhow::{Context, Result};
-
 use super::contents::Contents;
 use super::elf::Requirements;
 use super::{VERSION, archives, machine};
+use anyhow::{Context, Result};
+use std::path::Path;
 
 /// Runs the checks. The package for another architecture has only been started, by emulation.
 ///

@@ -1,12 +1,10 @@
 //! The files of the packages.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use anyhow::{Context, Result};
-
 use super::{Arch, Program, licences, recreate_dir};
 use crate::run::{capture, root, run};
+use anyhow::{Context, Result};
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Shells with completions: each name, its folder below the prefix, and the file.
 const SHELLS: [(&str, &str, &str); 3] = [

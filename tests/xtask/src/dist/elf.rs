@@ -1,11 +1,9 @@
 //! The system requirements of a binary.
 
+use crate::run::capture;
+use anyhow::{Context, Result};
 use std::path::Path;
 use std::process::Command;
-
-use anyhow::{Context, Result};
-
-use crate::run::capture;
 
 /// Libraries of a binary, and the version of glibc that has all its symbols.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,13 +1,11 @@
 //! The licences of all crates within `steer`, which must be distributed with the binary.
 
+use super::Arch;
+use crate::run::{capture, cargo};
+use anyhow::{Context, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
-
-use anyhow::{Context, Result};
-
-use super::Arch;
-use crate::run::{capture, cargo};
 
 /// Name prefixes of files with licences and notices.
 const FILE_PREFIXES: [&str; 5] = ["license", "licence", "copying", "copyright", "notice"];

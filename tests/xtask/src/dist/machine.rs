@@ -1,19 +1,17 @@
 //! An emulated machine with a small Debian, whose service manager is systemd: there is none where
 //! tests usually run. Its files are in memory.
 
-use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-
-use anyhow::{Context, Result, bail};
-
 use super::contents::{asset, write};
 use super::recreate_dir;
 use crate::packages::apt_options;
 use crate::run::{capture, run as run_command};
 use crate::tools::tools_dir;
 use crate::vm::{kernel, qemu, unpack};
+use anyhow::{Context, Result, bail};
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 /// Packages of the machine. Their dependencies are added.
 const PACKAGES: [&str; 19] = [

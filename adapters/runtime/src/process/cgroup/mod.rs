@@ -10,7 +10,6 @@ mod group;
 
 pub(super) use detect::{Detected, detect};
 pub(super) use group::{Group, pod_groups, remove_groups, set_pod_weight};
-
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::PathBuf;

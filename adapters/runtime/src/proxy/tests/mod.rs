@@ -8,17 +8,15 @@ mod remote;
 mod tcp;
 mod udp;
 
+use super::*;
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-
-use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 

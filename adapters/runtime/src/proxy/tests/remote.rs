@@ -1,11 +1,9 @@
 //! Two proxies of two nodes: one has the clients, the other the pods.
 
-use std::sync::OnceLock;
-
-use async_trait::async_trait;
-use tokio::net::UdpSocket;
-
 use super::*;
+use async_trait::async_trait;
+use std::sync::OnceLock;
+use tokio::net::UdpSocket;
 
 /// A tunnel to the one other node, without a network.
 #[derive(Default)]

@@ -1,6 +1,5 @@
-use tokio::net::UdpSocket;
-
 use super::*;
+use tokio::net::UdpSocket;
 
 fn spec(net: &Net, endpoints: impl IntoIterator<Item = u8>) -> ServiceSpec {
     let mut spec = net.service(endpoints);

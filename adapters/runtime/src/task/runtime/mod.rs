@@ -10,8 +10,6 @@ mod port;
 mod start;
 mod watchdog;
 
-pub use port::MAILBOX_PROBE;
-
 use super::exchange::{PendingRequest, Response};
 use super::message::Message;
 use super::registry::Registry;
@@ -21,6 +19,7 @@ use super::switchboard::Switchboard;
 use super::volumes;
 use crate::AddressRange;
 use parking_lot::Mutex;
+pub use port::MAILBOX_PROBE;
 use std::any::Any;
 use std::path::PathBuf;
 use std::sync::Arc;

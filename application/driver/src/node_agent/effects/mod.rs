@@ -8,13 +8,12 @@ mod volumes;
 
 pub(super) use sandbox::{drain, release_sandbox, remove_sandbox, run_sandbox};
 pub(super) use start::start;
-pub(super) use stop::stop;
-pub(super) use volumes::prepare_volumes;
-
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use steersman_domain::ports::Runtime;
 use steersman_domain::{Container, Shared as Sub};
+pub(super) use stop::stop;
+pub(super) use volumes::prepare_volumes;
 
 /// Parameters for starting or stopping a container.
 pub(super) struct ContainerTarget {

@@ -23,10 +23,9 @@ pub use crate::controllers::nodes::node_lifecycle::HeartbeatTracker as SignsOfLi
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
 use crate::healing::DefaultHealer;
 use crate::snapshot::Snapshot;
-pub use heartbeat_tracker::{HeartbeatTracker, ListenGuard};
-
 use ages::TaintAges;
 use eviction::NodeEviction;
+pub use heartbeat_tracker::{HeartbeatTracker, ListenGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -8,15 +8,14 @@ mod renamed;
 mod show;
 mod values;
 
-pub(crate) use show::{Config, run};
-pub(crate) use values::{DashboardAddress, REBALANCE_AFTER, listen_address};
-
 use clap::error::{ContextKind, ContextValue};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Parser};
 use file::{Entry, File};
+pub(crate) use show::{Config, run};
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
+pub(crate) use values::{DashboardAddress, REBALANCE_AFTER, listen_address};
 
 /// Commands with settings.
 const COMMANDS: [&str; 3] = ["up", "server", "agent"];
