@@ -45,12 +45,29 @@ pub(super) fn mark_moved(old_marker: Option<PathBuf>, to: &ClusterBuilder) -> st
         Storage::Memory => "memory".to_owned(),
         #[cfg(feature = "sqlite")]
         Storage::Sqlite(path) => format!("sqlite:{}", path.display()),
-        // The marker must not contain the password of the URL.
         #[cfg(feature = "postgres")]
-        Storage::Postgres(url) => format!(
-            "postgres://{}",
-            url.split_once("//").map_or("", |(_, rest)| rest.rsplit('@').next().unwrap_or(rest))
-        ),
+        Storage::Postgres(url) => without_credentials(url),
     };
     old_marker.map_or(Ok(()), |old_marker| std::fs::write(old_marker, location))
+}
+
+/// Returns a PostgreSQL URL without its user and its parameters: both can contain a password.
+#[cfg(feature = "postgres")]
+fn without_credentials(url: &str) -> String {
+    let rest = url.split_once("//").map_or("", |(_, rest)| rest);
+    let rest = rest.split('?').next().unwrap_or_default();
+    format!("postgres://{}", rest.rsplit('@').next().unwrap_or_default())
+}
+
+#[cfg(all(test, feature = "postgres"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marker_contains_no_password() {
+        for url in ["postgres://me:secret@db/x", "postgresql://db/x?password=secret", "postgres://me@db/x?password=a@b"]
+        {
+            assert_eq!(without_credentials(url), "postgres://db/x");
+        }
+    }
 }
