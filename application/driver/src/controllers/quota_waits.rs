@@ -80,10 +80,15 @@ impl QuotaWaits {
         let is_allowed = |write: &Write| !matches!(write, Write::Create(object) | Write::Replace(object, _) if object.kind() == wait.kind);
         let allowed: Vec<bool> = outcome.writes.iter().map(is_allowed).collect();
         outcome.writes.retain(is_allowed);
-        // Notes keep the index of their write.
+        // Notes and healing events refer to their write by its index.
+        let new_index = |at: usize| allowed.iter().take(at).filter(|is_allowed| **is_allowed).count();
+        outcome.heals.retain(|heal| heal.write.is_none_or(|at| allowed.get(at) == Some(&true)));
+        for heal in &mut outcome.heals {
+            heal.write = heal.write.map(new_index);
+        }
         outcome.notes_of_writes.retain(|(at, _)| allowed.get(*at) == Some(&true));
         for (at, _) in &mut outcome.notes_of_writes {
-            *at = allowed.iter().take(*at).filter(|is_allowed| **is_allowed).count();
+            *at = new_index(*at);
         }
         outcome.why.push(format!("waiting for quota: {}", wait.exceeded));
         Some(wait.error.clone())
