@@ -1,6 +1,6 @@
 //! `cargo xtask compare`: sends the same requests to `steer` and to a real kube-apiserver, and
 //! lists the fields in which the responses differ. Exits with 1 if a difference is not in
-//! `exceptions.txt`, or if an entry there is no longer needed.
+//! `exceptions.txt`. Entries there that are no longer needed are listed.
 //!
 //! The requests come from `docs/examples` and from `tests/compare/manifests`. Each object is
 //! created and deleted again. A document with a `patch` patches the object before it:

@@ -174,8 +174,8 @@ mod tests {
 
     #[test]
     fn invalid_pids_are_not_signalled() {
-        assert!(!signal(0, Signal::KILL) && !signal(1, Signal::KILL) && !signal(u32::MAX, Signal::KILL));
-        assert!(!signal_group(0, Signal::KILL) && !signal_group(1, Signal::KILL));
+        assert!(!signal(0, Signal::CONT) && !signal(1, Signal::CONT) && !signal(u32::MAX, Signal::CONT));
+        assert!(!signal_group(0, Signal::CONT) && !signal_group(1, Signal::CONT));
         assert!(!is_running(u32::MAX));
         assert_eq!(args(u32::MAX), Vec::<String>::new());
     }

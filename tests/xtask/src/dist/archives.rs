@@ -72,7 +72,8 @@ pub(super) fn tar(contents: &Contents, version: &str, dir: &Path) -> Result<Path
     contents.install(&tree, "/usr/local")?;
     let archive = dir.join(format!("{name}.tar.gz"));
     let pack = "tar --create --sort=name --owner=0 --group=0 --numeric-owner --mtime=\"@$1\" \
-                --transform=\"s,^usr/local,$2,\" --directory=\"$2\" usr/local | gzip -9n > \"$3\"";
+                --transform=\"s,^usr/local,$2,\" --directory=\"$2\" --use-compress-program='gzip -9n' \
+                --file=\"$3\" usr/local";
     let mut pack_it = Command::new("sh");
     pack_it.args(["-ec", pack, "sh", &epoch()?, &name]).arg(&archive).current_dir(dir);
     run(&mut pack_it)?;
