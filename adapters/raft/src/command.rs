@@ -257,7 +257,7 @@ mod tests {
                 .expect_err("it would be a removal")
                 .contains("before its kind")
         );
-        assert!(Command::from_peer(b"{}", false).ensure_decoded().expect_err("nothing").contains("says nothing"));
+        assert!(Command::from_peer(b"{}", false).ensure_decoded().expect_err("nothing").contains("has no operation"));
     }
 
     #[test]

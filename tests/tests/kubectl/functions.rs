@@ -58,7 +58,7 @@ fn functions_handle_requests_log_and_terminate() {
                 .ok_or_else(|| format!("{output:?}"))
         });
         let form = steer_fails(k, &["ask", "sums", "nonsense"]);
-        has(&form, "the message is not a valid Sum: ");
+        has(&form, "the message is not a valid Calculation: ");
         has(&steer_fails(k, &["ask", "nobody", "x"]), "pods \"nobody\" not found");
         has(&steer_fails(k, &["ask", "deployment/x"]), "write NAME, pod/NAME or service/NAME");
         k.ok(&["delete", "pod", "echo", "--timeout=30s"]);

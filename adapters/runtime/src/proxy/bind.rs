@@ -246,7 +246,7 @@ mod tests {
         let PortState::Remapped { address, problem } = state else { panic!("{state:?}") };
         assert_eq!(address.to_string(), "127.90.1.1:10080");
         assert_eq!(problem.kind, ProblemKind::Privilege);
-        assert!(problem.cause.contains("cannot bind TCP 127.90.1.1:80") && problem.cause.contains("10080 answers"));
+        assert!(problem.cause.contains("cannot bind TCP 127.90.1.1:80") && problem.cause.contains("10080 instead"));
         let (_bound, state) = bind_port(&binder, &request(8080), 16, 10_000).unwrap();
         assert!(matches!(state, PortState::Listening { .. }));
     }

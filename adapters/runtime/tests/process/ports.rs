@@ -34,7 +34,7 @@ impl BindResult {
     }
 }
 
-/// Returns a container that binds a stream socket. `way` is `bind`, `serve`, `serve-ipv6-only` or
+/// Returns a container that binds a stream socket. `mode` is `bind`, `serve`, `serve-ipv6-only` or
 /// `serve-each-family`. Servers send the pod's UID to each client.
 pub(crate) fn bind(pod: &Pod<'_>, mode: &str, address: impl Into<SocketAddr>) -> ContainerSpec {
     let program = program().into_os_string().into_string().unwrap();

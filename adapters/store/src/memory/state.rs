@@ -22,7 +22,7 @@ pub(crate) struct State {
     logs: BTreeMap<Kind, VecDeque<Change>>,
     /// Last compacted change of each kind.
     compacted: BTreeMap<Kind, Revision>,
-    /// For kinds that are not in `lost`, changes up to this revision are unknown.
+    /// For kinds that are not in `compacted`, changes up to this revision are unknown.
     unknown_up_to: Revision,
     /// Pod changes by node.
     by_node: NodeIndex,

@@ -14,7 +14,7 @@ fn pod_of(kind: &str, name: &str, cpu: i64) -> Pod {
     pod
 }
 
-/// Places the pods one after the other. Returns how many are in each group, where `place` maps a
+/// Places the pods one after the other. Returns how many are in each group, where `domain_of` maps a
 /// node name to its group.
 fn count(nodes: &mut Nodes, pods: impl Iterator<Item = Pod>, domain_of: impl Fn(&str) -> Str) -> BTreeMap<Str, usize> {
     let mut count = BTreeMap::new();

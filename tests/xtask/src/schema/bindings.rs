@@ -21,7 +21,7 @@ pub(super) struct BindingField {
     pub(super) docs: String,
 }
 
-/// Returns all types below `folder` by lower-case name.
+/// Returns all types below `dir` by lower-case name.
 pub(super) fn read(dir: &Path) -> Result<BTreeMap<String, Binding>> {
     let mut all = BTreeMap::new();
     visit(dir, &mut |text| {
@@ -32,7 +32,7 @@ pub(super) fn read(dir: &Path) -> Result<BTreeMap<String, Binding>> {
     Ok(all)
 }
 
-/// Calls `each` with the text of every Rust file below `folder`.
+/// Calls `each` with the text of every Rust file below `dir`.
 pub(super) fn visit(dir: &Path, each: &mut dyn FnMut(&str)) -> Result<()> {
     for entry in std::fs::read_dir(dir).with_context(|| format!("cannot list {}", dir.display()))? {
         let path = entry?.path();

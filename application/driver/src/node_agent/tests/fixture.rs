@@ -184,7 +184,7 @@ pub(super) struct AgentFixture {
 }
 
 impl AgentFixture {
-    /// Starts an agent whose containers behave as `life` defines by name.
+    /// Starts an agent whose containers behave as `behavior` defines by name.
     pub(super) fn new(behavior: impl Fn(&ContainerSpec) -> SimulatedLife + Send + Sync + 'static) -> Self {
         let (clock, journal) = (Arc::new(ManualClock::default()), Journal::default());
         let config = SimulatedConfig { handler: "process", script: Arc::new(behavior), ..SimulatedConfig::default() };
