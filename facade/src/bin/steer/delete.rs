@@ -14,7 +14,7 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// TYPE NAME…, TYPE/NAME…, or TYPE with a selector or --all
-    #[arg(value_name = "WHAT", conflicts_with = "files")]
+    #[arg(value_name = "RESOURCE", conflicts_with = "files")]
     what: Vec<String>,
     /// Delete the objects in a manifest file, directory, or `-` for standard input; can be repeated
     #[arg(short, long = "filename", value_name = "FILE|DIR|-")]

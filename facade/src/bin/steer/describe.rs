@@ -14,7 +14,7 @@ use serde_json::Value;
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
     /// TYPE, TYPE NAME…, TYPE/NAME…
-    #[arg(required = true, value_name = "WHAT")]
+    #[arg(required = true, value_name = "RESOURCE")]
     what: Vec<String>,
     #[command(flatten)]
     scope: ScopeFlags,

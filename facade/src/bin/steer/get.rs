@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 #[derive(Debug, Args)]
 pub(crate) struct Get {
     /// TYPE, TYPE NAME…, TYPE,TYPE, TYPE/NAME… or `all`
-    #[arg(required = true, value_name = "WHAT")]
+    #[arg(required = true, value_name = "RESOURCE")]
     what: Vec<String>,
     #[command(flatten)]
     scope: ScopeFlags,

@@ -18,7 +18,7 @@ const DEFAULT_SELECTOR_TAIL: i64 = 10;
 #[derive(Debug, Args)]
 pub(crate) struct Logs {
     /// POD, TYPE/NAME, or POD CONTAINER
-    #[arg(value_name = "WHAT", required_unless_present = "selector", conflicts_with = "selector", num_args = 0..=2)]
+    #[arg(value_name = "RESOURCE", required_unless_present = "selector", conflicts_with = "selector", num_args = 0..=2)]
     what: Vec<String>,
     #[command(flatten)]
     target: TargetFlags,

@@ -31,7 +31,7 @@ pub(crate) enum Rollout {
 #[derive(Debug, Args)]
 pub(crate) struct DeploymentArgs {
     /// TYPE NAME or TYPE/NAME…
-    #[arg(required = true, value_name = "WHAT")]
+    #[arg(required = true, value_name = "RESOURCE")]
     what: Vec<String>,
     #[command(flatten)]
     target: TargetFlags,

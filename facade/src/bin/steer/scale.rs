@@ -10,7 +10,7 @@ use serde_json::json;
 #[derive(Debug, Args)]
 pub(crate) struct Scale {
     /// TYPE NAME or TYPE/NAME…
-    #[arg(required = true, value_name = "WHAT")]
+    #[arg(required = true, value_name = "RESOURCE")]
     what: Vec<String>,
     /// New number of replicas
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(0..))]

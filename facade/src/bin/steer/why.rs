@@ -16,7 +16,7 @@ const MAX_EVENTS: usize = 10;
 #[derive(Debug, Args)]
 pub(crate) struct Why {
     /// TYPE/NAME or TYPE NAME
-    #[arg(required = true, value_name = "WHAT", num_args = 1..=2)]
+    #[arg(required = true, value_name = "RESOURCE", num_args = 1..=2)]
     what: Vec<String>,
     /// Show the state at a revision, at a time (2006-01-02T15:04:05Z) or some time ago (10m)
     #[arg(long, value_name = "WHEN")]

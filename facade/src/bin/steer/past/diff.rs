@@ -16,7 +16,7 @@ const NOISE: [&str; 2] = ["events", "leases.coordination.k8s.io"];
 #[derive(Debug, Args)]
 pub(crate) struct Diff {
     /// TYPE, TYPE NAME…, TYPE,TYPE or TYPE/NAME…. Default: all objects
-    #[arg(value_name = "WHAT")]
+    #[arg(value_name = "RESOURCE")]
     what: Vec<String>,
     /// Start: a revision, a time (2006-01-02T15:04:05Z) or an age (10m)
     #[arg(long, value_name = "REVISION|TIME")]

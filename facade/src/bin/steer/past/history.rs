@@ -15,7 +15,7 @@ const MAX_VALUE_CHARS: usize = 32;
 #[derive(Debug, Args)]
 pub(crate) struct History {
     /// TYPE/NAME or TYPE NAME
-    #[arg(required = true, value_name = "WHAT", num_args = 1..=2)]
+    #[arg(required = true, value_name = "RESOURCE", num_args = 1..=2)]
     what: Vec<String>,
     #[command(flatten)]
     target: TargetFlags,
