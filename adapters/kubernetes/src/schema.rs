@@ -138,7 +138,7 @@ pub struct Field {
     pub merge: ListMerge,
     /// True if a strategic merge patch may use `$retainKeys`.
     pub retain_keys: bool,
-    /// True if server-side apply treats the object or map as atomic.
+    /// True if server-side apply treats the object, the map, or each object of the list as atomic.
     pub atomic: bool,
     /// Key fields of a [`ListKind::Map`].
     pub keys: Vec<&'static str>,

@@ -183,7 +183,8 @@ fn block(
         }
         named.insert(field.key.clone());
         let base = type_name(field, bindings, pending);
-        writeln!(text, "{}", line(field, spelled, &base, inline))?;
+        let is_atomic = !inline && !field.has_struct_type() && messages.get(&field.base).is_some_and(|m| m.is_atomic);
+        writeln!(text, "{}", line(field, spelled, &base, inline, is_atomic))?;
         if inline {
             named.extend(inlined_keys(&field.base, messages));
         }
@@ -202,13 +203,14 @@ fn inlined_keys(base: &str, messages: &BTreeMap<String, Message>) -> Vec<String>
 }
 
 /// Formats a field.
-fn line(field: &MessageField, spelled: Option<&BindingField>, base: &str, inline: bool) -> String {
+fn line(field: &MessageField, spelled: Option<&BindingField>, base: &str, inline: bool, is_atomic: bool) -> String {
     let json = match (inline, spelled) {
         (true, _) => "-".to_owned(),
         (false, Some(spelled)) => spelled.json.clone(),
         (false, None) => camel(&field.snake),
     };
     let mut flags = field.flags();
+    flags.extend(is_atomic.then(|| "atomicmap".to_owned()));
     if spelled.is_some_and(|s| s.required) && json != "metadata" {
         flags.insert(0, "required".to_owned());
     }

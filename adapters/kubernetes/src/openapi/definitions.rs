@@ -122,7 +122,7 @@ fn property(field: &Field, dialect: Dialect) -> Value {
             property["x-kubernetes-list-map-keys"] = json!(field.keys);
         }
     }
-    if field.atomic {
+    if field.atomic && !matches!(field.shape, Shape::List(_)) {
         property["x-kubernetes-map-type"] = "atomic".into();
     }
     let merge = matches!(field.merge, ListMerge::By(_) | ListMerge::Union);

@@ -10,6 +10,8 @@ pub(super) struct Message {
     /// Name, such as `core.v1.VolumeSource`, in the spelling of the crate.
     pub(super) name: String,
     pub(super) docs: String,
+    /// True if server-side apply treats it as one value.
+    pub(super) is_atomic: bool,
     pub(super) fields: Vec<MessageField>,
 }
 
@@ -54,9 +56,14 @@ impl MessageField {
         }
         flags
     }
+
+    /// Returns whether the field overrides the `structType` of its message.
+    pub(super) fn has_struct_type(&self) -> bool {
+        self.markers.iter().any(|(name, _)| name == "structType")
+    }
 }
 
-/// Returns all messages below `folder` by lower-case name.
+/// Returns all messages below `dir` by lower-case name.
 pub(super) fn read(dir: &Path) -> Result<BTreeMap<String, Message>> {
     let mut all = BTreeMap::new();
     for (path, module) in modules(dir) {
@@ -109,8 +116,9 @@ fn parse(text: &str, module: &str) -> Vec<Message> {
             docs.push(doc.trim().to_owned());
         } else if let Some(rest) = trimmed.strip_prefix("pub struct ") {
             let name = format!("{module}.{}", rest.trim_end_matches([' ', '{', '}']));
-            let (docs, _) = split_markers(&std::mem::take(&mut docs));
-            all.push(Message { name, docs, fields: Vec::new() });
+            let (docs, markers) = split_markers(&std::mem::take(&mut docs));
+            let is_atomic = markers.iter().any(|(name, value)| name == "structType" && value == "atomic");
+            all.push(Message { name, docs, is_atomic, fields: Vec::new() });
         } else if let Some(rest) = trimmed.strip_prefix("#[prost(") {
             field = Some(parse_attribute(rest));
         } else if field.is_some() && !trimmed.is_empty() {

@@ -1,0 +1,62 @@
+//! The author of a write, and the fields that it can own.
+
+use super::changes::Changes;
+use super::field_set::FieldSet;
+use super::layout::Layout;
+use crate::complete::complete;
+use crate::schema::{Gvk, kind_of};
+use serde_json::Value;
+use steersman_domain::Time;
+
+/// The author and the target of a write.
+#[derive(Clone, Copy, Debug)]
+pub struct Writer<'a> {
+    /// The kind of the object, in the version of the request.
+    pub gvk: Gvk<'a>,
+    /// Name of the field manager.
+    pub manager: &'a str,
+    /// Subresource of the request; empty for the object itself.
+    pub subresource: &'a str,
+    /// Time of the write.
+    pub now: Time,
+}
+
+impl Writer<'_> {
+    pub(super) fn layout(&self) -> Layout {
+        Layout::of_kind(self.gvk)
+    }
+
+    /// Returns the object that a create starts from: the fields that are always on the wire.
+    pub(super) fn empty_object(&self) -> Value {
+        serde_json::from_slice(&complete(self.gvk, b"{}")).unwrap_or_default()
+    }
+
+    /// Compares two objects in the fields that this write can change.
+    pub(super) fn changes(&self, old: &Value, new: &Value) -> Changes {
+        let mut changes = Changes::between(self.layout(), Some(old), Some(new));
+        self.restrict(&mut changes.written);
+        self.restrict(&mut changes.removed);
+        changes
+    }
+
+    /// Removes the fields that the server sets, and those that only another subresource changes.
+    pub(super) fn restrict(&self, set: &mut FieldSet) {
+        let is_status = self.subresource == "status";
+        let has_status = || kind_of(self.gvk).is_some_and(|kind| kind.subresources.iter().any(|s| s.name == "status"));
+        set.is_member = false;
+        set.retain(|element, child| match element {
+            "f:apiVersion" | "f:kind" => false,
+            "f:metadata" => {
+                child.is_member = false;
+                child.retain(|element, _| match element {
+                    "f:labels" | "f:annotations" => true,
+                    "f:finalizers" | "f:ownerReferences" | "f:generateName" => !is_status,
+                    _ => false,
+                });
+                true
+            }
+            "f:status" => is_status || !has_status(),
+            _ => !is_status,
+        });
+    }
+}
