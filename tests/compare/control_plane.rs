@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
+use steersman_tests::exchanges::{self, Normalizer};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::steer::free_port;
 use steersman_tests::wait::eventually;
@@ -14,6 +15,8 @@ const TOKEN: &str = "comparison";
 #[derive(Debug)]
 pub(crate) struct ControlPlane {
     pub(crate) kubeconfig: PathBuf,
+    curl: PathBuf,
+    port: u16,
     servers: Vec<Child>,
     _data: tempfile::TempDir,
 }
@@ -61,13 +64,31 @@ impl ControlPlane {
         ));
         let kubeconfig = data.path().join("kubeconfig");
         std::fs::write(&kubeconfig, kubeconfig_yaml(port)).expect("written");
-        let started = Self { kubeconfig, servers, _data: data };
+        let started = Self { kubeconfig, curl: bin.join("curl"), port, servers, _data: data };
         let kubectl = Kubectl::new(&bin.join("kubectl"), &started.kubeconfig);
         eventually(START_TIMEOUT, "kube-apiserver has the namespace default", || {
             let output = kubectl.run(&["get", "namespace", "default"]);
             if output.status == Some(0) { Ok(()) } else { Err(output.to_string()) }
         });
         started
+    }
+
+    /// Sends the requests of a script, and writes the responses beside it.
+    pub(crate) fn record(&self, script: &Path) {
+        let (mut normalizer, mut lines) = (Normalizer::default(), String::new());
+        for request in exchanges::parse(&std::fs::read_to_string(script).expect("the script is readable")) {
+            let mut curl = Command::new(&self.curl);
+            curl.args(["--silent", "--insecure", "--noproxy", "*", "--write-out", "\n%{http_code}"]);
+            curl.args(["--oauth2-bearer", TOKEN, "--request", request.method, "--data-raw", &request.body]);
+            curl.arg("--header").arg(format!("Content-Type: {}", request.media_type));
+            let output =
+                curl.arg(format!("https://127.0.0.1:{}{}", self.port, request.uri)).output().expect("curl starts");
+            let output = String::from_utf8_lossy(&output.stdout);
+            let (body, code) = output.rsplit_once('\n').expect("a body and a status");
+            let body = serde_json::from_str(body).expect("the response is JSON");
+            lines.push_str(&format!("{}\n", normalizer.normalize(code.parse().expect("a status"), body)));
+        }
+        std::fs::write(script.with_extension("jsonl"), lines).expect("the recording is writable");
     }
 }
 

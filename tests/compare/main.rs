@@ -9,6 +9,8 @@
 //! patch: strategic        # or merge, json
 //! body: {metadata: {labels: {tier: web}}}
 //! ```
+//!
+//! It also records the responses of Kubernetes to the scripts of [`steersman_tests::exchanges`].
 
 // The report is the output of this program.
 #![allow(clippy::print_stdout)]
@@ -44,6 +46,7 @@ fn main() -> ExitCode {
     for file in &files {
         compare(file, &servers, &mut report);
     }
+    kubernetes.record(&tree::root().join("tests/compare/exchanges/apply.txt"));
     report.print();
     if report.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -76,13 +79,22 @@ fn compare(file: &Path, servers: &[Kubectl; 2], report: &mut Report) {
         let responses = match (document["patch"].as_str(), created.last()) {
             (Some(kind), Some(object)) => {
                 let body = document["body"].to_string();
-                let args = ["patch", object.as_str(), "--type", kind, "--patch", &body, "--output", "json"];
+                let args = [
+                    "patch",
+                    object.as_str(),
+                    "--type",
+                    kind,
+                    "--patch",
+                    &body,
+                    "--output=json",
+                    "--show-managed-fields",
+                ];
                 servers.each_ref().map(|server| without_status(parse_response(&server.run(&args))))
             }
             (Some(_), None) => panic!("{name}: a patch has no object before it"),
             (None, _) => {
                 created.push(object_ref(&document));
-                let args = ["create", "--validate=false", "-f", "-", "--output", "json"];
+                let args = ["create", "--validate=false", "-f", "-", "--output=json", "--show-managed-fields"];
                 servers.each_ref().map(|server| parse_response(&server.run_with(&args, &text, &[])))
             }
         };
@@ -125,6 +137,18 @@ fn without_status(mut response: Value) -> Value {
     response
 }
 
+/// Replaces the managed fields by the field sets of kubectl's managers, by name. Times differ, and
+/// controllers run on one side only.
+fn with_client_managers(mut object: Value) -> Value {
+    let entries = object["metadata"]["managedFields"].take();
+    for entry in entries.as_array().into_iter().flatten() {
+        if let Some(manager) = entry["manager"].as_str().filter(|manager| manager.starts_with("kubectl")) {
+            object["metadata"]["managedFields"][manager] = entry["fieldsV1"].clone();
+        }
+    }
+    object
+}
+
 /// Formats the name of an object for kubectl.
 fn object_ref(object: &Value) -> String {
     let field = |pointer| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
@@ -136,7 +160,9 @@ fn object_ref(object: &Value) -> String {
 /// Returns the object or the error from a response.
 fn parse_response(output: &Output) -> Value {
     match output.status {
-        Some(0) => serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("no JSON ({error}): {output}")),
+        Some(0) => with_client_managers(
+            serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("no JSON ({error}): {output}")),
+        ),
         _ => Value::Array(field_errors(&output.stderr).into_iter().map(Value::String).collect()),
     }
 }

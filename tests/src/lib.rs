@@ -4,6 +4,7 @@
 //!   crates, documents and files as functions over data
 //! - [`steer`]: starts the real binary with a new data directory
 //! - [`kubectl`]: drives it like users do
+//! - [`exchanges`]: requests with the recorded responses of Kubernetes
 //! - [`load`]: sends requests and counts lost ones
 //! - [`process`]: finds and signals processes
 //! - [`search`]: finds texts on disk
@@ -21,6 +22,7 @@ pub mod agent;
 pub mod cycles;
 pub mod dependencies;
 pub mod disk;
+pub mod exchanges;
 pub mod kubectl;
 mod linearizable;
 pub mod links;

@@ -11,6 +11,7 @@ use crate::node::node_metrics::NodeMetrics;
 use crate::routing::requests::Requests;
 use crate::wire::body::Body;
 use crate::wire::error::{Failure, json_response};
+use crate::wire::managed_fields::UpdateTracker;
 use crate::wire::negotiate::Format;
 use crate::wire::query::Query;
 use futures_util::future::BoxFuture;
@@ -83,6 +84,7 @@ impl std::fmt::Debug for ApiService {
 impl ApiService {
     /// Creates a service that is ready immediately; see [`ApiService::set_ready`].
     pub fn new(api: Arc<Api>, config: ServiceConfig) -> Self {
+        api.set_field_tracker(Box::new(UpdateTracker(None)));
         let (stop, _) = watch::channel(false);
         ApiService(Arc::new(Shared {
             api,

@@ -1,5 +1,5 @@
 //! Patches: JSON Patch (RFC 6902), JSON Merge Patch (RFC 7386) and Kubernetes' strategic merge
-//! patch. All return a new JSON value. Server-side apply is not supported.
+//! patch. All return a new JSON value. Server-side apply is in [`crate::apply`].
 
 mod list;
 mod operations;
@@ -48,12 +48,12 @@ impl PatchType {
             "application/json-patch+json" => Ok(Self::Json),
             "application/merge-patch+json" => Ok(Self::Merge),
             "application/strategic-merge-patch+json" => Ok(Self::Strategic),
-            "application/apply-patch+yaml" => Err(PatchError::Unsupported(
-                "server-side apply is not supported, use `kubectl apply` without --server-side".to_owned(),
-            )),
+            crate::apply::MEDIA_TYPE => {
+                Err(PatchError::Unsupported("server-side apply needs the managed fields of a stored object".to_owned()))
+            }
             other => Err(PatchError::Unsupported(format!(
-                "unknown media type {other:?}, use application/json-patch+json, application/merge-patch+json or \
-                    application/strategic-merge-patch+json"
+                "unknown media type {other:?}, use application/json-patch+json, application/merge-patch+json, \
+                    application/strategic-merge-patch+json or application/apply-patch+yaml"
             ))),
         }
     }

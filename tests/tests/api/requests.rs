@@ -115,9 +115,6 @@ async fn patches_of_every_form_apply() {
         let response = env.send("PATCH", &path, &[("content-type", &media_type)], patch.to_string().into_bytes()).await;
         assert_eq!(response.json().pointer(pointer), Some(&expected), "{form}: {:?}", response.json());
     }
-    let apply = env.send("PATCH", &path, &[("content-type", "application/apply-patch+yaml")], b"{}".to_vec()).await;
-    assert_eq!(apply.code, 415);
-    assert!(apply.json()["message"].as_str().is_some_and(|m| m.contains("without --server-side")));
     let stale = json!({"metadata": {"resourceVersion": "1"}, "spec": {"replicas": 9}});
     let merge = [("content-type", "application/merge-patch+json")];
     assert_eq!(env.send("PATCH", &path, &merge, stale.to_string().into_bytes()).await.code, 409);

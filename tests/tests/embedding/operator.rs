@@ -20,31 +20,22 @@ async fn reconcile(map: Arc<ConfigMap>, client: Arc<Client>) -> Result<Action, k
     let (name, client) = (map.name_any(), Client::clone(&client));
     let wanted: i32 = map.data.as_ref().and_then(|data| data.get("greeters")?.parse().ok()).unwrap_or(0);
     let deployments: Api<Deployment> = Api::namespaced(client.clone(), &namespace);
-    let ready = match deployments.get_opt(&name).await? {
-        None => {
-            let owner = map.controller_owner_ref(&()).expect("it is stored");
-            let deployment = serde_json::from_value(json!({
-                "metadata": {"name": name, "ownerReferences": [owner]},
-                "spec": {
-                    "replicas": wanted,
-                    "selector": {"matchLabels": {"app": name}},
-                    "template": {
-                        "metadata": {"labels": {"app": name}},
-                        "spec": {"containers": [{"name": "greeter", "image": "greeter"}]},
-                    },
-                },
-            }));
-            deployments.create(&PostParams::default(), &deployment.expect("a deployment")).await?;
-            0
-        }
-        Some(now) => {
-            if now.spec.as_ref().and_then(|spec| spec.replicas) != Some(wanted) {
-                let patch = json!({"spec": {"replicas": wanted}});
-                deployments.patch(&name, &PatchParams::default(), &Patch::Merge(&patch)).await?;
-            }
-            now.status.and_then(|status| status.ready_replicas).unwrap_or(0)
-        }
-    };
+    let owner = map.controller_owner_ref(&()).expect("it is stored");
+    let deployment = json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": name, "ownerReferences": [owner]},
+        "spec": {
+            "replicas": wanted,
+            "selector": {"matchLabels": {"app": name}},
+            "template": {
+                "metadata": {"labels": {"app": name}},
+                "spec": {"containers": [{"name": "greeter", "image": "greeter"}]},
+            },
+        },
+    });
+    let applied = deployments.patch(&name, &PatchParams::apply("greeter"), &Patch::Apply(&deployment)).await?;
+    let ready = applied.status.and_then(|status| status.ready_replicas).unwrap_or(0);
     let patch = json!({"metadata": {"annotations": {"greeters-ready": ready.to_string()}}});
     let maps: Api<ConfigMap> = Api::namespaced(client, &namespace);
     maps.patch(&name, &PatchParams::default(), &Patch::Merge(&patch)).await?;

@@ -17,6 +17,7 @@ mod probes;
 mod quotas;
 mod rebalance;
 mod rollout;
+mod server_side;
 mod services;
 mod sets;
 mod top;

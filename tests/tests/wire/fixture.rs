@@ -25,6 +25,7 @@ pub(crate) const TOKEN: &str = "good-token";
 
 /// The service and its dependencies.
 pub(crate) struct TestEnv {
+    pub(crate) api: Arc<Api>,
     pub(crate) service: ApiService,
     pub(crate) store: MemoryStore,
     pub(crate) clock: Arc<ManualClock>,
@@ -127,8 +128,8 @@ impl TestEnv {
         }
         api.bootstrap().await.expect("the store is there");
         let tokens = TokenTable::new([(TOKEN.to_owned(), User::master("token-bearer"))]);
-        let service = ApiService::new(api, ServiceConfig { tokens, ..ServiceConfig::default() });
-        TestEnv { service, store, clock }
+        let service = ApiService::new(api.clone(), ServiceConfig { tokens, ..ServiceConfig::default() });
+        TestEnv { api, service, store, clock }
     }
 
     /// Starts an anonymous request.

@@ -35,9 +35,6 @@ async fn invalid_patches_are_refused() {
     let env = TestEnv::new().await;
     env.config_map("a", "x").await;
     let path = format!("{CONFIG_MAPS}/a");
-    let apply = env.request(Method::PATCH, &path).body("application/apply-patch+yaml", "data: {}").send().await;
-    let message = apply.failure(415, "UnsupportedMediaType");
-    assert!(message.contains("kubectl apply` without --server-side"), "{message}");
     env.request(Method::PATCH, &path).body("application/json", "{}").send().await.failure(415, "UnsupportedMediaType");
     let text = env.request(Method::PATCH, &path).body("application/merge-patch+json", "{").send().await;
     text.failure(400, "BadRequest");

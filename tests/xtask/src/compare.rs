@@ -15,8 +15,9 @@ use std::process::Command;
 /// # Errors
 /// When Kubernetes is not available, a build fails, or there are unexpected differences.
 pub(crate) fn compare(files: &[&str]) -> Result<()> {
-    let programs = conda::programs("kubernetes", &["kubernetes-server=1.34", "kubernetes-client", "etcd", "openssl"])
-        .context("Kubernetes is not available; install micromamba, which fetches it from conda-forge")?;
+    let programs =
+        conda::programs("control-plane", &["kubernetes-server=1.34", "kubernetes-client", "etcd", "openssl", "curl"])
+            .context("Kubernetes is not available; install micromamba, which fetches it from conda-forge")?;
     run(&mut cargo(
         &[&["build", "--quiet", "--tests", "--bin", "steer", "--bin", "compare"][..], &SELECTED].concat(),
     )?)?;

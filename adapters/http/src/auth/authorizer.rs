@@ -98,9 +98,9 @@ impl Call<'_> {
     /// Rejects writes that a node agent may not make. An update is pinned to the revision that it
     /// was checked against.
     pub(crate) async fn guard_write(&self, address: &Address, object: &mut Object) -> Result<(), Failure> {
-        let Some(node) = self.user.node().filter(|_| is_node_restricted(address.kind)) else {
+        if self.user.node().is_none() || !is_node_restricted(address.kind) {
             return Ok(());
-        };
+        }
         let old = match address.key() {
             None => None,
             Some(key) => Some(self.api().get(&key).await?),
@@ -114,8 +114,14 @@ impl Call<'_> {
             }
             *revision = old.revision;
         }
+        self.guard_change(address, object, old.as_ref().map(|old| &old.object))
+    }
+
+    /// Like [`Call::guard_write`], for a write that commits only if `old` is the stored object.
+    pub(crate) fn guard_change(&self, address: &Address, new: &Object, old: Option<&Object>) -> Result<(), Failure> {
+        let Some(node) = self.user.node() else { return Ok(()) };
         let verb = verb(self.method, address.name.is_some(), false);
-        node::check_write(node, object, old.as_ref().map(|old| &old.object))
+        node::check_write(node, new, old)
             .map_err(|reason| self.user.forbidden(&Attributes::of(verb, address, &self.query), &reason))
     }
 }

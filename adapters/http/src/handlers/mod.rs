@@ -2,6 +2,7 @@
 //! [`routing`](crate::routing) has their paths.
 
 pub(crate) mod agents;
+mod apply;
 pub(crate) mod cluster_admin;
 pub(crate) mod components;
 pub(crate) mod dashboard;

@@ -1,11 +1,13 @@
 //! Patches: applied to the stored object, then written as an update. After a conflict, a patch
 //! without a revision is applied to the new version and retried.
 
+use crate::handlers::write::MAX_ATTEMPTS;
 use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::decode::media_type;
 use crate::wire::error::Failure;
+use crate::wire::managed_fields::UpdateTracker;
 use http::{Response, StatusCode};
 use serde_json::Value;
 use steersman_application::client::{ApiError, Client as _};
@@ -14,9 +16,6 @@ use steersman_kubernetes::{
     FieldProblem, Gvk, PatchError, PatchType, carried_fields, check_fields, duplicate_fields, json_patch, merge_patch,
     strategic_merge, yaml_documents,
 };
-
-/// Maximum attempts, as in Kubernetes' API server.
-const MAX_ATTEMPTS: usize = 5;
 
 impl From<PatchError> for Failure {
     fn from(error: PatchError) -> Self {
@@ -78,6 +77,9 @@ impl Call<'_> {
 
     /// Patches an object or its status.
     pub(crate) async fn patch(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+        if self.is_apply() {
+            return Box::pin(self.apply(address, body)).await;
+        }
         let options = self.write_options()?;
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let (patch_type, patch, duplicates) = self.patch_body(body).await?;
@@ -106,7 +108,7 @@ impl Call<'_> {
                 Err(failure) if failure.reason == "Conflict" && !pinned && attempt < MAX_ATTEMPTS => continue,
                 guarded => guarded?,
             }
-            match self.api().update(object, address.part(), &options).await {
+            match self.api().update_tracked(object, address.part(), &options, &UpdateTracker(Some(address))).await {
                 Err(ApiError::Conflict { .. }) if !pinned && attempt < MAX_ATTEMPTS => {}
                 result => return Ok(renderer.response(StatusCode::OK, &*result?)),
             }

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_domain::{LabelSelector, Object, Stored};
+use steersman_kubernetes::Gvk;
+
+pub(crate) const SCALE: Gvk<'static> = Gvk::new("autoscaling", "v1", "Scale");
 
 /// Returns the scale of an object: desired replicas, current replicas, selector.
 fn scale_fields(object: &Object) -> Option<(i32, i32, &LabelSelector)> {

@@ -1,27 +1,26 @@
 //! The subresources `scale` and `explain`.
 
 use crate::handlers::patch::apply;
-use crate::handlers::scale::{rescaled, scale_of};
+use crate::handlers::scale::{SCALE, rescaled, scale_of};
+use crate::handlers::write::MAX_ATTEMPTS;
 use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
+use crate::wire::managed_fields::UpdateTracker;
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use serde_json::Value;
 use steersman_application::client::{ApiError, Client as _, Part};
 use steersman_domain::{Pod, Stored};
 use steersman_driver::api::explain::Explanation;
-use steersman_kubernetes::Gvk;
-
-const SCALE: Gvk<'static> = Gvk::new("autoscaling", "v1", "Scale");
-
-/// Maximum attempts for a scale update without a revision.
-const MAX_ATTEMPTS: usize = 5;
 
 impl Call<'_> {
     /// Reads or updates the number of replicas.
     pub(crate) async fn scale(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+        if self.is_apply() {
+            return Box::pin(self.apply(address, body)).await;
+        }
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let options = self.write_options()?;
         let stored = self.api().get(&key).await?;
@@ -51,7 +50,7 @@ impl Call<'_> {
                 }
             };
             let object = rescaled(&stored, &desired)?;
-            match self.api().update(object, Part::Main, &options).await {
+            match self.api().update_tracked(object, Part::Main, &options, &UpdateTracker(Some(address))).await {
                 Err(ApiError::Conflict { .. }) if !pinned && attempt < MAX_ATTEMPTS => {}
                 result => return Ok(self.json(StatusCode::OK, &scale_of(&*result?))),
             }

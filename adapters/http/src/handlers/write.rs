@@ -6,11 +6,13 @@ use crate::service::Call;
 use crate::wire::REQUEST;
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
+use crate::wire::managed_fields::{self, UpdateTracker};
 use http::{Method, Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, IdempotencyKey, Part, WriteOptions};
-use steersman_domain::{Revision, Stored};
+use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
+use steersman_domain::{Object, Revision, Stored};
 use steersman_driver::api::explain::PredictedPlacement;
 
 /// Annotation of an object that a dry run created: its pods as a JSON list, each with `pod`, `node`
@@ -19,6 +21,10 @@ pub(crate) const PLACEMENT: &str = "steersman.io/placement";
 
 /// Maximum length of a field manager's name, as in Kubernetes.
 const MAX_MANAGER_BYTES: usize = 128;
+
+/// Maximum attempts of a patch that other writes overtake. One writer wins each round, so this many
+/// clients can patch an object at once without a conflict.
+pub(super) const MAX_ATTEMPTS: usize = 100;
 
 impl Call<'_> {
     /// Returns the idempotency key of the request, if it has one.
@@ -84,11 +90,25 @@ impl Call<'_> {
                 scheduled",
             ));
         }
-        let mut stored = self.api().create(object, &options).await?;
+        let mut stored = self.create_tracked(address, object, &options).await?;
         if wants_placement {
             stored = self.with_placement(&stored, &options).await?;
         }
         Ok(self.renderer(address).response(StatusCode::CREATED, &stored))
+    }
+
+    /// Creates an object whose fields the client owns.
+    async fn create_tracked(
+        &self,
+        address: &Address,
+        mut object: Object,
+        options: &WriteOptions,
+    ) -> Result<Arc<Stored>, ApiError> {
+        // Agents are part of the control plane, wherever they run. A heartbeat must change only its time.
+        if self.user.node().is_none() && object.meta().namespace != LEASE_NAMESPACE {
+            managed_fields::track_create(address, &options.field_manager, self.api().now(), &mut object);
+        }
+        self.api().create(object, options).await
     }
 
     /// Returns a dry-run object with the expected scheduling of its pods in the annotation
@@ -117,14 +137,14 @@ impl Call<'_> {
         self.guard_write(address, &mut object).await?;
         let creates = part == Part::Main && address.wire.is_created_by_update();
         let fresh = creates.then(|| object.clone());
-        match (self.api().update(object, part, &options).await, fresh) {
+        match (self.api().update_tracked(object, part, &options, &UpdateTracker(Some(address))).await, fresh) {
             (Err(ApiError::NotFound(missing)), Some(mut fresh)) if Some(&missing) == address.key().as_ref() => {
                 if !fresh.meta().uid.0.is_empty() {
                     let message = format!("the object with the UID {} no longer exists", fresh.meta().uid.0);
                     return Err(ApiError::Conflict { key: missing, message }.into());
                 }
                 fresh.meta_mut().resource_version = Revision::default();
-                let stored = self.api().create(fresh, &options).await?;
+                let stored = self.create_tracked(address, fresh, &options).await?;
                 Ok(self.renderer(address).response(StatusCode::CREATED, &stored))
             }
             (stored, _) => Ok(self.renderer(address).response(StatusCode::OK, &*stored?)),

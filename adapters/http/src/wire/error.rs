@@ -4,6 +4,7 @@ use crate::wire::body::{Body, BodyError};
 use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Value, json};
 use steersman_application::client::ApiError;
+use steersman_domain::validate::FieldError;
 use steersman_domain::{Key, Kind};
 use steersman_driver::api::EVICTION_REFUSED;
 
@@ -72,6 +73,14 @@ impl Failure {
             Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", format!("{name} is invalid: {message}"));
         failure.details = json!({"causes": [{"reason": "FieldValueInvalid", "message": message, "field": name}]});
         failure
+    }
+
+    /// Returns the error for a parameter that does not fit the type of a patch.
+    pub(crate) fn invalid_patch_options(error: &FieldError) -> Self {
+        let message = format!("PatchOptions.meta.k8s.io \"\" is invalid: {error}");
+        let cause = json!({"reason": error.kind.reason(), "message": error.message(), "field": error.path});
+        let details = json!({"group": "meta.k8s.io", "kind": "PatchOptions", "causes": [cause]});
+        Failure { details, ..Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message) }
     }
 
     /// Returns the error as a `Status` object.

@@ -2,26 +2,16 @@
 
 use serde_json::{Map, Value};
 use steersman_domain::selector::FieldSelector;
-
-/// Pairs of field names, the stored one first.
-const RENAMED_FIELDS: &[(&str, &str)] = &[
-    ("involvedObject", "regarding"),
-    ("message", "note"),
-    ("reportingComponent", "reportingController"),
-    ("source", "deprecatedSource"),
-    ("firstTimestamp", "deprecatedFirstTimestamp"),
-    ("lastTimestamp", "deprecatedLastTimestamp"),
-    ("count", "deprecatedCount"),
-];
+use steersman_kubernetes::apply::RENAMED_EVENT_FIELDS;
 
 /// Converts a stored event to `events.k8s.io/v1`.
 pub(crate) fn to_events_v1(event: Value) -> Value {
-    rename(event, "events.k8s.io/v1", RENAMED_FIELDS.iter().copied())
+    rename(event, "events.k8s.io/v1", RENAMED_EVENT_FIELDS.iter().copied())
 }
 
 /// Converts an `events.k8s.io/v1` event to the stored version.
 pub(crate) fn to_core(event: Value) -> Value {
-    rename(event, "v1", RENAMED_FIELDS.iter().map(|(core, new)| (*new, *core)))
+    rename(event, "v1", RENAMED_EVENT_FIELDS.iter().map(|(core, new)| (*new, *core)))
 }
 
 fn rename<'a>(event: Value, api_version: &str, names: impl Iterator<Item = (&'a str, &'a str)>) -> Value {
@@ -40,7 +30,7 @@ fn rename<'a>(event: Value, api_version: &str, names: impl Iterator<Item = (&'a 
 /// Converts an `events.k8s.io/v1` field selector to the stored field names.
 pub(crate) fn selector(mut fields: FieldSelector) -> FieldSelector {
     for requirement in &mut fields.0 {
-        for (core, new) in RENAMED_FIELDS {
+        for (core, new) in RENAMED_EVENT_FIELDS {
             let rest = requirement.path.strip_prefix(new).filter(|r| r.is_empty() || r.starts_with('.'));
             if let Some(rest) = rest {
                 requirement.path = format!("{core}{rest}").into();

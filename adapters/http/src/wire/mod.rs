@@ -7,6 +7,7 @@ pub(crate) mod decode;
 pub(crate) mod encode;
 pub(crate) mod error;
 pub(crate) mod events;
+pub(crate) mod managed_fields;
 pub(crate) mod negotiate;
 pub(crate) mod query;
 pub(crate) mod render;

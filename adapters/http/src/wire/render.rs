@@ -42,17 +42,27 @@ impl Call<'_> {
     }
 }
 
+/// Converts the stored JSON of an object to a version on the wire.
+pub(crate) fn wire_value(json: &[u8], gvk: Gvk<'_>, representation: Representation) -> Value {
+    let read = |json: &[u8]| serde_json::from_slice(json).unwrap_or(Value::Null);
+    let converted = match representation {
+        Representation::Stored => return read(&complete(gvk, json)),
+        Representation::EventsV1 => events::to_events_v1(read(json)),
+        Representation::AutoscalingV1 => autoscaling::to_v1(read(json)),
+    };
+    // Each version has its own required fields.
+    read(&complete(gvk, converted.to_string().as_bytes()))
+}
+
 impl Renderer {
     /// Returns the object as JSON in the version of the address.
     pub(crate) fn value(&self, stored: &Stored) -> Value {
-        let read = |json: Bytes| serde_json::from_slice(&json).unwrap_or(Value::Null);
-        let converted = match self.representation {
-            Representation::Stored => return read(wire_json(stored)),
-            Representation::EventsV1 => events::to_events_v1(read(stored.json())),
-            Representation::AutoscalingV1 => autoscaling::to_v1(read(stored.json())),
-        };
-        // Each version has its own required fields.
-        serde_json::from_slice(&complete(self.gvk, converted.to_string().as_bytes())).unwrap_or(converted)
+        match self.representation {
+            Representation::Stored => serde_json::from_slice(&wire_json(stored)).unwrap_or_default(),
+            Representation::EventsV1 | Representation::AutoscalingV1 => {
+                wire_value(&stored.json(), self.gvk, self.representation)
+            }
+        }
     }
 
     /// Returns the object in the version from which tables are created.

@@ -13,6 +13,8 @@ const MANAGER: Query = ("fieldManager", "string", "A name for the actor or entit
 const VALIDATION: Query =
     ("fieldValidation", "string", "Handling of unknown and duplicate fields: Ignore, Warn (the default) or Strict.");
 const WRITE: &[Query] = &[PRETTY, DRY_RUN, MANAGER, VALIDATION];
+const FORCE: Query = ("force", "boolean", "Makes an apply take over conflicting fields from their managers.");
+const PATCH: &[Query] = &[PRETTY, DRY_RUN, MANAGER, VALIDATION, FORCE];
 const READ: &[Query] = &[PRETTY];
 const DELETE: &[Query] = &[
     PRETTY,
@@ -47,8 +49,12 @@ const LOG: &[Query] = &[
     ("tailLines", "integer", "Number of lines to read from the end."),
     ("limitBytes", "integer", "Maximum number of bytes to return."),
 ];
-const PATCHES: &[&str] =
-    &["application/json-patch+json", "application/merge-patch+json", "application/strategic-merge-patch+json"];
+const PATCHES: &[&str] = &[
+    "application/json-patch+json",
+    "application/merge-patch+json",
+    "application/strategic-merge-patch+json",
+    crate::apply::MEDIA_TYPE,
+];
 const BODIES: &[&str] = &["application/json", "application/yaml", "application/vnd.kubernetes.protobuf"];
 
 /// An operation, independent of the OpenAPI version.
@@ -132,7 +138,7 @@ fn operation(kind: &Kind, action: &'static str) -> Operation<'static> {
     let options = full_name("meta.v1.DeleteOptions");
     let (method, query, body, response) = match action {
         "put" => ("put", WRITE, name.clone(), name),
-        "patch" => ("patch", WRITE, String::new(), name),
+        "patch" => ("patch", PATCH, String::new(), name),
         "delete" => ("delete", DELETE, options, status),
         "deletecollection" => ("delete", LIST, options, status),
         _ => ("get", READ, String::new(), name),
@@ -152,7 +158,7 @@ fn subresource_operation(subresource: &Subresource, verb: &str) -> Operation<'st
         (_, "create") => Operation { method: "post", action: "post", kind, query: WRITE, body, response: name },
         (_, "update") => Operation { method: "put", action: "put", kind, query: WRITE, body, response: name },
         (_, "patch") => {
-            Operation { method: "patch", action: "patch", kind, query: WRITE, body: String::new(), response: name }
+            Operation { method: "patch", action: "patch", kind, query: PATCH, body: String::new(), response: name }
         }
         _ => Operation { method: "get", action: "get", kind, query: READ, body: String::new(), response: name },
     }

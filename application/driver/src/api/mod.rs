@@ -21,6 +21,7 @@ pub use crate::api::read::page::{Page, PageQuery};
 pub use crate::api::write::address::{InvalidCidr, ServiceCidr};
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;
 pub use crate::api::write::evict::EVICTION_REFUSED;
+pub use crate::api::write::field_tracker::{FieldTracker, TrackedUpdate};
 use explain::{Explainer, Explanation};
 pub use fields::supported_fields;
 pub use history::{History, ObjectDiff, Point};
@@ -78,6 +79,7 @@ pub struct Api {
     config: ApiConfig,
     logs: Arc<dyn LogSource>,
     explainer: RwLock<Option<Arc<dyn Explainer>>>,
+    field_tracker: OnceLock<Box<dyn FieldTracker>>,
     /// Serializes retries of writes that conflicted on a ledger, so that none starves.
     retry_lock: tokio::sync::Mutex<()>,
     /// Metrics reported by hosts, functions and tools.
@@ -129,6 +131,7 @@ impl Api {
             config,
             logs: ports.logs,
             explainer: RwLock::new(None),
+            field_tracker: OnceLock::new(),
             retry_lock: tokio::sync::Mutex::new(()),
             reported: Arc::default(),
             used: Arc::default(),

@@ -91,7 +91,7 @@ enum Attempt {
 
 async fn try_once(api: &Api, writes: &[Write], options: &WriteOptions, check_exists: bool) -> Attempt {
     let mut batch = if options.dry_run {
-        WriteBatch::for_dry_run(api)
+        WriteBatch::for_dry_run(api, options)
     } else {
         WriteBatch::new(api, check_exists).with_options(options)
     };

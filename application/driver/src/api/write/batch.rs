@@ -4,7 +4,7 @@
 
 use super::keys::{key_of_write, namespace_key, unchanged};
 use super::open_ledger::OpenLedger;
-use crate::api::Api;
+use crate::api::{Api, FieldTracker};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Write, WriteOptions};
@@ -73,6 +73,8 @@ pub(crate) struct WriteBatch<'a> {
     pub(crate) now: Time,
     /// Author of the writes.
     author: Str,
+    pub(crate) field_manager: Str,
+    pub(crate) field_tracker: Option<&'a dyn FieldTracker>,
     /// True if create operations first check if the name exists. Set only after the store reported
     /// a conflict.
     pub(crate) check_exists: bool,
@@ -98,6 +100,8 @@ impl<'a> WriteBatch<'a> {
             api,
             now: api.now(),
             author: Str::default(),
+            field_manager: Str::default(),
+            field_tracker: api.field_tracker.get().map(|tracker| &**tracker),
             check_exists,
             read_cache: BTreeMap::new(),
             default_priority: None,
@@ -113,12 +117,17 @@ impl<'a> WriteBatch<'a> {
 
     /// Sets the author from the write options.
     pub(crate) fn with_options(self, options: &WriteOptions) -> Self {
-        WriteBatch { author: options.author(), ..self }
+        WriteBatch { author: options.author(), field_manager: options.field_manager.clone(), ..self }
+    }
+
+    /// Replaces the default field tracker, if there is another one.
+    pub(crate) fn with_tracker(self, tracker: Option<&'a dyn FieldTracker>) -> Self {
+        WriteBatch { field_tracker: tracker.or(self.field_tracker), ..self }
     }
 
     /// Creates a dry-run round.
-    pub(crate) fn for_dry_run(api: &'a Api) -> Self {
-        WriteBatch { dry_run: true, ..WriteBatch::new(api, true) }
+    pub(crate) fn for_dry_run(api: &'a Api, options: &WriteOptions) -> Self {
+        WriteBatch { dry_run: true, ..WriteBatch::new(api, true).with_options(options) }
     }
 
     /// Adds a ledger to the round. Returns its index.

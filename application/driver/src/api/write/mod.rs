@@ -8,6 +8,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod create;
 pub(crate) mod delete;
 pub(crate) mod evict;
+pub(crate) mod field_tracker;
 pub(crate) mod idempotency;
 pub(crate) mod keys;
 pub(crate) mod ledger;

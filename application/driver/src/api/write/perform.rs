@@ -6,8 +6,8 @@
 //! They then succeed, or fail with an error that the caller can act on.
 
 use super::batch::{PendingWrite, Plan, WriteBatch, WriteResult};
-use crate::api::Api;
 use crate::api::read::freshness::Freshness;
+use crate::api::{Api, FieldTracker};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Write, WriteOptions};
 use steersman_domain::Stored;
@@ -15,6 +15,16 @@ use steersman_domain::ports::Op;
 
 /// Performs writes. Returns one result for each, in order.
 pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOptions) -> Vec<WriteResult> {
+    perform_tracked(api, writes, options, None).await
+}
+
+/// Like [`perform`], with another field tracker than the default one.
+pub(super) async fn perform_tracked(
+    api: &Api,
+    writes: Vec<Write>,
+    options: &WriteOptions,
+    tracker: Option<&dyn FieldTracker>,
+) -> Vec<WriteResult> {
     let mut results: Vec<Option<WriteResult>> = writes.iter().map(|_| None).collect();
     let mut pending: Vec<PendingWrite> =
         writes.into_iter().enumerate().map(|(at, write)| PendingWrite { index: at, write, attempts: 0 }).collect();
@@ -24,7 +34,7 @@ pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOption
         if is_retry && retry_guard.is_none() {
             retry_guard = Some(api.retry_lock.lock().await);
         }
-        let mut batch = WriteBatch::new(api, is_retry).with_options(options);
+        let mut batch = WriteBatch::new(api, is_retry).with_options(options).with_tracker(tracker);
         let mut deferred = Vec::new();
         for item in pending {
             if batch.must_wait(&item.write) {
@@ -34,7 +44,13 @@ pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOption
             let dry_run = options.dry_run || matches!(&item.write, Write::Delete(_, o) if o.dry_run);
             if dry_run {
                 results[item.index] = Some(match api.confirm_fresh(&mut freshness).await {
-                    Ok(_) => perform_dry_run(api, item.write).await,
+                    Ok(_) => {
+                        Box::pin(perform_dry_run(
+                            WriteBatch::for_dry_run(api, options).with_tracker(tracker),
+                            item.write,
+                        ))
+                        .await
+                    }
                     Err(unavailable) => Err(unavailable),
                 });
                 continue;
@@ -78,8 +94,7 @@ pub(crate) async fn plan(batch: &mut WriteBatch<'_>, write: Write) -> Result<Pla
 
 /// Returns the result of a dry run: the object as it would be stored. The round handles only
 /// this write, so that shared ledgers stay unchanged.
-async fn perform_dry_run(api: &Api, write: Write) -> WriteResult {
-    let mut batch = WriteBatch::for_dry_run(api);
+async fn perform_dry_run(mut batch: WriteBatch<'_>, write: Write) -> WriteResult {
     match Box::pin(plan(&mut batch, write)).await? {
         Plan::Unchanged(stored) => Ok(stored),
         Plan::Change { op: Op::Put(key, object), .. } => {

@@ -2,6 +2,7 @@
 
 use super::bind::uid_mismatch_message;
 use super::create::{immutable, merge_string_data, set_lease_duration};
+use super::field_tracker::TrackedUpdate;
 use super::node_port;
 use super::parts;
 use super::service::preserve_cluster_ip;
@@ -43,6 +44,9 @@ impl WriteBatch<'_> {
                 merge_string_data(Arc::make_mut(new));
             }
             _ => {}
+        }
+        if let Some(tracker) = self.field_tracker {
+            tracker.track(TrackedUpdate { old: &old, part, manager: &self.field_manager, now: self.now }, &mut new);
         }
         if new == old.object {
             return Ok(Plan::Unchanged(old));

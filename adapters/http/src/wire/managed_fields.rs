@@ -1,0 +1,121 @@
+//! Keeps `metadata.managedFields` of stored objects up to date. ADR 0031 says which objects have them.
+
+use crate::routing::route::{Address, Representation};
+use crate::wire::render::wire_value;
+use serde_json::Value;
+use std::sync::Arc;
+use steersman_application::client::Part;
+use steersman_domain::{Object, Time};
+use steersman_driver::api::{FieldTracker, TrackedUpdate};
+use steersman_kubernetes::Gvk;
+use steersman_kubernetes::apply::{ManagedFields, Writer};
+
+const FIELD: &str = "managedFields";
+/// The value by which a client removes all managed fields.
+const RESET: &str = "[{}]";
+
+fn text(object: &Object) -> Option<&str> {
+    object.meta().extra.get(FIELD)
+}
+
+/// Returns the managed fields of an object, if it has valid ones.
+pub(crate) fn read(object: &Object) -> Option<ManagedFields> {
+    ManagedFields::parse(&serde_json::from_str(text(object)?).ok()?)
+}
+
+/// Replaces the managed fields of an object.
+pub(crate) fn write(object: &mut Object, fields: &ManagedFields) {
+    let extra = &mut object.meta_mut().extra;
+    match fields.is_empty() {
+        true => extra.remove(FIELD),
+        false => extra.insert(FIELD, serde_json::value::to_raw_value(fields).expect("managed fields serialize")),
+    }
+}
+
+/// Returns an object on the wire without its managed fields, which are often its larger half.
+pub(crate) fn content(object: &Object, gvk: Gvk<'_>, representation: Representation) -> Value {
+    let mut object = object.clone();
+    if text(&object).is_some() {
+        object.meta_mut().extra.remove(FIELD);
+    }
+    wire_value(&object.encode(), gvk, representation)
+}
+
+/// Returns the author of a request to an address.
+pub(crate) fn writer<'a>(address: &'a Address, manager: &'a str, now: Time) -> Writer<'a> {
+    Writer { gvk: address.gvk(), manager: or_unknown(manager), subresource: &address.subresource, now }
+}
+
+fn or_unknown(manager: &str) -> &str {
+    if manager.is_empty() { "unknown" } else { manager }
+}
+
+/// Makes a manager the owner of all fields of a new object.
+pub(crate) fn track_create(address: &Address, manager: &str, now: Time, object: &mut Object) {
+    // The creator also owns what the server is about to derive from its request.
+    let mut derived = object.clone();
+    match &mut derived {
+        Object::Pod(pod) => Arc::make_mut(pod).set_defaults(),
+        Object::Job(job) => Arc::make_mut(job).set_defaults(),
+        Object::Secret(secret) => {
+            let secret = Arc::make_mut(secret);
+            for (key, value) in std::mem::take(&mut secret.string_data) {
+                secret.data.insert(key, value);
+            }
+        }
+        _ => {}
+    }
+    let mut fields = read(object).unwrap_or_default();
+    fields.update(&writer(address, manager, now), None, &content(&derived, address.gvk(), address.representation()));
+    write(object, &fields);
+}
+
+/// Tracks the updates of a request to an address or, without one, those from inside the process.
+pub(crate) struct UpdateTracker<'a>(pub(crate) Option<&'a Address>);
+
+impl FieldTracker for UpdateTracker<'_> {
+    fn track(&self, update: TrackedUpdate<'_>, new: &mut Object) {
+        let TrackedUpdate { old, part, manager, now } = update;
+        let old = &old.object;
+        if text(old).or(text(new)).is_none() || new == old {
+            return;
+        }
+        // Clients may edit the entries. Those that omit or garble them leave them as they are.
+        let fields = if text(new) == Some(RESET) { None } else { read(new).or_else(|| read(old)) };
+        let Some(mut fields) = fields else { return write(new, &ManagedFields::default()) };
+        let (writer, representation) = match self.0 {
+            Some(address) => (writer(address, manager, now), address.representation()),
+            None => {
+                let gvk = Gvk::from_api_version(old.kind().info().api_version, old.kind().info().kind);
+                let subresource = match part {
+                    Part::Main => "",
+                    Part::Status => "status",
+                    Part::Finalize => "finalize",
+                };
+                (Writer { gvk, manager: or_unknown(manager), subresource, now }, Representation::Stored)
+            }
+        };
+        let [before, after] = [old, new].map(|object| content(object, writer.gvk, representation));
+        fields.update(&writer, Some(&before), &after);
+        write(new, &fields);
+    }
+}
+
+/// Stores the owners that an apply has computed.
+pub(crate) struct ApplyTracker {
+    pub(crate) before: ManagedFields,
+    pub(crate) after: ManagedFields,
+}
+
+impl FieldTracker for ApplyTracker {
+    fn track(&self, update: TrackedUpdate<'_>, new: &mut Object) {
+        // An apply that would change nothing but its time creates no revision.
+        if self.after.has_same_owners(&self.before) {
+            write(new, &self.before);
+            if *new == update.old.object {
+                return;
+            }
+        }
+        write(new, &self.after);
+    }
+}
