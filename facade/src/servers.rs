@@ -18,7 +18,7 @@ use steersman_driver::leadership::Fenced;
 use steersman_driver::node_agent::LEASE_NAMESPACE;
 use steersman_http::auth::pki::{Authority, PkiError};
 use steersman_http::{Peers, RemoteClient};
-use steersman_store::{Heartbeats, LeaseObserver};
+use steersman_store::{HeartbeatStore, LeaseObserver};
 
 /// Name of the Lease in `kube-system` that identifies the leader.
 const LEASE: &str = "steersman";
@@ -44,14 +44,14 @@ impl LeaseObserver for HeartbeatForwarder {
 }
 
 /// The heartbeats and connections that the servers of a cluster share.
-pub(crate) struct Servers {
+pub(crate) struct PeerLinks {
     /// The store, with heartbeats kept in memory beside it.
-    pub(crate) heartbeats: Arc<Heartbeats>,
+    pub(crate) heartbeats: Arc<HeartbeatStore>,
     /// Clients of the other servers. `None`: there can be none, or they cannot connect.
     pub(crate) peers: Option<Arc<Peers>>,
 }
 
-impl Servers {
+impl PeerLinks {
     /// Creates the connections to the other servers of the store, if there can be any.
     pub(crate) fn new(
         objects: Arc<dyn Store>,
@@ -63,10 +63,10 @@ impl Servers {
             _ => None,
         };
         let heartbeats = match &peers {
-            Some(peers) => Heartbeats::with_observer(objects, Arc::new(HeartbeatForwarder(peers.clone()))),
-            None => Heartbeats::new(objects),
+            Some(peers) => HeartbeatStore::with_observer(objects, Arc::new(HeartbeatForwarder(peers.clone()))),
+            None => HeartbeatStore::new(objects),
         };
-        Ok(Servers { heartbeats: Arc::new(heartbeats), peers })
+        Ok(PeerLinks { heartbeats: Arc::new(heartbeats), peers })
     }
 
     /// Receives heartbeats from the leader while another server leads. Runs until the task is
@@ -146,7 +146,7 @@ impl Meter for LeaderMeter {
 
 async fn watch_heartbeats(
     leader: &RemoteClient,
-    heartbeats: &Heartbeats,
+    heartbeats: &HeartbeatStore,
     tracker: &HeartbeatTracker,
     clock: &dyn Clock,
 ) -> Result<Infallible, ApiError> {

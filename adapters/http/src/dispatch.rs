@@ -13,6 +13,7 @@ use crate::routing::subresources;
 use crate::serve::Handler;
 use crate::service::{ApiService, Call};
 use crate::wire::body::Body;
+use crate::wire::decode::MAX_WARNINGS;
 use crate::wire::encode::encode_response;
 use crate::wire::error::Failure;
 use crate::wire::negotiate::{self, Format};
@@ -24,9 +25,7 @@ use hyper::body::Incoming;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Maximum number of warnings in a response, and their maximum length in characters. Clients reject
-/// headers above 16 to 64 kB.
-const MAX_WARNINGS: usize = 20;
+/// Maximum length of a warning. Clients reject headers above 16 to 64 kB.
 const MAX_WARNING_CHARS: usize = 256;
 
 impl ApiService {

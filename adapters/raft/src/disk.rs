@@ -15,9 +15,9 @@ use std::sync::mpsc::{Sender, channel};
 /// Blocking disk work.
 pub type Work = Box<dyn FnOnce() + Send>;
 
-/// Queues for disk work. Work in one lane runs in order. Lanes run concurrently.
+/// Queues for disk work. Work in one queue runs in order. Queues run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lane {
+pub enum IoQueue {
     /// The log, which every commit waits for.
     Log,
     /// Snapshots, which are not urgent.
@@ -76,7 +76,7 @@ pub trait Disk: Send + Sync + 'static {
     fn free_space(&self) -> io::Result<u64>;
 
     /// Runs blocking work on another thread.
-    fn spawn_blocking(&self, lane: Lane, work: Work);
+    fn spawn_blocking(&self, queue: IoQueue, work: Work);
 
     /// Releases the files. Another process can then open them, and this one no longer writes to
     /// them.
@@ -248,11 +248,11 @@ impl Disk for LocalDisk {
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
-    fn spawn_blocking(&self, lane: Lane, work: Work) {
-        let worker = match lane {
-            Lane::Log => &self.log,
-            Lane::Snapshots => &self.snapshots,
-            Lane::OldEntries => &self.old_entries,
+    fn spawn_blocking(&self, queue: IoQueue, work: Work) {
+        let worker = match queue {
+            IoQueue::Log => &self.log,
+            IoQueue::Snapshots => &self.snapshots,
+            IoQueue::OldEntries => &self.old_entries,
         };
         worker.send(work).expect("the thread runs until the directory is closed, unless its work panicked");
     }

@@ -26,7 +26,7 @@ pub use crate::rpc::network::{NoPeers, Peers, Unreachable};
 pub use crate::rpc::payloads::{GroupRole, GroupStatus, MemberStatus};
 #[cfg(feature = "tls")]
 pub use crate::rpc::tls::{PeerKeys, TlsPeers, serve, serve_connection};
-pub use disk::{Disk, Lane, LocalDisk, Work};
+pub use disk::{Disk, IoQueue, LocalDisk, Work};
 pub use host::Host;
 pub use log::LogError;
 pub use member::{Member, MemberError, Settings, Timing};

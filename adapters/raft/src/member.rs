@@ -13,7 +13,7 @@ pub(crate) mod status;
 pub(crate) mod store;
 
 use crate::command::Operation;
-use crate::disk::{Disk, Lane};
+use crate::disk::{Disk, IoQueue};
 use crate::log::{Log, LogError};
 use crate::member::clean_stop::CleanStop;
 use crate::member::propose::PendingProposals;
@@ -221,7 +221,7 @@ impl Member {
         let Some(marker) = CleanStop::new(&self.0.log, self.0.replica.revision().0) else { return Ok(()) };
         let ((sender, written), disk) = (oneshot::channel(), self.0.settings.disk.clone());
         // The caller may have been cancelled.
-        self.0.settings.disk.spawn_blocking(Lane::Log, Box::new(move || drop(sender.send(marker.write(&*disk)))));
+        self.0.settings.disk.spawn_blocking(IoQueue::Log, Box::new(move || drop(sender.send(marker.write(&*disk)))));
         written.await.map_err(io::Error::other)?
     }
 

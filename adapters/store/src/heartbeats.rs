@@ -39,7 +39,7 @@ pub trait LeaseObserver: Send + Sync + 'static {
 }
 
 /// A store that keeps lease renewals in memory.
-pub struct Heartbeats {
+pub struct HeartbeatStore {
     inner: Arc<dyn Store>,
     /// `None`: readers of this store detect silent nodes themselves.
     observer: Option<Arc<dyn LeaseObserver>>,
@@ -90,22 +90,22 @@ impl Renewals {
     }
 }
 
-impl std::fmt::Debug for Heartbeats {
+impl std::fmt::Debug for HeartbeatStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Heartbeats").finish_non_exhaustive()
+        f.debug_struct("HeartbeatStore").finish_non_exhaustive()
     }
 }
 
-impl Heartbeats {
+impl HeartbeatStore {
     /// Keeps the lease renewals of this store in memory.
     pub fn new(inner: Arc<dyn Store>) -> Self {
         let shared = Shared { renewals: Mutex::default(), newest: Signal::new(0) };
-        Heartbeats { inner, observer: None, shared: Arc::new(shared), write_lock: tokio::sync::Mutex::new(()) }
+        HeartbeatStore { inner, observer: None, shared: Arc::new(shared), write_lock: tokio::sync::Mutex::new(()) }
     }
 
-    /// Like [`Heartbeats::new`], for a cluster in which another server may detect silent nodes.
+    /// Like [`HeartbeatStore::new`], for a cluster in which another server may detect silent nodes.
     pub fn with_observer(inner: Arc<dyn Store>, observer: Arc<dyn LeaseObserver>) -> Self {
-        Heartbeats { observer: Some(observer), ..Heartbeats::new(inner) }
+        HeartbeatStore { observer: Some(observer), ..HeartbeatStore::new(inner) }
     }
 
     /// Applies a renewal from another server. Renewals that are older than the known one are
@@ -172,7 +172,7 @@ impl Heartbeats {
 }
 
 #[async_trait]
-impl Store for Heartbeats {
+impl Store for HeartbeatStore {
     async fn commit(&self, txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
         if !txns.iter().flat_map(|txn| &txn.ops).any(|op| is_heartbeat(op.key())) {
             return self.inner.commit(txns).await;

@@ -32,8 +32,8 @@ const SEALED_PREFIX: &str = "\"sealed:1:";
 
 /// Header of the key file.
 const FILE_HEADER: &str = "\
-# Keys by which Steersman encrypts Secrets at rest: 32 random bytes each, as base64. The first encrypts; the others read what was
-# encrypted before. Without this file nobody can read them: keep a copy, and not beside the data.
+# Encryption keys of Secrets: 32 random bytes each, as base64. The first encrypts; the others decrypt older data.
+# Secrets cannot be read without this file. Back it up separately from the data.
 ";
 
 /// Errors of encryption keys and of decryption.

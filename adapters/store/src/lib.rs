@@ -21,7 +21,7 @@ mod single_member;
 mod sql;
 mod state_file;
 
-pub use heartbeats::{Heartbeats, LeaseObserver};
+pub use heartbeats::{HeartbeatStore, LeaseObserver};
 pub use keys::{KeyError, KeyRing};
 pub use lines::JournalError;
 pub use memory::{InitialState, MemoryStore, Replica, ReplicaSnapshot, SnapshotReader};
@@ -33,3 +33,7 @@ pub use sql::DatabaseGroup;
 #[cfg(feature = "sql")]
 pub use sql::{SqlError, SqlStore};
 pub use state_file::{SavedObject, StateFile, StateFileError, StateText};
+
+/// Former name.
+#[deprecated(note = "renamed to `HeartbeatStore`")]
+pub type Heartbeats = HeartbeatStore;

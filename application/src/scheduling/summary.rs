@@ -4,6 +4,7 @@
 use super::context::SchedulingContext;
 use super::demand::Demand;
 use super::filters::FIT;
+use super::index::volumes::UNBOUND_CLAIMS;
 use super::plugin::Reason;
 use std::collections::BTreeMap;
 use steersman_domain::Quantity;
@@ -60,7 +61,7 @@ impl RejectionCounts {
         if let Some(contradiction) = contradiction(demand) {
             return Some(contradiction);
         }
-        if self.reasons.iter().any(|(filter, reason, _)| *filter == "VolumeBinding" && reason.starts_with("pod has")) {
+        if self.reasons.iter().any(|(filter, reason, _)| *filter == "VolumeBinding" && reason == UNBOUND_CLAIMS) {
             let claims: Vec<String> = demand.pod.claims().map(|(_, claim)| claim.to_string()).collect();
             return Some(format!("To see why the claims are pending: `kubectl describe pvc {}`.", claims.join(" ")));
         }

@@ -21,20 +21,20 @@ const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// Provisioning method for a claim without a matching volume.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Means {
+pub enum ProvisioningMethod {
     /// The node creates a directory, which is this volume.
     Made(Box<PersistentVolume>),
     /// An external provisioner creates one, requested by this change of the claim.
     Asked(Box<PersistentVolumeClaim>),
 }
 
-impl Means {
+impl ProvisioningMethod {
     /// Returns how to provision a volume of the class for the claim. `node` is the node that needs
     /// it, if that matters. `None`: impossible there.
     pub fn of(claim: &PersistentVolumeClaim, class: &StorageClass, node: Option<&Node>) -> Option<Self> {
         if class.provisioner == LOCAL_PROVISIONER {
             let node = node.filter(|node| is_possible(claim, class, node))?;
-            return Some(Means::Made(Box::new(local_volume(claim, class, node)?)));
+            return Some(ProvisioningMethod::Made(Box::new(local_volume(claim, class, node)?)));
         }
         if class.provisioner == NO_PROVISIONER || node.is_some_and(|node| !is_possible(claim, class, node)) {
             return None;
@@ -44,7 +44,7 @@ impl Means {
         if let Some(node) = node {
             annotated.metadata.annotations.insert(SELECTED_NODE, node.metadata.name.clone());
         }
-        Some(Means::Asked(Box::new(annotated)))
+        Some(ProvisioningMethod::Asked(Box::new(annotated)))
     }
 }
 

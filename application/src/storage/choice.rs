@@ -11,7 +11,7 @@ type Candidate = (Arc<PersistentVolume>, VolumeTopology);
 /// The volumes that suit a claim: those pre-bound to it if there are any, else all available ones
 /// that match. Sorted by size, then by name.
 #[derive(Clone, Debug, Default)]
-pub struct Suitable {
+pub struct MatchingVolumes {
     /// Volumes of a single node, by host name. Avoids a search of all volumes for each node when
     /// every node has its own.
     by_host: BTreeMap<Str, Vec<Candidate>>,
@@ -22,7 +22,7 @@ fn rank(volume: &PersistentVolume) -> (i64, &Str) {
     (volume.size(), &volume.metadata.name)
 }
 
-impl Suitable {
+impl MatchingVolumes {
     /// Selects from a list of volumes.
     pub fn of<'a>(
         claim: &PersistentVolumeClaim,
@@ -31,7 +31,7 @@ impl Suitable {
         let prebound: Vec<&Arc<PersistentVolume>> =
             volumes.clone().filter(|v| v.is_for(claim) && v.lacks(claim).is_none()).collect();
         if !prebound.is_empty() {
-            return Suitable::sorted(prebound);
+            return MatchingVolumes::sorted(prebound);
         }
         // Validation has rejected invalid selectors.
         let selector = claim.spec.selector.as_ref().map(|s| Selector::from_labels(s).ok());
@@ -39,14 +39,14 @@ impl Suitable {
             None => true,
             Some(selector) => selector.as_ref().is_some_and(|s| s.matches(&v.metadata.labels)),
         };
-        Suitable::sorted(
+        MatchingVolumes::sorted(
             volumes.filter(|v| v.spec.claim_ref.is_none() && v.lacks(claim).is_none() && selected(v)).collect(),
         )
     }
 
     fn sorted(mut volumes: Vec<&Arc<PersistentVolume>>) -> Self {
         volumes.sort_by(|a, b| rank(a).cmp(&rank(b)));
-        let mut suitable = Suitable::default();
+        let mut suitable = MatchingVolumes::default();
         for volume in volumes {
             let topology = VolumeTopology::of(volume);
             let list = match topology.host() {

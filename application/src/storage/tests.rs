@@ -44,7 +44,7 @@ fn the_smallest_that_fits_is_chosen() {
         volume("shared", "100Gi", json!({"accessModes": ["ReadWriteMany", "ReadWriteOnce"]})),
     ];
     let check = |volumes: &[Arc<PersistentVolume>], claim: &PersistentVolumeClaim, expected: Option<&str>| {
-        let suitable = Suitable::of(claim, volumes.iter());
+        let suitable = MatchingVolumes::of(claim, volumes.iter());
         assert_eq!(suitable.best(|_| true).map(|v| v.metadata.name.as_str()), expected, "{claim:?}");
     };
     check(&volumes, &claim("5Gi", json!({})), Some("middle-a"));
@@ -73,7 +73,7 @@ fn only_volumes_reachable_from_the_node_are_selected() {
         volume("of-a", "3Gi", zone),
         volume("of-n3", "1Gi", named),
     ];
-    let suitable = Suitable::of(&claim("1Gi", json!({})), volumes.iter());
+    let suitable = MatchingVolumes::of(&claim("1Gi", json!({})), volumes.iter());
     let found = |node: &str, taken: &str| {
         let found = suitable.on((&node.into(), &labels(node)), |v| v.metadata.name != taken);
         found.map(|v| v.metadata.name.to_string())
@@ -98,9 +98,11 @@ fn storage_class_determines_provisioning() {
     };
     let claim = claim("1Gi", json!({"storageClassName": "k"}));
     let local = class("steersman.io/local");
-    assert_eq!(Means::of(&claim, &local, Some(&node)), None, "the node makes none");
+    assert_eq!(ProvisioningMethod::of(&claim, &local, Some(&node)), None, "the node makes none");
     node.metadata.annotations.insert(VOLUMES_DIRECTORY, "/data/volumes".into());
-    let Some(Means::Made(made)) = Means::of(&claim, &local, Some(&node)) else { panic!("it makes one") };
+    let Some(ProvisioningMethod::Made(made)) = ProvisioningMethod::of(&claim, &local, Some(&node)) else {
+        panic!("it makes one")
+    };
     assert_eq!(made.metadata.name, "pvc-u");
     assert_eq!(made.spec.local.as_ref().map(|l| l.path.as_str()), Some("/data/volumes/pvc-u"));
     assert!(made.belongs_to(&claim) && made.lacks(&claim).is_none());
@@ -109,8 +111,10 @@ fn storage_class_determines_provisioning() {
         VolumeTopology::of(&made).includes(&"n1".into(), &labels("n1"))
             && !VolumeTopology::of(&made).includes(&"n2".into(), &labels("n2"))
     );
-    assert_eq!(Means::of(&claim, &class("kubernetes.io/no-provisioner"), Some(&node)), None);
-    let Some(Means::Asked(annotated)) = Means::of(&claim, &class("example.com/disk"), Some(&node)) else {
+    assert_eq!(ProvisioningMethod::of(&claim, &class("kubernetes.io/no-provisioner"), Some(&node)), None);
+    let Some(ProvisioningMethod::Asked(annotated)) =
+        ProvisioningMethod::of(&claim, &class("example.com/disk"), Some(&node))
+    else {
         panic!("not external")
     };
     let annotation = |key: &str| annotated.metadata.annotations.get(key).map(|v| v.to_string());

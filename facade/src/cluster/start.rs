@@ -24,7 +24,7 @@ use crate::nodes::machine;
 use crate::nodes::provisioned::ProvisionedNodes;
 #[cfg(feature = "raft")]
 use crate::replication::{self, promote_learners};
-use crate::servers::{HealthMonitor, LeaderMeter, Servers};
+use crate::servers::{HealthMonitor, LeaderMeter, PeerLinks};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
@@ -71,7 +71,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let objects = storage::open(&options, data_dir.as_ref(), opener).await?;
     let store_admin = StoreAdmin::new(&objects, &options);
     let OpenStore { store, meter, lease: storage, group, membership, backend, .. } = objects;
-    let servers = Servers::new(store, group.clone(), authority.as_deref())?;
+    let servers = PeerLinks::new(store, group.clone(), authority.as_deref())?;
     schedule_renewals(&mut certificates, &servers, authority.as_ref(), &backend)?;
     let admin: Arc<dyn ClusterAdmin> = Arc::new(store_admin.with_peers(servers.peers.clone()));
     let consensus = consensus(group, &options, data_dir.as_ref(), &*servers.heartbeats, &clock).await?;
@@ -174,7 +174,7 @@ async fn create_initial_objects(core: &Core, has_data_dir: bool) -> Result<(), S
 /// Schedules the renewal of this server's certificates.
 fn schedule_renewals(
     certificates: &mut Certificates,
-    servers: &Servers,
+    servers: &PeerLinks,
     authority: Option<&Arc<Authority>>,
     backend: &storage::ConcreteStore,
 ) -> Result<(), StartError> {
@@ -305,7 +305,7 @@ async fn consensus(
 fn spawn_loops(
     core: &Arc<Core>,
     functions: &Functions,
-    servers: Servers,
+    servers: PeerLinks,
     membership: Option<Arc<dyn Membership>>,
     kubeconfig: Option<Arc<Kubeconfig>>,
 ) -> Vec<JoinHandle<()>> {

@@ -17,7 +17,7 @@ use steersman_domain::{Node, Str};
 use steersman_driver::api::{ApiConfig, EvictionTimeouts, ServiceCidr};
 use steersman_driver::node_agent::SimulatedLife;
 use steersman_driver::virtual_time::{Executor, Order, SeededRng};
-use steersman_store::{Heartbeats, SingleMemberGroup};
+use steersman_store::{HeartbeatStore, SingleMemberGroup};
 
 /// Time that the nodes of a new cluster have to become ready, in virtual time. Allows for slow
 /// network links.
@@ -358,7 +358,7 @@ impl SimulationBuilder {
         let (clock, spawner) = (executor.clock().clone(), executor.spawner());
         let recorder = Arc::new(Recorder::new(clock.clone(), self.recording));
         let ports = CorePorts {
-            store: Arc::new(Heartbeats::new(recorder.clone())),
+            store: Arc::new(HeartbeatStore::new(recorder.clone())),
             clock: Arc::new(clock.clone()),
             entropy: Arc::new(SeededRng::of(self.seed, RNG_STREAM_API)),
             consensus: Arc::new(SingleMemberGroup::new(&self.member, Arc::new(clock.clone()))),

@@ -30,7 +30,7 @@ use steersman_driver::leadership::{Fenced, Gate, Leading};
 use steersman_driver::scheduler::{self, Records, SchedulerCore};
 use steersman_driver::virtual_time::SeededRng;
 use steersman_raft::{Member, MemberId};
-use steersman_store::{Heartbeats, LeaseObserver};
+use steersman_store::{HeartbeatStore, LeaseObserver};
 
 /// Heartbeat interval and timeout of nodes, shorter than the defaults, so that some nodes are lost
 /// in each run.
@@ -61,7 +61,7 @@ impl ServerConfig {
         };
         let leader = HeartbeatForwarder { id: self.id, member: self.member.clone(), network: self.network.clone() };
         let (leader, tracker) = (Arc::new(leader), Arc::<HeartbeatTracker>::default());
-        let heartbeats = Arc::new(Heartbeats::with_observer(objects, leader.clone()));
+        let heartbeats = Arc::new(HeartbeatStore::with_observer(objects, leader.clone()));
         let store: Arc<dyn Store> = heartbeats.clone();
         let polling = leader.poll_heartbeats(heartbeats, tracker.clone(), self.clock.clone());
         self.tasks.spawn("heartbeats", Box::pin(polling)).detach();
@@ -175,7 +175,7 @@ impl HeartbeatForwarder {
     /// Receives node heartbeats from the leader while that is another server.
     async fn poll_heartbeats(
         self: Arc<Self>,
-        heartbeats: Arc<Heartbeats>,
+        heartbeats: Arc<HeartbeatStore>,
         tracker: Arc<HeartbeatTracker>,
         clock: Arc<dyn Clock>,
     ) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use steersman_domain::Time;
 use steersman_domain::ports::{Clock, SpawnHandle, Spawner, Task};
 use steersman_driver::virtual_time::{SeededRng, TaskSpawner, VirtualClock};
-use steersman_raft::{Lane, Work};
+use steersman_raft::{IoQueue, Work};
 
 #[derive(Default)]
 struct Tasks {
@@ -138,12 +138,12 @@ pub(crate) fn slow_disk(
     clock: VirtualClock,
     rng: SeededRng,
     max_delay: Duration,
-) -> impl Fn(Lane, Work) + Send + Sync + 'static {
+) -> impl Fn(IoQueue, Work) + Send + Sync + 'static {
     let free = Mutex::new([Duration::ZERO; 2]);
-    move |lane, work| {
+    move |queue, work| {
         let at = {
             let mut free = free.lock().unwrap_or_else(PoisonError::into_inner);
-            let free = &mut free[usize::from(lane == Lane::Snapshots)];
+            let free = &mut free[usize::from(queue == IoQueue::Snapshots)];
             *free = clock.monotonic().max(*free) + rng.duration(max_delay) + Duration::from_micros(1);
             *free
         };

@@ -1,6 +1,6 @@
 //! One HTTP/2 connection over mutual TLS to one of the cluster's servers, opened on demand.
 
-use super::servers::{Server, Servers};
+use super::servers::{Server, ServerPool};
 use super::{ClientError, RemoteConfig};
 use crate::auth::pki::{self, Identity};
 use crate::wire::body::Body;
@@ -41,7 +41,7 @@ struct OpenConnection {
 }
 
 pub(super) struct Connection {
-    pub(super) servers: Servers,
+    pub(super) servers: ServerPool,
     tls: RwLock<Arc<ClientConfig>>,
     token: Option<HeaderValue>,
     open: Mutex<Option<OpenConnection>>,
@@ -97,7 +97,7 @@ impl Connection {
     }
 
     pub(super) fn with_tls(server: &str, tls: ClientConfig, token: Option<&str>) -> Result<Self, ClientError> {
-        let servers = Servers::parse(server)?;
+        let servers = ServerPool::parse(server)?;
         let token = match token {
             None => None,
             Some(token) => {

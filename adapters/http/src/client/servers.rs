@@ -17,7 +17,7 @@ pub(super) type Server = (Authority, ServerName<'static>);
 
 /// All servers that a client knows.
 #[derive(Debug)]
-pub(super) struct Servers {
+pub(super) struct ServerPool {
     /// Never changes: all servers accept this name, as the name of the cluster.
     first: Authority,
     known: RwLock<KnownServers>,
@@ -32,12 +32,12 @@ struct KnownServers {
     current: usize,
 }
 
-impl Servers {
+impl ServerPool {
     /// Parses a comma-separated list.
     pub(super) fn parse(text: &str) -> Result<Self, ClientError> {
         let all = text.split(',').map(parse_address).collect::<Result<Vec<_>, _>>()?;
         let first = all.first().ok_or_else(|| ClientError::Address(text.to_owned()))?.0.clone();
-        Ok(Servers { first, known: RwLock::new(KnownServers { configured: all.len(), all, current: 0 }) })
+        Ok(ServerPool { first, known: RwLock::new(KnownServers { configured: all.len(), all, current: 0 }) })
     }
 
     fn known(&self) -> RwLockReadGuard<'_, KnownServers> {
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn discovery_replaces_only_discovered_servers() {
-        let servers = Servers::parse("https://a:1,https://b:2").expect("addresses");
+        let servers = ServerPool::parse("https://a:1,https://b:2").expect("addresses");
         let names = || servers.failover_order().iter().map(|(authority, _)| authority.to_string()).collect::<Vec<_>>();
         let set_discovered = |all: &[&str]| {
             servers.set_discovered(&all.iter().map(|authority| format!("https://{authority}")).collect::<Vec<_>>())

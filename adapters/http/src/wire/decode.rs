@@ -21,7 +21,7 @@ use steersman_kubernetes::{
 };
 
 /// Maximum warnings in a response, since the size of headers is limited.
-const MAX_WARNINGS: usize = 20;
+pub(crate) const MAX_WARNINGS: usize = 20;
 
 /// Handling of unknown and duplicate fields (`fieldValidation`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use steersman_store::KeyRing;
 
 /// Position of a frame with entries.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct FramePosition {
     /// Index of its first entry. The frame's entries from the next mark's first index on are
     /// superseded.
     first: u64,
@@ -30,7 +30,7 @@ struct Mark {
 /// Positions of all frames of a log, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct FrameIndex {
-    marks: VecDeque<Mark>,
+    marks: VecDeque<FramePosition>,
     /// Index of the next entry to be written.
     next: u64,
     /// Total bytes ever written.
@@ -63,7 +63,7 @@ impl FrameIndex {
             }
         }
         if let Some(first) = first {
-            self.marks.push_back(Mark { first, segment, offset, length, bytes_before: self.written });
+            self.marks.push_back(FramePosition { first, segment, offset, length, bytes_before: self.written });
         }
         self.written += length as u64;
     }
@@ -94,7 +94,7 @@ impl FrameIndex {
     pub(super) fn locate(&self, range: &Range<u64>, max: u64) -> Option<EntryLocation> {
         let at = self.find(range.start)?;
         let first = self.marks[at];
-        let fits = |mark: &&Mark| {
+        let fits = |mark: &&FramePosition| {
             let end = mark.offset + mark.length as u64;
             mark.segment == first.segment && mark.first < range.end && end - first.offset <= max
         };

@@ -17,7 +17,7 @@ use self::memory::LogCache;
 pub(crate) use self::records::{Ballot, MembersText, Record, VoteFloor};
 pub use self::segments::LogError;
 use self::segments::{LogLimits, Segments};
-use crate::disk::{Disk, Lane, is_full};
+use crate::disk::{Disk, IoQueue, is_full};
 use crate::log::index::FrameIndex;
 pub(crate) use crate::log::reader::EntryReader;
 use crate::types::{Entry, LogId, Types, Vote};
@@ -131,7 +131,7 @@ impl Log {
 
     fn spawn_writer(&self) {
         let log = self.clone();
-        self.0.disk.spawn_blocking(Lane::Log, Box::new(move || log.drain_queue()));
+        self.0.disk.spawn_blocking(IoQueue::Log, Box::new(move || log.drain_queue()));
     }
 
     /// Writes until the queue is empty or the disk is full.

@@ -1,8 +1,8 @@
-//! Reading of log entries: the newest from memory, older ones from disk, in a separate lane.
+//! Reading of log entries: the newest from memory, older ones from disk, in a separate queue.
 
 use super::Log;
 use super::memory::entry_size;
-use crate::disk::Lane;
+use crate::disk::IoQueue;
 use crate::log::index::EntryLocation;
 use crate::types::{Entry, Types, Vote};
 use openraft::storage::RaftLogReader;
@@ -119,7 +119,7 @@ impl EntryReader {
         let ((sender, receiver), log) = (oneshot::channel(), self.log.clone());
         // The caller may have been cancelled.
         let work = move || drop(sender.send(location.read(&*log.0.disk, log.0.keys.as_ref())));
-        self.log.0.disk.spawn_blocking(Lane::OldEntries, Box::new(work));
+        self.log.0.disk.spawn_blocking(IoQueue::OldEntries, Box::new(work));
         receiver.await.map_err(|_| io::Error::other("the disk is closed"))?
     }
 }

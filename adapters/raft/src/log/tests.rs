@@ -43,7 +43,7 @@ async fn the_runtime_conforms() {
 /// Work that the test runs by hand, so that writes accumulate.
 type WorkQueue = Arc<Mutex<VecDeque<Work>>>;
 
-fn defer(waiting: &WorkQueue) -> impl Fn(Lane, Work) + Send + Sync + 'static {
+fn defer(waiting: &WorkQueue) -> impl Fn(IoQueue, Work) + Send + Sync + 'static {
     let waiting = waiting.clone();
     move |_, work| waiting.lock().push_back(work)
 }

@@ -33,7 +33,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Combined responses of the other members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Findings {
+struct PeerReports {
     floor: VoteFloor,
     /// Member that reported the highest term.
     term_source: MemberId,
@@ -47,7 +47,7 @@ fn to_log_id(term: u64, index: u64) -> LogId {
     log_id(term, index)
 }
 
-impl Findings {
+impl PeerReports {
     fn merge(&mut self, restart: &Restart, from: MemberId, info: &RecoveryInfo) {
         let last = restart.last.map(|(term, index)| to_log_id(term, index));
         // On a healthy disk, terms only increase, and so do entries within a term.
@@ -120,7 +120,8 @@ impl Member {
         let member = self.clone();
         drop(Runtime::spawn(async move {
             let floor = VoteFloor { entry: member.0.log.floor().entry.max(lost), ..VoteFloor::default() };
-            let findings = member.query_peers(restart, others, Findings { floor, lost, ..Findings::default() }).await;
+            let findings =
+                member.query_peers(restart, others, PeerReports { floor, lost, ..PeerReports::default() }).await;
             // If this fails, the member never votes again.
             if let Ok(()) = member.apply_findings(restart, findings).await {
                 member.0.recovery.0.send_modify(|state| state.complete = true);
@@ -131,7 +132,7 @@ impl Member {
 
     /// Queries all other members. After the first response, the others have a limited time. A
     /// leader that knows all committed entries is sufficient.
-    async fn query_peers(&self, restart: Restart, others: Vec<MemberId>, mut findings: Findings) -> Findings {
+    async fn query_peers(&self, restart: Restart, others: Vec<MemberId>, mut findings: PeerReports) -> PeerReports {
         let clock = self.0.settings.host.clock();
         let mut responses = others.into_iter().map(|id| self.query_peer(restart, id)).collect::<FuturesUnordered<_>>();
         let (mut next, mut deadline) = (responses.next().await, None);
@@ -166,7 +167,7 @@ impl Member {
     }
 
     /// Persists the findings that must survive another restart, and returns the start count.
-    async fn persist_findings(&self, restart: &Restart, findings: &Findings) -> io::Result<u64> {
+    async fn persist_findings(&self, restart: &Restart, findings: &PeerReports) -> io::Result<u64> {
         let (log, started) = (&self.0.log, findings.start_count(restart));
         let must_persist = findings.floor.entry > log.last() || started != restart.started;
         if must_persist && (log.start_count(), log.floor()) != (started, findings.floor) {
@@ -176,8 +177,8 @@ impl Member {
     }
 
     /// Applies the findings to this member and persists them.
-    async fn apply_findings(&self, restart: Restart, findings: Findings) -> Result<(), String> {
-        let Findings { floor, term_source, lost, .. } = findings;
+    async fn apply_findings(&self, restart: Restart, findings: PeerReports) -> Result<(), String> {
+        let PeerReports { floor, term_source, lost, .. } = findings;
         let (log, name) = (&self.0.log, &self.0.settings.peer.name);
         if lost.is_some() {
             tracing::error!(
@@ -265,7 +266,7 @@ impl Member {
             started: self.0.results.last_start_count(restart.member),
             is_leader: self.has_leader_lease(&metrics) && committed.is_some_and(|entry| entry.leader_id.term == term),
         };
-        let mut findings = Findings::default();
+        let mut findings = PeerReports::default();
         findings.merge(restart, self.0.settings.id, &info);
         if findings.lost.is_some() {
             let peer = self.peers().remove(&restart.member).unwrap_or_default();

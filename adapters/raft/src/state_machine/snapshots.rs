@@ -2,7 +2,7 @@
 //! frames. A snapshot counts once it is complete, synced and renamed. Only the latest one is kept.
 //! Readers of an older one can finish.
 
-use crate::disk::{Disk, Lane};
+use crate::disk::{Disk, IoQueue};
 use crate::frames::{self, FrameRead};
 use crate::log::MembersText;
 use crate::state_machine::AppliedRequests;
@@ -232,11 +232,11 @@ impl SnapshotStore {
         self.current.lock().clone()
     }
 
-    /// Runs work in the snapshot lane and waits for it.
+    /// Runs work in the snapshot queue and waits for it.
     async fn run_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let (sender, receiver) = oneshot::channel();
         // The caller may have been cancelled.
-        self.disk.spawn_blocking(Lane::Snapshots, Box::new(move || drop(sender.send(work()))));
+        self.disk.spawn_blocking(IoQueue::Snapshots, Box::new(move || drop(sender.send(work()))));
         receiver.await.map_err(|_| io::Error::other("the disk is closed"))
     }
 

@@ -1,7 +1,7 @@
 //! Simulated disk with the minimum guarantees: unsynced data can be lost in part and in any order,
 //! file names as well as bytes. A seeded random generator decides.
 
-use crate::disk::{Disk, Lane, Work};
+use crate::disk::{Disk, IoQueue, Work};
 use crate::frames::{self, FrameRead};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ struct State {
 }
 
 /// Runs disk work.
-type Executor = Box<dyn Fn(Lane, Work) + Send + Sync>;
+type Executor = Box<dyn Fn(IoQueue, Work) + Send + Sync>;
 
 /// Simulated disk in memory.
 pub struct SimulatedDisk {
@@ -103,8 +103,8 @@ impl SimulatedDisk {
     }
 
     /// Creates an empty disk whose work is run by `executor`, immediately or later, in order within
-    /// each lane.
-    pub fn with_executor(executor: impl Fn(Lane, Work) + Send + Sync + 'static) -> Self {
+    /// each queue.
+    pub fn with_executor(executor: impl Fn(IoQueue, Work) + Send + Sync + 'static) -> Self {
         SimulatedDisk { state: Mutex::default(), executor: Box::new(executor) }
     }
 
@@ -130,7 +130,7 @@ impl SimulatedDisk {
     pub fn after_crash(
         &self,
         entropy: &dyn Entropy,
-        executor: impl Fn(Lane, Work) + Send + Sync + 'static,
+        executor: impl Fn(IoQueue, Work) + Send + Sync + 'static,
     ) -> SimulatedDisk {
         let state = self.state.lock();
         let one_in = |count: u64| entropy.random().is_multiple_of(count);
@@ -161,7 +161,7 @@ impl SimulatedDisk {
     }
 
     /// Returns a copy of the durable content, like a backup that is restored later.
-    pub fn copy(&self, executor: impl Fn(Lane, Work) + Send + Sync + 'static) -> SimulatedDisk {
+    pub fn copy(&self, executor: impl Fn(IoQueue, Work) + Send + Sync + 'static) -> SimulatedDisk {
         let state = self.state.lock();
         let files = state.durable.iter().map(|(name, file)| {
             let bytes = file.lock().durable.clone();
@@ -348,8 +348,8 @@ impl Disk for SimulatedDisk {
         Ok(self.state.lock().free.map_or(u64::MAX, |free| free as u64))
     }
 
-    fn spawn_blocking(&self, lane: Lane, work: Work) {
-        (self.executor)(lane, work);
+    fn spawn_blocking(&self, queue: IoQueue, work: Work) {
+        (self.executor)(queue, work);
     }
 
     fn close(&self) {

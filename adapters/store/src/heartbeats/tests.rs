@@ -22,7 +22,7 @@ fn put(lease: Lease, revision: Option<Revision>) -> Txn {
     Txn { preconditions: vec![precondition], ops, at: NOW, by: "node-agent".into() }
 }
 
-async fn commit(store: &Heartbeats, txn: Txn) -> Result<Arc<Stored>, Rejected> {
+async fn commit(store: &HeartbeatStore, txn: Txn) -> Result<Arc<Stored>, Rejected> {
     let mut answers = store.commit(vec![txn]).await.expect("the store answers");
     answers.remove(0).map(|committed| committed.results[0].clone())
 }
@@ -33,14 +33,14 @@ fn read(stored: &Stored) -> (i64, u64) {
     (renewed.0.micros() / 1_000_000, stored.revision.0)
 }
 
-async fn new_lease(store: &Heartbeats, name: &str) -> Revision {
+async fn new_lease(store: &HeartbeatStore, name: &str) -> Revision {
     commit(store, put(lease(name, 1), None)).await.expect("created").revision
 }
 
 #[tokio::test]
 async fn conforms() {
     steersman_domain::testing::store::conformance(async || {
-        let store: Arc<dyn Store> = Arc::new(Heartbeats::new(Arc::new(MemoryStore::new())));
+        let store: Arc<dyn Store> = Arc::new(HeartbeatStore::new(Arc::new(MemoryStore::new())));
         store
     })
     .await;
@@ -50,7 +50,7 @@ async fn conforms() {
 async fn renewals_create_no_revision_or_journal_line() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("journal");
-    let store = Heartbeats::new(Arc::new(MemoryStore::open(&path).expect("a new journal")));
+    let store = HeartbeatStore::new(Arc::new(MemoryStore::open(&path).expect("a new journal")));
     let revision = new_lease(&store, "n1").await;
     let written = std::fs::metadata(&path).expect("a file").len();
     for second in 2..100 {
@@ -63,13 +63,13 @@ async fn renewals_create_no_revision_or_journal_line() {
     assert_eq!(read(&store.get(&key, None).await.expect("readable").expect("there")), (99, revision.0));
     let page = store.list(ListQuery::default()).await.expect("readable");
     assert_eq!(page.items.iter().map(|item| read(item)).collect::<Vec<_>>(), [(99, revision.0)]);
-    let again = Heartbeats::new(Arc::new(MemoryStore::open(&path).expect("a whole journal")));
+    let again = HeartbeatStore::new(Arc::new(MemoryStore::open(&path).expect("a whole journal")));
     assert_eq!(read(&again.get(&key, None).await.expect("readable").expect("there")), (1, revision.0), "as written");
 }
 
 #[tokio::test]
 async fn other_lease_updates_are_written() {
-    let store = Heartbeats::new(Arc::new(MemoryStore::new()));
+    let store = HeartbeatStore::new(Arc::new(MemoryStore::new()));
     let first = new_lease(&store, "n1").await;
     commit(&store, put(lease("n1", 5), Some(first))).await.expect("renewed");
     let mut taken = lease("n1", 6);
@@ -88,7 +88,7 @@ async fn other_lease_updates_are_written() {
 
 #[tokio::test]
 async fn a_batch_keeps_its_order() {
-    let store = Heartbeats::new(Arc::new(MemoryStore::new()));
+    let store = HeartbeatStore::new(Arc::new(MemoryStore::new()));
     let revision = new_lease(&store, "n1").await;
     let metadata = ObjectMeta { name: "m".into(), namespace: "ns".into(), ..ObjectMeta::default() };
     let map = ConfigMap { metadata, ..ConfigMap::default() };
@@ -113,7 +113,7 @@ async fn a_batch_keeps_its_order() {
 
 #[tokio::test]
 async fn watchers_see_renewals_after_the_lease_and_never_after_its_end() {
-    let store = Heartbeats::new(Arc::new(MemoryStore::new()));
+    let store = HeartbeatStore::new(Arc::new(MemoryStore::new()));
     let mut all = store.watch(Scope::default(), Revision(0)).await.expect("a watch");
     let mut maps = store.watch(Scope::kind(Kind::ConfigMap), Revision(0)).await.expect("a watch");
     let revision = new_lease(&store, "n1").await;

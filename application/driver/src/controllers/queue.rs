@@ -17,7 +17,7 @@ const MAX_HOLD: Duration = Duration::from_secs(5);
 
 /// A key waits for a revision of the snapshot, or until a time.
 #[derive(Clone, Copy, Debug)]
-struct Hold {
+struct Deferral {
     revision: Revision,
     until: Duration,
 }
@@ -26,7 +26,7 @@ struct Hold {
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
     ready: BTreeSet<Key>,
-    held: BTreeMap<Key, Hold>,
+    held: BTreeMap<Key, Deferral>,
     timers: BTreeMap<Key, Duration>,
     deadlines: BTreeSet<(Duration, Key)>,
     failures: BTreeMap<Key, u32>,
@@ -104,7 +104,7 @@ impl Queue {
     /// them.
     pub fn written(&mut self, key: &Key, newest: Revision, now: Duration) {
         self.failures.remove(key);
-        self.held.insert(key.clone(), Hold { revision: newest, until: now + MAX_HOLD });
+        self.held.insert(key.clone(), Deferral { revision: newest, until: now + MAX_HOLD });
         self.ready.insert(key.clone());
     }
 
@@ -123,7 +123,7 @@ impl Queue {
     /// or after a back-off.
     pub fn stale(&mut self, key: &Key, revision: Revision, now: Duration) {
         let until = now + self.backoff(key);
-        self.held.insert(key.clone(), Hold { revision, until });
+        self.held.insert(key.clone(), Deferral { revision, until });
         self.ready.insert(key.clone());
     }
 
@@ -131,7 +131,7 @@ impl Queue {
     /// the snapshot has reached `newest`.
     pub fn failed(&mut self, key: &Key, newest: Revision, now: Duration) {
         let backoff = self.backoff(key);
-        self.held.insert(key.clone(), Hold { revision: newest, until: now + backoff });
+        self.held.insert(key.clone(), Deferral { revision: newest, until: now + backoff });
         self.add_at(key, now + backoff);
     }
 

@@ -4,7 +4,7 @@ use super::{Storage, note};
 use crate::client::{Part, Write};
 use crate::controllers::{Moment, Outcome};
 use crate::snapshot::Snapshot;
-use crate::storage::{Means, Suitable, bound, is_possible, is_settled, taken};
+use crate::storage::{MatchingVolumes, ProvisioningMethod, bound, is_possible, is_settled, taken};
 use std::sync::Arc;
 use steersman_domain::{
     CLAIM_PROTECTION, LOCAL_PROVISIONER, Node, Object, PersistentVolume, PersistentVolumeClaim,
@@ -120,7 +120,7 @@ impl Storage {
         let meta = &claim.metadata;
         let class = snapshot.get::<StorageClass>("", claim.class());
         let prebound = snapshot.volumes_of(&meta.namespace, &meta.name);
-        let suitable = Suitable::of(claim, prebound.chain(snapshot.volumes_of("", "")));
+        let suitable = MatchingVolumes::of(claim, prebound.chain(snapshot.volumes_of("", "")));
         let is_prebound = |volume: &PersistentVolume| volume.is_for(claim);
         let waits = class.is_some_and(|class| class.waits_for_consumer()) && suitable.best(is_prebound).is_none();
         // A pod that was created with a node name has bypassed the scheduler.
@@ -175,12 +175,12 @@ impl Storage {
     ) {
         let local = class.provisioner == LOCAL_PROVISIONER;
         let node = node.cloned().or_else(|| if local { least_used_node(snapshot, claim, class) } else { None });
-        match Means::of(claim, class, node.as_deref()) {
-            Some(Means::Made(volume)) => {
+        match ProvisioningMethod::of(claim, class, node.as_deref()) {
+            Some(ProvisioningMethod::Made(volume)) => {
                 outcome.why.push(format!("provisioning volume {} for it", volume.metadata.name));
                 outcome.writes.push(Write::Create(Object::PersistentVolume(Arc::new(*volume))));
             }
-            Some(Means::Asked(annotated)) => {
+            Some(ProvisioningMethod::Asked(annotated)) => {
                 if *annotated != **claim {
                     outcome.writes.push(update_claim(*annotated, Part::Main));
                 }

@@ -8,8 +8,8 @@
 //!    thereby how long it is cached.
 //! 2. Declare the module and its export below, and add the type to [`built_in`].
 //! 3. If it reads a field of pods that no other filter reads, add the field to what distinguishes
-//!    pods: `ClassKey` in `index/class.rs` for [`Basis::Node`](super::Basis::Node), else
-//!    `is_same_demand` in `index/demands.rs`.
+//!    pods: `is_same_demand` in `index/demands.rs`, and for [`Basis::Node`](super::Basis::Node)
+//!    also `ClassKey` in `index/class.rs`.
 //! 4. Test it in `scheduling/tests`. A property test there compares all filters with a scheduler
 //!    without caches, and so detects a wrong basis.
 //!

@@ -4,10 +4,13 @@
 
 use super::node_info::NodeInfo;
 use crate::client::{Part, Write};
-use crate::storage::{Means, Suitable, VolumeTopology, bound, is_possible, is_settled, taken};
+use crate::storage::{MatchingVolumes, ProvisioningMethod, VolumeTopology, bound, is_possible, is_settled, taken};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_domain::{Node, Object, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass, Str};
+
+/// The reason of a pod whose claims must be bound before it is scheduled.
+pub(crate) const UNBOUND_CLAIMS: &str = "pod has unbound immediate PersistentVolumeClaims";
 
 /// Namespace and name of a claim.
 type ClaimKey = (Str, Str);
@@ -46,7 +49,7 @@ struct PendingClaim<'a> {
     key: ClaimKey,
     claim: &'a Arc<PersistentVolumeClaim>,
     class: &'a StorageClass,
-    suitable: Suitable,
+    suitable: MatchingVolumes,
 }
 
 /// Volumes for the pending claims of a pod on a node; `None`: one must be provisioned.
@@ -207,12 +210,12 @@ impl Volumes {
                     let name = volume.metadata.name.clone();
                     (Write::Update(Object::PersistentVolume(Arc::new(volume)), Part::Main), name)
                 }
-                None => match Means::of(claim, pending.class, Some(object))? {
-                    Means::Made(volume) => {
+                None => match ProvisioningMethod::of(claim, pending.class, Some(object))? {
+                    ProvisioningMethod::Made(volume) => {
                         let name = volume.metadata.name.clone();
                         (Write::Create(Object::PersistentVolume(Arc::new(*volume))), name)
                     }
-                    Means::Asked(annotated) => {
+                    ProvisioningMethod::Asked(annotated) => {
                         let description =
                             format!("{} to provision a volume for claim {}", pending.class.provisioner, pending.key.1);
                         let write = Write::Update(Object::PersistentVolumeClaim(Arc::new(*annotated)), Part::Main);
@@ -232,7 +235,12 @@ impl Volumes {
     fn pending_claim<'a>(&'a self, key: ClaimKey, claim: &'a Arc<PersistentVolumeClaim>) -> Option<PendingClaim<'a>> {
         let class = self.classes.get(claim.class()).filter(|class| class.waits_for_consumer())?;
         let needs_volume = claim.spec.volume_name.is_empty();
-        needs_volume.then(|| PendingClaim { suitable: Suitable::of(claim, self.unbound.values()), key, claim, class })
+        needs_volume.then(|| PendingClaim {
+            suitable: MatchingVolumes::of(claim, self.unbound.values()),
+            key,
+            claim,
+            class,
+        })
     }
 }
 
@@ -272,7 +280,7 @@ impl<'a> VolumeRequirements<'a> {
             return Ok(());
         }
         let pending = volumes.pending_claim(key.clone(), claim);
-        let pending = pending.ok_or_else(|| "pod has unbound immediate PersistentVolumeClaims".to_owned())?;
+        let pending = pending.ok_or_else(|| UNBOUND_CLAIMS.to_owned())?;
         // If another pod is about to get the claim bound on its node, this pod must go there too.
         match volumes.users(&key).next() {
             None => self.pending.push(pending),

@@ -15,8 +15,8 @@ fn restart(term: u64, last_term: u64, last_index: u64) -> Restart {
     Restart { member: 2, started: 3, term, last: Some((last_term, last_index)) }
 }
 
-fn merge_all(state: &Restart, info: &[RecoveryInfo]) -> Findings {
-    let mut findings = Findings::default();
+fn merge_all(state: &Restart, info: &[RecoveryInfo]) -> PeerReports {
+    let mut findings = PeerReports::default();
     (1..).zip(info).for_each(|(from, info)| findings.merge(state, from, info));
     findings
 }

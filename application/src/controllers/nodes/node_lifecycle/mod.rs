@@ -58,7 +58,7 @@ struct LastHeartbeat {
 
 /// Time since the last heartbeat of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Silence {
+struct HeartbeatAge {
     /// As seen by all leaders.
     total: Duration,
     /// As seen by this leader.
@@ -119,7 +119,7 @@ impl NodeLifecycle {
     ///
     /// If this process runs again long after the grace period, it may have been suspended itself.
     /// The silence then says nothing about the node, so the time is reset.
-    fn silence(&mut self, node: &Node, lease: Option<&Arc<Lease>>, now: Duration) -> Silence {
+    fn silence(&mut self, node: &Node, lease: Option<&Arc<Lease>>, now: Duration) -> HeartbeatAge {
         let requested =
             lease.and_then(|lease| lease.spec.lease_duration_seconds).and_then(|secs| u64::try_from(secs).ok());
         let lease_duration = self.grace.max(Duration::from_secs(requested.unwrap_or(0)));
@@ -141,7 +141,7 @@ impl NodeLifecycle {
                 (at, now)
             }
         };
-        Silence { total: now.saturating_sub(at), as_leader: now.saturating_sub(first_seen), lease_duration }
+        HeartbeatAge { total: now.saturating_sub(at), as_leader: now.saturating_sub(first_seen), lease_duration }
     }
 }
 
