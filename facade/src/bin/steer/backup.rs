@@ -181,6 +181,11 @@ fn resolve_file(backup: &Path, dir: &BackupFolder) -> PathBuf {
 
 async fn restore_cluster(Restore { backup, backup_dir, place: store_options }: Restore) -> anyhow::Result<()> {
     let file = resolve_file(&backup, &resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?);
+    anyhow::ensure!(
+        !matches!(file.try_exists(), Ok(false)),
+        "{} does not exist: see `steer backup list`",
+        file.display()
+    );
     let context = || file.display().to_string();
     let state = StateFile::read(&BackupFolder::read(&file).with_context(context)?).with_context(context)?;
     let restored = cluster_builder(&store_options)?.restore_state(&state, SystemClock::new().now()).await?;

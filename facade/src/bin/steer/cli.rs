@@ -8,7 +8,7 @@ use crate::{
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 
-/// An orchestrator in one binary: it speaks the Kubernetes API, and runs functions, processes and containers as pods
+/// An orchestrator in one binary: it speaks the Kubernetes API, and runs functions and processes as pods
 #[derive(Debug, Parser)]
 #[command(name = "steer", version, propagate_version = false, max_term_width = 100, subcommand_required = true)]
 pub(crate) struct Cli {

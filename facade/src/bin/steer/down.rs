@@ -29,10 +29,7 @@ pub(crate) async fn run(down: Down) -> anyhow::Result<()> {
     let data_dir = local::data_dir(down.data_dir)?;
     let was_running = background::stop(&data_dir, down.grace).await?;
     if was_running {
-        out::println(format!(
-            "the cluster in {} has stopped; the next `steer up` has its objects",
-            data_dir.display()
-        ))?;
+        out::println(format!("the cluster in {} has stopped; its objects are kept", data_dir.display()))?;
     }
     let leftovers = Leftovers::find(&data_dir, None).await?;
     let pods = leftovers.pods().map(|pod| format!("pod {pod}"));

@@ -91,7 +91,7 @@ pub(crate) async fn for_object(api: &Api, object: &Value, revision: &str) -> any
     let fields = format!("involvedObject.name={},involvedObject.uid={}", text("name"), text("uid"));
     let call = ApiRequest::get(format!("/api/v1/namespaces/{namespace}/events")).query("fieldSelector", fields);
     let mut events = api.list(&call.at(revision)).await?;
-    events.sort_by_cached_key(last_seen);
+    events.sort_by_cached_key(|event| (last_seen(event), revision_of(event)));
     Ok(events)
 }
 
@@ -116,7 +116,7 @@ fn format_age(event: &Value, now: i64) -> String {
 
 /// Sorts the events, the latest last, and returns the table, header first.
 fn table(events: &mut [Value], now: i64, namespaces: bool) -> Vec<Vec<String>> {
-    events.sort_by_cached_key(last_seen);
+    events.sort_by_cached_key(|event| (last_seen(event), revision_of(event)));
     let mut lines = vec![["LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"].map(str::to_owned).to_vec()];
     for event in events {
         let text = |value: &Value| value.as_str().unwrap_or_default().trim().replace('\n', " ");
@@ -146,6 +146,11 @@ pub(crate) fn short_table(events: &[Value], now: i64) -> Vec<Vec<String>> {
         line.remove(3);
     }
     lines
+}
+
+/// Returns the revision of an event, which orders those of one second.
+fn revision_of(event: &Value) -> Option<u64> {
+    event["metadata"]["resourceVersion"].as_str()?.parse().ok()
 }
 
 #[cfg(test)]

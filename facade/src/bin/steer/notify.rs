@@ -52,5 +52,6 @@ pub(crate) fn stopping(pods: PodShutdown) {
         PodShutdown::Terminate => "stopping, with all pods",
         PodShutdown::Leave => "stopping; pods keep running",
     };
-    send(&[NotifyState::Stopping, NotifyState::Status(status)]);
+    // After `up --detach`, the listener has ended with the command that waited for the start.
+    let _no_listener = sd_notify::notify(&[NotifyState::Stopping, NotifyState::Status(status)]);
 }

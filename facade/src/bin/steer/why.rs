@@ -124,7 +124,7 @@ async fn explain_missing_pod(
         return Ok(Some(format!("pod/{pod}: does not exist\n  statefulset/{name} {others}\n")));
     }
     let explained = api.json(now.explain(&path)).await?;
-    let decisions = section("Last decided", &history(&explained, now.now));
+    let decisions = section("Decisions", &history(&explained, now.now));
     Ok(Some(format!("pod/{pod}: does not exist yet\n  statefulset/{name} will create it\n{decisions}")))
 }
 
@@ -144,7 +144,7 @@ fn expected_instead(spec: &Value, ordinal: i64) -> Option<String> {
 async fn recent_events(api: &Api, object: &Value, now: ReadPoint<'_>) -> anyhow::Result<String> {
     let events = events::for_object(api, object, now.revision).await?;
     let latest = &events[events.len().saturating_sub(MAX_EVENTS)..];
-    Ok(if latest.is_empty() { String::new() } else { section("What happened", &events::short_table(latest, now.now)) })
+    Ok(if latest.is_empty() { String::new() } else { section("Events", &events::short_table(latest, now.now)) })
 }
 
 /// Returns the reasons why containers of a pod do not run, from its status.
@@ -174,7 +174,7 @@ async fn explain_object(
     }
     let decisions = history(explained, now.now);
     if decisions.len() > 1 {
-        text.push_str(&section("Last decided", &decisions));
+        text.push_str(&section("Decisions", &decisions));
     }
     text.push_str(&recent_events(api, object, now).await?);
     Ok(text)
