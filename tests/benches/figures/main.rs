@@ -1,4 +1,4 @@
-//! The benchmarks of `docs/benchmarks.md`, measured from outside: a release build of `steer` on an
+//! The benchmarks of `docs/benchmarks.md`, measured from outside: a `dist` build of `steer` on an
 //! empty data directory, with clients over HTTPS. Server and clients share the cores of the
 //! machine.
 //!
@@ -25,8 +25,8 @@ fn main() {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     let is_wanted = |name: &str| wanted.is_empty() || wanted.iter().any(|w| w == name);
     if std::env::var_os("STEERSMAN_BIN").is_none() {
-        let status = Command::new(env!("CARGO")).args(["build", "--release", "-p", "steersman"]).status();
-        assert!(status.is_ok_and(|s| s.success()), "the release build of steer fails");
+        let status = Command::new(env!("CARGO")).args(["build", "--profile", "dist", "-p", "steersman"]).status();
+        assert!(status.is_ok_and(|s| s.success()), "the `dist` build of steer fails");
     }
     for (name, run) in PARTS {
         if is_wanted(name) {
@@ -52,14 +52,14 @@ const PARTS: [(&str, fn()); 13] = [
     ("servers", servers::shared_database),
 ];
 
-/// Starts a new cluster with the release build.
+/// Starts a new cluster with the `dist` build.
 fn steer(args: &[&str]) -> SteerUp {
     start(Options::with(args))
 }
 
 fn start(options: Options) -> SteerUp {
     if std::env::var_os("STEERSMAN_BIN").is_none() {
-        let binary = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/release/steer");
+        let binary = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/dist/steer");
         return SteerUp::start_binary(binary.as_ref(), options);
     }
     SteerUp::start_with(options)
