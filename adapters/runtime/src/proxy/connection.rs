@@ -4,7 +4,7 @@ use super::backend::{Backend, Lease};
 use super::bind::tune_for_loopback;
 use super::port::Port;
 use super::tunnel::{Target, Upstream};
-use super::{relay, relay_http};
+use super::{http, relay};
 use socket2::SockRef;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -43,9 +43,9 @@ pub(super) async fn serve(mut client: TcpStream, from: Ipv4Addr, port: Arc<Port>
             Ok(connected) => connected,
             Err(tried) => return reject(client, &port, tried, true).await,
         };
-        match relay_http::copy(&mut client, &mut endpoint, &lease.backend, &port.counters.relayed).await {
-            Ok(relay_http::End::Closed) => break,
-            Ok(relay_http::End::BetweenRequests) => {}
+        match http::relay::copy(&mut client, &mut endpoint, &lease.backend, &port.counters.relayed).await {
+            Ok(http::relay::End::Closed) => break,
+            Ok(http::relay::End::BetweenRequests) => {}
             Err(_) => return reset(&client, &endpoint),
         }
         drop((endpoint, lease));

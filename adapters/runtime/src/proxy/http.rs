@@ -5,7 +5,10 @@
 //! Anything that the parser does not understand makes the exchange *opaque*: all further bytes pass
 //! unchanged and untracked, which is always safe.
 
-use super::http_body::Body;
+mod body;
+pub(super) mod relay;
+
+use body::Body;
 use std::collections::VecDeque;
 
 /// Maximum size of a tracked head. Servers commonly reject far smaller ones.
@@ -269,5 +272,4 @@ fn connection_options<'a>(headers: &'a [httparse::Header<'a>]) -> impl Iterator<
 }
 
 #[cfg(test)]
-#[path = "http_tests.rs"]
 mod tests;

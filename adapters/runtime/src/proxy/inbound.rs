@@ -6,13 +6,13 @@
 
 use super::backend::{ConnectionGuard, Pod};
 use super::connection::connect;
-use super::datagrams;
 use super::metrics::RelayedBytes;
 use super::relay;
 use super::server::Proxy;
 use super::shared::halted;
 use super::spec::Protocol;
 use super::tunnel::{PodStream, Target};
+use super::udp::datagrams;
 use std::fmt;
 use std::io;
 use std::net::Ipv4Addr;

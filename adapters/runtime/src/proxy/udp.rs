@@ -1,8 +1,9 @@
 //! UDP ports. Each client address has its own endpoint and socket, so that responses can be
 //! matched, until its idle timeout.
 
+pub(super) mod datagrams;
+
 use super::backend::Backend;
-use super::datagrams;
 use super::metrics::ActiveGuard;
 use super::port::Port;
 use super::relay::with_scratch;

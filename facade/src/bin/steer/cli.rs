@@ -1,10 +1,11 @@
 //! The command line.
 
-use crate::{
-    agent, apply, backup, cluster, config, dashboard, delete, demo, describe, down, events, example, get, kclone,
-    kube9, kubeconfig, logs, manual, message, past, rollout, scale, secrets, server, simulate, state, token, top, up,
-    version, why,
+use crate::commands::{
+    apply, backup, cluster, delete, describe, events, get, kubeconfig, logs, message, past, rollout, scale, secrets,
+    state, token, top, version, why,
 };
+use crate::server::{agent, down, up};
+use crate::{config, dashboard, demo, example, kclone, kube9, manual, server, simulate};
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 

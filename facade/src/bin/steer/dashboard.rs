@@ -3,7 +3,7 @@
 use crate::client::{Api, ApiRequest, ClientFlags};
 use crate::config::DashboardAddress;
 use crate::out;
-use crate::up::ServeOptions;
+use crate::server::settings::ServeOptions;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use serde_json::json;

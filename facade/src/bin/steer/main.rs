@@ -3,49 +3,30 @@
 // A closed standard error must not end the process: see `out::eprintln`.
 #![warn(clippy::print_stderr)]
 
-mod agent;
-mod apply;
-mod backup;
 mod cli;
 mod client;
-mod cluster;
+mod commands;
 mod config;
 mod dashboard;
-mod delete;
 mod demo;
-mod describe;
-mod down;
-mod events;
 mod example;
 mod files;
-mod get;
 mod kclone;
 mod kube9;
-mod kubeconfig;
 mod local;
-mod logs;
 mod manual;
-mod message;
-mod notify;
 mod out;
-mod past;
-mod rollout;
-mod scale;
-mod secrets;
 mod server;
 mod simulate;
-mod state;
-mod stop;
 mod table;
-mod token;
-mod token_file;
-mod top;
-mod up;
-mod version;
-mod why;
 
 use clap::CommandFactory as _;
 use cli::{Cli, Command};
+use commands::{
+    apply, backup, cluster, delete, describe, events, get, kubeconfig, logs, message, past, rollout, scale, secrets,
+    state, token, top, version, why,
+};
+use server::{agent, down, up};
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;

@@ -1,9 +1,18 @@
-//! `steer server`: runs the API server and the controllers, without a node.
+//! The commands that start and stop servers and nodes. This file has `steer server`: the API server
+//! and the controllers, without a node.
 
-use crate::stop::{self, PodShutdown};
-use crate::up::{Serve, ServeOptions};
-use crate::{dashboard, notify};
+pub(crate) mod agent;
+pub(crate) mod down;
+pub(crate) mod notify;
+pub(crate) mod settings;
+pub(crate) mod stop;
+pub(crate) mod token_file;
+pub(crate) mod up;
+
+use crate::dashboard;
 use clap::Args;
+use settings::{Serve, ServeOptions};
+use stop::PodShutdown;
 
 /// The arguments of `server`.
 #[derive(Debug, Args)]

@@ -4,7 +4,8 @@ use super::database::Database;
 use super::decisions;
 use super::live::LiveCluster;
 use super::state::State;
-use crate::{out, stop};
+use crate::out;
+use crate::server::stop;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

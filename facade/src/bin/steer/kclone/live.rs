@@ -6,8 +6,8 @@
 use super::codec;
 use super::labels::Labels;
 use super::state::{Phase, Pod, Service, State, uid_number};
-use crate::stop::{PodShutdown, StopSignals, shut_down};
-use crate::up::PROGRAM;
+use crate::server::settings::PROGRAM;
+use crate::server::stop::{PodShutdown, StopSignals, shut_down};
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -28,7 +28,8 @@ mod routes;
 mod service;
 mod view;
 
-use crate::{out, stop};
+use crate::out;
+use crate::server::stop;
 use access::Access;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -228,7 +229,7 @@ async fn start_cluster(options: &Kube9, data_dir: &Path) -> anyhow::Result<Clust
     };
     let healing = Healing::default().node_grace(options.heartbeat_timeout).recovery(rules);
     let builder = Cluster::builder().data_dir(data_dir).listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-    let builder = builder.nodes(0).default_runtime("process").program_name(crate::up::PROGRAM);
+    let builder = builder.nodes(0).default_runtime("process").program_name(crate::server::settings::PROGRAM);
     Ok(builder.scheduling(placement::scheduling()?).healing(healing).start().await?)
 }
 

@@ -10,7 +10,7 @@ use super::node_routes::ROUTES;
 use super::pods::Pods;
 use super::record::{NodeRecord, nodes, pods};
 use super::view::{ClusterSnapshot, components_of};
-use crate::stop;
+use crate::server::stop;
 use anyhow::Context as _;
 use clap::Args;
 use hyper::StatusCode;
@@ -184,7 +184,7 @@ pub(super) fn run(args: NodeArgs) -> anyhow::Result<()> {
         };
         let mut settings = NodeSettings::default();
         settings.max_pods = Some(MAX_PODS);
-        settings.program_name = Some(crate::up::PROGRAM.to_owned());
+        settings.program_name = Some(crate::server::settings::PROGRAM.to_owned());
         settings.declared = Some(SimulatedNode::new(&args.name, size(record.cores)));
         let joined = tokio::select! {
             biased;

@@ -15,7 +15,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::{files, out, up};
+use crate::server::up;
+use crate::{files, out};
 use anyhow::{Context as _, ensure};
 use clap::{Args, ValueEnum};
 use faults::Fault;

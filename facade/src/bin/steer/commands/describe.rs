@@ -4,8 +4,9 @@ mod kinds;
 mod storage;
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, ScopeFlags};
-use crate::get::Select;
-use crate::{events, out};
+use crate::commands::events;
+use crate::commands::get::Select;
+use crate::out;
 use anyhow::bail;
 use clap::Args;
 use serde_json::Value;

@@ -2,8 +2,9 @@
 //! other kinds it shows conditions, events and the pods that are not ready.
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
-use crate::past::PointInTime;
-use crate::{describe, events, logs, out};
+use crate::commands::past::PointInTime;
+use crate::commands::{describe, events, logs};
+use crate::out;
 use clap::Args;
 use serde_json::{Map, Value};
 

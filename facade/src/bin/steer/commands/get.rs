@@ -1,8 +1,8 @@
 //! `steer get`: prints objects as tables, YAML, JSON or names, once or as they change.
 
 use crate::client::{self, ACCEPT_TABLE, Api, ApiRequest, Discovery, Scope, ScopeFlags, Target, has_status};
+use crate::commands::past::PointInTime;
 use crate::out;
-use crate::past::PointInTime;
 use crate::table::{Style, Table};
 use anyhow::bail;
 use clap::{Args, ValueEnum};

@@ -3,7 +3,7 @@
 
 use super::{Deployment, DeploymentArgs, deployments};
 use crate::client::{Api, ApiRequest, has_status};
-use crate::logs::selector_of;
+use crate::commands::logs::selector_of;
 use crate::out;
 use anyhow::bail;
 use clap::Args;

@@ -1,7 +1,7 @@
 //! `steer down`: stops the cluster in the background, and ends the processes that a stopped server
 //! or agent has left running.
 
-use crate::up::background;
+use crate::server::up::background;
 use crate::{local, out};
 use clap::Args;
 use std::path::PathBuf;

@@ -1,7 +1,8 @@
 //! Start and shutdown of long-running commands: the ready line with the API address, a graceful
 //! shutdown at the first signal, and an immediate one at the second.
 
-use crate::{notify, out};
+use crate::out;
+use crate::server::notify;
 use anyhow::Context as _;
 use std::future::Future;
 use std::io::IsTerminal as _;

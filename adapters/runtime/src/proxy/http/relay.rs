@@ -2,11 +2,11 @@
 //! `Connection: close` to responses of a draining endpoint, and leaves that endpoint as soon as no
 //! request is pending.
 
-use super::backend::Backend;
-use super::http::{Exchange, Scan};
-use super::metrics::RelayedBytes;
-use super::relay::{Flow, with_scratch};
-use super::tunnel::Upstream;
+use super::{Exchange, Scan};
+use crate::proxy::backend::Backend;
+use crate::proxy::metrics::RelayedBytes;
+use crate::proxy::relay::{Flow, with_scratch};
+use crate::proxy::tunnel::Upstream;
 use socket2::SockRef;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -120,7 +120,7 @@ impl Relay<'_> {
 
 /// The end of an exchange with an endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(in crate::proxy) enum End {
     /// The client expects no further response.
     Closed,
     /// The endpoint is draining, and no request is pending. The client does not know. Closing its
@@ -133,7 +133,7 @@ pub(super) enum End {
 ///
 /// # Errors
 /// The first error of either socket. The connection is unusable then.
-pub(super) async fn copy(
+pub(in crate::proxy) async fn copy(
     client: &mut TcpStream,
     endpoint: &mut Upstream,
     backend: &Backend,

@@ -1,7 +1,7 @@
 //! Messages to the service manager, by the protocol of systemd (`sd_notify`). Without
 //! `NOTIFY_SOCKET` in the environment, these functions do nothing.
 
-use crate::stop::PodShutdown;
+use crate::server::stop::PodShutdown;
 use sd_notify::NotifyState;
 use tokio::task::JoinHandle;
 

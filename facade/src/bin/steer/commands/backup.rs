@@ -1,7 +1,7 @@
 //! `steer backup`: saves, lists, prunes and restores backups.
 
 use crate::client::ClientFlags;
-use crate::state::{StoreOptions, download_state};
+use crate::commands::state::{StoreOptions, download_state};
 use crate::{config, local, out};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};

@@ -14,7 +14,7 @@ const MAX_FRAME: usize = 2 + u16::MAX as usize;
 ///
 /// # Errors
 /// The first error of the stream, or of the socket if its peer does not exist.
-pub(super) async fn bridge<S>(socket: &UdpSocket, stream: &mut S, idle: Duration) -> io::Result<()>
+pub(in crate::proxy) async fn bridge<S>(socket: &UdpSocket, stream: &mut S, idle: Duration) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin,
 {

@@ -1,6 +1,6 @@
 //! The progress of one workload, from its status.
 
-use crate::rollout::Progress as Rollout;
+use crate::commands::rollout::Progress as Rollout;
 use serde_json::Value;
 use steersman::domain::{Condition, Pod, PodPhase};
 
@@ -132,7 +132,7 @@ fn job(object: &Value) -> State {
 
 fn deployment(object: &Value) -> State {
     let count = |field: &str| count(&object["status"][field]);
-    let (waiting_for, failed) = match crate::rollout::progress(object, 0) {
+    let (waiting_for, failed) = match crate::commands::rollout::progress(object, 0) {
         Rollout::Done(_) => (String::new(), false),
         Rollout::Failed(reason) => (reason, true),
         Rollout::Waiting(message) => {

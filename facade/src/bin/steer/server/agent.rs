@@ -1,8 +1,9 @@
 //! `steer agent`: a node that joins a cluster.
 
-use crate::stop::PodShutdown;
-use crate::up::{MAX_PODS, METRICS_SOURCES, PROGRAM, metrics, seconds};
-use crate::{notify, out, stop};
+use crate::out;
+use crate::server::settings::{MAX_PODS, METRICS_SOURCES, PROGRAM, metrics, seconds};
+use crate::server::stop::PodShutdown;
+use crate::server::{notify, stop};
 use anyhow::Context as _;
 use clap::Args;
 use std::net::IpAddr;

@@ -72,7 +72,7 @@ pub(super) async fn show(history: History) -> anyhow::Result<()> {
             continue;
         }
         let template = template(&revisions, history.revision)?;
-        let text = crate::describe::tree(&template, 2);
+        let text = crate::commands::describe::tree(&template, 2);
         out::print_escaped(&format!("{named} with revision #{}\nPod Template:\n{text}\n", history.revision))?;
     }
     Ok(())

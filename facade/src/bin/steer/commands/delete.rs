@@ -2,7 +2,7 @@
 //! gone.
 
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, Scope, ScopeFlags, has_status};
-use crate::get::Select;
+use crate::commands::get::Select;
 use crate::{files, out};
 use anyhow::bail;
 use clap::{Args, ValueEnum};

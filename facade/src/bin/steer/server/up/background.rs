@@ -1,7 +1,8 @@
 //! `steer up --detach`: starts a cluster in the background, and `steer down` finds it there.
 
 use super::UpOptions;
-use crate::{local, out, stop};
+use crate::server::stop;
+use crate::{local, out};
 use anyhow::{Context as _, bail};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Read as _};

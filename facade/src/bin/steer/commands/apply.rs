@@ -5,8 +5,8 @@ mod placement;
 mod three_way;
 
 use crate::client::{self, Api, ApiRequest, Discovery, MERGE_PATCH, STRATEGIC_PATCH, TargetFlags};
-use crate::up::follow::{FollowOptions, Source, follow};
-use crate::up::progress::workloads;
+use crate::server::up::follow::{FollowOptions, Source, follow};
+use crate::server::up::progress::workloads;
 use crate::{files, out};
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};

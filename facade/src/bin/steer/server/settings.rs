@@ -1,0 +1,292 @@
+//! The flags that `up`, `server` and `agent` share, and the cluster builder that they configure.
+
+use crate::config::{DashboardAddress, REBALANCE_AFTER};
+use crate::server::token_file;
+use clap::Args;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+use steersman::domain::cron::CronError;
+use steersman::functions::{Registry, workers};
+use steersman::http::{InvalidToken, JoinToken};
+use steersman::{Autoscaling, Backups, Cluster, ClusterBuilder, Healing, Metrics, Rebalancing, Retention, Storage};
+
+/// Storage and network options of a server.
+#[derive(Debug, Args)]
+pub(crate) struct Serve {
+    /// Settings file. Default: ~/.config/steersman/steersman.toml, then
+    /// /etc/steersman/steersman.toml, if one exists
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Data directory. Default: $XDG_STATE_HOME/steersman
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Store for objects: `raft` (in the data directory, replicated to servers that join),
+    /// `sqlite:PATH`, `postgres://USER:PASSWORD@HOST/DATABASE` or `memory`. Default: `raft`
+    #[arg(long, value_name = "STORE", hide_env_values = true)]
+    store: Option<Storage>,
+    /// Join the cluster of this server, given as https://HOST:PORT, and replicate its store; needs
+    /// a new data directory
+    #[arg(long, value_name = "URL")]
+    join: Option<String>,
+    /// Join token from `steer cluster add`; needed only the first time
+    #[arg(long, value_name = "TOKEN", hide_env_values = true, value_parser = join_token)]
+    token: Option<JoinToken>,
+    /// Name of this server in the cluster. Default: HOST:PORT
+    #[arg(long, value_name = "NAME")]
+    server_name: Option<String>,
+    /// Key file for the encryption of Secrets. Default: `encryption.keys` in the data directory,
+    /// created at the first start
+    #[arg(long, value_name = "FILE")]
+    encryption_keys: Option<PathBuf>,
+    /// Address of the API, as IP:PORT
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:6443", value_parser = crate::config::listen_address)]
+    listen: SocketAddr,
+    /// Address of the dashboard, or `off`. Default: 127.0.0.1:6480, or a free port if that is in
+    /// use. Any address other than loopback uses TLS
+    #[arg(long, value_name = "ADDR")]
+    dashboard: Option<DashboardAddress>,
+    /// IP address that other hosts use for this server. Default: that of `--listen`, or of the
+    /// default route
+    #[arg(long, value_name = "IP")]
+    advertise_address: Option<IpAddr>,
+    /// Runtime of pods without `runtimeClassName`. `process` runs their commands on this host,
+    /// whatever the image. Default: pods without an image run as processes, others need a node that
+    /// runs containers
+    #[arg(long, value_name = "NAME", value_parser = ["task", "process", "container", "simulated"])]
+    default_runtime: Option<String>,
+    /// Seconds between two evaluations of each autoscaler
+    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = seconds::<1, 3600>)]
+    horizontal_pod_autoscaler_sync_period: u64,
+    /// Seconds over which pod usage is averaged
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = seconds::<1, 3600>)]
+    usage_window: u64,
+    /// File with static bearer tokens: lines of TOKEN,USER,UID,"GROUP,GROUP", as for kube-apiserver
+    #[arg(long, value_name = "FILE")]
+    token_auth_file: Option<PathBuf>,
+    /// Move pods to balance the load of the nodes, a few at a time and within disruption budgets
+    #[arg(long)]
+    rebalance: bool,
+    /// Seconds a pod must have run before `--rebalance` may move it
+    #[arg(long, value_name = "SECONDS", default_value_t = REBALANCE_AFTER, value_parser = seconds::<1, 86_400>)]
+    rebalance_after: u64,
+    /// Seconds without a heartbeat until a node counts as unreachable
+    #[arg(long, value_name = "SECONDS", default_value_t = 50, value_parser = seconds::<1, 3600>)]
+    node_monitor_grace_period: u64,
+    /// Seconds until pods leave a node that is not ready, unless they set `tolerationSeconds`
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = seconds::<0, 86_400>)]
+    default_not_ready_toleration_seconds: u64,
+    /// Seconds until pods leave an unreachable node, unless they set `tolerationSeconds`
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = seconds::<0, 86_400>)]
+    default_unreachable_toleration_seconds: u64,
+    /// Seconds for which past changes are kept, for `--at`, `steer history` and `steer diff`
+    #[arg(long, value_name = "SECONDS", default_value_t = 3600, value_parser = seconds::<60, 31_536_000>)]
+    history_retention: u64,
+    /// Keep at most this many past changes
+    #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1_000..))]
+    history_revisions: u64,
+    /// Schedule of backups: a cron line in UTC, or `off`
+    #[arg(long, value_name = "CRON", default_value = "0 */12 * * *", value_parser = cron_line)]
+    backup_schedule_cron: String,
+    /// Number of scheduled backups to keep
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    backup_retention: u16,
+    /// Directory of backups. Default: `backups` in the data directory
+    #[arg(long, value_name = "DIR")]
+    backup_dir: Option<PathBuf>,
+}
+
+fn join_token(text: &str) -> Result<JoinToken, InvalidToken> {
+    JoinToken::parse(text)
+}
+
+/// Checks a cron line, or [`OFF`].
+fn cron_line(text: &str) -> Result<String, CronError> {
+    if text != OFF {
+        Backups::at(text)?;
+    }
+    Ok(text.to_owned())
+}
+
+/// Value that disables scheduled backups.
+const OFF: &str = "off";
+
+/// Parses a setting in seconds, such as `50`, `50s` or `1m30s`, from `MIN` to `MAX`.
+pub(crate) fn seconds<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64, String> {
+    let span = steersman::domain::spans::read(text)?;
+    match span.as_secs() {
+        _ if span.subsec_nanos() > 0 => Err("must be whole seconds".to_owned()),
+        seconds if (MIN..=MAX).contains(&seconds) => Ok(seconds),
+        seconds => Err(format!("{seconds} is not in {MIN}..={MAX}")),
+    }
+}
+
+/// The command name under which pods run this program, whatever its file name.
+pub(crate) const PROGRAM: &str = "steer";
+
+/// Default maximum number of pods per node, as in Kubernetes.
+pub(crate) const MAX_PODS: u16 = 110;
+
+/// Command-line names of the [`Metrics`] sources.
+pub(crate) const METRICS_SOURCES: [&str; 4] = ["runtimes", "control-groups", "processes", "off"];
+
+/// Converts a name from [`METRICS_SOURCES`].
+pub(crate) fn metrics(source: &str) -> Metrics {
+    match source {
+        "control-groups" => Metrics::ControlGroups,
+        "processes" => Metrics::Processes,
+        "off" => Metrics::Off,
+        _ => Metrics::Runtimes,
+    }
+}
+
+/// Storage and network options of a server, with defaults applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ServeOptions {
+    pub(crate) data_dir: PathBuf,
+    pub(crate) store: Storage,
+    /// Address of a server in the cluster to join, and the join token if this server has not joined
+    /// yet.
+    pub(crate) join: Option<(String, Option<JoinToken>)>,
+    /// Name of this server in the cluster.
+    pub(crate) server_name: Option<String>,
+    /// Key file for the encryption of Secrets, if it is not in the data directory.
+    pub(crate) encryption_keys: Option<PathBuf>,
+    pub(crate) listen: SocketAddr,
+    /// `None`: the default address, or a free port.
+    pub(crate) dashboard: Option<DashboardAddress>,
+    pub(crate) address: Option<IpAddr>,
+    /// `task`, `process`, `container` or `simulated`; `None` decides by whether a pod has an image.
+    pub(crate) default_runtime: Option<String>,
+    /// Evaluation interval of autoscalers, and the averaging window of usage.
+    pub(crate) autoscaling: (Duration, Duration),
+    /// File with static bearer tokens; see [`crate::server::token_file::read`].
+    pub(crate) tokens: Option<PathBuf>,
+    /// Minimum time on a node before a pod may be moved to balance the load; `None` disables moves.
+    pub(crate) rebalance: Option<Duration>,
+    /// Time until a silent node counts as unreachable, and times until pods leave nodes that are
+    /// not ready, and unreachable ones.
+    pub(crate) healing: [Duration; 3],
+    /// Retention of past changes.
+    pub(crate) retention: Retention,
+    /// Scheduled backups; `None` disables them.
+    pub(crate) backups: Option<Backups>,
+}
+
+impl ServeOptions {
+    pub(super) fn healing(&self) -> Healing {
+        let [grace, not_ready, unreachable] = self.healing;
+        Healing::default()
+            .node_grace(grace)
+            .default_not_ready_toleration(not_ready)
+            .default_unreachable_toleration(unreachable)
+    }
+
+    /// Returns a builder for a cluster with these options and one node.
+    ///
+    /// # Errors
+    /// When the token file cannot be read.
+    pub(crate) fn builder(&self) -> anyhow::Result<ClusterBuilder> {
+        let functions = Registry::new();
+        workers::register(&functions).expect("all names are free in an empty registry");
+        let builder = Cluster::builder()
+            .data_dir(&self.data_dir)
+            .storage(self.store.clone())
+            .listen(self.listen)
+            .program_name(PROGRAM)
+            .autoscaling(Autoscaling::default().sync(self.autoscaling.0).window(self.autoscaling.1))
+            .healing(self.healing())
+            .retention(self.retention)
+            .functions(functions)
+            .tokens(self.tokens.as_deref().map(token_file::read).transpose()?.unwrap_or_default());
+        let builder = match &self.default_runtime {
+            Some(handler) => builder.default_runtime(handler),
+            None => builder.imageless_runtime("process"),
+        };
+        let builder = self.backups.iter().cloned().fold(builder, ClusterBuilder::backups);
+        let rebalancing = self.rebalance.map(|min_age| {
+            let default = Rebalancing::default();
+            // A short minimum time also implies a short pause between two moves.
+            Rebalancing { settled: min_age, rest: default.rest.min(min_age), ..default }
+        });
+        let builder = rebalancing.into_iter().fold(builder, ClusterBuilder::rebalancing);
+        let builder = match &self.join {
+            Some((server, token)) => builder.join(server, token.clone()),
+            None => builder,
+        };
+        let builder = self.server_name.iter().fold(builder, |builder, name| builder.server_name(name));
+        let builder = self.encryption_keys.iter().fold(builder, ClusterBuilder::encryption_keys);
+        Ok(match self.address {
+            Some(address) => builder.address(address),
+            None => builder,
+        })
+    }
+}
+
+impl Serve {
+    fn backups(&self) -> anyhow::Result<Option<Backups>> {
+        if self.backup_schedule_cron == OFF {
+            return Ok(None);
+        }
+        let backups = Backups::at(&self.backup_schedule_cron)?.retention(self.backup_retention.into());
+        let dir = self.backup_dir.as_ref().map(std::path::absolute).transpose()?;
+        Ok(Some(dir.into_iter().fold(backups, Backups::folder)))
+    }
+
+    /// Applies the defaults.
+    ///
+    /// # Errors
+    /// When no data directory is set and the environment provides no default.
+    pub(crate) fn options(self) -> anyhow::Result<ServeOptions> {
+        let backups = self.backups()?;
+        let data_dir = match self.data_dir {
+            Some(dir) => std::path::absolute(dir)?,
+            None => crate::client::default_state_dir()?,
+        };
+        let Serve {
+            store,
+            join,
+            token,
+            server_name,
+            encryption_keys,
+            listen,
+            dashboard,
+            advertise_address: address,
+            default_runtime,
+            usage_window,
+            rebalance,
+            rebalance_after,
+            token_auth_file: tokens,
+            history_revisions: revisions,
+            ..
+        } = self;
+        let rebalance = rebalance.then(|| Duration::from_secs(rebalance_after));
+        let autoscaling =
+            (Duration::from_secs(self.horizontal_pod_autoscaler_sync_period), Duration::from_secs(usage_window));
+        let healing = [
+            self.node_monitor_grace_period,
+            self.default_not_ready_toleration_seconds,
+            self.default_unreachable_toleration_seconds,
+        ];
+        let healing = healing.map(Duration::from_secs);
+        let retention = Retention { time: Duration::from_secs(self.history_retention), revisions };
+        let (store, join) = (store.unwrap_or(Storage::Raft), join.map(|server| (server, token)));
+        Ok(ServeOptions {
+            data_dir,
+            store,
+            join,
+            server_name,
+            encryption_keys,
+            listen,
+            dashboard,
+            address,
+            default_runtime,
+            autoscaling,
+            tokens,
+            rebalance,
+            healing,
+            retention,
+            backups,
+        })
+    }
+}

@@ -1,0 +1,294 @@
+//! `steer up`: runs a whole cluster in this process.
+
+pub(crate) mod background;
+pub(crate) mod check;
+pub(crate) mod follow;
+pub(crate) mod progress;
+mod state;
+
+use crate::client::{Api, ClientFlags};
+use crate::commands::apply;
+use crate::server::settings::{MAX_PODS, METRICS_SOURCES, Serve, ServeOptions, metrics};
+use crate::server::stop::PodShutdown;
+use crate::server::{notify, stop};
+use crate::{dashboard, files, local, out};
+use anyhow::Context as _;
+use clap::Args;
+use follow::{FollowOptions, Source};
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::sync::Arc;
+use steersman::{Cluster, Leftovers, Provisioner, RecoveryRules};
+
+/// The arguments of `up`.
+#[derive(Debug, Args)]
+pub(crate) struct Up {
+    /// Manifest file, directory, or `-` for standard input to apply; can be repeated
+    #[arg(short, long = "filename", value_name = "FILE|DIR|-")]
+    files: Vec<PathBuf>,
+    /// Number of nodes on this machine. The first runs inside `steer`, the others as
+    /// `--provisioner` says
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(0..=32))]
+    nodes: u16,
+    /// How additional nodes run: `processes`, one supervised process each, or `none`, inside this
+    /// process
+    #[arg(long, value_name = "NAME", default_value = "processes", value_parser = ["processes", "none"])]
+    provisioner: String,
+    /// Give up on a node and move its pods after this many failed restarts in a row
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(0..=100))]
+    node_restarts: u32,
+    /// Number of additional simulated nodes, for pods with the runtime `simulated`
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u16).range(0..=10_000))]
+    simulated_nodes: u16,
+    /// Print `all ready` once all workloads are ready (jobs: complete), and exit with an error if
+    /// one cannot become ready
+    #[arg(long)]
+    wait: bool,
+    /// Exit if a manifest is rejected. Default: print the error and continue without it. `--wait`
+    /// implies this
+    #[arg(long)]
+    strict: bool,
+    /// Leave pods running when the cluster stops; the next start adopts them, `steer down` ends
+    /// them
+    #[arg(long)]
+    leave_pods: bool,
+    /// Run in the background: return when the cluster is ready. `steer down` stops it
+    #[arg(long)]
+    detach: bool,
+    /// Runtimes of these nodes, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values = ["process", "task"],
+          value_parser = ["process", "task"])]
+    runtimes: Vec<String>,
+    /// Source of pod usage metrics
+    #[arg(long, value_name = "SOURCE", default_value = "runtimes", value_parser = METRICS_SOURCES)]
+    metrics_source: String,
+    /// Maximum number of pods per node
+    #[arg(long, value_name = "N", default_value_t = MAX_PODS, value_parser = clap::value_parser!(u16).range(1..=254))]
+    max_pods: u16,
+    /// Port on the host's address for traffic from other nodes to pods; 0 picks a free one
+    #[arg(long, value_name = "PORT", default_value_t = 0)]
+    tunnel_port: u16,
+    /// Name of the first node, and prefix of the other names. Default: the host name
+    #[arg(long, value_name = "NAME")]
+    node_name: Option<String>,
+    #[command(flatten)]
+    serve: Serve,
+}
+
+/// Options of `up`, with defaults applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct UpOptions {
+    /// Manifests to apply once the API is ready; see [`crate::files::read`].
+    pub(crate) files: Vec<PathBuf>,
+    pub(crate) serve: ServeOptions,
+    /// Number of nodes in this process, and in their own processes; 0 to 32 in total.
+    pub(crate) nodes: (u16, u16),
+    pub(crate) node_restarts: u32,
+    /// Runtimes of the nodes: `process`, `task` or both.
+    pub(crate) runtimes: Vec<String>,
+    /// One of [`METRICS_SOURCES`].
+    pub(crate) metrics_source: String,
+    /// Number of simulated nodes, 0 to 10,000.
+    pub(crate) simulated_nodes: u16,
+    pub(crate) max_pods: u16,
+    pub(crate) tunnel_port: u16,
+    /// Name of the first node, and prefix of the others.
+    pub(crate) name: Option<String>,
+    /// True to report when all applied workloads are ready.
+    pub(crate) wait: bool,
+    /// True to exit if a manifest is rejected.
+    pub(crate) strict: bool,
+    /// Fate of the pods when the cluster stops.
+    pub(crate) pods: PodShutdown,
+    /// True to run in the background.
+    pub(crate) detach: bool,
+}
+
+impl Up {
+    /// Applies the defaults.
+    ///
+    /// # Errors
+    /// As [`Serve::options`].
+    pub(crate) fn options(self) -> anyhow::Result<UpOptions> {
+        let Up {
+            files,
+            nodes,
+            provisioner,
+            node_restarts,
+            simulated_nodes,
+            wait,
+            strict,
+            leave_pods,
+            detach,
+            runtimes,
+            metrics_source,
+            node_name: name,
+            ..
+        } = self;
+        let (tunnel_port, max_pods, serve) = (self.tunnel_port, self.max_pods, self.serve.options()?);
+        // Nodes in separate processes only support the `process` runtime.
+        let use_processes = provisioner == "processes" && runtimes.iter().any(|runtime| runtime == "process");
+        let in_process = if use_processes { nodes.min(1) } else { nodes };
+        let nodes = (in_process, nodes - in_process);
+        Ok(UpOptions {
+            files,
+            serve,
+            nodes,
+            node_restarts,
+            runtimes,
+            metrics_source,
+            simulated_nodes,
+            max_pods,
+            tunnel_port,
+            name,
+            wait,
+            // `--wait` must fail if a workload cannot become ready.
+            strict: strict || wait,
+            pods: if leave_pods { PodShutdown::Leave } else { PodShutdown::Terminate },
+            detach,
+        })
+    }
+}
+
+/// Runs a cluster until the first stop signal, then stops it gracefully. A second signal stops it
+/// immediately.
+///
+/// # Errors
+/// When a manifest is malformed, which is reported before anything starts. When an address or the
+/// data directory is in use. With `strict`, when the API rejects a manifest; with `wait`, when a
+/// workload cannot become ready. In these cases, pods from an earlier start keep running.
+pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
+    if options.detach && !background::detach_if_background() {
+        return background::start(options);
+    }
+    let documents = if options.files.is_empty() { Vec::new() } else { files::read(&options.files, false)? };
+    if options.strict {
+        check::documents(&documents)?;
+    }
+    let rules = RecoveryRules { restarts: options.node_restarts, ..RecoveryRules::default() };
+    let builder = options.serve.builder()?.healing(options.serve.healing().recovery(rules));
+    let program = std::env::current_exe().context("cannot find the path of this program")?;
+    let source = options.metrics_source.as_str();
+    let max_pods = options.max_pods.to_string();
+    let flags = ["--metrics-source", source, "--max-pods", &max_pods].map(OsString::from);
+    let agent = [program.into(), "agent".into()].into_iter().chain(flags).collect::<Vec<OsString>>();
+    stop::block_on(async move |mut stop| {
+        let (in_process, provisioned) = options.nodes;
+        let builder = builder
+            .max_pods(options.max_pods)
+            .nodes(in_process)
+            .provisioned_nodes(provisioned, Provisioner::Processes(agent));
+        let builder = builder.simulated_nodes(options.simulated_nodes);
+        let builder = options.name.iter().fold(builder, |builder, name| builder.node_name(name));
+        let runtimes: Vec<&str> = options.runtimes.iter().map(String::as_str).collect();
+        let builder =
+            builder.tunnel_port(options.tunnel_port).runtimes(&runtimes).metrics(metrics(&options.metrics_source));
+        let has_leftovers = options.strict && has_leftover_pods(&options.serve.data_dir).await;
+        let listener = dashboard::bind(&options.serve).await?;
+        let Some(cluster) = stop::start(builder, &mut stop).await? else { return Ok(()) };
+        let _dashboard = dashboard::open(listener, &cluster, !notify::has_journal())?;
+        if let Some(kubeconfig) = cluster.kubeconfig_path() {
+            let next = local::next_command(kubeconfig, !documents.is_empty());
+            ignore_closed_output(out::println(format!("next: {next}")))?;
+        }
+        let (result, pods) = tokio::select! {
+            biased;
+            result = stop::wait_for_stop(&cluster, &mut stop) => (result, options.pods),
+            // Pods that survived a crash must not end because of an error in a manifest.
+            Err(error) = apply_and_follow(&cluster, &documents, &options) => {
+                (Err(error), if has_leftovers { PodShutdown::Leave } else { options.pods })
+            }
+        };
+        stop::shut_down(cluster, &mut stop, pods).await;
+        result
+    })
+}
+
+/// Returns whether pods from an earlier start are running. If this cannot be determined, the start
+/// itself reports the error.
+async fn has_leftover_pods(data_dir: &std::path::Path) -> bool {
+    let left = Leftovers::find(data_dir, None).await;
+    left.is_ok_and(|left| left.pods().next().is_some() || left.nodes().next().is_some())
+}
+
+/// Ignores a closed standard output, since the cluster keeps running without it.
+fn ignore_closed_output(result: anyhow::Result<()>) -> anyhow::Result<()> {
+    result.or_else(|error| if crate::is_broken_pipe(&error) { Ok(()) } else { Err(error) })
+}
+
+/// Applies the manifests and shows the progress of workloads; returns only on errors.
+async fn apply_and_follow(cluster: &Cluster, documents: &[files::Document], options: &UpOptions) -> anyhow::Result<()> {
+    let flags = ClientFlags { kubeconfig: cluster.kubeconfig_path().map(Into::into), context: None };
+    let api = Arc::new(Api::new(&flags)?);
+    let notify_ready = || notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
+    let mut _watchdog = if options.wait { None } else { Some(notify_ready()) };
+    let mut only = None;
+    if !documents.is_empty() {
+        let apply_options = apply::ApplyOptions { dry_run: false, validate: apply::Validate::Strict };
+        let applied = ignore_closed_output(apply::apply_documents(&api, documents, None, apply_options).await);
+        if let Err(error) = applied {
+            if options.strict {
+                return Err(error);
+            }
+            if !error.is::<crate::AlreadyPrinted>() {
+                out::eprintln(crate::format_error(&error));
+            }
+            out::eprintln("the cluster runs without the rejected objects: correct them, then run `steer apply`");
+        }
+        only = Some(progress::workloads(documents, &api.namespace));
+    }
+    let source = Source::InProcess(cluster.handle().client());
+    if options.wait {
+        ignore_closed_output(
+            follow::follow(source.clone(), FollowOptions { only: only.clone(), until_ready: true }).await,
+        )?;
+        ignore_closed_output(out::println("all ready"))?;
+        _watchdog = Some(notify_ready());
+    }
+    // The cluster keeps running when the display fails.
+    if let Err(error) = follow::follow(source, FollowOptions { only, until_ready: false }).await {
+        out::eprintln(format!("cannot show the progress any longer: {error:#}"));
+    }
+    std::future::pending().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[command(flatten)]
+        up: Up,
+    }
+
+    #[test]
+    fn flags_become_options() {
+        let line =
+            ["up", "-f", "a", "-f", "-", "--data-dir", "/d", "--listen", "127.0.0.1:0", "--nodes", "3", "--wait"];
+        let options = Line::try_parse_from(line).expect("good").up.options().expect("good");
+        assert_eq!(options.files, [PathBuf::from("a"), PathBuf::from("-")]);
+        assert_eq!((options.nodes, options.wait, options.serve.listen.port()), ((1, 2), true, 0));
+        assert_eq!((options.strict, options.pods), (true, PodShutdown::Terminate), "--wait implies --strict");
+        let leaving = Line::try_parse_from(["up", "--data-dir", "/d", "--leave-pods"]).expect("good").up.options();
+        assert_eq!(leaving.map(|options| (options.strict, options.pods)).expect("good"), (false, PodShutdown::Leave));
+        assert_eq!((options.serve.data_dir, options.serve.default_runtime), ("/d".into(), None));
+    }
+
+    #[test]
+    fn bad_flags_are_refused() {
+        for bad in [
+            "--store disk",
+            "--nodes 33",
+            "--provisioner magic",
+            "--listen here",
+            "--default-runtime magic",
+            "--metrics-source guesses",
+            "--runtimes process,x",
+        ] {
+            let line = std::iter::once("up").chain(bad.split(' '));
+            assert!(Line::try_parse_from(line).is_err(), "{bad}");
+        }
+    }
+}
