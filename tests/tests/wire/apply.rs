@@ -1,6 +1,6 @@
 //! Server-side apply and managed fields.
 
-use crate::fixture::{CONFIG_MAPS, DEPLOYMENTS, TestEnv, TestResponse, deployment};
+use crate::fixture::{CONFIG_MAPS, DEPLOYMENTS, PODS, TestEnv, TestResponse, deployment, pod};
 use http::Method;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -115,4 +115,41 @@ async fn time_of_a_manager_advances_only_with_a_change() {
     env.clock.advance(Duration::from_secs(5));
     assert_eq!(apply(&env, path, secret("one")).await.expect(200), created);
     assert!(time(&apply(&env, path, secret("two")).await.expect(200)) > time(&created));
+}
+
+#[tokio::test]
+async fn pod_keeps_what_admission_added() {
+    let env = TestEnv::new().await;
+    let (path, mut config) = (format!("{PODS}/a"), pod("a"));
+    config["spec"]["tolerations"] = json!([{"key": "a", "operator": "Exists"}]);
+    config["spec"]["runtimeClassName"] = Value::Null;
+    config["spec"]["serviceAccountName"] = "".into();
+    let created = apply(&env, &path, &config).await.expect(201);
+    assert_eq!(apply(&env, &path, &config).await.expect(200), created);
+}
+
+#[tokio::test]
+async fn service_loses_the_defaults_of_its_former_type() {
+    let env = TestEnv::new().await;
+    let path = "/api/v1/namespaces/default/services/a";
+    let service =
+        |kind| json!({"apiVersion": "v1", "kind": "Service", "spec": {"type": kind, "ports": [{"port": 80}]}});
+    let created = apply(&env, path, service("ClusterIP")).await.expect(201);
+    apply(&env, path, service("NodePort")).await.expect(200);
+    assert_eq!(apply(&env, path, service("ClusterIP")).await.expect(200)["spec"], created["spec"]);
+}
+
+#[tokio::test]
+async fn managed_fields_are_limited_in_size_and_depth() {
+    let env = TestEnv::new().await;
+    let mut large = deployment("web");
+    let variables = (0..1_500).map(|n| json!({"name": format!("V{n:01000}")}));
+    large["spec"]["template"]["spec"]["containers"][0]["env"] = variables.collect();
+    apply(&env, &format!("{DEPLOYMENTS}/web"), &large).await.failure(413, "RequestEntityTooLarge");
+    assert!(env.post(DEPLOYMENTS, &large).await.expect(201)["metadata"]["managedFields"].is_null());
+
+    let created = env.config_map("a", "x").await;
+    let mut deep = created.clone();
+    deep["metadata"]["managedFields"][0]["fieldsV1"] = (0..100).fold(json!({}), |inner, _| json!({"f:a": inner}));
+    assert_eq!(env.put(&format!("{CONFIG_MAPS}/a"), &deep).await.expect(200), created);
 }

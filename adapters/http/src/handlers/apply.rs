@@ -7,13 +7,13 @@ use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::decode::{media_type, parse};
 use crate::wire::error::Failure;
-use crate::wire::managed_fields::{self, ApplyTracker};
+use crate::wire::managed_fields::{self, ApplyTracker, MAX_OBJECT_BYTES};
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, WriteOptions};
 use steersman_domain::validate::{FieldError, FieldErrorKind};
-use steersman_domain::{Revision, Stored};
+use steersman_domain::{Object, Revision, Stored};
 use steersman_kubernetes::apply::{ApplyError, MEDIA_TYPE, ManagedFields};
 use steersman_kubernetes::{Gvk, ProblemKind, check_fields};
 
@@ -134,6 +134,7 @@ impl Call<'_> {
         }
         self.warn_of_mistakes(address, &object, Some(stored));
         self.guard_change(address, &object, Some(&stored.object))?;
+        set_owners(&mut object, &after)?;
         Ok(self.api().update_tracked(object, address.part(), &apply.options, &ApplyTracker { before, after }).await)
     }
 
@@ -151,9 +152,21 @@ impl Call<'_> {
         object.meta_mut().resource_version = Revision::default();
         self.warn_of_mistakes(address, &object, None);
         self.guard_change(address, &object, None)?;
-        managed_fields::write(&mut object, &owners);
+        set_owners(&mut object, &owners)?;
         Ok(self.api().create(object, &apply.options).await)
     }
+}
+
+/// Sets the managed fields of an object, unless they make it too large.
+fn set_owners(object: &mut Object, owners: &ManagedFields) -> Result<(), Failure> {
+    managed_fields::write(object, owners);
+    if managed_fields::is_too_large(object) {
+        let message = format!(
+            "the object with its managed fields exceeds {MAX_OBJECT_BYTES} bytes: split it, or apply fewer fields"
+        );
+        return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "RequestEntityTooLarge", message));
+    }
+    Ok(())
 }
 
 fn describe(gvk: Gvk<'_>) -> String {

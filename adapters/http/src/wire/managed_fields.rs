@@ -13,6 +13,10 @@ use steersman_kubernetes::apply::{ManagedFields, Writer};
 const FIELD: &str = "managedFields";
 /// The value by which a client removes all managed fields.
 const RESET: &str = "[{}]";
+/// Maximum size of an object with its managed fields. It must fit into a request, to be replaced.
+pub(crate) const MAX_OBJECT_BYTES: usize = 5 << 19;
+/// Managed fields up to this size are always stored, which saves measuring most objects.
+const SMALL_BYTES: usize = 16 << 10;
 
 fn text(object: &Object) -> Option<&str> {
     object.meta().extra.get(FIELD)
@@ -29,6 +33,19 @@ pub(crate) fn write(object: &mut Object, fields: &ManagedFields) {
     match fields.is_empty() {
         true => extra.remove(FIELD),
         false => extra.insert(FIELD, serde_json::value::to_raw_value(fields).expect("managed fields serialize")),
+    }
+}
+
+/// Returns whether an object is too large to have its managed fields.
+pub(crate) fn is_too_large(object: &Object) -> bool {
+    text(object).is_some_and(|text| text.len() > SMALL_BYTES) && object.encode().len() > MAX_OBJECT_BYTES
+}
+
+/// Like [`write()`], but drops managed fields that do not fit. As in Kubernetes, only an apply fails for them.
+fn write_or_drop(object: &mut Object, fields: &ManagedFields) {
+    write(object, fields);
+    if is_too_large(object) {
+        write(object, &ManagedFields::default());
     }
 }
 
@@ -67,7 +84,7 @@ pub(crate) fn track_create(address: &Address, manager: &str, now: Time, object: 
     }
     let mut fields = read(object).unwrap_or_default();
     fields.update(&writer(address, manager, now), None, &content(&derived, address.gvk(), address.representation()));
-    write(object, &fields);
+    write_or_drop(object, &fields);
 }
 
 /// Tracks the updates of a request to an address or, without one, those from inside the process.
@@ -97,7 +114,7 @@ impl FieldTracker for UpdateTracker<'_> {
         };
         let [before, after] = [old, new].map(|object| content(object, writer.gvk, representation));
         fields.update(&writer, Some(&before), &after);
-        write(new, &fields);
+        write_or_drop(new, &fields);
     }
 }
 

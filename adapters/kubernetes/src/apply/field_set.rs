@@ -5,6 +5,10 @@ use serde::{Serialize, Serializer};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+/// Maximum length of a path that a client sends. JSON parsers reject 128 levels, so one deeper object
+/// would make every list with it unreadable.
+const MAX_DEPTH: usize = 64;
+
 /// A set of paths as a trie. A path element has its `FieldsV1` spelling: `f:name` for a field,
 /// `k:{"name":"a"}` for a list item with keys, `v:"a"` for an item of a set. No child is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,15 +103,19 @@ impl FieldSet {
         paths
     }
 
-    /// Parses `FieldsV1`. Returns `None` if it is malformed.
+    /// Parses `FieldsV1`. Returns `None` if it is malformed or too deep.
     pub(super) fn parse(value: &Value) -> Option<FieldSet> {
+        Self::parse_within(value, MAX_DEPTH)
+    }
+
+    fn parse_within(value: &Value, depth: usize) -> Option<FieldSet> {
         let mut set = FieldSet::default();
         for (element, child) in value.as_object()? {
             if element == "." {
                 set.is_member = true;
                 continue;
             }
-            let mut child = FieldSet::parse(child)?;
+            let mut child = Self::parse_within(child, depth.checked_sub(1)?)?;
             child.is_member |= child.children.is_empty();
             set.insert(normalize(element)?, child);
         }

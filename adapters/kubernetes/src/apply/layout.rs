@@ -1,7 +1,7 @@
 //! The parts of a value that can have different owners, according to the field table.
 
 use super::field_set::{FieldSet, display, field_element, key_element};
-use crate::schema::{Base, Field, Gvk, ListKind, ListMerge, Shape, TypeId, schema};
+use crate::schema::{Base, Field, Gvk, ListKind, Shape, TypeId, schema};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ impl Layout {
             Shape::One => Layout::of_item(field),
             Shape::Map if field.atomic => Layout::Atomic,
             Shape::Map => Layout::Map(field),
-            Shape::List(ListKind::Atomic) if field.merge == ListMerge::Replace => Layout::Atomic,
+            Shape::List(ListKind::Atomic) => Layout::Atomic,
             Shape::List(_) => Layout::List(field),
         }
     }
@@ -65,12 +65,8 @@ impl Layout {
     /// Returns the path element of an item of this list. A key that is omitted has its default.
     pub(super) fn element_of(self, item: &Value) -> String {
         let Layout::List(list @ Field { base: Base::Object(id), .. }) = self else { return format!("v:{item}") };
-        let names = match &list.merge {
-            ListMerge::By(key) if list.keys.is_empty() => std::slice::from_ref(key),
-            _ => &list.keys,
-        };
         let mut keys = BTreeMap::new();
-        for name in names {
+        for name in &list.keys {
             let given = item.get(name).filter(|value| !value.is_null());
             if let Some(value) = given.or_else(|| schema().get(*id).field(name)?.default.as_ref()) {
                 keys.insert(*name, value);

@@ -259,6 +259,15 @@ fn admit_pod(api: &Api, pod: &mut Pod) {
         HealingRule::Kubernetes => [api.not_ready_toleration.get().unwrap_or(&standard[0]), &standard[1]],
         HealingRule::Founding => compat.each_ref(),
     };
+    add_missing_tolerations(pod, tolerations);
+    pod.set_defaults();
+}
+
+/// Adds each toleration unless the pod has its own for that taint.
+pub(super) fn add_missing_tolerations<'a>(
+    pod: &mut Pod,
+    tolerations: impl IntoIterator<Item = &'a Shared<Toleration>>,
+) {
     for toleration in tolerations {
         let covered = pod.spec.tolerations.iter().any(|t| {
             (t.key == toleration.key || t.key.is_empty()) && (t.effect == toleration.effect || t.effect.is_empty())
@@ -267,12 +276,14 @@ fn admit_pod(api: &Api, pod: &mut Pod) {
             pod.spec.tolerations.push(Shared::clone(toleration));
         }
     }
-    pod.set_defaults();
 }
+
+/// The taints that every pod tolerates for a while.
+pub(super) const TOLERATED_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 
 /// Returns the default tolerations, which keep pods on an unreachable node for a while.
 pub(crate) fn default_tolerations(timeout: Duration) -> [Shared<Toleration>; 2] {
-    ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"].map(|key| {
+    TOLERATED_TAINTS.map(|key| {
         Shared::new(Toleration {
             key: key.into(),
             operator: "Exists".into(),

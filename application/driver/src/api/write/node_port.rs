@@ -46,6 +46,10 @@ fn previous_port(old: Option<&Service>, protocol: Protocol, port: i32) -> i32 {
 /// changes, unless the client sets them: then validation rejects the update.
 pub(crate) fn preserve(new: &mut Service, old: &Service) {
     let is_node_port = new.is_node_port();
+    if old.is_node_port() && !is_node_port && new.spec.extra.get("externalIPs").is_none() {
+        // This default came with the node ports.
+        new.spec.extra.remove("externalTrafficPolicy");
+    }
     for port in &mut new.spec.ports {
         let previous = previous_port(Some(old), port.protocol, port.port);
         match (is_node_port, port.node_port) {

@@ -1,7 +1,7 @@
 //! Updates of objects and their subresources.
 
 use super::bind::uid_mismatch_message;
-use super::create::{immutable, merge_string_data, set_lease_duration};
+use super::create::{TOLERATED_TAINTS, add_missing_tolerations, immutable, merge_string_data, set_lease_duration};
 use super::field_tracker::TrackedUpdate;
 use super::node_port;
 use super::parts;
@@ -94,6 +94,7 @@ impl WriteBatch<'_> {
 fn restore_defaults(new: &mut Object, old: &Object) {
     match (new, old) {
         (Object::Pod(new), Object::Pod(old)) if new.spec != old.spec => {
+            restore_admitted(Arc::make_mut(new), old);
             let mut defaulted = Pod::clone(old);
             defaulted.set_defaults();
             if defaulted.spec == old.spec {
@@ -113,6 +114,19 @@ fn restore_defaults(new: &mut Object, old: &Object) {
             }
         }
         _ => {}
+    }
+}
+
+/// Restores what admission added to a pod, so that its manifest can be applied again.
+fn restore_admitted(new: &mut Pod, old: &Pod) {
+    let tolerations =
+        old.spec.tolerations.iter().filter(|toleration| TOLERATED_TAINTS.contains(&toleration.key.as_str()));
+    add_missing_tolerations(new, tolerations);
+    if new.spec.runtime_class_name.is_empty() {
+        new.spec.runtime_class_name = old.spec.runtime_class_name.clone();
+    }
+    if new.spec.service_account_name.is_empty() {
+        new.spec.service_account_name = old.spec.service_account_name.clone();
     }
 }
 
