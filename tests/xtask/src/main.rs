@@ -30,6 +30,7 @@ mod python;
 mod released;
 mod run;
 mod schema;
+mod semver_report;
 mod simulate;
 mod suite;
 mod tally;

@@ -3,8 +3,9 @@
 use crate::binaries::SELECTED;
 use crate::kubectl::kubectls;
 use crate::run::{Steps, cargo, run, target_dir};
+use crate::semver_report::breaking_changes;
 use crate::tools;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -49,7 +50,7 @@ pub(crate) fn mixed(filter: Option<&str>) -> Result<()> {
 /// Compares the public API of each crate with that of the released commit by `cargo semver-checks`.
 ///
 /// # Errors
-/// When the API cannot be described, or anything public is missing; all crates are compared.
+/// When the API cannot be described, or has a breaking change; all crates are compared.
 pub(crate) fn semver() -> Result<()> {
     let tool = tools::cargo_semver_checks()?;
     let (released, current) = (release_dir()?.join("api"), release_dir()?.join("api-now"));
@@ -66,7 +67,13 @@ pub(crate) fn semver() -> Result<()> {
             let mut check = Command::new(&tool);
             check.args(["semver-checks", "--release-type", "minor"]);
             check.arg("--baseline-rustdoc").arg(released.join(&file));
-            run(check.arg("--current-rustdoc").arg(current.join(&file)))
+            check.arg("--current-rustdoc").arg(current.join(&file)).args(["--color", "never"]);
+            let output = check.output().context("cannot start cargo-semver-checks")?;
+            match breaking_changes(&String::from_utf8_lossy(&output.stdout)) {
+                Some(changes) => ensure!(changes.is_empty(), "\n{}", changes.join("\n")),
+                None => ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr)),
+            }
+            Ok(())
         });
     }
     steps.finish()
