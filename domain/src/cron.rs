@@ -49,9 +49,6 @@ pub enum CronError {
     /// The text begins with `@` but is not a known descriptor.
     #[error("unknown descriptor {0:?}: use @hourly, @daily, @weekly, @monthly, @yearly or @every, as in @every 1h30m")]
     Descriptor(String),
-    /// The text after `@every` is not a duration.
-    #[error("invalid duration {0:?}: write hours, minutes and seconds, as in @every 1h30m")]
-    Span(String),
     /// The schedule contains a time zone.
     #[error("a schedule must not contain a time zone: set timeZone instead")]
     Zone,
@@ -138,7 +135,7 @@ impl Cron {
             Some("yearly" | "annually") => "0 0 1 1 *",
             Some(descriptor) if descriptor.starts_with("every ") => {
                 let span = descriptor.trim_start_matches("every ").trim();
-                let every = seconds(span).ok_or_else(|| CronError::Span(span.to_owned()))?;
+                let every = seconds(span).ok_or_else(|| CronError::Descriptor(format!("@{descriptor}")))?;
                 return Ok(Cron { every: Some(every), ..Cron::parse("* * * * *")? });
             }
             Some(_) => return Err(CronError::Descriptor(line.to_owned())),
@@ -425,7 +422,7 @@ mod tests {
             ("0 0 30 2 *", "the schedule never fires: no matching day within 9 years"),
             ("0 0 31 4,6,9,11 *", "the schedule never fires"),
             ("@often", "unknown descriptor \"@often\": use @hourly, @daily, @weekly, @monthly, @yearly or @every"),
-            ("@every 5", "invalid duration \"5\": write hours"),
+            ("@every 5", "unknown descriptor \"@every 5\""),
             ("TZ=UTC * * * * *", "a schedule must not contain a time zone: set timeZone instead"),
         ] {
             let error = Cron::parse(line).expect_err(line).to_string();

@@ -10,7 +10,7 @@ use steersman_domain::ports::{Clock, Entropy, Placement};
 use steersman_domain::{Key, Kind, Object, Pod, Resource as _, Stored, Str, Time};
 use steersman_driver::api::explain::{ExplainedEvent, ExplainedNode, Explainer, Explanation, PredictedPlacement};
 use steersman_driver::controllers::{ReasonLog, Reasons};
-use steersman_driver::scheduler::{Record, Records, SchedulerCore};
+use steersman_driver::scheduler::{DetailedRecord, Records, SchedulerCore};
 
 /// Explains pods from the scheduler's records, and all other objects from those of the controllers.
 pub(crate) struct RecordExplainer {
@@ -50,7 +50,7 @@ impl Entropy for DryRunClock {
 impl Explainer for RecordExplainer {
     fn explain(&self, key: &Key) -> Option<Explanation> {
         if key.kind == Kind::Pod {
-            let scheduled = self.records.get(key).map(|record| explanation(&record, &self.legend));
+            let scheduled = self.records.detailed(key).map(|record| explanation(&record, &self.legend));
             let healed = self.reasons.get(key);
             return match scheduled {
                 Some(scheduled) => {
@@ -92,7 +92,7 @@ impl Explainer for RecordExplainer {
                 Some(Placement::Node(node)) => node,
                 Some(Placement::Unschedulable(_) | Placement::Preempt(_)) | None => Str::default(),
             };
-            let record = records.get(&key);
+            let record = records.detailed(&key);
             let explanation = record.map_or_else(Explanation::default, |record| explanation(&record, &self.legend));
             PredictedPlacement { pod: key.name, node, explanation }
         };
@@ -118,7 +118,8 @@ fn explain_reasons(reasons: &[Reasons]) -> Explanation {
     }
 }
 
-fn explanation(record: &Record, legend: &BTreeMap<Str, Str>) -> Explanation {
+fn explanation(detailed: &DetailedRecord, legend: &BTreeMap<Str, Str>) -> Explanation {
+    let record = &detailed.record;
     let nodes = record.verdicts.list().into_iter().map(|verdict| ExplainedNode {
         node: verdict.node.clone(),
         feasible: verdict.rejected.is_none(),
@@ -133,13 +134,13 @@ fn explanation(record: &Record, legend: &BTreeMap<Str, Str>) -> Explanation {
         .filter(|(name, _)| scored(name))
         .map(|(name, description)| (name.clone(), description.clone()))
         .collect();
-    let history = record.decisions().map(|(time, outcome, reason)| ExplainedEvent {
+    let history = detailed.decisions().map(|(time, outcome, reason)| ExplainedEvent {
         time,
         what: outcome.as_str().into(),
         why: reason.to_owned(),
     });
     Explanation {
-        phase: record.phase().as_str().into(),
+        phase: detailed.phase().as_str().into(),
         summary: record.summary.clone(),
         nodes,
         scores,

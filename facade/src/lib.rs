@@ -116,7 +116,6 @@ pub use crate::options::scheduling::Scheduling;
 #[cfg(feature = "raft")]
 pub use crate::replication::{GroupError, Servers, ServersBuilder};
 pub use cluster::{Cluster, ClusterBuilder, InvalidStorage, Restored, StartError, Storage};
-#[doc(hidden)]
 pub use compat as orchestrator;
 pub use data_dir::DataDirError;
 pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEvent};

@@ -43,11 +43,6 @@ pub struct ServiceConfig {
     pub relay: Option<Arc<LogRelay>>,
     /// Delivers messages to functions. Without one, messages are rejected.
     pub messenger: Option<Arc<dyn Messenger>>,
-    /// Receives the list of pods on joined nodes that accept messages. Without it, those pods get
-    /// no messages.
-    pub workers: Option<Arc<dyn RemoteWorkers>>,
-    /// Functions that pods can run. Without it, documents may name any function.
-    pub functions: Option<FunctionNames>,
     /// The other servers of the cluster, if there can be any.
     pub peers: Option<Arc<Peers>>,
     /// Saves all objects and rotates encryption keys. Without one, both are rejected.
@@ -71,6 +66,8 @@ pub(crate) struct Shared {
     references: References,
     requests: Arc<Requests>,
     node_metrics: NodeMetrics,
+    remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
+    function_names: OnceLock<FunctionNames>,
     /// Set once the dashboard of this server listens.
     dashboard: OnceLock<Arc<dyn LinkIssuer>>,
 }
@@ -94,6 +91,8 @@ impl ApiService {
             references: References::default(),
             requests: Arc::default(),
             node_metrics: NodeMetrics::default(),
+            remote_workers: OnceLock::new(),
+            function_names: OnceLock::new(),
             dashboard: OnceLock::new(),
         }))
     }
@@ -132,6 +131,22 @@ impl ApiService {
 
     pub(crate) fn node_metrics(&self) -> &NodeMetrics {
         &self.0.node_metrics
+    }
+
+    /// Sets the functions that pods can run, and the receiver of the pods on joined nodes that accept
+    /// messages. Until then documents may name any function, and those pods get no messages. Later
+    /// calls have no effect.
+    pub fn set_functions(&self, names: FunctionNames, workers: Arc<dyn RemoteWorkers>) {
+        self.0.function_names.get_or_init(|| names);
+        self.0.remote_workers.get_or_init(|| workers);
+    }
+
+    pub(crate) fn function_names(&self) -> Option<&FunctionNames> {
+        self.0.function_names.get()
+    }
+
+    pub(crate) fn remote_workers(&self) -> Option<Arc<dyn RemoteWorkers>> {
+        self.0.remote_workers.get().cloned()
     }
 
     pub(crate) fn dashboard(&self) -> &OnceLock<Arc<dyn LinkIssuer>> {

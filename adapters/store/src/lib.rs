@@ -9,6 +9,7 @@
 
 #![warn(missing_docs)]
 
+mod deprecated;
 mod heartbeats;
 mod keys;
 mod lines;
@@ -21,6 +22,8 @@ mod single_member;
 mod sql;
 mod state_file;
 
+#[doc(hidden)]
+pub use deprecated::*;
 pub use heartbeats::{HeartbeatStore, LeaseObserver};
 pub use keys::{KeyError, KeyRing};
 pub use lines::JournalError;
@@ -33,7 +36,3 @@ pub use sql::DatabaseGroup;
 #[cfg(feature = "sql")]
 pub use sql::{SqlError, SqlStore};
 pub use state_file::{SavedObject, StateFile, StateFileError, StateText};
-
-/// Former name.
-#[deprecated(note = "renamed to `HeartbeatStore`")]
-pub type Heartbeats = HeartbeatStore;

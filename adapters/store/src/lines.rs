@@ -54,9 +54,12 @@ pub enum JournalError {
     /// The keys for its Secrets are missing or unusable.
     #[error(transparent)]
     Keys(#[from] KeyError),
-    /// The journal has an older format and cannot be saved before its migration.
-    #[error(transparent)]
-    MigrationBackup(#[from] crate::MigrationBackupError),
+}
+
+impl From<crate::MigrationBackupError> for JournalError {
+    fn from(error: crate::MigrationBackupError) -> Self {
+        Self::Io { path: error.path.clone(), source: io::Error::other(error) }
+    }
 }
 
 /// An open line file.

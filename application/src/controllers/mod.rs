@@ -6,7 +6,7 @@
 //!
 //! 1. Create `AREA/NAME.rs` in the folder of its area, such as `workloads`, with a type that
 //!    implements [`Reconciler`]. `storage/ephemeral.rs` is a short one to copy.
-//! 2. Add it to [`all`] below. The live cluster and the simulation run what is listed there.
+//! 2. Add it to [`all_with_api`] below. The live cluster and the simulation run what is listed there.
 //! 3. Test it in its own file with the in-memory cluster of `testing.rs`.
 
 pub mod cluster;
@@ -28,22 +28,29 @@ pub mod testing;
 pub mod workloads;
 
 use crate::healing::NodeFinder;
-use cluster::api_access::{ApiService, RootCertificates};
+use cluster::api_access::{ApiBoard, ApiService, RootCertificates};
 use cluster::{housekeeping::Housekeeping, namespace::NamespaceReconciler, tokens::JoinTokens};
 pub use hash::fnv64;
 use nodes::{node_lifecycle::NodeLifecycle, overdue::Overdue, recovery::Recoveries};
 pub use outcome::{Heal, Note, Outcome};
 pub use reconciler::{Moment, Reconciler};
 pub use settings::Settings;
+use std::sync::Arc;
 use storage::ephemeral::EphemeralVolumes;
 use workloads::{
     cron_job::CronJobs, daemon_set::DaemonSets, deployment::Deployments, horizontal::Autoscalers, job::Jobs,
     replica_set::ReplicaSets, stateful_set::StatefulSets,
 };
 
-/// Returns all controllers of a cluster, in the order in which they process a change. The live
-/// driver, the simulation and other hosts use this list: add new controllers only here.
+/// Returns all controllers of a cluster whose API has no address.
 pub fn all(settings: &Settings) -> Vec<Box<dyn Reconciler>> {
+    all_with_api(settings, &Arc::default())
+}
+
+/// Returns all controllers of a cluster, in the order in which they process a change. The live
+/// driver, the simulation and other hosts use this list: add new controllers only here. `api` has
+/// the addresses and the CA certificate for programs in pods.
+pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Reconciler>> {
     let (scheduler, profiles, runtime) = settings.placing.clone();
     let finder = NodeFinder::new(scheduler, profiles, &runtime);
     let (healer, heartbeats) = (settings.healer.clone(), settings.signs.clone());
@@ -51,8 +58,8 @@ pub fn all(settings: &Settings) -> Vec<Box<dyn Reconciler>> {
     let garbage = garbage::GarbageConfig { node_grace: settings.node_grace, ..garbage::GarbageConfig::default() };
     vec![
         Box::new(NamespaceReconciler),
-        Box::new(RootCertificates(settings.api.clone())),
-        Box::new(ApiService::new(settings.api.clone())),
+        Box::new(RootCertificates(api.clone())),
+        Box::new(ApiService::new(api.clone())),
         Box::new(Deployments::default()),
         Box::new(ReplicaSets::default()),
         Box::new(DaemonSets::default()),

@@ -1,6 +1,5 @@
 //! Settings of all controllers.
 
-use super::cluster::api_access::ApiBoard;
 use super::nodes::node_lifecycle::{HeartbeatTracker, NODE_GRACE};
 use super::workloads::horizontal::SYNC;
 use crate::autoscaling::{HorizontalAutoScaler, MetricBoard};
@@ -30,8 +29,6 @@ pub struct Settings {
     pub autoscaler_sync: Duration,
     /// Reported metrics for the autoscaler.
     pub reported: Arc<MetricBoard>,
-    /// API addresses and CA certificate for programs in pods.
-    pub api: Arc<ApiBoard>,
     /// Settings of rebalancing; `None` disables it. Used by the scheduler.
     pub rebalancing: Option<Rebalancing>,
 }
@@ -53,7 +50,6 @@ impl Default for Settings {
             autoscaler: Arc::new(HorizontalAutoScaler),
             autoscaler_sync: SYNC,
             reported: Arc::default(),
-            api: Arc::default(),
             rebalancing: None,
         }
     }

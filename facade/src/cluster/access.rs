@@ -35,7 +35,7 @@ impl EndpointPublisher {
         let local_url = advertised_url(endpoint.listener.address, endpoint.host).into();
         let cluster_ip = core.config.service_cidr.of_api();
         let access = EndpointPublisher { certificate: authority.certificate().into(), local_url, cluster_ip };
-        core.settings.api.put(access.endpoints(&[]));
+        core.api_access.put(access.endpoints(&[]));
         access
     }
 
@@ -48,7 +48,7 @@ impl EndpointPublisher {
 
     /// Keeps the published endpoints in line with the current set of servers.
     pub(super) fn run(self, core: &Core) -> Task {
-        let (consensus, clock, published) = (core.consensus.clone(), core.clock.clone(), core.settings.api.clone());
+        let (consensus, clock, published) = (core.consensus.clone(), core.clock.clone(), core.api_access.clone());
         Box::pin(async move {
             loop {
                 published.put(self.endpoints(&consensus.members().await));

@@ -6,6 +6,7 @@ use crate::explain::RecordExplainer;
 use std::sync::Arc;
 use steersman_application::client::Client;
 use steersman_application::controllers::Settings;
+use steersman_application::controllers::cluster::api_access::ApiBoard;
 use steersman_application::controllers::cluster::housekeeping::Retention;
 use steersman_application::scheduling::SchedulingContext;
 use steersman_domain::meter::Meters;
@@ -37,6 +38,8 @@ pub(crate) struct Core {
     pub(crate) config: ApiConfig,
     /// Settings of the controllers.
     pub(crate) settings: Settings,
+    /// API addresses and CA certificate for programs in pods.
+    pub(crate) api_access: Arc<ApiBoard>,
     /// Limits of the store's history.
     pub(crate) retention: Retention,
     /// Metrics of this process.
@@ -79,6 +82,7 @@ impl Core {
             logs,
             config,
             settings,
+            api_access: Arc::default(),
             retention: Retention::default(),
             meters,
             scheduling,
@@ -116,7 +120,10 @@ impl Core {
 
     /// Starts the controllers with empty caches.
     pub(crate) fn controllers(&self, client: Arc<dyn Client>) -> Task {
-        let host = ControllerHost::new(steersman_application::controllers::all(&self.settings), self.reasons.clone());
+        let host = ControllerHost::new(
+            steersman_application::controllers::all_with_api(&self.settings, &self.api_access),
+            self.reasons.clone(),
+        );
         let host = host.with_meter(self.controller_meter.clone());
         Box::pin(controllers::run(host, client, self.clock.clone()))
     }

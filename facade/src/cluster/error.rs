@@ -32,7 +32,7 @@ pub enum StartError {
     /// The saved state is unusable.
     #[error(transparent)]
     State(#[from] StateFileError),
-    /// Saving the objects failed.
+    /// Saving or restoring the objects failed.
     #[error(transparent)]
     Keeper(#[from] ClusterAdminError),
     /// The objects were moved to another store.
@@ -50,25 +50,6 @@ pub enum StartError {
             away"
     )]
     Note(io::Error),
-    /// A restore was interrupted.
-    #[error(
-        "a restore into {folder} was interrupted: run `steer backup restore` again; the previous state is kept in \
-            {former}"
-    )]
-    Unfinished {
-        /// Directory of the store.
-        folder: std::path::PathBuf,
-        /// Directory with the previous state.
-        former: std::path::PathBuf,
-    },
-    /// The previous state cannot be moved aside.
-    #[error("moving the previous state in {folder} aside failed: {source}")]
-    Aside {
-        /// Directory of the store.
-        folder: std::path::PathBuf,
-        /// System error.
-        source: io::Error,
-    },
     /// The state would not be persisted, or belongs to a store of the host program.
     #[error("this store does not persist: set a data directory or a database")]
     NoPlace,

@@ -249,7 +249,7 @@ impl Cluster {
     #[cfg(feature = "raft")]
     pub fn removal_reason(&self) -> StartError {
         let failure = self.membership.as_ref().and_then(|group| group.failure());
-        failure.map_or(crate::GroupError::Dismissed, crate::GroupError::Replaced).into()
+        failure.map_or(crate::GroupError::Dismissed, crate::GroupError::replaced).into()
     }
 
     /// Returns the port for backup, migration and key rotation. It works while the cluster runs.

@@ -14,6 +14,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use steersman_domain::Time;
+use steersman_domain::ports::ClusterAdminError;
 use steersman_store::write_whole;
 
 /// File name of the marker.
@@ -94,8 +95,8 @@ impl OldState {
         let Some((dir, _)) = files(options).filter(|_| options.store.is_none()) else { return Ok(()) };
         match read_marker(&dir) {
             Ok(None) => Ok(()),
-            Ok(Some((_, former))) => Err(StartError::Unfinished { folder: dir, former }),
-            Err(source) => Err(StartError::Aside { folder: dir, source }),
+            Ok(Some((_, former))) => Err(interrupted(&dir, &former)),
+            Err(source) => Err(move_failed(&dir, &source)),
         }
     }
 
@@ -107,7 +108,7 @@ impl OldState {
     pub(super) fn move_aside(options: &ClusterBuilder, now: Time) -> Result<Option<Self>, StartError> {
         let Some((dir, files)) = files(options) else { return Ok(None) };
         let moved = Self::move_aside_in(&dir, files, now);
-        moved.map(Some).map_err(|source| StartError::Aside { folder: dir, source })
+        moved.map(Some).map_err(|source| move_failed(&dir, &source))
     }
 
     fn move_aside_in(dir: &Path, files: Vec<String>, now: Time) -> io::Result<Self> {
@@ -161,7 +162,7 @@ impl OldState {
     /// When a file cannot be moved. The marker stays then.
     pub(super) fn undo(self) -> Result<(), StartError> {
         let undone = self.discard().and_then(|()| self.write_marker(Phase::Moving)).and_then(|()| self.move_back());
-        undone.map_err(|source| StartError::Aside { folder: self.dir, source })
+        undone.map_err(|source| move_failed(&self.dir, &source))
     }
 
     /// Completes the restore. Returns the directory with the old state, if there was one.
@@ -172,9 +173,21 @@ impl OldState {
         // Succeeds only for an empty directory.
         let is_empty = fs::remove_dir(&self.former).is_ok();
         let finished = remove(&self.dir.join(MARKER)).and_then(|()| File::open(&self.dir)?.sync_all());
-        finished.map_err(|source| StartError::Aside { folder: self.dir, source })?;
+        finished.map_err(|source| move_failed(&self.dir, &source))?;
         Ok((!is_empty).then_some(self.former))
     }
+}
+
+fn interrupted(dir: &Path, former: &Path) -> StartError {
+    let (dir, former) = (dir.display(), former.display());
+    StartError::from(ClusterAdminError::Refused(format!(
+        "a restore into {dir} was interrupted: run `steer backup restore` again; the previous state is kept in {former}"
+    )))
+}
+
+fn move_failed(dir: &Path, error: &io::Error) -> StartError {
+    ClusterAdminError::Unavailable(format!("moving the previous state in {} aside failed: {error}", dir.display()))
+        .into()
 }
 
 #[cfg(test)]

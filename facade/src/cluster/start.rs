@@ -35,7 +35,7 @@ use steersman_driver::node_agent::Stop;
 use steersman_driver::spawner::Task;
 use steersman_driver::usage_history;
 use steersman_http::auth::pki::Authority;
-use steersman_http::{ApiService, LogRelay, ServiceConfig};
+use steersman_http::{LogRelay, ServiceConfig};
 use steersman_runtime::ProcessMetrics;
 use steersman_store::SingleMemberGroup;
 use tokio::sync::watch;
@@ -89,9 +89,9 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         membership: membership.clone().filter(|_| socket.is_some()),
         meters: core.meters.clone(),
         tokens: options.tokens.clone(),
-        ..functions.service_config()
+        ..ServiceConfig::default()
     };
-    let service = ApiService::new(core.api.clone(), config);
+    let service = functions.api_service(core.api.clone(), config);
     let opened = socket.zip(authority.as_ref()).map(|(socket, authority)| {
         open(&options, &core, data_dir.as_ref(), &service, authority, socket, &mut certificates)
     });

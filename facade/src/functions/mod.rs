@@ -32,9 +32,10 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection};
 use steersman_domain::ports::{Change, Clock, Entropy, Scope};
 use steersman_domain::{EndpointSlice, Kind, Object, Service, Str};
+use steersman_driver::api::Api;
 use steersman_driver::spawner::{Spawner, Task};
-use steersman_http::ServiceConfig;
 use steersman_http::k4s::FunctionNames;
+use steersman_http::{ApiService, ServiceConfig};
 use steersman_runtime::AddressRange;
 pub use steersman_runtime::task::{
     Address, Balance, BoxError, Context, HANG_AFTER, MAILBOX, Message, Outcome, PodIdentity, RegisterError, Registry,
@@ -130,15 +131,12 @@ impl Functions {
         }))
     }
 
-    /// Returns the part that the API needs to deliver messages and to list the functions.
-    pub(crate) fn service_config(&self) -> ServiceConfig {
-        let registry = self.registry.clone();
-        ServiceConfig {
-            messenger: Some(Arc::new(self.board.clone())),
-            workers: Some(Arc::new(JoinedWorkers::new(self.board.clone()))),
-            functions: Some(FunctionNames::new(move || registry.names())),
-            ..ServiceConfig::default()
-        }
+    /// Returns an API service that delivers messages to the functions and knows their names.
+    pub(crate) fn api_service(&self, api: Arc<Api>, config: ServiceConfig) -> ApiService {
+        let service = ApiService::new(api, ServiceConfig { messenger: Some(Arc::new(self.board.clone())), ..config });
+        let (registry, workers) = (self.registry.clone(), JoinedWorkers::new(self.board.clone()));
+        service.set_functions(FunctionNames::new(move || registry.names()), Arc::new(workers));
+        service
     }
 
     /// Keeps the switchboard's routes in line with the endpoints of each Service, until the task is

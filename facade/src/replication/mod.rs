@@ -107,21 +107,12 @@ pub enum GroupError {
             (`steer cluster add`)"
     )]
     Dismissed,
-    /// The cluster was restored from a state older than that of this server.
-    #[error(
-        "{0}. The data of this server is unchanged: `steer state save --data-dir` reads it, to compare. To return, \
-            the server must join again with an empty directory and a token (`steer cluster add`)"
-    )]
-    Replaced(String),
     /// The other servers could not reach this one.
     #[error(
         "a server that joins must be reachable by the others: set --listen, to an address other than loopback if they \
             run on other hosts"
     )]
     Unheard,
-    /// The directory has an older format and cannot be saved before its migration.
-    #[error(transparent)]
-    MigrationBackup(#[from] steersman_store::MigrationBackupError),
     /// A file cannot be read or written.
     #[error("{path}: {source}")]
     Io {
@@ -130,6 +121,22 @@ pub enum GroupError {
         /// The error of the operating system.
         source: std::io::Error,
     },
+}
+
+impl GroupError {
+    /// Returns the error of a server whose cluster was restored from a state older than its own.
+    pub(crate) fn replaced(reason: String) -> Self {
+        GroupError::Member(MemberError::Impossible(format!(
+            "{reason}. The data of this server is unchanged: `steer state save --data-dir` reads it, to compare. To \
+                return, the server must join again with an empty directory and a token (`steer cluster add`)"
+        )))
+    }
+}
+
+impl From<steersman_store::MigrationBackupError> for GroupError {
+    fn from(error: steersman_store::MigrationBackupError) -> Self {
+        Self::Io { path: error.path.clone(), source: std::io::Error::other(error) }
+    }
 }
 
 /// The configuration of a Raft member.
@@ -320,7 +327,7 @@ async fn wait_until_ready(member: &Member, local: &Peer, clock: &dyn Clock) -> R
     };
     log_while_waiting(ready, clock, member).await.map_err(|error| match error {
         MemberError::Impossible(_) => GroupError::Dismissed,
-        MemberError::Raft(reason) if member.has_halted() => GroupError::Replaced(reason),
+        MemberError::Raft(reason) if member.has_halted() => GroupError::replaced(reason),
         other => other.into(),
     })
 }

@@ -54,7 +54,7 @@ impl Call<'_> {
     /// Connects the workers of a node with all others (`POST …/messages`).
     pub(crate) fn message_link(&self, body: Body) -> Result<Response<Body>, Failure> {
         let config = self.service.config();
-        let (Some(workers), Some(local)) = (config.workers.clone(), config.messenger.clone()) else {
+        let (Some(workers), Some(local)) = (self.service.remote_workers(), config.messenger.clone()) else {
             return Err(Failure::not_supported("this server does not forward messages to workers of other nodes"));
         };
         Ok(streaming_response("application/x-ndjson", accept_link(body, workers, local, self.service.stopping())))

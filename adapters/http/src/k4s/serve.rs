@@ -130,7 +130,7 @@ impl Call<'_> {
                     selector, without apiVersion"
             )));
         }
-        if let Some(functions) = &self.service.config().functions {
+        if let Some(functions) = self.service.function_names() {
             functions.check(document).map_err(|reason| {
                 let name = document["metadata"]["name"].as_str().unwrap_or_default();
                 Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", format!("Container {name:?}: {reason}"))

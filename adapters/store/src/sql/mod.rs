@@ -101,9 +101,12 @@ pub enum SqlError {
     /// The keys for its Secrets are missing or unusable.
     #[error(transparent)]
     Keys(#[from] KeyError),
-    /// The store has an older format and cannot be saved before its migration.
-    #[error(transparent)]
-    MigrationBackup(#[from] crate::MigrationBackupError),
+}
+
+impl From<crate::MigrationBackupError> for SqlError {
+    fn from(error: crate::MigrationBackupError) -> Self {
+        Self::Unavailable { place: "for its migration".into(), what: error.to_string() }
+    }
 }
 
 /// A store in a database. Clones share it. The database is closed when the last clone is dropped,

@@ -16,7 +16,7 @@ pub use self::meter::SchedulerMeter;
 pub use self::pass::{Group, Pass};
 pub use self::phase::{Outcome, Phase, WaitReason};
 pub use self::queue::{Queue, QueueLengths};
-pub use self::records::{Record, Records};
+pub use self::records::{DetailedRecord, Record, Records};
 use crate::background_write::BackgroundWrite;
 use crate::node_agent::LEASE_NAMESPACE;
 use std::future::pending;

@@ -29,6 +29,13 @@ pub struct Record {
     pub waits_for: Option<&'static str>,
     /// Decisions, oldest first; consecutive equal ones are combined.
     pub history: VecDeque<(Time, String)>,
+}
+
+/// A [`Record`] with the phase of its pod and the outcomes of its decisions.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DetailedRecord {
+    /// The texts and verdicts.
+    pub record: Record,
     phase: Phase,
     /// One for each decision in the history.
     outcomes: VecDeque<Outcome>,
@@ -47,13 +54,13 @@ pub struct Records(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    records: BTreeMap<Key, Record>,
+    records: BTreeMap<Key, DetailedRecord>,
     order: VecDeque<Key>,
     /// Size of all records, in verdicts.
     weight: usize,
 }
 
-impl Record {
+impl DetailedRecord {
     /// Returns the scheduling phase of the pod.
     #[must_use]
     pub fn phase(&self) -> Phase {
@@ -62,17 +69,26 @@ impl Record {
 
     /// Returns the decisions with their outcomes, oldest first.
     pub fn decisions(&self) -> impl Iterator<Item = (Time, Outcome, &str)> {
-        self.history.iter().zip(&self.outcomes).map(|((time, reason), outcome)| (*time, *outcome, reason.as_str()))
+        self.record
+            .history
+            .iter()
+            .zip(&self.outcomes)
+            .map(|((time, reason), outcome)| (*time, *outcome, reason.as_str()))
     }
 
     fn weight(&self) -> usize {
-        RECORD_OVERHEAD + self.verdicts.len()
+        RECORD_OVERHEAD + self.record.verdicts.len()
     }
 }
 
 impl Records {
     /// Returns the record of a pod.
     pub fn get(&self, pod: &Key) -> Option<Record> {
+        self.detailed(pod).map(|detailed| detailed.record)
+    }
+
+    /// Returns the record of a pod with its phase and outcomes.
+    pub fn detailed(&self, pod: &Key) -> Option<DetailedRecord> {
         self.lock().records.get(pod).cloned()
     }
 
@@ -118,27 +134,30 @@ impl Records {
             Some(existing) => inner.weight -= existing.weight(),
             None => inner.order.push_back(pod.clone()),
         }
-        let record = inner.records.entry(pod.clone()).or_insert_with(|| Record {
-            summary: String::new(),
-            verdicts: NodeVerdicts::default(),
-            waits_for: None,
-            history: VecDeque::new(),
+        let detailed = inner.records.entry(pod.clone()).or_insert_with(|| DetailedRecord {
+            record: Record {
+                summary: String::new(),
+                verdicts: NodeVerdicts::default(),
+                waits_for: None,
+                history: VecDeque::new(),
+            },
             phase: Phase::Queued,
             outcomes: VecDeque::new(),
         });
-        record.phase = waits_for.into();
+        detailed.phase = waits_for.into();
+        let record = &mut detailed.record;
         record.waits_for = waits_for.map(WaitReason::as_str);
         record.verdicts = verdicts.unwrap_or_else(|| record.verdicts.clone());
         if record.summary != event.reason {
             if record.history.len() >= MAX_HISTORY {
                 record.history.pop_front();
-                record.outcomes.pop_front();
+                detailed.outcomes.pop_front();
             }
             record.history.push_back((event.time, event.reason.clone()));
-            record.outcomes.push_back(event.outcome);
+            detailed.outcomes.push_back(event.outcome);
             record.summary = event.reason;
         }
-        inner.weight += record.weight();
+        inner.weight += detailed.weight();
         while inner.weight > MAX_VERDICTS
             && let Some(oldest) = inner.order.pop_front()
         {
