@@ -328,6 +328,6 @@ fn spawn_loops(
         }));
     }
     #[cfg(not(feature = "raft"))]
-    drop((membership, &mut spawn_loops));
+    drop((membership, &mut loops));
     loops
 }
