@@ -1,7 +1,7 @@
 //! Keeps `metadata.managedFields` of stored objects up to date. ADR 0031 says which objects have them.
 
 use crate::routing::route::{Address, Representation};
-use crate::wire::render::wire_value;
+use crate::wire::convert::wire_value;
 use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::Part;

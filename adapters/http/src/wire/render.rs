@@ -5,16 +5,16 @@ use crate::routing::route::{Address, Representation};
 use crate::service::Call;
 use crate::wire::body::{Body, wire_json};
 use crate::wire::continuation::Continuation;
+use crate::wire::convert::wire_value;
 use crate::wire::error::{bytes_response, json_response};
 use crate::wire::negotiate::Format;
-use crate::wire::{autoscaling, events};
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_domain::{Revision, Stored};
+use steersman_kubernetes::Gvk;
 use steersman_kubernetes::table::{self, IncludeObject};
-use steersman_kubernetes::{Gvk, complete};
 
 /// Representation settings of one request.
 #[derive(Clone, Copy, Debug)]
@@ -40,18 +40,6 @@ impl Call<'_> {
             columns_sent: false,
         }
     }
-}
-
-/// Converts the stored JSON of an object to a version on the wire.
-pub(crate) fn wire_value(json: &[u8], gvk: Gvk<'_>, representation: Representation) -> Value {
-    let read = |json: &[u8]| serde_json::from_slice(json).unwrap_or(Value::Null);
-    let converted = match representation {
-        Representation::Stored => return read(&complete(gvk, json)),
-        Representation::EventsV1 => events::to_events_v1(read(json)),
-        Representation::AutoscalingV1 => autoscaling::to_v1(read(json)),
-    };
-    // Each version has its own required fields.
-    read(&complete(gvk, converted.to_string().as_bytes()))
 }
 
 impl Renderer {

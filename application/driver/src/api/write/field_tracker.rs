@@ -1,10 +1,8 @@
 //! The hook by which updates maintain `metadata.managedFields`. Ownership depends on the wire
 //! format, so an adapter implements it.
 
-use super::perform::perform_tracked;
 use crate::api::Api;
-use std::sync::Arc;
-use steersman_application::client::{ApiError, Part, Write, WriteOptions};
+use steersman_application::client::Part;
 use steersman_domain::{Object, Stored, Time};
 
 /// An update that is being planned.
@@ -30,20 +28,5 @@ impl Api {
     /// Sets the tracker of all updates but those of [`Api::update_tracked`]. Later calls have no effect.
     pub fn set_field_tracker(&self, tracker: Box<dyn FieldTracker>) {
         self.field_tracker.get_or_init(|| tracker);
-    }
-
-    /// Replaces a part of an object, with a tracker for this one request.
-    ///
-    /// # Errors
-    /// As any update.
-    pub async fn update_tracked(
-        &self,
-        object: Object,
-        part: Part,
-        options: &WriteOptions,
-        tracker: &dyn FieldTracker,
-    ) -> Result<Arc<Stored>, ApiError> {
-        let results = Box::pin(perform_tracked(self, vec![Write::Update(object, part)], options, Some(tracker))).await;
-        results.into_iter().next().expect("every write has a result")
     }
 }

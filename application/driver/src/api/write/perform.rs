@@ -9,9 +9,26 @@ use super::batch::{PendingWrite, Plan, WriteBatch, WriteResult};
 use crate::api::read::freshness::Freshness;
 use crate::api::{Api, FieldTracker};
 use std::sync::Arc;
-use steersman_application::client::{ApiError, Write, WriteOptions};
-use steersman_domain::Stored;
+use steersman_application::client::{ApiError, Part, Write, WriteOptions};
 use steersman_domain::ports::Op;
+use steersman_domain::{Object, Stored};
+
+impl Api {
+    /// Replaces a part of an object, with a tracker for this one request.
+    ///
+    /// # Errors
+    /// As any update.
+    pub async fn update_tracked(
+        &self,
+        object: Object,
+        part: Part,
+        options: &WriteOptions,
+        tracker: &dyn FieldTracker,
+    ) -> Result<Arc<Stored>, ApiError> {
+        let results = Box::pin(perform_tracked(self, vec![Write::Update(object, part)], options, Some(tracker))).await;
+        results.into_iter().next().expect("every write has a result")
+    }
+}
 
 /// Performs writes. Returns one result for each, in order.
 pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOptions) -> Vec<WriteResult> {
@@ -19,7 +36,7 @@ pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOption
 }
 
 /// Like [`perform`], with another field tracker than the default one.
-pub(super) async fn perform_tracked(
+async fn perform_tracked(
     api: &Api,
     writes: Vec<Write>,
     options: &WriteOptions,
