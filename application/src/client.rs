@@ -15,13 +15,13 @@ use steersman_domain::{Key, MetricReport, Object, Revision, Stored, Str, Uid};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApiError {
     /// The object does not exist.
-    #[error("{} \"{}\" not found", .0.kind.qualified_plural(), .0.name)]
+    #[error("{} \"{}\" not found", .0.qualified_plural(), .0.object_name())]
     NotFound(Key),
     /// The object exists already.
-    #[error("{} \"{}\" already exists", .0.kind.qualified_plural(), .0.name)]
+    #[error("{} \"{}\" already exists", .0.qualified_plural(), .0.object_name())]
     AlreadyExists(Key),
     /// The object has changed since the caller read it, or a precondition does not hold.
-    #[error("Operation cannot be fulfilled on {} \"{}\": {message}", .key.kind.qualified_plural(), .key.name)]
+    #[error("Operation cannot be fulfilled on {} \"{}\": {message}", .key.qualified_plural(), .key.object_name())]
     Conflict {
         /// The object.
         key: Key,
@@ -29,7 +29,7 @@ pub enum ApiError {
         message: String,
     },
     /// The object is invalid; every violation is listed.
-    #[error("{} \"{}\" is invalid: {}", .key.kind, .key.name, join(.errors))]
+    #[error("{} \"{}\" is invalid: {}", kind_name(.key), .key.object_name(), join(.errors))]
     Invalid {
         /// The object.
         key: Key,
@@ -40,7 +40,7 @@ pub enum ApiError {
     #[error("{0}")]
     BadRequest(String),
     /// The operation is not allowed.
-    #[error("{} \"{}\" is forbidden: {message}", .key.kind.qualified_plural(), .key.name)]
+    #[error("{} \"{}\" is forbidden: {message}", .key.qualified_plural(), .key.object_name())]
     Forbidden {
         /// The object.
         key: Key,
@@ -49,7 +49,7 @@ pub enum ApiError {
     },
     /// A resource quota of the namespace is exceeded. Sent over the network as `Forbidden`, as in
     /// Kubernetes.
-    #[error("{} \"{}\" is forbidden: {exceeded}", .key.kind.qualified_plural(), .key.name)]
+    #[error("{} \"{}\" is forbidden: {exceeded}", .key.qualified_plural(), .key.object_name())]
     QuotaExceeded {
         /// The object.
         key: Key,
@@ -80,6 +80,16 @@ pub enum ApiError {
     /// The caller is not authenticated.
     #[error("{0}")]
     Unauthorized(String),
+}
+
+/// Returns the kind of an object. Dynamic kinds are unique only with their group.
+fn kind_name(key: &Key) -> String {
+    let names = key.kind_names();
+    if key.is_dynamic() && !names.group.is_empty() {
+        format!("{}.{}", names.kind, names.group)
+    } else {
+        names.kind.into()
+    }
 }
 
 fn join(errors: &[FieldError]) -> String {

@@ -2,9 +2,12 @@
 //! and one watch over all kinds keep it consistent across kinds. Cloning gives an immutable
 //! snapshot in constant time.
 
+mod dynamic;
+
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use std::sync::Arc;
+use steersman_domain::dynamic::DynamicKind;
 use steersman_domain::ports::Change;
 use steersman_domain::{
     Key, Kind, Object, ObjectMeta, OwnerReference, PersistentVolume, Pod, Resource, Revision, Stored, Str, Uid,
@@ -29,6 +32,10 @@ pub struct Snapshot {
     pods_by_claim: OrdMap<(Str, Str), OrdSet<Key>>,
     /// Volumes by the namespace and name of their claim; unclaimed ones under empty names.
     volumes_by_claim: OrdMap<(Str, Str), OrdSet<Key>>,
+    /// The kinds of the established definitions.
+    custom_kinds: Arc<Vec<DynamicKind>>,
+    /// Deleted dynamic objects that still have dependents. Their definition may be gone as well.
+    deleted_owners: OrdSet<Uid>,
 }
 
 /// An object with an owner reference. Holds the object itself, because controllers read dependents
@@ -82,6 +89,9 @@ impl Snapshot {
     /// Updates the indexes for a changed object. Most changes affect few of them.
     fn update_indexes(&mut self, key: &Key, old: Option<&Object>, new: Option<&Object>) {
         self.update_owner_index(key, old, new);
+        if key.is_dynamic() {
+            self.update_dynamic_indexes(key, old, new);
+        }
         move_key(&mut self.unmanaged, key, old.and_then(adoptable), new.and_then(adoptable));
         move_key(&mut self.volumes_by_claim, key, old.and_then(claim_of), new.and_then(claim_of));
         move_key(&mut self.pods_by_node, key, old.and_then(node_of), new.and_then(node_of));
@@ -99,6 +109,7 @@ impl Snapshot {
                 dependents.remove(key);
                 if dependents.is_empty() {
                     self.dependents.remove(&owner.uid);
+                    self.deleted_owners.remove(&owner.uid);
                 }
             }
         }
@@ -161,7 +172,7 @@ impl Snapshot {
 
     /// Returns the owner that a reference in a namespace names, if it exists.
     pub fn owner(&self, namespace: &Str, reference: &OwnerReference) -> Option<&Object> {
-        self.object(&reference.key(namespace)?).filter(|owner| owner.meta().uid == reference.uid)
+        self.object(&self.owner_key(namespace, reference)?).filter(|owner| owner.meta().uid == reference.uid)
     }
 
     /// Returns the controller of an object, if it exists and is of this kind.

@@ -27,15 +27,73 @@ impl Key {
     pub fn cluster(kind: Kind, name: &str) -> Self {
         Key::new(kind, "", name)
     }
+
+    pub(crate) fn dynamic(collection: Str, namespace: &str, name: &str) -> Self {
+        Key { kind: Kind::DYNAMIC, namespace: collection, name: smol_str::format_smolstr!("{namespace}/{name}") }
+    }
+
+    /// Returns whether this is the key of a [dynamic object](crate::dynamic), whose fields are not
+    /// the kind, namespace and name that clients see.
+    pub fn is_dynamic(&self) -> bool {
+        self.kind == Kind::DYNAMIC && !self.namespace.is_empty()
+    }
+
+    /// Returns whether the API serves the object.
+    pub fn is_served(&self) -> bool {
+        self.kind.info().served || self.is_dynamic()
+    }
+
+    fn namespace_and_name(&self) -> (&str, &str) {
+        match self.is_dynamic() {
+            true => self.name.split_once('/').unwrap_or_default(),
+            false => (&self.namespace, &self.name),
+        }
+    }
+
+    /// Returns `metadata.namespace` of a typed or dynamic object.
+    pub fn object_namespace(&self) -> &str {
+        self.namespace_and_name().0
+    }
+
+    /// Returns `metadata.name` of a typed or dynamic object.
+    pub fn object_name(&self) -> &str {
+        self.namespace_and_name().1
+    }
+
+    /// Returns the names of the kind of a typed or dynamic object.
+    pub fn kind_names(&self) -> KindNames<'_> {
+        if !self.is_dynamic() {
+            let info = self.kind.info();
+            return KindNames { group: info.group, kind: info.kind, plural: info.plural };
+        }
+        let (resource, kind) = self.namespace.split_once('/').unwrap_or_default();
+        let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
+        KindNames { group, kind, plural }
+    }
+
+    /// Returns the plural with its group, as in error messages: `pods`, `deployments.apps`.
+    pub fn qualified_plural(&self) -> String {
+        let KindNames { group, plural, .. } = self.kind_names();
+        if group.is_empty() { plural.into() } else { format!("{plural}.{group}") }
+    }
+}
+
+/// The names of a kind in the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KindNames<'a> {
+    /// API group; empty for the core group.
+    pub group: &'a str,
+    /// The kind in CamelCase.
+    pub kind: &'a str,
+    /// Plural for paths.
+    pub plural: &'a str,
 }
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ", self.kind.info().singular)?;
-        if !self.namespace.is_empty() {
-            write!(f, "{}/", self.namespace)?;
-        }
-        f.write_str(&self.name)
+        let (namespace, name) = self.namespace_and_name();
+        let slash = if namespace.is_empty() { "" } else { "/" };
+        write!(f, "{} {namespace}{slash}{name}", self.kind_names().kind.to_ascii_lowercase())
     }
 }
 

@@ -94,6 +94,10 @@ macro_rules! declare_kinds {
 with_kinds!(declare_kinds);
 
 impl Kind {
+    /// The kind under which stores keep all [dynamic objects](crate::dynamic). It is an internal kind
+    /// that every release can store and that none serves or lists.
+    pub const DYNAMIC: Kind = Kind::AddressLedger;
+
     /// Finds a kind by its API group and its name in CamelCase.
     pub fn find(group: &str, kind: &str) -> Option<Kind> {
         Kind::ALL.iter().copied().find(|k| k.info().group == group && k.info().kind == kind)

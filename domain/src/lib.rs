@@ -6,6 +6,7 @@
 
 pub mod amounts;
 pub mod cron;
+pub mod dynamic;
 mod entity;
 pub mod fencing;
 pub mod healing;
@@ -36,7 +37,7 @@ pub mod usage;
 pub mod validate;
 
 pub use entity::Extra;
-pub use key::{Key, Revision};
+pub use key::{Key, KindNames, Revision};
 pub use kind::{Kind, KindInfo};
 pub use kinds::*;
 pub use map::Map;

@@ -110,6 +110,21 @@ pub fn port_name(text: &str) -> CheckResult {
     }
 }
 
+/// Checks a name that only has to be one segment of a URL path.
+pub fn path_segment(text: &str) -> CheckResult {
+    let fault = match text {
+        "." => "may not be '.'",
+        ".." => "may not be '..'",
+        _ if text.contains('/') => "may not contain '/'",
+        _ if text.contains('%') => "may not contain '%'",
+        _ if text.contains(char::is_control) => "may not contain control characters",
+        // Databases limit the size of keys.
+        _ if text.len() > 1024 => "must be no more than 1024 characters",
+        _ => return Ok(()),
+    };
+    Err(fault.into())
+}
+
 /// Joins `prefix` and a suffix to a name of at most 63 bytes. The prefix is shortened if needed, as
 /// the API server does for `generateName`.
 pub fn generated(prefix: &str, suffix: &str) -> String {

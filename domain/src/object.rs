@@ -206,10 +206,10 @@ impl Stored {
     }
 
     /// Returns the JSON that is sent to clients, shared by all readers. The first reader creates it
-    /// from the compact JSON, so `make` must be the same for all.
+    /// from [`Object::manifest`], so `make` must be the same for all.
     pub fn served(&self, make: impl FnOnce(&[u8]) -> Vec<u8>) -> Bytes {
         let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
-        served.get_or_insert_with(|| make(&self.object.encode()).into_boxed_slice().into()).clone()
+        served.get_or_insert_with(|| make(&self.object.manifest()).into_boxed_slice().into()).clone()
     }
 
     /// Appends the compact JSON of the object to a buffer without caching it. A log or a backup

@@ -197,7 +197,7 @@ pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
 }
 
 fn validate_object(object: &Object, errors: &mut Errors) {
-    meta::check(object.kind(), object.meta(), errors);
+    meta::check(&object.key(), object.meta(), errors);
     match object {
         Object::Pod(pod) => pod::check(pod, errors),
         Object::Deployment(deployment) => workload::deployment(deployment, errors),

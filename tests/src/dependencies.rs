@@ -19,9 +19,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // It replicates the state that all stores serve from; ADR 0022.
     ("steersman-raft", &["steersman-domain", "steersman-store"]),
     ("steersman-runtime", &["steersman-domain"]),
-    ("steersman-kubernetes", &["steersman-domain"]),
+    // Expressions in definitions and admission policies; ADR 0033.
+    ("steersman-cel", &["steersman-domain"]),
+    ("steersman-kubernetes", &["steersman-domain", "steersman-cel"]),
     // The wire rules are pure and do no I/O; ADR 0002.
-    ("steersman-http", &["steersman-domain", "steersman-application", "steersman-driver", "steersman-kubernetes"]),
+    (
+        "steersman-http",
+        &["steersman-domain", "steersman-application", "steersman-driver", "steersman-kubernetes", "steersman-cel"],
+    ),
     // A second listener, which forwards to the API; ADR 0029.
     ("steersman-dashboard", &["steersman-http"]),
     (

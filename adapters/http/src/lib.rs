@@ -9,6 +9,7 @@ pub mod client;
 mod deprecated;
 mod dispatch;
 pub(crate) mod handlers;
+mod informer;
 pub mod k4s;
 mod mount;
 pub(crate) mod node;

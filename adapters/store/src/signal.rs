@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use steersman_domain::{Kind, Str};
+use steersman_domain::ports::Scope;
+use steersman_domain::{Key, Kind, Str};
 
 /// The number with its subscribers. Clones share them.
 #[derive(Clone, Debug)]
@@ -21,6 +22,32 @@ pub(crate) enum Topic {
     Kind(Kind),
     /// Pods of a node.
     Node(Str),
+    /// Objects of a dynamic kind.
+    Collection(Str),
+}
+
+impl Topic {
+    /// Returns the typed or dynamic kind of an object.
+    pub(crate) fn of_key(key: &Key) -> Topic {
+        if key.is_dynamic() { Topic::Collection(key.namespace.clone()) } else { Topic::Kind(key.kind) }
+    }
+
+    /// Returns the typed or dynamic kind of a scope, unless it has several.
+    pub(crate) fn of_scope(scope: &Scope) -> Option<Topic> {
+        match scope.kind? {
+            Kind::DYNAMIC => scope.namespace.clone().filter(|name| !name.is_empty()).map(Topic::Collection),
+            kind => Some(Topic::Kind(kind)),
+        }
+    }
+
+    /// Returns the kind under which the objects are stored.
+    pub(crate) fn kind(&self) -> Kind {
+        match self {
+            Topic::Kind(kind) => *kind,
+            Topic::Node(_) => Kind::Pod,
+            Topic::Collection(_) => Kind::DYNAMIC,
+        }
+    }
 }
 
 /// Subscribers of the same topic.

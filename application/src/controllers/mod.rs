@@ -29,6 +29,7 @@ pub mod workloads;
 
 use crate::healing::NodeFinder;
 use cluster::api_access::{ApiBoard, ApiService, RootCertificates};
+use cluster::definitions::DefinitionReconciler;
 use cluster::{housekeeping::Housekeeping, namespace::NamespaceReconciler, tokens::JoinTokens};
 pub use hash::fnv64;
 use nodes::{node_lifecycle::NodeLifecycle, overdue::Overdue, recovery::Recoveries};
@@ -76,6 +77,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(Recoveries::new(settings.recovery)),
         Box::new(NodeLifecycle::new(settings.node_grace, healer).with_tracker(heartbeats)),
         Box::new(garbage::Garbage::new(garbage)),
+        Box::new(DefinitionReconciler),
         Box::new(JoinTokens),
         Box::new(Housekeeping::default()),
     ]

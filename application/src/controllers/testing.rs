@@ -100,7 +100,7 @@ impl TestCluster {
             Write::Update(object, part) => self.apply_update(object.clone(), *part),
             Write::Delete(key, options) | Write::Evict(key, options) => self.apply_delete(key, options),
             Write::Replace(object, _) => {
-                self.remove(self.stored(&key_of(object)).ok_or_else(|| ApiError::NotFound(key_of(object)))?);
+                self.remove(self.stored(&object.key()).ok_or_else(|| ApiError::NotFound(object.key()))?);
                 self.apply_create(object.clone())
             }
             Write::Bind { pod, .. } => Err(ApiError::NotFound(pod.clone())),
@@ -113,7 +113,7 @@ impl TestCluster {
     }
 
     fn put(&mut self, object: Object) -> Arc<Stored> {
-        let key = key_of(&object);
+        let key = object.key();
         let before = self.stored(&key);
         let after = Arc::new(Stored::new(key, Revision(self.snapshot.revision().0 + 1), object));
         let change = Change::Put { before, after: after.clone() };
@@ -132,7 +132,7 @@ impl TestCluster {
     }
 
     fn apply_create(&mut self, mut object: Object) -> WriteResult {
-        let key = key_of(&object);
+        let key = object.key();
         if self.forbidden == Some(key.kind) {
             return Err(ApiError::Forbidden { key, message: "exceeded quota".into() });
         }
@@ -149,7 +149,7 @@ impl TestCluster {
     }
 
     fn apply_update(&mut self, new: Object, part: Part) -> WriteResult {
-        let key = key_of(&new);
+        let key = new.key();
         let old = self.stored(&key).ok_or_else(|| ApiError::NotFound(key.clone()))?;
         let (requested, found) = (new.meta(), old.object.meta());
         let is_other = !requested.uid.0.is_empty() && requested.uid != found.uid;
@@ -273,7 +273,7 @@ impl TestCluster {
         for &kind in Kind::ALL.iter().rev() {
             let objects: Vec<Object> = self.snapshot.objects_in(kind, "d").cloned().collect();
             for object in objects.into_iter().rev() {
-                snapshot.put(&Stored::new(key_of(&object), object.meta().resource_version, object.clone()));
+                snapshot.put(&Stored::new(object.key(), object.meta().resource_version, object.clone()));
             }
         }
         snapshot
@@ -300,11 +300,6 @@ impl TestCluster {
         }
         lines
     }
-}
-
-fn key_of(object: &Object) -> Key {
-    let meta = object.meta();
-    Key { kind: object.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() }
 }
 
 fn merge(new: Object, old: &Object, part: Part) -> Object {

@@ -1,8 +1,9 @@
 //! Validation of metadata, labels and label selectors.
 
 use super::path::{Errors, Path};
+use crate::dynamic::{builtin, definition};
 use crate::selector::Requirement;
-use crate::{Kind, LabelSelector, Map, ObjectMeta, OwnerReference, Str, names};
+use crate::{Key, Kind, LabelSelector, Map, ObjectMeta, OwnerReference, Str, names};
 
 /// Maximum total size of an object's annotations, including keys, in bytes.
 const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
@@ -11,13 +12,13 @@ const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
 const FINALIZERS: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
 
 /// Validates the metadata of an object.
-pub(super) fn check(kind: Kind, meta: &ObjectMeta, errors: &mut Errors) {
+pub(super) fn check(key: &Key, meta: &ObjectMeta, errors: &mut Errors) {
     let root = Path::root();
     let path = root.field("metadata");
     if meta.name.is_empty() {
         errors.required(&path.field("name"), "name or generateName is required");
     } else {
-        errors.check_name(&path.field("name"), &meta.name, name_rule(kind, &meta.name));
+        errors.check_name(&path.field("name"), &meta.name, name_rule(key, &meta.name));
     }
     if !meta.namespace.is_empty() {
         errors.check_name(&path.field("namespace"), &meta.namespace, names::label(&meta.namespace));
@@ -29,15 +30,18 @@ pub(super) fn check(kind: Kind, meta: &ObjectMeta, errors: &mut Errors) {
         let list = path.field("finalizers");
         let path = list.index(at);
         errors.check_name(&path, finalizer, names::qualified_name(finalizer));
-        if !finalizer.contains('/') && !FINALIZERS.contains(&finalizer.as_str()) {
+        // Operators use any qualified name on their own kinds.
+        let is_extension = builtin::CUSTOM_RESOURCE_DEFINITION.contains(key) || definition::key_for(key).is_some();
+        if !is_extension && !finalizer.contains('/') && !FINALIZERS.contains(&finalizer.as_str()) {
             let detail = "name is neither a standard finalizer name nor is it fully qualified, as in example.com/name";
             errors.ratcheting(|errors| errors.invalid(&path, finalizer.as_str(), detail));
         }
     }
 }
 
-fn name_rule(kind: Kind, name: &str) -> names::CheckResult {
-    match kind {
+fn name_rule(key: &Key, name: &str) -> names::CheckResult {
+    match key.kind {
+        Kind::DYNAMIC if builtin::has_free_name(key) => names::path_segment(name),
         Kind::Namespace => names::label(name),
         Kind::Service => names::label_1035(name),
         _ => names::subdomain(name),

@@ -19,9 +19,10 @@ pub(crate) struct State {
     pub(crate) current: CurrentState,
     /// Oldest revision for reads and watches.
     pub(crate) oldest: Revision,
-    logs: BTreeMap<Kind, VecDeque<Change>>,
+    /// Changes by typed or dynamic kind.
+    logs: BTreeMap<Topic, VecDeque<Change>>,
     /// Last compacted change of each kind.
-    compacted: BTreeMap<Kind, Revision>,
+    compacted: BTreeMap<Topic, Revision>,
     /// For kinds that are not in `compacted`, changes up to this revision are unknown.
     unknown_up_to: Revision,
     /// Pod changes by node.
@@ -85,23 +86,23 @@ impl State {
         }
         let old = self.replaced.len().saturating_sub(MAX_CACHED_VERSIONS);
         self.replaced.drain(..old).for_each(|(_, stored)| stored.forget_json());
-        self.logs.entry(change.key().kind).or_default().push_back(change);
+        self.logs.entry(Topic::of_key(change.key())).or_default().push_back(change);
     }
 
     /// Returns the kinds that have changed after a revision, and the nodes whose pods have.
     pub(crate) fn topics_since(&self, after: Revision) -> BTreeSet<Topic> {
         let changed = |log: &VecDeque<Change>| log.back().is_some_and(|change| change.revision() > after);
-        let kinds = self.logs.iter().filter(|(_, log)| changed(log)).map(|(kind, _)| Topic::Kind(*kind));
-        let pods = self.logs.get(&Kind::Pod).into_iter().flat_map(|log| log.iter().rev());
+        let kinds = self.logs.iter().filter(|(_, log)| changed(log)).map(|(kind, _)| kind.clone());
+        let pods = self.logs.get(&Topic::Kind(Kind::Pod)).into_iter().flat_map(|log| log.iter().rev());
         let nodes =
             pods.take_while(|change| change.revision() > after).flat_map(affected_nodes).cloned().map(Topic::Node);
         kinds.chain(nodes).collect()
     }
 
-    /// Returns an error if changes of a kind after a revision are compacted. Without a kind, checks
-    /// all.
-    pub(crate) fn check_retained(&self, kind: Option<Kind>, after: Revision) -> Result<(), StoreError> {
-        let compacted = kind.map(|kind| self.compacted.get(&kind).copied().unwrap_or(self.unknown_up_to));
+    /// Returns an error if changes in scope after a revision are compacted.
+    pub(crate) fn check_retained(&self, scope: &Scope, after: Revision) -> Result<(), StoreError> {
+        let compacted =
+            Topic::of_scope(scope).map(|kind| self.compacted.get(&kind).copied().unwrap_or(self.unknown_up_to));
         match compacted {
             Some(compacted) if compacted <= after && after < self.oldest => Ok(()),
             _ => self.check_readable(after),
@@ -127,7 +128,7 @@ impl State {
     /// Returns about `limit` changes in scope after a revision, in order, and the revision up to
     /// which they are complete.
     pub(crate) fn changes(&self, scope: &Scope, after: Revision, limit: usize) -> (Vec<Change>, Revision) {
-        let (mut found, complete) = match scope.kind {
+        let (mut found, complete) = match Topic::of_scope(scope) {
             Some(kind) => match self.logs.get(&kind) {
                 None => (Vec::new(), self.current.revision),
                 Some(log) => self.tail(log, after, limit),
@@ -151,7 +152,7 @@ impl State {
     ) -> Result<(Vec<Change>, Revision), StoreError> {
         let revisions = self.by_node.after(node, after);
         let mut revisions = revisions.ok_or(StoreError::Compacted { wanted: after, oldest: self.oldest })?;
-        let Some(log) = self.logs.get(&Kind::Pod) else { return Ok((Vec::new(), self.current.revision)) };
+        let Some(log) = self.logs.get(&Topic::Kind(Kind::Pod)) else { return Ok((Vec::new(), self.current.revision)) };
         let found: Vec<Change> = revisions
             .by_ref()
             .take(limit)
@@ -225,7 +226,7 @@ impl State {
 
     /// Returns an object at a readable revision.
     pub(crate) fn get_at(&self, key: &Key, at: Revision) -> Option<Arc<Stored>> {
-        let later = self.logs.get(&key.kind).into_iter().flat_map(|log| {
+        let later = self.logs.get(&Topic::of_key(key)).into_iter().flat_map(|log| {
             let from = log.partition_point(|c| c.revision() <= at);
             log.range(from..)
         });
@@ -251,10 +252,11 @@ impl State {
 
     /// Returns the changes after a revision that affect a list.
     fn since(&self, kind: Kind, at: Revision, query: &ListQuery) -> Vec<Change> {
-        let Some(log) = self.logs.get(&kind) else { return Vec::new() };
-        let from = log.partition_point(|c| c.revision() <= at);
+        let only = Topic::of_scope(&query.scope);
+        let logs = self.logs.iter().filter(|(of, _)| of.kind() == kind && only.as_ref().is_none_or(|only| only == *of));
+        let later = logs.flat_map(|(_, log)| log.range(log.partition_point(|c| c.revision() <= at)..));
         let after_cursor = |key: &Key| query.after.as_ref().is_none_or(|after| key > after);
-        log.range(from..).filter(|c| query.scope.contains(c.key()) && after_cursor(c.key())).cloned().collect()
+        later.filter(|c| query.scope.contains(c.key()) && after_cursor(c.key())).cloned().collect()
     }
 
     /// Returns the revisions whose content is no longer readable after a compaction up to `oldest`:
@@ -278,10 +280,11 @@ impl State {
         for (kind, log) in &mut self.logs {
             let expired = log.partition_point(|c| c.revision() <= oldest);
             if let Some(last) = log.drain(..expired).next_back() {
-                self.compacted.insert(*kind, last.revision());
+                self.compacted.insert(kind.clone(), last.revision());
             }
             log.shrink_to(log.len().next_power_of_two() * 2);
         }
+        self.logs.retain(|_, log| !log.is_empty());
         // Otherwise a few large objects would stay in memory until thousands of others were
         // replaced.
         let expired = self.replaced.partition_point(|(replaced, _)| *replaced <= oldest);

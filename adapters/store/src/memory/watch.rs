@@ -26,7 +26,7 @@ fn node_of(scope: &Scope) -> Option<&str> {
 
 impl Watcher {
     pub(super) fn new(shared: Arc<Shared>, scope: Scope, after: Revision) -> Self {
-        let topic = node_of(&scope).map(|node| Topic::Node(node.into())).or(scope.kind.map(Topic::Kind));
+        let topic = node_of(&scope).map(|node| Topic::Node(node.into())).or(Topic::of_scope(&scope));
         let newest = shared.newest.subscribe(topic);
         shared.metrics.watchers.inc();
         Watcher { shared, scope, cursor: after, newest, failure: None }
@@ -38,9 +38,9 @@ impl Watcher {
         // A compaction matters only if it removed changes in this watcher's scope.
         match node_of(&self.scope) {
             Some(node) => state.changes_of_node(&self.scope, node, self.cursor, limit),
-            None => state
-                .check_retained(self.scope.kind, self.cursor)
-                .map(|()| state.changes(&self.scope, self.cursor, limit)),
+            None => {
+                state.check_retained(&self.scope, self.cursor).map(|()| state.changes(&self.scope, self.cursor, limit))
+            }
         }
     }
 

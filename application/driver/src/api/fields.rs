@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use steersman_application::client::{ApiError, Selection};
+use steersman_domain::dynamic::Dynamic;
 use steersman_domain::selector::FieldSelector;
 use steersman_domain::{
     Event, Job, Kind, Namespace, Node, Object, Pod, PodPhase, ReplicaSet, RestartPolicy, Secret, Service,
@@ -48,7 +49,8 @@ pub fn supported_fields(kind: Option<Kind>) -> Vec<&'static str> {
 
 /// Rejects a field selector that the kind does not support.
 pub(super) fn check(selection: &Selection) -> Result<(), ApiError> {
-    if selection.fields.0.is_empty() {
+    // The selectable fields of dynamic kinds are part of their schemas, which the caller knows.
+    if selection.fields.0.is_empty() || selection.scope.kind == Some(Kind::DYNAMIC) {
         return Ok(());
     }
     let kind = selection.scope.kind;
@@ -84,7 +86,18 @@ fn value<'a>(object: &'a Object, path: &str) -> Option<Cow<'a, str>> {
         Object::Event(event) => event_field(event, path).map(Cow::Borrowed),
         Object::Job(job) => job_field(job, path).map(Cow::Owned),
         Object::ReplicaSet(set) => replica_set_field(set, path).map(Cow::Owned),
-        _ => None,
+        _ => Dynamic::of(object).map(|dynamic| dynamic_field(dynamic, path).into()),
+    }
+}
+
+/// Returns a field as text; empty if it is absent.
+fn dynamic_field(object: Dynamic<'_>, path: &str) -> String {
+    let object = object.value();
+    let field = path.split('.').fold(&object, |value, name| &value[name]);
+    match field.as_str() {
+        Some(text) => text.to_owned(),
+        None if field.is_null() => String::new(),
+        None => field.to_string(),
     }
 }
 

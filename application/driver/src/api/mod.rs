@@ -193,6 +193,11 @@ impl Api {
         Ok(self.store.head().await?)
     }
 
+    /// Returns the newest revision known to this server.
+    pub async fn local_revision(&self) -> Result<Revision, ApiError> {
+        Ok(self.store.head().await?.revision)
+    }
+
     /// Returns the newest revision known to this server; at least `at`, if any server has committed
     /// it.
     pub async fn newest(&self, at: Revision) -> Result<Revision, ApiError> {

@@ -81,24 +81,30 @@ impl EventCorrelator {
 fn unique_name(about: &Key, uid: &Uid, now: Time, sequence: u64) -> Str {
     let unique =
         steersman_application::controllers::fnv64(&[uid.as_str(), &now.micros().to_string(), &sequence.to_string()]);
-    format!("{}.{unique:016x}", about.name).into()
+    format!("{}.{unique:016x}", about.object_name()).into()
 }
 
 fn reference(about: &Key, uid: Uid) -> ObjectReference {
-    let info = about.kind.info();
+    let names = about.kind_names();
+    // A key has no version, and only the core group is sure to have `v1`.
+    let api_version = match names.group {
+        "" => "v1",
+        _ if about.is_dynamic() => "",
+        _ => about.kind.info().api_version,
+    };
     ObjectReference {
-        kind: info.kind.into(),
-        namespace: about.namespace.clone(),
-        name: about.name.clone(),
+        kind: names.kind.into(),
+        namespace: about.object_namespace().into(),
+        name: about.object_name().into(),
         uid,
-        api_version: info.api_version.into(),
+        api_version: api_version.into(),
         ..ObjectReference::default()
     }
 }
 
 fn new_event(controller: &'static str, note: Note, now: Time, sequence: u64) -> Event {
     let about = &note.about;
-    let namespace: Str = if about.kind.info().namespaced { about.namespace.clone() } else { "default".into() };
+    let namespace: Str = Some(about.object_namespace()).filter(|name| !name.is_empty()).unwrap_or("default").into();
     let name = unique_name(about, &note.uid, now, sequence);
     Event {
         metadata: ObjectMeta { name, namespace, ..Default::default() },
@@ -140,12 +146,8 @@ pub(super) fn outdated_template_note(
     });
     let error = pods.flat_map(tolerated).next()?;
     let message = format!("Created a pod from a template that was accepted before this rule: {error}");
-    let (about, uid) = (key_of(owner), owner.meta().uid.clone());
+    let (about, uid) = (owner.key(), owner.meta().uid.clone());
     Some(Note { about, uid, is_warning: true, reason: "OutdatedTemplate", message })
-}
-
-fn key_of(object: &Object) -> Key {
-    Key::new(object.kind(), &object.meta().namespace, &object.meta().name)
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
-//! Controllers for the cluster itself: namespaces, API access, tokens, housekeeping.
+//! Controllers for the cluster itself: namespaces, definitions, API access, tokens, housekeeping.
 
 pub mod api_access;
+mod cleanup;
+pub mod definitions;
 pub mod housekeeping;
 pub mod namespace;
 pub mod tokens;

@@ -4,10 +4,11 @@
 //! `pkg/controller/namespace/deletion/namespaced_resources_deleter.go` (with ordered deletion) and
 //! `pkg/controller/serviceaccount/serviceaccounts_controller.go`.
 
-use crate::client::{DeleteOptions, Part, Propagation, Write};
+use super::cleanup::{MAX_DELETES_PER_PASS, delete, purge};
+use crate::client::{Part, Write};
 use crate::controllers::{Moment, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::Change;
@@ -17,9 +18,6 @@ use steersman_domain::{Condition, Key, Kind, Namespace, Object, Resource, Servic
 const FINALIZER: &str = "kubernetes";
 /// Service account of pods that name none.
 const ACCOUNT: &str = "default";
-/// Maximum number of deletions per pass, so that the group of writes does not delay others. The
-/// next pass follows when the first deletions are observed.
-const MAX_DELETES_PER_PASS: usize = 500;
 
 /// The namespace controller. Stateless.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,18 +33,23 @@ impl Reconciler for NamespaceReconciler {
         if key.kind == Kind::Namespace {
             return vec![key.clone()];
         }
-        let Some(namespace) = snapshot.get::<Namespace>("", &key.namespace) else { return Vec::new() };
+        let Some(namespace) = snapshot.get::<Namespace>("", key.object_namespace()) else { return Vec::new() };
         let account = key.kind == Kind::ServiceAccount && key.name == ACCOUNT;
         if account || namespace.metadata.is_deleting() { vec![namespace.key()] } else { Vec::new() }
     }
 
     fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
-        snapshot.all::<Namespace>().map(|n| n.key()).collect()
+        let mut keys: BTreeSet<Key> = snapshot.all::<Namespace>().map(|n| n.key()).collect();
+        for kind in snapshot.dynamic_kinds().iter().filter(|kind| kind.namespaced) {
+            keys.extend(snapshot.dynamic(kind).map(|object| Key::cluster(Kind::Namespace, &object.meta().namespace)));
+        }
+        keys.into_iter().collect()
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
         match snapshot.get::<Namespace>("", &key.name) {
-            None => Outcome::default(),
+            // A leader of an earlier release removes a namespace without its dynamic objects.
+            None => purge(dynamic_content(snapshot, &key.name)),
             Some(namespace) if namespace.metadata.is_deleting() => terminate(snapshot, namespace, now.time),
             Some(namespace) if namespace.is_terminating() => Outcome::default(),
             Some(namespace) => create_defaults(snapshot, namespace),
@@ -77,7 +80,7 @@ struct Content {
 
 impl Content {
     fn add(&mut self, object: &Object) {
-        *self.kinds.entry(object.kind().qualified_plural()).or_default() += 1;
+        *self.kinds.entry(object.key().qualified_plural()).or_default() += 1;
         for finalizer in &object.meta().finalizers {
             *self.finalizers.entry(finalizer.clone()).or_default() += 1;
         }
@@ -85,13 +88,18 @@ impl Content {
     }
 }
 
+fn dynamic_content<'a>(snapshot: &'a Snapshot, namespace: &str) -> Vec<&'a Object> {
+    let kinds = snapshot.dynamic_kinds();
+    kinds.iter().filter(|kind| kind.namespaced).flat_map(|kind| snapshot.dynamic_in(kind, namespace)).collect()
+}
+
 fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outcome {
     let name = &namespace.metadata.name;
-    let kinds = || Kind::ALL.iter().filter(|k| k.info().namespaced && k.info().served);
+    let kinds = Kind::ALL.iter().filter(|k| k.info().namespaced && k.info().served);
+    let mut objects: Vec<&Object> = kinds.flat_map(|kind| snapshot.objects_in(*kind, name)).collect();
+    objects.extend(dynamic_content(snapshot, name));
     let mut content = Content::default();
-    for kind in kinds() {
-        snapshot.objects_in(*kind, name).for_each(|object| content.add(object));
-    }
+    objects.iter().for_each(|object| content.add(object));
     let mut outcome = Outcome::default();
     if content.total == 0 {
         let mut finalized = (**namespace).clone();
@@ -104,7 +112,7 @@ fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outc
     }
     // Terminating pods may still need secrets, services and events.
     let pods = snapshot.objects_in(Kind::Pod, name).next().is_some();
-    let to_delete = kinds().filter(|k| !pods || **k == Kind::Pod).flat_map(|k| snapshot.objects_in(*k, name));
+    let to_delete = objects.into_iter().filter(|object| !pods || object.kind() == Kind::Pod);
     let to_delete = to_delete.filter(|o| !o.meta().is_deleting()).take(MAX_DELETES_PER_PASS);
     outcome.writes.extend(to_delete.map(delete));
     let mut updated = (**namespace).clone();
@@ -119,17 +127,6 @@ fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outc
         outcome.why.push(format!("namespace {name} waits for the deletion of {} objects", content.total));
     }
     outcome
-}
-
-fn delete(object: &Object) -> Write {
-    let meta = object.meta();
-    let key = Key { kind: object.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() };
-    let options = DeleteOptions {
-        uid: Some(meta.uid.clone()),
-        propagation: Some(Propagation::Background),
-        ..DeleteOptions::default()
-    };
-    Write::Delete(key, options)
 }
 
 fn conditions(content: &Content, now: Time) -> [Condition; 2] {

@@ -97,8 +97,11 @@ impl Reconciler for Garbage {
             for namespace in &namespaces {
                 let in_scope = kind.info().namespaced != namespace.is_empty();
                 let objects = snapshot.objects_in(*kind, namespace).filter(|o| in_scope && is_collectable(o));
-                keys.extend(objects.map(key_of));
+                keys.extend(objects.map(Object::key));
             }
+        }
+        for kind in snapshot.dynamic_kinds() {
+            keys.extend(snapshot.dynamic(&kind).filter(|object| is_collectable(object)).map(Object::key));
         }
         let lost = snapshot.all::<Pod>().map(|p| &p.spec.node_name).filter(|n| is_missing(snapshot, n));
         keys.extend(lost.map(|n| Key::cluster(Kind::Node, n)));
@@ -124,11 +127,6 @@ impl Reconciler for Garbage {
         }
         outcome
     }
-}
-
-fn key_of(object: &Object) -> Key {
-    let meta = object.meta();
-    Key { kind: object.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() }
 }
 
 /// Returns whether an object can ever need garbage collection by itself.
@@ -158,7 +156,7 @@ fn is_missing(snapshot: &Snapshot, node: &Str) -> bool {
 fn waiting_owners<'a>(object: &'a Object, snapshot: &'a Snapshot) -> impl Iterator<Item = Key> + 'a {
     let meta = object.meta();
     let owners = meta.owner_references.iter().filter_map(|reference| snapshot.owner(&meta.namespace, reference));
-    owners.filter(|owner| awaits_dependents(owner)).map(key_of)
+    owners.filter(|owner| awaits_dependents(owner)).map(Object::key)
 }
 
 fn put_triggers(key: &Key, before: Option<&Object>, after: &Object, snapshot: &Snapshot, keys: &mut BTreeSet<Key>) {
@@ -204,7 +202,8 @@ fn finalize_owner(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &mut
     let dependents = || snapshot.dependents(&meta.uid).filter_map(|k| snapshot.object(k));
     // A reference only counts if its scope allows the owner.
     let is_owned = |o: &&Object| {
-        o.meta().owner_references.iter().any(|r| r.uid == meta.uid && r.key(&o.meta().namespace).as_ref() == Some(key))
+        let mut references = o.meta().owner_references.iter().filter(|r| r.uid == meta.uid);
+        references.any(|r| snapshot.owner_key(&o.meta().namespace, r).as_ref() == Some(key))
     };
     if meta.has_finalizer(ORPHAN) {
         let left: Vec<&Object> = dependents().filter(is_owned).collect();

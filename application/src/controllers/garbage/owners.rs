@@ -25,8 +25,9 @@ impl<'a> Owners<'a> {
                     owners.waiting.push(&reference.uid);
                 }
                 Some(_) => owners.has_live = true,
+                None if snapshot.is_deleted_owner(&reference.uid) => owners.absent.push(&reference.uid),
                 // The kind is unknown here, which does not mean that the owner is absent.
-                None if reference.key(namespace).is_none() => owners.has_live = true,
+                None if snapshot.owner_key(namespace, reference).is_none() => owners.has_live = true,
                 None => owners.absent.push(&reference.uid),
             }
         }
@@ -41,6 +42,6 @@ pub(super) fn misplaced<'a>(snapshot: &'a Snapshot, object: &'a Object) -> impl 
         object.meta().owner_references.iter().filter(|reference| snapshot.owner(namespace, reference).is_none());
     absent.filter(|reference| {
         let elsewhere = |other: &Arc<Namespace>| snapshot.owner(&other.metadata.name, reference).is_some();
-        reference.key(namespace).is_some() && snapshot.all::<Namespace>().any(elsewhere)
+        snapshot.owner_key(namespace, reference).is_some() && snapshot.all::<Namespace>().any(elsewhere)
     })
 }

@@ -4,8 +4,8 @@ use super::select;
 use crate::api::{Api, fields};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Selection};
-use steersman_domain::ports::ListQuery;
-use steersman_domain::{Key, Revision, Stored};
+use steersman_domain::ports::{ListPage, ListQuery, StoreError};
+use steersman_domain::{Key, Kind, Revision, Stored};
 
 /// Pagination options of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,14 +38,15 @@ impl Api {
     /// Returns a page of selected objects.
     pub async fn list_page(&self, selection: &Selection, page: &PageQuery) -> Result<Page, ApiError> {
         fields::check(selection)?;
-        let unfiltered = selection.labels.is_empty() && selection.fields.0.is_empty();
+        let namespace = dynamic_namespace(selection);
+        let unfiltered = selection.labels.is_empty() && selection.fields.0.len() == usize::from(namespace.is_some());
         let query = |after: Option<Key>, at| ListQuery { scope: selection.scope.clone(), after, limit: page.limit, at };
         match page.at {
             Some(at) => drop(self.newest(at).await?),
             None if page.cached => {}
             None => drop(self.store.fresh().await?),
         }
-        let mut found = match self.store.list(query(page.after.clone(), page.at)).await {
+        let mut found = match self.list_stored(namespace, query(page.after.clone(), page.at)).await {
             Ok(found) => found,
             Err(error) => return Err(self.expired_error(error).await),
         };
@@ -68,8 +69,26 @@ impl Api {
             if found.remaining == 0 || last.is_none() {
                 return Ok(Page { items, revision, next: None, remaining: None });
             }
-            found = self.store.list(query(last, Some(revision))).await?;
+            found = self.list_stored(namespace, query(last, Some(revision))).await?;
         }
+    }
+
+    /// Lists from the store. The dynamic objects of one namespace are a range of their collection.
+    async fn list_stored(&self, namespace: Option<&str>, mut query: ListQuery) -> Result<ListPage, StoreError> {
+        let (Some(namespace), Some(collection)) = (namespace, &query.scope.namespace) else {
+            return self.store.list(query).await;
+        };
+        // `0` is the character after `/`.
+        let [start, end] = ['/', '0'].map(|last| Key::new(Kind::DYNAMIC, collection, &format!("{namespace}{last}")));
+        query.after = query.after.max(Some(start));
+        let mut page = self.store.list(query.clone()).await?;
+        page.items.retain(|stored| stored.key < end);
+        if page.remaining > 0 {
+            let beyond =
+                self.store.list(ListQuery { after: Some(end), limit: 1, at: Some(page.revision), ..query }).await?;
+            page.remaining = page.remaining.saturating_sub(beyond.items.len() + beyond.remaining);
+        }
+        Ok(page)
     }
 
     /// Returns a full page. More objects may follow, matching or not.
@@ -78,4 +97,10 @@ impl Api {
         let more = remaining > 0 || end != last;
         Page { next: if more { end } else { None }, items, revision, remaining: None }
     }
+}
+
+/// Returns the namespace to which a selection of dynamic objects is restricted.
+fn dynamic_namespace(selection: &Selection) -> Option<&str> {
+    let field = selection.fields.0.iter().find(|field| field.equal && field.path == "metadata.namespace")?;
+    (selection.scope.kind == Some(Kind::DYNAMIC) && selection.scope.namespace.is_some()).then_some(&*field.value)
 }

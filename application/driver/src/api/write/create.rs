@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
+use steersman_domain::dynamic::{builtin, definition};
 use steersman_domain::healing::HealingRule;
 use steersman_domain::ledger::{host_port_conflict, host_port_keys};
 use steersman_domain::meta::set_condition;
@@ -51,15 +52,15 @@ impl WriteBatch<'_> {
 
     /// Creates an object, or replaces one that must be unchanged since it was read.
     async fn plan_new(&mut self, mut object: Object, old: Option<&Stored>) -> Result<Plan, ApiError> {
-        let kind = object.kind();
-        if !kind.info().served {
-            return Err(ApiError::BadRequest(format!("{kind} objects are managed by the server")));
+        if !object.key().is_served() {
+            return Err(ApiError::BadRequest(format!("{} objects are managed by the server", object.kind())));
         }
         self.init_metadata(&mut object)?;
         let mut preconditions = vec![old.map_or_else(|| Precondition::Absent(key_of(&object)), unchanged)];
-        if kind.info().namespaced {
+        if !object.meta().namespace.is_empty() {
             preconditions.push(self.namespace_guard(&object).await?);
         }
+        preconditions.extend(self.definition_guard(&object).await?);
         if self.check_exists && old.is_none() && self.get_existing(&key_of(&object)).await.is_ok() {
             return Err(ApiError::AlreadyExists(key_of(&object)));
         }
@@ -101,13 +102,18 @@ impl WriteBatch<'_> {
 
     /// Sets name, uid and timestamps.
     fn init_metadata(&self, object: &mut Object) -> Result<(), ApiError> {
-        let kind = object.kind();
+        let key = object.key();
+        let kind = key.kind_names().kind;
         let (api, now) = (self.api, self.now);
         let meta = object.meta_mut();
         if meta.resource_version.0 != 0 {
             return Err(ApiError::BadRequest("resourceVersion should not be set on objects to be created".into()));
         }
-        match (kind.info().namespaced, meta.namespace.is_empty()) {
+        let namespaced = match key.is_dynamic() {
+            true => builtin::of(&key).map_or(!meta.namespace.is_empty(), |kind| kind.namespaced),
+            false => key.kind.info().namespaced,
+        };
+        match (namespaced, meta.namespace.is_empty()) {
             (true, true) => {
                 return Err(ApiError::BadRequest("an empty namespace may not be set during creation".into()));
             }
@@ -123,7 +129,7 @@ impl WriteBatch<'_> {
         meta.creation_timestamp = Some(now.truncated());
         meta.deletion_timestamp = None;
         meta.deletion_grace_period_seconds = None;
-        meta.generation = if parts::has_generation(kind) { 1 } else { 0 };
+        meta.generation = if parts::has_generation(&key) { 1 } else { 0 };
         Ok(())
     }
 
@@ -134,12 +140,23 @@ impl WriteBatch<'_> {
             return Err(ApiError::NotFound(namespace_key(&key)));
         };
         if stored.typed::<Namespace>().is_some_and(|n| n.is_terminating()) {
-            let namespace = &key.namespace;
+            let namespace = key.object_namespace();
             let message =
                 format!("unable to create new content in namespace {namespace} because it is being terminated");
             return Err(ApiError::Forbidden { key, message });
         }
         Ok(unchanged(&stored))
+    }
+
+    /// Returns a precondition that the definition of a custom resource exists and is not terminating.
+    async fn definition_guard(&mut self, object: &Object) -> Result<Option<Precondition>, ApiError> {
+        let Some(key) = definition::key_for(&object.key()) else { return Ok(None) };
+        let stored = self.get_cached(&key).await?.ok_or(ApiError::NotFound(key))?;
+        if stored.object.meta().is_deleting() {
+            let message = "create not allowed while custom resource definition is terminating".into();
+            return Err(ApiError::Forbidden { key: object.key(), message });
+        }
+        Ok(Some(unchanged(&stored)))
     }
 
     /// Handles a new pod that already names its node: enters it into the node's ledger, or marks it

@@ -11,6 +11,8 @@ use crate::api::write::keys::unchanged;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, DeleteOptions, Propagation};
+use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
+use steersman_domain::dynamic::definition::CLEANUP_FINALIZER;
 use steersman_domain::ports::Op;
 use steersman_domain::{Key, Kind, Object, ObjectMeta, Pod, Stored, Str, Time};
 
@@ -22,7 +24,7 @@ const FOREGROUND: &str = "foregroundDeletion";
 impl WriteBatch<'_> {
     /// Deletes an object, or marks it for deletion.
     pub(crate) async fn plan_delete(&mut self, key: &Key, options: &DeleteOptions) -> Result<Plan, ApiError> {
-        if !key.kind.info().served {
+        if !key.is_served() {
             return Err(ApiError::BadRequest(format!("{} objects are managed by the server", key.kind)));
         }
         let old = self.get_existing(key).await?;
@@ -92,7 +94,14 @@ fn mark_deleted(object: &mut Object, options: &DeleteOptions, now: Time) {
         Object::Pod(pod) => pod_grace(pod, options.grace_period_seconds),
         _ => 0,
     };
-    let finalizers = finalizers(object.meta(), options.propagation);
+    let mut finalizers = finalizers(object.meta(), options.propagation);
+    let meta = object.meta();
+    if CUSTOM_RESOURCE_DEFINITION.contains(&object.key())
+        && !meta.is_deleting()
+        && !meta.has_finalizer(CLEANUP_FINALIZER)
+    {
+        finalizers.push(CLEANUP_FINALIZER.into());
+    }
     if object.meta().finalizers != finalizers {
         object.meta_mut().finalizers = finalizers;
     }

@@ -60,11 +60,15 @@ impl Api {
 
     /// Returns the state of an object after a transaction: as stored, or as removed.
     pub(crate) async fn object_after(&self, key: &Key, revision: Revision) -> WriteResult {
-        if key.name.is_empty() {
+        if key.object_name().is_empty() {
             let namespace = Some(key.namespace.clone()).filter(|namespace| !namespace.is_empty());
             let scope = Scope { kind: Some(key.kind), namespace, node: None };
             let page = self.store.list(ListQuery { scope, at: Some(revision), ..ListQuery::default() }).await?;
-            let newest = page.items.into_iter().max_by_key(|stored| stored.revision);
+            let newest = page
+                .items
+                .into_iter()
+                .filter(|stored| stored.key.name.starts_with(&*key.name))
+                .max_by_key(|stored| stored.revision);
             return newest.ok_or_else(|| ApiError::NotFound(key.clone()));
         }
         let oldest = self.store.head().await?.oldest.0.max(revision.0.saturating_sub(MAX_CHANGES));

@@ -6,8 +6,7 @@ use steersman_domain::{Key, Kind, Object, Revision, Stored};
 
 /// Returns the storage key of an object.
 pub(crate) fn key_of(object: &Object) -> Key {
-    let meta = object.meta();
-    Key { kind: object.kind(), namespace: meta.namespace.clone(), name: meta.name.clone() }
+    object.key()
 }
 
 pub(crate) fn key_of_write(write: &Write) -> Key {
@@ -20,7 +19,7 @@ pub(crate) fn key_of_write(write: &Write) -> Key {
 
 /// Returns the key of the namespace of an object.
 pub(crate) fn namespace_key(key: &Key) -> Key {
-    Key { kind: Kind::Namespace, namespace: Default::default(), name: key.namespace.clone() }
+    Key { kind: Kind::Namespace, namespace: Default::default(), name: key.object_namespace().into() }
 }
 
 /// Returns the precondition that an object is unchanged since it was read.

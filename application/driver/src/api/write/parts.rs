@@ -3,12 +3,16 @@
 
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part};
-use steersman_domain::{Kind, Object};
+use steersman_domain::dynamic::{Dynamic, builtin};
+use steersman_domain::{Key, Kind, Object};
 
-/// Returns whether objects of the kind have a `generation`.
-pub(crate) fn has_generation(kind: Kind) -> bool {
+/// Returns whether an object has a `generation`.
+pub(crate) fn has_generation(key: &Key) -> bool {
+    if key.is_dynamic() {
+        return builtin::has_generation(key);
+    }
     matches!(
-        kind,
+        key.kind,
         Kind::Pod
             | Kind::Deployment
             | Kind::ReplicaSet
@@ -73,6 +77,11 @@ with_status!(
 
 /// Copies the other parts of the stored object into an update of one part.
 pub(crate) fn merge_other_parts(new: &mut Object, old: &Object, part: Part) -> Result<(), ApiError> {
+    // The schema of a dynamic object can tie its status to its content. Its writer therefore merges
+    // and validates the whole object, and its revision is the precondition.
+    if Dynamic::of(old).is_some() && part != Part::Finalize {
+        return Ok(());
+    }
     match part {
         Part::Main => {
             copy_status(new, old);
@@ -110,6 +119,10 @@ pub(crate) fn merge_other_parts(new: &mut Object, old: &Object, part: Part) -> R
 
 /// Returns whether the desired state differs, so that the generation increments.
 pub(crate) fn desired_changed(new: &Object, old: &Object) -> bool {
+    if let (Some(n), Some(o)) = (Dynamic::of(new), Dynamic::of(old)) {
+        let differs = n.content() != o.content() || n.status_is_content() && n.status() != o.status();
+        return differs && old.meta().generation > 0;
+    }
     match (new, old) {
         (Object::Pod(n), Object::Pod(o)) => n.spec != o.spec,
         // Annotations of a Deployment are copied to its ReplicaSets, so they count.

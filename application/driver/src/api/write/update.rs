@@ -18,7 +18,7 @@ impl WriteBatch<'_> {
     /// removes the last finalizer of a terminating object deletes it.
     pub(crate) async fn plan_update(&mut self, mut new: Object, part: Part) -> Result<Plan, ApiError> {
         let key = key_of(&new);
-        if !key.kind.info().served {
+        if !key.is_served() {
             return Err(ApiError::BadRequest(format!("{} objects are managed by the server", key.kind)));
         }
         let old = self.get_existing(&key).await?;

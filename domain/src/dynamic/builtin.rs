@@ -1,0 +1,91 @@
+//! The kinds of Kubernetes that are stored as dynamic objects.
+
+use super::kind::DynamicKind;
+use crate::{Key, Str};
+
+const ADMISSION: &str = "admissionregistration.k8s.io";
+const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io";
+const NETWORKING: &str = "networking.k8s.io";
+const RBAC: &str = "rbac.authorization.k8s.io";
+const RESOURCE: &str = "resource.k8s.io";
+const STORAGE: &str = "storage.k8s.io";
+
+macro_rules! kinds {
+    ($($name:ident: $group:expr, $kind:literal, $plural:literal, $namespaced:literal;)*) => {
+        $(#[doc = concat!("The kind `", $kind, "`.")]
+        pub static $name: DynamicKind = DynamicKind {
+            group: Str::new_static($group),
+            kind: Str::new_static($kind),
+            plural: Str::new_static($plural),
+            namespaced: $namespaced,
+        };)*
+
+        /// All built-in dynamic kinds.
+        pub static ALL: &[&DynamicKind] = &[$(&$name),*];
+    };
+}
+
+// Group, kind, plural, and whether objects have a namespace.
+kinds! {
+    POD_TEMPLATE: "", "PodTemplate", "podtemplates", true;
+    REPLICATION_CONTROLLER: "", "ReplicationController", "replicationcontrollers", true;
+    MUTATING_ADMISSION_POLICY: ADMISSION, "MutatingAdmissionPolicy", "mutatingadmissionpolicies", false;
+    MUTATING_ADMISSION_POLICY_BINDING: ADMISSION, "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", false;
+    MUTATING_WEBHOOK_CONFIGURATION: ADMISSION, "MutatingWebhookConfiguration", "mutatingwebhookconfigurations", false;
+    VALIDATING_ADMISSION_POLICY: ADMISSION, "ValidatingAdmissionPolicy", "validatingadmissionpolicies", false;
+    VALIDATING_ADMISSION_POLICY_BINDING: ADMISSION, "ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings", false;
+    VALIDATING_WEBHOOK_CONFIGURATION: ADMISSION, "ValidatingWebhookConfiguration", "validatingwebhookconfigurations", false;
+    CUSTOM_RESOURCE_DEFINITION: "apiextensions.k8s.io", "CustomResourceDefinition", "customresourcedefinitions", false;
+    API_SERVICE: "apiregistration.k8s.io", "APIService", "apiservices", false;
+    CERTIFICATE_SIGNING_REQUEST: "certificates.k8s.io", "CertificateSigningRequest", "certificatesigningrequests", false;
+    FLOW_SCHEMA: FLOW_CONTROL, "FlowSchema", "flowschemas", false;
+    PRIORITY_LEVEL_CONFIGURATION: FLOW_CONTROL, "PriorityLevelConfiguration", "prioritylevelconfigurations", false;
+    INGRESS: NETWORKING, "Ingress", "ingresses", true;
+    INGRESS_CLASS: NETWORKING, "IngressClass", "ingressclasses", false;
+    IP_ADDRESS: NETWORKING, "IPAddress", "ipaddresses", false;
+    NETWORK_POLICY: NETWORKING, "NetworkPolicy", "networkpolicies", true;
+    SERVICE_CIDR: NETWORKING, "ServiceCIDR", "servicecidrs", false;
+    CLUSTER_ROLE: RBAC, "ClusterRole", "clusterroles", false;
+    CLUSTER_ROLE_BINDING: RBAC, "ClusterRoleBinding", "clusterrolebindings", false;
+    ROLE: RBAC, "Role", "roles", true;
+    ROLE_BINDING: RBAC, "RoleBinding", "rolebindings", true;
+    DEVICE_CLASS: RESOURCE, "DeviceClass", "deviceclasses", false;
+    RESOURCE_CLAIM: RESOURCE, "ResourceClaim", "resourceclaims", true;
+    RESOURCE_CLAIM_TEMPLATE: RESOURCE, "ResourceClaimTemplate", "resourceclaimtemplates", true;
+    RESOURCE_SLICE: RESOURCE, "ResourceSlice", "resourceslices", false;
+    CSI_DRIVER: STORAGE, "CSIDriver", "csidrivers", false;
+    CSI_NODE: STORAGE, "CSINode", "csinodes", false;
+    CSI_STORAGE_CAPACITY: STORAGE, "CSIStorageCapacity", "csistoragecapacities", true;
+    VOLUME_ATTACHMENT: STORAGE, "VolumeAttachment", "volumeattachments", false;
+    VOLUME_ATTRIBUTES_CLASS: STORAGE, "VolumeAttributesClass", "volumeattributesclasses", false;
+}
+
+/// Finds a kind by its API group and its name in CamelCase.
+pub fn find(group: &str, kind: &str) -> Option<&'static DynamicKind> {
+    ALL.iter().copied().find(|known| known.kind == kind && known.group == group)
+}
+
+/// Returns the kind of an object, unless it is typed or a custom resource.
+pub fn of(key: &Key) -> Option<&'static DynamicKind> {
+    let names = key.kind_names();
+    find(names.group, names.kind).filter(|kind| kind.plural == names.plural)
+}
+
+/// Returns whether a dynamic object has a `generation`. All custom resources do.
+pub fn has_generation(key: &Key) -> bool {
+    let others = [
+        &API_SERVICE,
+        &CERTIFICATE_SIGNING_REQUEST,
+        &IP_ADDRESS,
+        &SERVICE_CIDR,
+        &RESOURCE_CLAIM,
+        &RESOURCE_CLAIM_TEMPLATE,
+    ];
+    of(key).is_none_or(|kind| !matches!(&*kind.group, RBAC | STORAGE) && !others.contains(&kind))
+}
+
+/// Returns whether the name of an object may be any path segment, such as `system:discovery`.
+pub(crate) fn has_free_name(key: &Key) -> bool {
+    let others = [&API_SERVICE, &CERTIFICATE_SIGNING_REQUEST, &IP_ADDRESS];
+    of(key).is_some_and(|kind| kind.group == RBAC || others.contains(&kind))
+}
