@@ -1,0 +1,145 @@
+//! Regular expressions in the syntax of Go.
+
+use crate::budget::{Budget, Fault, fail};
+use regex::{Regex, RegexBuilder};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Limit for a compiled pattern. It allows Go's largest repetition, 1,000, of a Unicode class.
+const MAX_COMPILED_BYTES: usize = 4 << 20;
+
+/// Patterns that one evaluation or compilation keeps. Rules rarely have more than a few.
+const MAX_CACHED_PATTERNS: usize = 32;
+
+/// Steps charged for compiling a pattern at run time.
+const COMPILE_STEPS: usize = 2000;
+
+/// A regular expression is invalid or too large.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("error parsing regexp: {0}")]
+pub struct InvalidPattern(String);
+
+/// Compiles a regular expression with the meaning that it has in Go: `\d`, `\w`, `\s` and `\b` are
+/// ASCII only, `\Q…\E` quotes, and classes have no set operations.
+///
+/// # Errors
+///
+/// Returns an error if the pattern is invalid or compiles to more than 4 MiB.
+pub fn compile_pattern(pattern: &str) -> Result<Regex, InvalidPattern> {
+    RegexBuilder::new(&translate(pattern)).octal(true).size_limit(MAX_COMPILED_BYTES).build().map_err(|error| {
+        let text = error.to_string();
+        let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        InvalidPattern(format!("{reason}: `{pattern}`"))
+    })
+}
+
+fn translate(pattern: &str) -> String {
+    let (mut out, mut rest) = (String::with_capacity(pattern.len()), pattern);
+    while let Some(c) = take(&mut rest) {
+        match c {
+            '\\' if rest.starts_with('Q') => {
+                let (quoted, tail) = rest[1..].split_once("\\E").unwrap_or((&rest[1..], ""));
+                out.push_str(&regex::escape(quoted));
+                rest = tail;
+            }
+            '\\' => _ = escape(&mut rest, &mut out),
+            '[' => class(&mut rest, &mut out),
+            '{' if !is_repetition(rest) => out.push_str("\\{"),
+            c => out.push(c),
+        }
+    }
+    out
+}
+
+fn take(rest: &mut &str) -> Option<char> {
+    let c = rest.chars().next()?;
+    *rest = &rest[c.len_utf8()..];
+    Some(c)
+}
+
+fn is_repetition(rest: &str) -> bool {
+    rest.starts_with(|c: char| c.is_ascii_digit())
+        && rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == ',').starts_with('}')
+}
+
+/// Translates what follows a backslash. Returns whether it stands for a single character.
+fn escape(rest: &mut &str, out: &mut String) -> bool {
+    let Some(c) = take(rest) else {
+        out.push('\\');
+        return false;
+    };
+    match c {
+        'd' => out.push_str("[0-9]"),
+        'D' => out.push_str("[^0-9]"),
+        'w' => out.push_str("[0-9A-Za-z_]"),
+        'W' => out.push_str("[^0-9A-Za-z_]"),
+        's' => out.push_str("[\\t\\n\\f\\r ]"),
+        'S' => out.push_str("[^\\t\\n\\f\\r ]"),
+        'b' => out.push_str("(?-u:\\b)"),
+        '<' | '>' | '_' => out.push(c),
+        c => out.extend(['\\', c]),
+    }
+    if matches!(c, 'p' | 'P' | 'x') && rest.starts_with('{') {
+        let (name, tail) = rest.split_at(rest.find('}').map_or(rest.len(), |end| end + 1));
+        out.push_str(name);
+        *rest = tail;
+    }
+    !"dDwWsSpP".contains(c)
+}
+
+fn class(rest: &mut &str, out: &mut String) {
+    out.push('[');
+    if rest.starts_with('^') {
+        out.extend(take(rest));
+    }
+    let (mut first, mut may_start_range, mut in_range) = (true, false, false);
+    while let Some(c) = take(rest) {
+        let named = rest.strip_prefix(':').filter(|_| c == '[');
+        let named = named.map(|name| name.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '^'));
+        let single = match (c, named.and_then(|tail| tail.strip_prefix(":]"))) {
+            (']', _) if !first => return out.push(']'),
+            ('-', _) if may_start_range && !rest.starts_with(']') => {
+                out.push('-');
+                (may_start_range, in_range) = (false, true);
+                continue;
+            }
+            ('\\', _) => escape(rest, out),
+            (_, Some(tail)) => {
+                out.push('[');
+                out.push_str(&rest[..rest.len() - tail.len()]);
+                *rest = tail;
+                false
+            }
+            (c, None) => {
+                out.extend("[]&~-^".contains(c).then_some('\\'));
+                out.push(c);
+                true
+            }
+        };
+        (first, may_start_range, in_range) = (false, single && !in_range, false);
+    }
+}
+
+/// Recently compiled patterns.
+#[derive(Debug, Default)]
+pub(crate) struct Patterns(BTreeMap<String, Arc<Regex>>);
+
+impl Patterns {
+    pub(crate) fn compile(&mut self, pattern: &str) -> Result<Arc<Regex>, InvalidPattern> {
+        if let Some(regex) = self.0.get(pattern) {
+            return Ok(regex.clone());
+        }
+        if self.0.len() >= MAX_CACHED_PATTERNS {
+            self.0.clear();
+        }
+        let regex = Arc::new(compile_pattern(pattern)?);
+        self.0.insert(pattern.to_owned(), regex.clone());
+        Ok(regex)
+    }
+
+    /// Compiles a pattern that is only known at run time.
+    pub(crate) fn compile_within(&mut self, pattern: &str, budget: &mut Budget) -> Result<Arc<Regex>, Fault> {
+        budget.steps(if self.0.contains_key(pattern) { 1 } else { COMPILE_STEPS + 10 * pattern.len() })?;
+        self.compile(pattern).or_else(|error| fail(error.to_string()))
+    }
+}
