@@ -1,6 +1,7 @@
 //! The API client interface, implemented in the same process (`usecase::Api`) and over the network.
 //! Agents, controllers and host programs depend only on this trait.
 
+use crate::service_account::{Token, TokenRequest};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -301,6 +302,11 @@ pub trait Client: Send + Sync + 'static {
     async fn report(&self, _reports: Vec<MetricReport>) -> Result<(), ApiError> {
         let message = "this client cannot report metrics: report them to the server over HTTP, or in its own process";
         Err(ApiError::NotSupported(message.into()))
+    }
+
+    /// Requests a token of a service account.
+    async fn request_token(&self, _request: &TokenRequest) -> Result<Token, ApiError> {
+        Err(ApiError::NotSupported("this client cannot request service account tokens".into()))
     }
 
     /// Switches to another server, if the client knows one, because the current one does not

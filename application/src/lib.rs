@@ -8,6 +8,7 @@
 //! | [`autoscaling`] | how many replicas a workload needs |
 //! | [`healing`] | what happens to failing pods and lost nodes |
 //! | [`pod`] | what a node agent does next for one of its pods |
+//! | [`service_account`] | what a token claims |
 //! | [`storage`] | which volume a claim gets |
 //!
 //! [`snapshot`] is the state of the cluster as decisions see it, [`client`] the interface of the
@@ -23,5 +24,6 @@ mod lookup;
 #[doc(hidden)]
 pub mod pod;
 pub mod scheduling;
+pub mod service_account;
 pub mod snapshot;
 pub mod storage;

@@ -78,6 +78,8 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(NodeLifecycle::new(settings.node_grace, healer).with_tracker(heartbeats)),
         Box::new(garbage::Garbage::new(garbage)),
         Box::new(DefinitionReconciler),
+        Box::new(cluster::role_aggregation::RoleAggregation),
+        Box::new(cluster::token_secrets::TokenSecrets(api.clone())),
         Box::new(JoinTokens),
         Box::new(Housekeeping::default()),
     ]

@@ -81,6 +81,11 @@ pub enum HostDnsSettings {
 /// Prefix of Steersman's own labels and annotations.
 pub const OWN_PREFIX: &str = "steersman.io/";
 
+/// The volume with a pod's credentials for the API. No volume in a spec can have this name.
+pub const CREDENTIALS_VOLUME: &str = "kube-api-access.auto";
+/// The kubeconfig in that volume, for runtimes that cannot mount it at its usual path.
+pub const CREDENTIALS_KUBECONFIG: &str = "kubeconfig";
+
 /// User, groups and privileges of a container. `None` uses the default of the runtime (for
 /// processes, that of the host program).
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -395,6 +400,12 @@ pub trait Runtime: HealthMonitor + MetricsSource {
 
     /// Creates or updates a volume of the pod.
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError>;
+
+    /// Returns whether containers can read [`CREDENTIALS_VOLUME`]. If so, the agent prepares and
+    /// mounts it. The default is false.
+    fn accepts_credentials(&self) -> bool {
+        false
+    }
 
     /// Starts a container and returns once the program runs (its `exec` succeeded).
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError>;

@@ -14,6 +14,7 @@ pub(crate) mod read;
 mod state_metrics;
 #[cfg(test)]
 mod tests;
+mod tokens;
 pub mod usage_history;
 pub(crate) mod write;
 
@@ -35,6 +36,7 @@ use std::time::Duration;
 use steersman_application::autoscaling::MetricBoard;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Selection, Write, WriteOptions};
 use steersman_application::controllers::nodes::node_lifecycle::NODE_GRACE;
+use steersman_application::service_account::{Token, TokenRequest, TokenSigner};
 use steersman_domain::ports::{Clock, Entropy, Head, ListPage, Store, StoreError, WatchStream};
 use steersman_domain::{Key, MetricReport, ReportError, Revision, Shared, Stored, Str, Time, Toleration};
 use usage_history::UsageHistory;
@@ -80,6 +82,7 @@ pub struct Api {
     logs: Arc<dyn LogSource>,
     explainer: RwLock<Option<Arc<dyn Explainer>>>,
     field_tracker: OnceLock<Box<dyn FieldTracker>>,
+    token_signer: OnceLock<Arc<dyn TokenSigner>>,
     /// Serializes retries of writes that conflicted on a ledger, so that none starves.
     retry_lock: tokio::sync::Mutex<()>,
     /// Metrics reported by hosts, functions and tools.
@@ -132,6 +135,7 @@ impl Api {
             logs: ports.logs,
             explainer: RwLock::new(None),
             field_tracker: OnceLock::new(),
+            token_signer: OnceLock::new(),
             retry_lock: tokio::sync::Mutex::new(()),
             reported: Arc::default(),
             used: Arc::default(),
@@ -291,6 +295,10 @@ impl Client for Api {
             }
             false => crate::api::write::perform::perform(self, writes, options).await,
         }
+    }
+
+    async fn request_token(&self, request: &TokenRequest) -> Result<Token, ApiError> {
+        self.issue_token(request).await
     }
 
     async fn report(&self, reports: Vec<MetricReport>) -> Result<(), ApiError> {

@@ -7,10 +7,11 @@
 use crate::client::{ApiError, DeleteOptions, Part, Write};
 use crate::controllers::endpoints::SERVICE_NAME;
 use crate::controllers::{Moment, Outcome, Reconciler};
+use crate::service_account::TokenSigner;
 use crate::snapshot::Snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use steersman_domain::ports::Change;
 use steersman_domain::{
@@ -45,17 +46,29 @@ pub struct ApiAccess {
 
 /// Publishes the API access data to controllers.
 #[derive(Debug, Default)]
-pub struct ApiBoard(Mutex<Arc<ApiAccess>>);
+pub struct ApiBoard {
+    access: Mutex<Arc<ApiAccess>>,
+    signer: OnceLock<Arc<dyn TokenSigner>>,
+}
 
 impl ApiBoard {
     /// Replaces the data.
     pub fn put(&self, access: ApiAccess) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(access);
+        *self.access.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(access);
+    }
+
+    /// Sets the signer of the tokens in Secrets. Later calls have no effect.
+    pub fn set_signer(&self, signer: Arc<dyn TokenSigner>) {
+        self.signer.get_or_init(|| signer);
+    }
+
+    pub(super) fn signer(&self) -> Option<&Arc<dyn TokenSigner>> {
+        self.signer.get()
     }
 
     /// Returns the current data.
     pub fn read(&self) -> Arc<ApiAccess> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.access.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 

@@ -5,4 +5,6 @@ mod cleanup;
 pub mod definitions;
 pub mod housekeeping;
 pub mod namespace;
+pub mod role_aggregation;
+pub mod token_secrets;
 pub mod tokens;

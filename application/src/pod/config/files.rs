@@ -86,12 +86,12 @@ fn files(source: &str, data: &Map<Vec<u8>>, from: &FileProjection<'_>) -> Result
     Ok(list)
 }
 
-fn mode_bits(mode: Option<i32>) -> u32 {
+pub(super) fn mode_bits(mode: Option<i32>) -> u32 {
     u32::try_from(mode.unwrap_or(DEFAULT_MODE)).unwrap_or(0) & 0o777
 }
 
 /// Returns a relative path that stays inside the volume.
-fn confined_path(path: &Str) -> Result<PathBuf, ConfigError> {
+pub(super) fn confined_path(path: &Str) -> Result<PathBuf, ConfigError> {
     let inside = !path.is_empty() && Path::new(path.as_str()).components().all(|c| matches!(c, Component::Normal(_)));
     if inside {
         Ok(PathBuf::from(path.as_str()))

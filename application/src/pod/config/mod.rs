@@ -3,6 +3,7 @@
 //! passes them as [`Sources`].
 
 mod container;
+mod credentials;
 mod dns;
 mod downward;
 mod env;
@@ -14,6 +15,7 @@ mod sources;
 mod volumes;
 
 pub use container::{container_spec, start_options};
+pub use credentials::{TokenFile, account_automounts, credential_files, credential_mount, pod_automounts, token_files};
 pub use dns::{dns_settings, host_name, uses_cluster_dns};
 pub use downward::has_downward_files;
 pub use env::{EnvInput, Environment, environment};

@@ -1,5 +1,6 @@
 //! Builds the content of a pod's volumes from the pod and the objects it refers to. Pure.
 
+use super::credentials::PROJECTION;
 use super::error::ConfigError;
 use super::files::{FileProjection, config_map_files, downward_api_files, secret_files};
 use super::sources::Sources;
@@ -132,7 +133,7 @@ fn projection<'a>(
     FileProjection { name, items, mode, optional: optional == Some(true) }
 }
 
-/// Combines all sources in one directory.
+/// Combines all sources in one directory. The agent adds the tokens.
 fn projected(
     pod: &Pod,
     volume: &ProjectedVolumeSource,
@@ -151,11 +152,13 @@ fn projected(
             files.extend(secret_files(namespace, &from, sources)?);
         } else if let Some(downward) = &source.downward_api {
             files.extend(downward_api_files(pod, &downward.items, mode, context.allocatable)?);
+        } else if source.extra.get(PROJECTION).is_some() {
+            has_secret = true;
         } else {
             let kind = source.extra.iter().next().map_or("no source", |(name, _)| name);
             return Err(ConfigError(format!(
-                "a projected volume has the unsupported source {kind}: use configMap, secret or downwardAPI (a \
-                    service account token can be stored in a Secret)"
+                "a projected volume has the unsupported source {kind}: use configMap, secret, downwardAPI or \
+                    {PROJECTION}"
             )));
         }
     }
@@ -265,8 +268,8 @@ b="2""#
             ("memory".into(), b"64".to_vec(), 0o444),
         ];
         assert_eq!(made(all), Ok(VolumeContent::Files { files, secret: true }));
-        let error = made(json!([{"serviceAccountToken": {"path": "token"}}])).expect_err("there are no such tokens");
-        assert!(error.0.contains("serviceAccountToken"), "{error}");
+        let error = made(json!([{"clusterTrustBundle": {"path": "ca"}}])).expect_err("there are no such bundles");
+        assert!(error.0.contains("clusterTrustBundle"), "{error}");
     }
 
     /// Returns the volume content for a pod on n1 whose claim is bound to this volume.

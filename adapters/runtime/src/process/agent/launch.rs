@@ -12,7 +12,9 @@ use crate::process::record::VolumeFile;
 use crate::process::wire::{Launch, MountPoint};
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::Ordering;
-use steersman_domain::ports::{ContainerSpec, Mount, RuntimeError, StartOptions, TerminationMessage};
+use steersman_domain::ports::{
+    CREDENTIALS_KUBECONFIG, CREDENTIALS_VOLUME, ContainerSpec, Mount, RuntimeError, StartOptions, TerminationMessage,
+};
 
 /// Search path for programs if the container sets no `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -80,6 +82,9 @@ pub(super) fn prepare(
     if !env.iter().any(|(name, _)| name == "PATH") {
         env.push(("PATH".to_owned(), default_path(inner.config.path_prefix.as_deref())));
     }
+    if !env.iter().any(|(name, _)| name == "KUBECONFIG") {
+        env.extend(unmounted_kubeconfig(inner, pod, spec).map(|path| ("KUBECONFIG".to_owned(), path)));
+    }
     Ok(Launch {
         name: spec.name.clone(),
         attempt: spec.attempt,
@@ -95,6 +100,18 @@ pub(super) fn prepare(
         rewrite_binds,
         termination: termination(inner, spec, &options.termination_message),
     })
+}
+
+/// Without mounts, the credentials for the API are not at their usual path. Clients then find them
+/// through a kubeconfig, unless the container has its own in `HOME`.
+fn unmounted_kubeconfig(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Option<String> {
+    spec.mounts.iter().find(|mount| mount.volume == CREDENTIALS_VOLUME && !inner.privileges.can_mount())?;
+    let home = spec.env.iter().rfind(|(name, _)| name == "HOME");
+    if home.is_some_and(|(_, home)| Path::new(home).join(".kube/config").exists()) {
+        return None;
+    }
+    let (volume, _) = volumes::find(&pod.dir, CREDENTIALS_VOLUME).ok()?;
+    volume.join(CREDENTIALS_KUBECONFIG).into_os_string().into_string().ok()
 }
 
 /// Without mounts, a container has no file for its termination message. The end of its log can
@@ -136,7 +153,13 @@ fn mounts(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<MountPoi
             return refuse(format!("subPath {} must be relative, without `..`", mount.sub_path.display()));
         }
         let (source, kind) = volumes::find(&pod.dir, &mount.volume)?;
+        let is_credentials = mount.volume == CREDENTIALS_VOLUME;
         if inner.privileges.can_mount() {
+            if is_credentials {
+                // An empty directory on the host. Without it, the shim would replace `/run` in every
+                // container, which would then miss the sockets that the host creates later.
+                let _read_only = std::fs::create_dir_all(&mount.path);
+            }
             found.push(MountPoint {
                 source,
                 sub_path: mount.sub_path.clone(),
@@ -144,7 +167,7 @@ fn mounts(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<MountPoi
                 read_only: mount.read_only,
                 placeholder: false,
             });
-        } else {
+        } else if !is_credentials {
             link(pod, spec, mount, &source, &kind)?;
         }
     }

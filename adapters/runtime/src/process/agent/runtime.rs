@@ -49,6 +49,10 @@ impl MetricsSource for ProcessRuntime {
 
 #[async_trait]
 impl Runtime for ProcessRuntime {
+    fn accepts_credentials(&self) -> bool {
+        true
+    }
+
     fn handler(&self) -> &'static str {
         "process"
     }

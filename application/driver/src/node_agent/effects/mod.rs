@@ -1,11 +1,13 @@
 //! Side effects of the steps of a pod worker. Each effect is a task that reports its result to the
 //! worker's inbox.
 
+mod credentials;
 mod sandbox;
 mod start;
 mod stop;
 mod volumes;
 
+pub(super) use credentials::{CredentialsReady, keep_credentials};
 pub(super) use sandbox::{drain, release_sandbox, remove_sandbox, run_sandbox};
 pub(super) use start::start;
 use std::net::Ipv4Addr;

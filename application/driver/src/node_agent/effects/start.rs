@@ -1,13 +1,16 @@
 //! Starts containers.
 
 use super::ContainerTarget;
+use super::credentials::CredentialsReady;
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::hooks::{HookTarget, run_hook};
 use crate::node_agent::source_watches;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_application::pod::config::{ConfigError, EnvInput, container_spec, environment, start_options};
+use steersman_application::pod::config::{
+    ConfigError, EnvInput, container_spec, credential_mount, environment, start_options,
+};
 use steersman_application::pod::{Block, Observation, StartFailure, grace};
 use steersman_domain::ports::{ContainerSpec, RuntimeError};
 
@@ -16,17 +19,28 @@ use steersman_domain::ports::{ContainerSpec, RuntimeError};
 const POST_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Starts a container and runs its postStart hook.
-pub(in crate::node_agent) async fn start(context: Context, start: ContainerTarget) {
+pub(in crate::node_agent) async fn start(
+    context: Context,
+    start: ContainerTarget,
+    credentials: Option<CredentialsReady>,
+) {
     let ContainerTarget { runtime, container, attempt, .. } = &start;
+    let has_credentials = match credentials {
+        Some(mut ready) => ready.wait_for(|ready| *ready).await.is_ok(),
+        None => false,
+    };
     context.shared.fence.wait_until_admitted(&context.pod, &*context.shared.client, &**runtime).await;
     let failed = |failure| Observation::StartFailed { container: container.name.clone(), attempt: *attempt, failure };
-    let spec = match prepare(&context, &start).await {
+    let mut spec = match prepare(&context, &start).await {
         Ok(spec) => spec,
         Err(block) => {
             context.record_event(EventRecord::warning("Failed", &container.name, format!("Error: {}", block.message)));
             return context.inbox.push(failed(StartFailure::Blocked(block)));
         }
     };
+    if has_credentials {
+        spec.mounts.extend(credential_mount(&spec.mounts));
+    }
     let record = match runtime.start_container_with(&spec, &start_options(container)).await {
         Ok(record) => record,
         Err(RuntimeError::NotFound(message)) => {

@@ -1,15 +1,19 @@
 //! The volumes of a pod.
 
+use super::credentials::renewal_interval;
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::source_watches;
 use std::sync::Arc;
-use steersman_application::pod::config::{NodeContext, local_volume, volume_content};
+use std::time::Duration;
+use steersman_application::client::ApiError;
+use steersman_application::pod::config::{NodeContext, local_volume, token_files, volume_content};
 use steersman_application::pod::{Block, Observation};
 use steersman_domain::Key;
-use steersman_domain::ports::{Runtime, RuntimeError};
+use steersman_domain::ports::{Runtime, RuntimeError, VolumeContent};
 
-/// Prepares or updates all volumes, and watches the objects from which they are built.
+/// Prepares or updates all volumes, and watches the objects from which they are built. If they
+/// hold tokens, the task stays until the first is due for renewal.
 pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Arc<dyn Runtime>) {
     let keys = context.pod.volume_references();
     for key in &keys {
@@ -19,10 +23,16 @@ pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Ar
     if let Err(block) = &outcome {
         context.record_event(EventRecord::warning("FailedMount", "", block.message.to_string()));
     }
-    context.inbox.push(Observation::Volumes(outcome));
+    let renewal = outcome.as_ref().ok().copied().flatten();
+    context.inbox.push(Observation::Volumes(outcome.map(drop)));
+    if let Some(interval) = renewal {
+        context.shared.clock.sleep(interval).await;
+        context.inbox.push(Observation::SourcesChanged);
+    }
 }
 
-async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Key>) -> Result<(), Block> {
+/// Returns the time until the first token must be renewed.
+async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Key>) -> Result<Option<Duration>, Block> {
     const REASON: &str = "ContainerCreating";
     let (shared, pod) = (&context.shared, &context.pod);
     let sources = source_watches::fetch(&*shared.client, keys).await;
@@ -36,12 +46,25 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
     }
     let root = shared.directories.as_ref().map(|directories| directories.root());
     let node_context = NodeContext { node: &shared.config.node_name, root, allocatable: &shared.config.allocatable() };
+    let mut renewals = Vec::new();
     for volume in &context.pod.spec.volumes {
         let failed = |message: String, wait| {
             context.block(REASON, format!("MountVolume.SetUp failed for volume \"{}\" : {message}", volume.name), wait)
         };
-        let content =
+        let mut content =
             volume_content(pod, volume, &sources, &node_context).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?;
+        for file in token_files(pod, volume).map_err(|e| failed(e.0, REJECTED_RETRY_INTERVAL))? {
+            let token = shared.client.request_token(&file.request).await.map_err(|error| match error {
+                ApiError::Unavailable(_) | ApiError::Late(_) | ApiError::NotFound(_) => {
+                    failed(format!("failed to fetch token: {error}"), RETRY_INTERVAL)
+                }
+                _ => failed(format!("failed to fetch token: {error}"), DEPENDENCY_RETRY_INTERVAL),
+            })?;
+            renewals.push(renewal_interval(file.request.lifetime));
+            if let VolumeContent::Files { files, .. } = &mut content {
+                files.push((file.path, token.text.as_bytes().to_vec(), file.mode));
+            }
+        }
         let ensured = match (local_volume(pod, volume, &sources, &node_context), &shared.directories) {
             (Some(volume), Some(directories)) => directories.ensure(volume).await,
             (Some(_), None) => Err(RuntimeError::Refused(format!(
@@ -60,5 +83,5 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
             RuntimeError::NotFound(_) | RuntimeError::Unavailable(_) => failed(error.to_string(), RETRY_INTERVAL),
         })?;
     }
-    Ok(())
+    Ok(renewals.into_iter().min())
 }

@@ -2,9 +2,10 @@
 //! deletion of pods.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Selection, Write, WriteOptions};
+use steersman_application::service_account::{Token, TokenRequest};
 use steersman_domain::ports::{Change, ListPage, StoreError, WatchStream};
 use steersman_domain::{Event, Key, Kind, Object, Pod, Revision, Stored, Uid};
 use tokio::sync::Notify;
@@ -24,6 +25,7 @@ pub(super) struct MemoryApi {
     notify: Arc<Notify>,
     /// Number of writes to reject before the next one succeeds.
     pub(super) outages: AtomicU32,
+    pub(super) refuses_tokens: AtomicBool,
     requests: AtomicU32,
 }
 
@@ -194,6 +196,13 @@ pub(super) struct ApiHandle(pub(super) Arc<MemoryApi>);
 
 #[async_trait::async_trait]
 impl Client for ApiHandle {
+    async fn request_token(&self, request: &TokenRequest) -> Result<Token, ApiError> {
+        if self.0.refuses_tokens.load(Ordering::Relaxed) {
+            return Err(ApiError::Forbidden { key: request.account.clone(), message: "an earlier release".into() });
+        }
+        Ok(Token { text: "token".into(), expires: Default::default(), authority: "PEM".into() })
+    }
+
     async fn get(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
         self.0.with(key, |s| s.cloned()).ok_or_else(|| ApiError::NotFound(key.clone()))
     }

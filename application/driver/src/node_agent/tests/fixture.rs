@@ -7,6 +7,7 @@ use crate::node_agent::{
 };
 use crate::spawner::{SpawnHandle, Spawner, Task};
 use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{DeleteOptions, Write};
@@ -56,6 +57,7 @@ pub(super) struct ScriptedRuntime {
     pub(super) refusals: Mutex<Vec<RuntimeError>>,
     /// Specifications of all starts.
     pub(super) starts: Mutex<Vec<ContainerSpec>>,
+    pub(super) accepts_credentials: AtomicBool,
 }
 
 #[async_trait::async_trait]
@@ -79,6 +81,10 @@ impl HealthMonitor for ScriptedRuntime {
 impl Runtime for ScriptedRuntime {
     fn handler(&self) -> &'static str {
         self.inner.handler()
+    }
+
+    fn accepts_credentials(&self) -> bool {
+        self.accepts_credentials.load(Ordering::Relaxed)
     }
 
     async fn conditions(&self) -> Vec<Condition> {
@@ -194,6 +200,7 @@ impl AgentFixture {
             journal: journal.clone(),
             refusals: Mutex::default(),
             starts: Mutex::default(),
+            accepts_credentials: AtomicBool::new(false),
         });
         let api = Arc::new(MemoryApi::default());
         AgentFixture::from_parts(api, clock, runtime, journal, Arc::new(SimulatedDirectories::new("/volumes")))
@@ -208,6 +215,7 @@ impl AgentFixture {
     ) -> Self {
         let mut config = AgentConfig::new("n1");
         config.host_ips = vec!["127.0.0.1".into()];
+        config.api_server = Some(("127.0.0.1".into(), 6443));
         config.capacity.pods = 5;
         let ports = AgentPorts {
             client: Arc::new(ApiHandle(Arc::clone(&api))),

@@ -11,4 +11,5 @@ mod fixture;
 mod lifecycle;
 mod scale;
 mod takeover;
+mod tokens;
 mod waiting;

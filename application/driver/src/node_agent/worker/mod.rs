@@ -5,6 +5,7 @@
 mod steps;
 
 use super::context::Context;
+use super::effects::CredentialsReady;
 use super::events::EventRecord;
 use super::inbox::Inbox;
 use super::registry::PodView;
@@ -27,6 +28,7 @@ use tokio::sync::watch;
 enum Effect {
     Sandbox,
     Volumes,
+    Credentials,
     Start(Str),
     Ports(Str),
     Probe(Str, ProbeKind),
@@ -40,6 +42,8 @@ pub(super) struct Worker {
     pod: Arc<Pod>,
     state: PodRuntimeState,
     effects: BTreeMap<Effect, SpawnHandle>,
+    /// State of the credentials for the API, if the pod can have any.
+    credentials: Option<CredentialsReady>,
     /// Time at which stopping containers are killed.
     deadline: watch::Sender<Time>,
     /// The newest status, written or queued.
@@ -72,6 +76,7 @@ impl Worker {
             pod,
             state,
             effects: BTreeMap::new(),
+            credentials: None,
             deadline,
             status,
             endpoint_down: false,
@@ -85,6 +90,7 @@ impl Worker {
     pub(super) async fn run(mut self) {
         loop {
             let now = self.now();
+            self.keep_credentials();
             match next(&self.pod, &self.state, now) {
                 Step::Wait { until } => {
                     self.publish().await;

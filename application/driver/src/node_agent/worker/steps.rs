@@ -7,9 +7,11 @@ use crate::node_agent::ports;
 use crate::node_agent::probes::{self, ProbeTask};
 use crate::spawner::Task;
 use std::sync::Arc;
+use steersman_application::pod::config::pod_automounts;
 use steersman_application::pod::{ContainerPhase, Observation, Step, TerminationCause};
 use steersman_domain::ports::Runtime;
 use steersman_domain::{Container, ProbeKind, Shared as Sub, Str};
+use tokio::sync::watch;
 
 /// Probes whose failure restarts a container. They do not apply to a terminating pod.
 const RESTART_PROBES: &[ProbeKind] = &[ProbeKind::Startup, ProbeKind::Liveness];
@@ -108,7 +110,24 @@ impl Worker {
         let start = effects::ContainerTarget { runtime, ip, container, attempt };
         self.effects.remove(&Effect::Ports(name.clone()));
         self.effects.remove(&Effect::Stop(name.clone()));
-        self.spawn(Effect::Start(name.clone()), Box::pin(effects::start(self.context(), start)));
+        let task = effects::start(self.context(), start, self.credentials.clone());
+        self.spawn(Effect::Start(name.clone()), Box::pin(task));
+    }
+
+    /// Maintains the credentials for the API while the pod has a sandbox and has not ended.
+    pub(super) fn keep_credentials(&mut self) {
+        if self.state.sandbox.ip().is_none() || self.pod.is_terminal() {
+            self.effects.remove(&Effect::Credentials);
+            self.credentials = None;
+        } else if self.credentials.is_none()
+            && self.shared.config.api_server.is_some()
+            && pod_automounts(&self.pod) != Some(false)
+            && let Some(runtime) = self.runtime().filter(|runtime| runtime.accepts_credentials())
+        {
+            let (ready, receiver) = watch::channel(false);
+            self.credentials = Some(receiver);
+            self.spawn(Effect::Credentials, Box::pin(effects::keep_credentials(self.context(), runtime, ready)));
+        }
     }
 
     fn start_probe(&mut self, name: &Str, attempt: u32, kind: ProbeKind) {

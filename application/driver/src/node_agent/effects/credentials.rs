@@ -1,0 +1,88 @@
+//! The credentials with which the programs in a pod reach the API. A pod whose token is refused
+//! starts without one: its service account may be missing, or the server may be of an earlier release.
+
+use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
+use crate::node_agent::events::EventRecord;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::ApiError;
+use steersman_application::pod::config::{account_automounts, credential_files, pod_automounts};
+use steersman_application::service_account::{POD_LIFETIME, Token, TokenRequest, account_of};
+use steersman_domain::ServiceAccount;
+use steersman_domain::ports::{CREDENTIALS_VOLUME, Runtime};
+use tokio::sync::watch;
+
+/// Wait for a service account that is created at about the same time as its pod, such as `default`
+/// in a new namespace: two seconds in all.
+const ACCOUNT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_ACCOUNT_POLLS: u32 = 40;
+
+/// True once the volume of the credentials exists. Closed without that, the pod gets none.
+pub(in crate::node_agent) type CredentialsReady = watch::Receiver<bool>;
+
+/// Returns the age at which a token is replaced: four fifths of its lifetime, and at most a day.
+pub(super) fn renewal_interval(lifetime: Duration) -> Duration {
+    (lifetime / 5 * 4).min(Duration::from_secs(24 * 3600))
+}
+
+/// Writes the credentials of a pod, and renews them until the task is dropped.
+pub(in crate::node_agent) async fn keep_credentials(
+    context: Context,
+    runtime: Arc<dyn Runtime>,
+    ready: watch::Sender<bool>,
+) {
+    let (shared, pod) = (&context.shared, &context.pod);
+    let Some((host, port)) = &shared.config.api_server else { return };
+    let (mut polls, mut retry_interval) = (0..MAX_ACCOUNT_POLLS, DEPENDENCY_RETRY_INTERVAL);
+    loop {
+        let is_written = *ready.borrow();
+        let token = match request(&context, is_written).await {
+            Ok(None) => return,
+            Ok(token) => token,
+            Err(ApiError::Unavailable(_) | ApiError::Late(_) | ApiError::TooManyRequests { .. }) => {
+                shared.clock.sleep(RETRY_INTERVAL).await;
+                continue;
+            }
+            Err(ApiError::NotFound(_)) if !is_written && polls.next().is_some() => {
+                shared.clock.sleep(ACCOUNT_POLL_INTERVAL).await;
+                continue;
+            }
+            Err(error) if !is_written => {
+                let message = format!("the pod starts without a service account token: {error}");
+                context.record_event(EventRecord::warning("FailedToken", "", message));
+                None
+            }
+            Err(_) => None,
+        };
+        let mut is_current = token.is_some();
+        // A refusal keeps the last token, which may still be valid.
+        if token.is_some() || !is_written {
+            let files = credential_files(pod, token.as_ref(), host, *port);
+            match runtime.prepare_volume(&pod.metadata.uid, CREDENTIALS_VOLUME, &files).await {
+                Ok(()) => ready.send_modify(|ready| *ready = true),
+                Err(error) => {
+                    let message = format!("cannot write the service account token: {error}");
+                    context.record_event(EventRecord::warning("FailedToken", "", message));
+                    if !is_written {
+                        return;
+                    }
+                    is_current = false;
+                }
+            }
+        }
+        shared.clock.sleep(if is_current { renewal_interval(POD_LIFETIME) } else { retry_interval }).await;
+        retry_interval = (retry_interval * 2).min(REJECTED_RETRY_INTERVAL);
+    }
+}
+
+/// Requests a token. Returns `None` if the pod's service account does not want one mounted.
+async fn request(context: &Context, is_mounted: bool) -> Result<Option<Token>, ApiError> {
+    let (client, pod) = (&context.shared.client, &context.pod);
+    if !is_mounted && pod_automounts(pod).is_none() {
+        let account = client.get(&account_of(pod)).await?;
+        if account.typed::<ServiceAccount>().is_some_and(|account| !account_automounts(account)) {
+            return Ok(None);
+        }
+    }
+    client.request_token(&TokenRequest::for_pod(pod, POD_LIFETIME)).await.map(Some)
+}

@@ -1,0 +1,72 @@
+//! Fills Secrets of the type `kubernetes.io/service-account-token` with a token that is valid as
+//! long as the Secret and its service account exist. A Secret that has a token stays unchanged.
+
+use super::api_access::ApiBoard;
+use crate::client::{Part, Write};
+use crate::controllers::{Moment, Outcome, Reconciler};
+use crate::service_account::Claims;
+use crate::snapshot::Snapshot;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use std::sync::Arc;
+use steersman_domain::ports::Change;
+use steersman_domain::{Key, Kind, Resource, Secret, ServiceAccount, Str};
+
+const TYPE: &str = "kubernetes.io/service-account-token";
+const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
+const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
+const TOKEN_KEY: &str = "token";
+
+/// The controller of token Secrets. It does nothing unless the board has a signer.
+#[derive(Clone, Debug)]
+pub struct TokenSecrets(pub Arc<ApiBoard>);
+
+/// Returns the name of the service account whose token a Secret lacks.
+fn wanted_account(secret: &Secret) -> Option<&Str> {
+    let is_open = secret.kind == TYPE && secret.immutable != Some(true) && !secret.metadata.is_deleting();
+    let lacks_token = is_open && secret.data.get(TOKEN_KEY).is_none_or(|token| token.is_empty());
+    secret.metadata.annotations.get(ACCOUNT_NAME).filter(|_| lacks_token)
+}
+
+impl Reconciler for TokenSecrets {
+    fn name(&self) -> &'static str {
+        "serviceaccount-token-controller"
+    }
+
+    fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
+        let Change::Put { after, .. } = change else { return Vec::new() };
+        if after.key.kind == Kind::ServiceAccount {
+            let secrets = snapshot.in_namespace::<Secret>(&after.key.namespace);
+            let waiting = secrets.filter(|secret| wanted_account(secret) == Some(&after.key.name));
+            return waiting.map(|secret| secret.key()).collect();
+        }
+        let is_waiting = after.typed::<Secret>().is_some_and(|secret| wanted_account(secret).is_some());
+        if is_waiting { vec![after.key.clone()] } else { Vec::new() }
+    }
+
+    fn all(&self, snapshot: &Snapshot) -> Vec<Key> {
+        let waiting = snapshot.all::<Secret>().filter(|secret| wanted_account(secret).is_some());
+        waiting.map(|secret| secret.key()).collect()
+    }
+
+    fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
+        let mut outcome = Outcome::default();
+        let Some(secret) = snapshot.get::<Secret>(&key.namespace, &key.name) else { return outcome };
+        let (Some(name), Some(signer)) = (wanted_account(secret), self.0.signer()) else { return outcome };
+        let Some(account) = snapshot.get::<ServiceAccount>(&key.namespace, name) else {
+            outcome.why.push(format!("{key} gets its token once the service account {name} exists"));
+            return outcome;
+        };
+        let mut claims = Claims::new(&account.metadata, secret.metadata.uid.clone(), now.time);
+        claims.objects.secret = Some((&secret.metadata).into());
+        let mut filled = Secret::clone(secret);
+        filled.metadata.annotations.insert(ACCOUNT_UID, account.metadata.uid.0.clone());
+        let data =
+            [(TOKEN_KEY, signer.sign(&claims)), ("ca.crt", signer.authority()), ("namespace", key.namespace.clone())];
+        for (name, value) in data {
+            filled.data.insert(name, STANDARD.encode(value.as_bytes()).into());
+        }
+        outcome.writes.push(Write::Update(Secret::into_object(Arc::new(filled)), Part::Main));
+        outcome
+    }
+}

@@ -1,0 +1,118 @@
+//! Tokens in the volumes of a pod: those that a projected volume requests, and the credentials for
+//! the API that a pod gets without a request. Pure.
+//!
+//! The latter are not added to the pod's spec, as Kubernetes does: an agent of an earlier release
+//! would reject the volume.
+
+use super::error::ConfigError;
+use super::files::{confined_path, mode_bits};
+use crate::service_account::{DEFAULT_LIFETIME, Token, TokenRequest};
+use serde::Deserialize;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use steersman_domain::ports::{CREDENTIALS_KUBECONFIG, CREDENTIALS_VOLUME, Mount, VolumeContent};
+use steersman_domain::{Pod, ServiceAccount, Str, Volume};
+
+const AUTOMOUNT: &str = "automountServiceAccountToken";
+pub(super) const PROJECTION: &str = "serviceAccountToken";
+/// The directory in which clients look for the credentials.
+const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// The same directory on hosts where `/var/run` is a link.
+const RESOLVED_MOUNT_PATH: &str = "/run/secrets/kubernetes.io/serviceaccount";
+
+/// Returns whether a pod wants credentials, or `None` if its service account decides.
+pub fn pod_automounts(pod: &Pod) -> Option<bool> {
+    pod.spec.extra.get(AUTOMOUNT).and_then(|value| value.parse().ok())
+}
+
+/// Returns whether the pods of a service account get credentials by default.
+pub fn account_automounts(account: &ServiceAccount) -> bool {
+    account.extra.get(AUTOMOUNT) != Some("false")
+}
+
+/// Returns the files with which a program in a pod reaches the API at a host and port. Without a
+/// token there is only the name of the namespace.
+pub fn credential_files(pod: &Pod, token: Option<&Token>, host: &str, port: u16) -> VolumeContent {
+    let namespace = pod.metadata.namespace.as_str();
+    let file = |name: &str, text: &str| (PathBuf::from(name), text.as_bytes().to_vec(), mode_bits(None));
+    let server = if host.contains(':') { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") };
+    // Clients resolve the paths relative to the kubeconfig.
+    let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "current-context": "pod",
+        "clusters": [{"name": "pod", "cluster": {"server": server, "certificate-authority": "ca.crt"}}],
+        "users": [{"name": "pod", "user": {"tokenFile": "token"}}],
+        "contexts": [{"name": "pod", "context": {"cluster": "pod", "user": "pod", "namespace": namespace}}]});
+    let mut files = vec![file("namespace", namespace)];
+    if let Some(token) = token {
+        let kubeconfig = file(CREDENTIALS_KUBECONFIG, &kubeconfig.to_string());
+        files.extend([file("token", &token.text), file("ca.crt", &token.authority), kubeconfig]);
+    }
+    // On disk, beside the key of the node: a tmpfs for each pod would slow down every later start.
+    VolumeContent::Files { files, secret: false }
+}
+
+/// Returns the mount of the credentials, unless one of a container's own mounts takes its place or
+/// prevents the creation of its directory.
+pub fn credential_mount(own: &[Mount]) -> Option<Mount> {
+    let conflicts = |mount: &Mount| {
+        [MOUNT_PATH, RESOLVED_MOUNT_PATH]
+            .map(Path::new)
+            .iter()
+            .any(|path| mount.path.starts_with(path) || mount.read_only && path.starts_with(&mount.path))
+    };
+    let volume = Str::new_static(CREDENTIALS_VOLUME);
+    let mount = Mount { volume, path: MOUNT_PATH.into(), sub_path: PathBuf::new(), read_only: true };
+    (!own.iter().any(conflicts)).then_some(mount)
+}
+
+/// A token that a projected volume requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenFile {
+    /// The token to request.
+    pub request: TokenRequest,
+    /// Path in the volume.
+    pub path: PathBuf,
+    /// Mode of the file.
+    pub mode: u32,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Projection {
+    audience: Str,
+    expiration_seconds: Option<u64>,
+    path: Str,
+}
+
+/// Returns the tokens of a volume, which [`volume_content`](super::volume_content) leaves out.
+pub fn token_files(pod: &Pod, volume: &Volume) -> Result<Vec<TokenFile>, ConfigError> {
+    let Some(projected) = &volume.projected else { return Ok(Vec::new()) };
+    let file = |json: &str| {
+        let Projection { audience, expiration_seconds, path } =
+            serde_json::from_str(json).map_err(|error| ConfigError(format!("invalid {PROJECTION}: {error}")))?;
+        let mut request = TokenRequest::for_pod(pod, expiration_seconds.map_or(DEFAULT_LIFETIME, Duration::from_secs));
+        request.audiences.extend(Some(audience).filter(|audience| !audience.is_empty()));
+        Ok(TokenFile { request, path: confined_path(&path)?, mode: mode_bits(projected.default_mode) })
+    };
+    projected.sources.iter().filter_map(|source| source.extra.get(PROJECTION)).map(file).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_mounts_of_a_container_take_precedence() {
+        for (path, read_only, is_mounted) in [
+            ("/data", true, true),
+            ("/var/run", false, true),
+            ("/var/run/secrets/tokens", true, true),
+            ("/run", true, false),
+            (MOUNT_PATH, false, false),
+            ("/var/run/secrets/kubernetes.io/serviceaccount/token", true, false),
+        ] {
+            let own = Mount { volume: "v".into(), path: path.into(), sub_path: PathBuf::new(), read_only };
+            assert_eq!(credential_mount(&[own]).is_some(), is_mounted, "{path}");
+        }
+    }
+}
