@@ -4,5 +4,6 @@
 #[doc(hidden)]
 pub use steersman_http::*;
 pub use steersman_http::{
-    Body, ClientError, HttpApi, InvalidToken, JoinToken, RemoteClient, RemoteConfig, TokenTable, User, pki,
+    AuditError, AuditLog, AuditOptions, Body, ClientError, HttpApi, InvalidToken, JoinToken, RemoteClient,
+    RemoteConfig, TokenTable, User, pki,
 };

@@ -1,9 +1,10 @@
 //! From a request to its response: authentication, routing, access rules, the handler, and the
 //! encoding of the response. The handlers are in the tables of [`routing`](crate::routing).
 
+use crate::audit::Record;
 use crate::auth::attributes::verb;
 use crate::auth::pki::Peer;
-use crate::auth::user::{Identity, User, bearer};
+use crate::auth::user::User;
 use crate::routing::endpoint::{Endpoint, has_method};
 use crate::routing::endpoints::{Route, counter_index, route};
 use crate::routing::path::PathParams;
@@ -48,9 +49,11 @@ impl ApiService {
         let (requests, clock) = (self.requests(), self.api().clock());
         let (started, in_flight) = (clock.monotonic(), requests.start_request(metric_labels));
         let mut warnings = Vec::new();
-        let mut response = match Box::pin(self.dispatch(route, &parts, body, &mut warnings)).await {
-            Ok(response) => response,
-            Err(failure) => failure.response(),
+        let mut record = self.start_record(route.as_ref(), &parts, watch);
+        let result = Box::pin(self.dispatch(route, &parts, body, &mut warnings, &mut record)).await;
+        let mut response = match record {
+            Some(record) => Box::pin(record.finish(result)).await,
+            None => result.unwrap_or_else(|failure| failure.response()),
         };
         response = match (framing, handshake) {
             (None, _) => encode_response(&parts.headers, response).await,
@@ -79,10 +82,13 @@ impl ApiService {
         parts: &Parts,
         body: Body,
         warnings: &mut Vec<String>,
+        record: &mut Option<Box<Record>>,
     ) -> Result<Response<Body>, Failure> {
-        let identity = match &route {
-            Some(Route::Endpoint(endpoint, _)) if endpoint.access.is_public() => Identity::anonymous(),
-            _ => self.authenticate(parts).await?,
+        let identity = self.authenticate(route.as_ref(), parts, record).await?;
+        let _seats = self.take_seats(route.as_ref(), parts, &identity.user).await?;
+        let body = match record {
+            Some(record) => record.read_body(&parts.method, body).await?,
+            None => body,
         };
         let format = negotiate::format(&parts.headers);
         let call = Call {
@@ -106,15 +112,6 @@ impl ApiService {
             Some(Route::Object(address)) => call.object_or_subresource(&address, body).await,
         }
     }
-
-    /// Returns the user of a request, or the user that it impersonates.
-    async fn authenticate(&self, parts: &Parts) -> Result<Identity, Failure> {
-        let user = match parts.extensions.get::<User>() {
-            Some(user) => user.clone(),
-            None => bearer(&parts.headers, &self.config().tokens)?.ok_or_else(Failure::unauthorized)?,
-        };
-        self.identity(user, &parts.headers).await
-    }
 }
 
 impl Handler for ApiService {
@@ -132,14 +129,13 @@ impl Handler for ApiService {
 impl Call<'_> {
     /// Applies the rules in an endpoint's row, then calls its handler.
     async fn endpoint(self, endpoint: &Endpoint, path: PathParams, body: Body) -> Result<Response<Body>, Failure> {
-        let access = &endpoint.access;
-        if access.precedes_method() {
-            access.check(self.user, &path)?;
+        let is_supported = has_method(endpoint.methods, self.method);
+        if is_supported || endpoint.access.precedes_method() {
+            self.authorize_endpoint(endpoint, &path).await?;
         }
-        if !has_method(endpoint.methods, self.method) {
+        if !is_supported {
             return Err(Failure::method_not_allowed());
         }
-        access.check(self.user, &path)?;
         (endpoint.handler)(self, path, body).await
     }
 

@@ -15,28 +15,43 @@ use tokio::sync::Mutex;
 /// Parsed objects by namespace and name.
 pub(crate) type Objects<T> = BTreeMap<(Str, Str), Arc<T>>;
 
+/// A collection of parsed objects that is updated one object at a time.
+pub(crate) trait Index<T>: Clone + Default {
+    /// Replaces or removes the object with a namespace and name.
+    fn set(&mut self, name: (Str, Str), object: Option<Arc<T>>);
+}
+
+impl<T> Index<T> for Objects<T> {
+    fn set(&mut self, name: (Str, Str), object: Option<Arc<T>>) {
+        match object {
+            Some(object) => self.insert(name, object),
+            None => self.remove(&name),
+        };
+    }
+}
+
 /// The parsed objects of one dynamic kind. Each revision of an object is parsed once.
-pub(crate) struct Informer<T> {
+pub(crate) struct Informer<T, I = Objects<T>> {
     kind: &'static DynamicKind,
     /// Returns `None` for objects that have no effect.
     parse: fn(&Stored) -> Option<T>,
-    state: Mutex<Option<State<T>>>,
+    state: Mutex<Option<State<I>>>,
 }
 
-struct State<T> {
-    objects: Arc<Objects<T>>,
+struct State<I> {
+    objects: Arc<I>,
     changes: Box<dyn WatchStream>,
     /// Revision up to which `objects` is complete.
     revision: Revision,
 }
 
-impl<T> Informer<T> {
+impl<T, I: Index<T>> Informer<T, I> {
     pub(crate) fn new(kind: &'static DynamicKind, parse: fn(&Stored) -> Option<T>) -> Self {
         Informer { kind, parse, state: Mutex::new(None) }
     }
 
     /// Returns the objects as this server knows them. The pointer stays the same until one changes.
-    pub(crate) async fn get(&self, api: &Api) -> Result<Arc<Objects<T>>, ApiError> {
+    pub(crate) async fn get(&self, api: &Api) -> Result<Arc<I>, ApiError> {
         let mut state = self.state.lock().await;
         let newest = api.local_revision().await?;
         if let Some(state) = state.as_mut()
@@ -48,16 +63,17 @@ impl<T> Informer<T> {
         Ok(state.insert(Box::pin(self.load(api)).await?).objects.clone())
     }
 
-    async fn load(&self, api: &Api) -> Result<State<T>, ApiError> {
+    async fn load(&self, api: &Api) -> Result<State<I>, ApiError> {
         let selection = Selection { scope: self.kind.scope(), ..Selection::default() };
         let page = api.list_page(&selection, &PageQuery { cached: true, ..PageQuery::default() }).await?;
-        let parsed = page.items.iter().filter_map(|stored| Some((name_of(stored), Arc::new((self.parse)(stored)?))));
-        let objects = Arc::new(parsed.collect());
-        Ok(State { objects, changes: api.watch(&selection, page.revision).await?, revision: page.revision })
+        let changes = api.watch(&selection, page.revision).await?;
+        let mut objects = I::default();
+        page.items.iter().for_each(|stored| objects.set(name_of(stored), (self.parse)(stored).map(Arc::new)));
+        Ok(State { objects: Arc::new(objects), changes, revision: page.revision })
     }
 
     /// Applies the changes up to a revision. Returns false if the watch does not have them.
-    fn catch_up(&self, state: &mut State<T>, newest: Revision) -> bool {
+    fn catch_up(&self, state: &mut State<I>, newest: Revision) -> bool {
         while state.revision < newest && state.changes.progress() < newest {
             let Some(Ok(changes)) = state.changes.next().now_or_never() else { return false };
             let objects = Arc::make_mut(&mut state.objects);
@@ -66,10 +82,7 @@ impl<T> Informer<T> {
                     Change::Put { after, .. } => (after, (self.parse)(after)),
                     Change::Delete { last, .. } => (last, None),
                 };
-                match parsed {
-                    Some(parsed) => objects.insert(name_of(stored), Arc::new(parsed)),
-                    None => objects.remove(&name_of(stored)),
-                };
+                objects.set(name_of(stored), parsed.map(Arc::new));
             }
         }
         // A store that has lost writes goes back to an earlier revision.

@@ -4,10 +4,13 @@
 // `pki` (CA, server and client certificates, kubeconfig) and `serve` (TLS listener loop) do not
 // depend on Kubernetes types; all other modules do.
 
+mod audit;
 pub mod auth;
 pub mod client;
 mod deprecated;
 mod dispatch;
+mod fair_queues;
+mod gate;
 pub(crate) mod handlers;
 mod informer;
 pub mod k4s;
@@ -19,6 +22,7 @@ mod service;
 pub mod tunnel;
 pub(crate) mod wire;
 
+pub use crate::audit::{AuditError, AuditLog, AuditOptions};
 pub use crate::auth::join::{InvalidToken, JoinToken, Joins, create_join_token};
 pub use crate::auth::user::{TokenTable, User};
 pub use crate::client::peers::Peers;

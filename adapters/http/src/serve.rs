@@ -216,6 +216,7 @@ async fn serve_connection<H: Handler>(
     permit: Permit,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     stream.set_nodelay(true)?;
+    let source = stream.peer_addr()?;
     let (mut stream, handler) = match accept_tls(stream, router).await? {
         (stream, SniTarget::Api(handler)) => (stream, handler),
         (stream, SniTarget::Other(sni_handler)) => {
@@ -231,6 +232,7 @@ async fn serve_connection<H: Handler>(
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (handler, peer) = (handler.clone(), peer.clone());
         request.extensions_mut().insert(permit.clone());
+        request.extensions_mut().insert(source);
         async move { Ok::<_, Infallible>(handler.handle(peer, request).await) }
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());

@@ -1,9 +1,13 @@
 //! State of the API service, and the request that handlers work on.
 
+use crate::audit::AuditLog;
 use crate::auth::pki::Authority;
+use crate::auth::rbac::Rbac;
 use crate::auth::references::References;
+use crate::auth::tokens::Tokens;
 use crate::auth::user::{Identity, TokenTable, User};
 use crate::client::peers::Peers;
+use crate::fair_queues::FairQueues;
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
@@ -64,6 +68,10 @@ pub(crate) struct Shared {
     ready: AtomicBool,
     stop: watch::Sender<bool>,
     references: References,
+    rbac: Rbac,
+    tokens: Arc<Tokens>,
+    queues: FairQueues,
+    audit_log: OnceLock<Arc<AuditLog>>,
     requests: Arc<Requests>,
     node_metrics: NodeMetrics,
     remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
@@ -82,6 +90,8 @@ impl ApiService {
     /// Creates a service that is ready immediately; see [`ApiService::set_ready`].
     pub fn new(api: Arc<Api>, config: ServiceConfig) -> Self {
         api.set_field_tracker(Box::new(UpdateTracker(None)));
+        let tokens = Arc::new(Tokens::new(config.authority.clone(), api.entropy().clone()));
+        api.set_token_signer(tokens.clone());
         let (stop, _) = watch::channel(false);
         ApiService(Arc::new(Shared {
             api,
@@ -89,6 +99,10 @@ impl ApiService {
             ready: AtomicBool::new(true),
             stop,
             references: References::default(),
+            rbac: Rbac::default(),
+            tokens,
+            queues: FairQueues::default(),
+            audit_log: OnceLock::new(),
             requests: Arc::default(),
             node_metrics: NodeMetrics::default(),
             remote_workers: OnceLock::new(),
@@ -123,6 +137,34 @@ impl ApiService {
     /// Returns the index of the objects that the pods of each node refer to.
     pub(crate) fn references(&self) -> &References {
         &self.0.references
+    }
+
+    pub(crate) fn rbac(&self) -> &Rbac {
+        &self.0.rbac
+    }
+
+    /// Returns the key of the service accounts' tokens.
+    pub(crate) fn tokens(&self) -> &Tokens {
+        &self.0.tokens
+    }
+
+    /// Limits the requests that run at once; a list counts as ten. Default: 600. One user gets at
+    /// most half, and nodes and servers are not limited.
+    pub fn set_max_requests(&self, requests: usize) {
+        self.0.queues.set_capacity(requests);
+    }
+
+    pub(crate) fn queues(&self) -> &FairQueues {
+        &self.0.queues
+    }
+
+    /// Records requests in a log from now on. Later calls have no effect.
+    pub fn set_audit_log(&self, log: Arc<AuditLog>) {
+        self.0.audit_log.get_or_init(|| log);
+    }
+
+    pub(crate) fn audit_log(&self) -> Option<&Arc<AuditLog>> {
+        self.0.audit_log.get()
     }
 
     pub(crate) fn requests(&self) -> &Arc<Requests> {

@@ -1,18 +1,27 @@
 //! Publishes the API endpoints to the controllers, so that programs in pods can find the API and
-//! verify its certificate.
+//! verify its certificate, and applies the settings for requests.
 
-use super::ApiEndpoint;
 use super::addresses::advertised_url;
 use super::core::Core;
+use super::{ApiEndpoint, ClusterBuilder};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 use steersman_application::controllers::cluster::api_access::ApiAccess;
 use steersman_domain::Str;
 use steersman_domain::ports::{Member, Task};
+use steersman_http::ApiService;
 use steersman_http::auth::pki::Authority;
 
 /// Interval between lookups of the server addresses.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Sets the audit log and the request limit of a service, and gives its signer to the controllers.
+pub(super) fn with_access_control(service: ApiService, options: &ClusterBuilder, core: &Core) -> ApiService {
+    options.audit_log.iter().for_each(|log| service.set_audit_log(log.clone()));
+    options.max_requests.into_iter().for_each(|requests| service.set_max_requests(requests));
+    core.api.token_signer().into_iter().for_each(|signer| core.api_access.set_signer(signer.clone()));
+    service
+}
 
 /// The API endpoint of this server.
 #[derive(Clone, Debug)]

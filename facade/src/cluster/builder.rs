@@ -16,7 +16,7 @@ use steersman_domain::Str;
 use steersman_domain::ports::Store;
 #[cfg(feature = "raft")]
 use steersman_http::JoinToken;
-use steersman_http::TokenTable;
+use steersman_http::{AuditLog, TokenTable};
 
 /// Configures and starts a [`Cluster`](super::Cluster).
 #[derive(Clone, Debug)]
@@ -52,6 +52,8 @@ pub struct ClusterBuilder {
     pub(super) functions: Registry,
     pub(super) functions_on: Option<tokio::runtime::Handle>,
     pub(super) tokens: TokenTable,
+    pub(super) audit_log: Option<Arc<AuditLog>>,
+    pub(super) max_requests: Option<usize>,
     /// The server to join, and the join token.
     #[cfg(feature = "raft")]
     pub(super) join: Option<(String, Option<JoinToken>)>,
@@ -94,6 +96,8 @@ impl ClusterBuilder {
             functions: Registry::new(),
             functions_on: None,
             tokens: TokenTable::default(),
+            audit_log: None,
+            max_requests: None,
             #[cfg(feature = "raft")]
             join: None,
             #[cfg(feature = "raft")]
@@ -308,6 +312,21 @@ impl ClusterBuilder {
     #[must_use]
     pub fn tokens(mut self, tokens: TokenTable) -> Self {
         self.tokens = tokens;
+        self
+    }
+
+    /// Records the requests to the HTTP API in a log. By default there is none.
+    #[must_use]
+    pub fn audit_log(mut self, log: AuditLog) -> Self {
+        self.audit_log = Some(Arc::new(log));
+        self
+    }
+
+    /// Limits the HTTP requests that run at once; a list counts as ten. By default 600. One user
+    /// gets at most half, and nodes and servers are not limited.
+    #[must_use]
+    pub fn max_requests(mut self, requests: usize) -> Self {
+        self.max_requests = Some(requests);
         self
     }
 

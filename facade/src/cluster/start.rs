@@ -2,7 +2,7 @@
 
 #[cfg(feature = "postgres")]
 use super::Storage;
-use super::access::EndpointPublisher;
+use super::access::{EndpointPublisher, with_access_control};
 use super::addresses::{advertised_url, host_address};
 use super::backup::StoreAdmin;
 use super::core::{Core, CorePorts};
@@ -91,7 +91,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         tokens: options.tokens.clone(),
         ..ServiceConfig::default()
     };
-    let service = functions.api_service(core.api.clone(), config);
+    let service = with_access_control(functions.api_service(core.api.clone(), config), &options, &core);
     let opened = socket.zip(authority.as_ref()).map(|(socket, authority)| {
         open(&options, &core, data_dir.as_ref(), &service, authority, socket, &mut certificates)
     });

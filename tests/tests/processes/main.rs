@@ -1,5 +1,6 @@
 //! Process lifecycle under failures: under load, after SIGKILL, and when `steer` itself crashes.
 
+mod access;
 mod background;
 mod backups;
 mod dns;

@@ -1,5 +1,6 @@
 //! The API through its in-process service, on the in-memory store and with a manual clock.
 
+mod access;
 mod apply;
 mod bodies;
 mod discovery;

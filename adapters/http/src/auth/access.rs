@@ -12,6 +12,20 @@ pub(crate) struct Access {
     /// Message in which `{user}` stands for the user's name, and `{node}` for the node in the path.
     denial_message: &'static str,
     precedes_method: bool,
+    equivalent: Equivalent,
+}
+
+/// The permission by which RBAC admits further users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Equivalent {
+    /// No role admits a user.
+    Nothing,
+    /// The method on the path, in `nonResourceURLs`.
+    Path,
+    /// This verb on all resources in the whole cluster.
+    Everything(&'static str),
+    /// The verb of the request on the resource in the endpoint's label.
+    Resource,
 }
 
 /// Groups of users.
@@ -23,7 +37,7 @@ pub(crate) enum Users {
     Authenticated,
     /// Users that the handler admits.
     HandlerDecides,
-    /// Members of `system:masters`.
+    /// Members of `system:masters`, and users with a role such as `cluster-admin`.
     Masters,
     /// Users who may read objects of every kind.
     Readers,
@@ -46,13 +60,36 @@ impl Access {
     /// The handler decides, because the rule depends on more than the path. Self-reviews of the
     /// path deny access to all but `system:masters`.
     pub(crate) const HANDLER: Access = Access::only(Users::HandlerDecides, "");
+    /// The endpoint is authorized like an object, as the resource in its label.
+    pub(crate) const RESOURCE: Access =
+        Access { equivalent: Equivalent::Resource, ..Access::only(Users::Masters, "User {user} has no role for this") };
     /// Only the agent of the node in the path has access.
     pub(crate) const NODE: Access =
         Access::only(Users::NodeInPath, "User {user} is not the agent of node {node}").on_every_method();
 
     /// Returns a rule for these users. All others get 403 with `denial_message`.
     pub(crate) const fn only(users: Users, denial_message: &'static str) -> Self {
-        Access { users, denial_message, precedes_method: false }
+        let equivalent = match users {
+            Users::Masters => Equivalent::Everything("*"),
+            Users::Readers => Equivalent::Everything("list"),
+            Users::Monitoring => Equivalent::Path,
+            Users::Anyone
+            | Users::Authenticated
+            | Users::HandlerDecides
+            | Users::Nodes
+            | Users::NodeInPath
+            | Users::JoiningServers => Equivalent::Nothing,
+        };
+        Access { users, denial_message, precedes_method: false, equivalent }
+    }
+
+    /// Admits users by their groups only.
+    pub(crate) const fn without_rbac(self) -> Self {
+        Access { equivalent: Equivalent::Nothing, ..self }
+    }
+
+    pub(crate) fn equivalent(&self) -> Equivalent {
+        self.equivalent
     }
 
     /// Checks the rule before the method: without access, a method that the endpoint lacks gets 403
@@ -71,7 +108,7 @@ impl Access {
         self.users == Users::Anyone
     }
 
-    /// Returns whether a user has access, whatever the handler decides.
+    /// Returns whether the groups of a user give access, whatever the handler decides.
     pub(crate) fn allows(&self, user: &User, path: &PathParams) -> bool {
         match self.users {
             Users::Anyone | Users::Authenticated => true,

@@ -21,6 +21,11 @@ pub(crate) fn verb(method: &Method, named: bool, watch: bool) -> &'static str {
     }
 }
 
+/// Returns whether a subresource connects the client to a pod, instead of reading or writing objects.
+pub(crate) fn is_stream(subresource: &str) -> bool {
+    matches!(subresource.split('/').next(), Some("exec" | "attach" | "portforward" | "proxy" | "ask" | "send"))
+}
+
 /// Authorization attributes of a request. Empty strings mean all, or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attributes<'a> {
@@ -38,12 +43,14 @@ pub(crate) struct Attributes<'a> {
 impl<'a> Attributes<'a> {
     /// Returns the attributes of a request to an address.
     pub(crate) fn of(verb: &'a str, address: &'a Address, query: &Query<'_>) -> Self {
+        // A namespace counts as part of itself, so that a RoleBinding in it can grant access to it.
+        let namespace = if address.kind == Kind::Namespace { &address.name } else { &address.namespace };
         Attributes {
             verb,
             group: address.wire.group,
             resource: address.wire.plural,
-            subresource: &address.subresource,
-            namespace: address.namespace.as_deref().unwrap_or_default(),
+            subresource: address.subresource.split('/').next().unwrap_or_default(),
+            namespace: namespace.as_deref().unwrap_or_default(),
             name: address.name.as_deref().unwrap_or_default(),
             // An invalid selector selects nothing here. The request is rejected later, when the
             // selector is used.

@@ -1,15 +1,18 @@
-//! Authorization by the groups of a user:
+//! Authorization by the groups of a user, then by RBAC:
 //!
 //! - `system:masters` may do everything.
 //! - `steersman:viewers` may read everything except Secrets.
 //! - Node agents (`system:nodes`, `system:node:NAME`) may access what their node needs and nothing
 //!   of other nodes, see `node`.
-//! - All other users may read discovery and review their own access.
+//! - All users may read discovery, review their own access, and do what their roles allow.
 
+mod endpoint;
+mod escalation;
 mod impersonate;
 mod node;
 
-use crate::auth::attributes::{Attributes, Decision, verb};
+use crate::auth::attributes::{Attributes, Decision, is_stream, verb};
+use crate::auth::rbac::{self, Permission};
 use crate::auth::user::{User, VIEWERS};
 use crate::routing::route::Address;
 use crate::service::{ApiService, Call};
@@ -18,9 +21,28 @@ use node::Verdict;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::{Key, Kind, Object, PersistentVolume, Pod};
 
+/// Reason of a decision by RBAC. Reviews replace it with the binding.
+pub(crate) const BY_RBAC: &str = "a role allows it";
+
 impl ApiService {
     /// Authorizes a request. Objects to be stored are checked later, see [`Call::guard_write`].
     pub(crate) async fn decide(&self, user: &User, attrs: &Attributes<'_>) -> Result<Decision, Failure> {
+        if attrs.group == rbac::GROUP {
+            self.rbac().ensure_defaults(self.api()).await;
+        }
+        let decision = self.decide_by_group(user, attrs).await?;
+        if matches!(decision, Decision::Allowed(_)) {
+            return Ok(decision);
+        }
+        let policy = self.rbac().policy(self.api()).await?;
+        let allows = |attrs: &Attributes<'_>| policy.find(user, attrs.namespace, Permission::of(attrs)).is_some();
+        // Roles written for Kubernetes do not name these subresources.
+        let describes_object = attrs.verb == "get" && matches!(attrs.subresource, "explain" | "history");
+        let is_allowed = allows(attrs) || describes_object && allows(&Attributes { subresource: "", ..attrs.clone() });
+        Ok(if is_allowed { Decision::Allowed(BY_RBAC) } else { decision })
+    }
+
+    async fn decide_by_group(&self, user: &User, attrs: &Attributes<'_>) -> Result<Decision, Failure> {
         if user.is_master() {
             return Ok(Decision::Allowed("members of system:masters may do everything"));
         }
@@ -32,6 +54,9 @@ impl ApiService {
         if user.can_read() && matches!(attrs.verb, "get" | "list" | "watch") {
             return Ok(match attrs.resource {
                 "secrets" => Decision::Denied(format!("members of {VIEWERS} may not read secrets")),
+                _ if is_stream(attrs.subresource) => {
+                    Decision::Denied(format!("members of {VIEWERS} may not connect to pods"))
+                }
                 _ => Decision::Allowed("members of steersman:viewers may read everything but secrets"),
             });
         }
@@ -95,9 +120,10 @@ impl Call<'_> {
         }
     }
 
-    /// Rejects writes that a node agent may not make. An update is pinned to the revision that it
+    /// Rejects roles that grant too much, and writes that a node agent may not make. Its update is pinned to the revision that it
     /// was checked against.
     pub(crate) async fn guard_write(&self, address: &Address, object: &mut Object) -> Result<(), Failure> {
+        self.guard_escalation(object).await?;
         if self.user.node().is_none() || !is_node_restricted(address.kind) {
             return Ok(());
         }
@@ -117,7 +143,7 @@ impl Call<'_> {
         self.guard_change(address, object, old.as_ref().map(|old| &old.object))
     }
 
-    /// Like [`Call::guard_write`], for a write that commits only if `old` is the stored object.
+    /// Like [`Call::guard_write`] without the check of roles, for a write that commits only if `old` is the stored object.
     pub(crate) fn guard_change(&self, address: &Address, new: &Object, old: Option<&Object>) -> Result<(), Failure> {
         let Some(node) = self.user.node() else { return Ok(()) };
         let verb = verb(self.method, address.name.is_some(), false);

@@ -5,5 +5,7 @@ pub(crate) mod attributes;
 pub(crate) mod authorizer;
 pub(crate) mod join;
 pub mod pki;
+pub(crate) mod rbac;
 pub(crate) mod references;
+pub(crate) mod tokens;
 pub(crate) mod user;

@@ -171,6 +171,13 @@ impl Authority {
         fingerprint(&self.certificate)
     }
 
+    /// Returns a secret that all servers of the cluster share. It reveals nothing about the key of
+    /// the CA, or about the secret for another purpose.
+    pub(crate) fn derive_secret(&self, purpose: &str) -> [u8; 32] {
+        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, purpose.as_bytes());
+        Sha256::digest(ring::hmac::sign(&key, &self.issuer.key().serialize_der())).into()
+    }
+
     /// Returns a root store that trusts only this CA.
     ///
     /// # Errors

@@ -5,7 +5,9 @@ use crate::auth::pki::{JOINING, Peer};
 use crate::wire::error::Failure;
 use crate::wire::websocket;
 use http::{HeaderMap, header};
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,6 +20,9 @@ const MONITORING: &str = "system:monitoring";
 const NODE_PREFIX: &str = "system:node:";
 pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 pub(crate) const UNAUTHENTICATED: &str = "system:unauthenticated";
+pub(crate) const SERVICE_ACCOUNTS: &str = "system:serviceaccounts";
+/// The user as which a server calls the others.
+pub(crate) const SERVER: &str = "steersman-server";
 pub(crate) const ANONYMOUS: &str = "system:anonymous";
 
 /// The authenticated user of a request.
@@ -78,6 +83,19 @@ impl User {
         self.is_in_group(JOINING)
     }
 
+    /// Returns whether the user is another server of the cluster, or about to become one.
+    pub(crate) fn is_server(&self) -> bool {
+        &*self.name == SERVER && self.is_master() || self.is_joining()
+    }
+
+    /// Returns the user with the group `system:authenticated`, unless it is anonymous.
+    pub(crate) fn authenticated(&self) -> User {
+        if self.is_in_group(AUTHENTICATED) || self.is_in_group(UNAUTHENTICATED) {
+            return self.clone();
+        }
+        User { name: self.name.clone(), groups: self.groups.iter().cloned().chain([AUTHENTICATED.into()]).collect() }
+    }
+
     /// Returns the `Forbidden` error for a request.
     pub(crate) fn forbidden(&self, attrs: &Attributes<'_>, reason: &str) -> Failure {
         let qualified = if attrs.group.is_empty() {
@@ -123,6 +141,18 @@ impl Identity {
     pub(crate) fn anonymous() -> Self {
         User::new(ANONYMOUS, &[UNAUTHENTICATED]).into()
     }
+
+    /// Returns the identity as a `UserInfo` of Kubernetes.
+    pub(crate) fn info(&self) -> Value {
+        let mut info = json!({"username": self.user.name, "groups": self.user.authenticated().groups});
+        if !self.uid.is_empty() {
+            info["uid"] = json!(self.uid);
+        }
+        if !self.extra.is_empty() {
+            info["extra"] = json!(self.extra);
+        }
+        info
+    }
 }
 
 impl From<User> for Identity {
@@ -141,7 +171,7 @@ impl TokenTable {
         TokenTable(Arc::new(tokens.into_iter().map(|(token, user)| (hash(&token), user)).collect()))
     }
 
-    fn find(&self, token: &str) -> Option<&User> {
+    pub(crate) fn find(&self, token: &str) -> Option<&User> {
         self.0.get(&hash(token))
     }
 }
@@ -150,17 +180,13 @@ fn hash(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
 }
 
-/// Returns the user of the request's bearer token, or `None` if it has none.
-pub(crate) fn bearer(headers: &HeaderMap, tokens: &TokenTable) -> Result<Option<User>, Failure> {
+/// Returns the bearer token of a request.
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let Some(value) = headers.get(header::AUTHORIZATION) else {
-        let Some(token) = websocket::bearer_token(headers) else { return Ok(None) };
-        return tokens.find(&token).cloned().map(Some).ok_or_else(Failure::unauthorized);
+        return websocket::bearer_token(headers).map(Cow::Owned);
     };
-    let token = value.to_str().ok().and_then(|v| v.split_once(' ')).filter(|(s, _)| s.eq_ignore_ascii_case("bearer"));
-    match token.and_then(|(_, token)| tokens.find(token.trim())) {
-        Some(user) => Ok(Some(user.clone())),
-        None => Err(Failure::unauthorized()),
-    }
+    let (scheme, token) = value.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then_some(token.trim().into())
 }
 
 #[cfg(test)]
@@ -181,11 +207,11 @@ mod tests {
         let with = |value: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::AUTHORIZATION, header::HeaderValue::from_static(value));
-            bearer(&headers, &table)
+            bearer(&headers).and_then(|token| table.find(&token).cloned())
         };
-        assert_eq!(with("Bearer secret"), Ok(Some(User::master("ci"))));
-        assert!(with("Bearer wrong").is_err() && with("Basic secret").is_err());
-        assert_eq!(bearer(&HeaderMap::new(), &table), Ok(None));
+        assert_eq!(with("Bearer secret"), Some(User::master("ci")));
+        assert!(with("Bearer wrong").is_none() && with("Basic secret").is_none());
+        assert_eq!(bearer(&HeaderMap::new()), None);
         assert!(!format!("{table:?}").contains("secret"));
     }
 }

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use steersman_application::client::ApiError;
+use steersman_domain::Str;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -42,6 +43,8 @@ struct OpenConnection {
 
 pub(super) struct Connection {
     pub(super) servers: ServerPool,
+    /// CA certificate of the servers as PEM; empty while a node joins.
+    pub(super) authority: Str,
     tls: RwLock<Arc<ClientConfig>>,
     token: Option<HeaderValue>,
     open: Mutex<Option<OpenConnection>>,
@@ -93,7 +96,9 @@ pub(super) fn tls(roots: RootCertStore, identity: Option<&Identity>) -> Result<C
 impl Connection {
     pub(super) fn new(config: &RemoteConfig) -> Result<Self, ClientError> {
         let roots = pki::roots(&config.authority).map_err(|e| ClientError::Tls(e.to_string()))?;
-        Self::with_tls(&config.server, tls(roots, config.identity.as_ref())?, config.token.as_deref())
+        let connection =
+            Self::with_tls(&config.server, tls(roots, config.identity.as_ref())?, config.token.as_deref())?;
+        Ok(Connection { authority: config.authority.as_str().into(), ..connection })
     }
 
     pub(super) fn with_tls(server: &str, tls: ClientConfig, token: Option<&str>) -> Result<Self, ClientError> {
@@ -109,7 +114,14 @@ impl Connection {
             }
         };
         let tls = RwLock::new(Arc::new(tls));
-        Ok(Connection { servers, tls, token, open: Mutex::new(None), failures: AtomicUsize::new(0) })
+        Ok(Connection {
+            servers,
+            authority: Str::default(),
+            tls,
+            token,
+            open: Mutex::new(None),
+            failures: AtomicUsize::new(0),
+        })
     }
 
     /// Uses this TLS configuration for new connections. An established connection stays open.

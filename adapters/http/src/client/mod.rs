@@ -13,6 +13,7 @@ mod renew;
 mod retry;
 mod servers;
 mod status;
+mod token;
 mod watch;
 
 use crate::auth::pki::Identity;
@@ -36,6 +37,7 @@ use std::time::Duration;
 use steersman_application::client::{
     ApiError, Client, DeleteOptions, Part, Propagation, Selection, Write, WriteOptions,
 };
+use steersman_application::service_account::{Token, TokenRequest};
 use steersman_domain::meter::MetricsSnapshot;
 use steersman_domain::ports::{ListPage, LogStream, WatchStream};
 use steersman_domain::{Key, Kind, Object, Revision, Stored};
@@ -322,6 +324,12 @@ struct ListMeta {
 
 #[async_trait::async_trait]
 impl Client for RemoteClient {
+    async fn request_token(&self, request: &TokenRequest) -> Result<Token, ApiError> {
+        let (key, body) = (&request.account, token::encode(request));
+        let response = self.exchange(Method::POST, &format!("{}/token", paths::object(key)), body.into(), key).await?;
+        token::decode(&response, self.0.authority.clone())
+    }
+
     async fn leave_server(&self) {
         self.0.fail_over().await;
     }

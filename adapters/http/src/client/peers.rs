@@ -1,6 +1,7 @@
 //! Clients of the other servers of the cluster.
 
 use crate::auth::pki::{Authority, Identity, PkiError};
+use crate::auth::user::SERVER;
 use crate::client::{ClientError, RemoteClient, RemoteConfig};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,7 +29,7 @@ impl std::fmt::Debug for Peers {
 
 /// Returns the client certificate for requests to other servers.
 fn client_identity(authority: &Authority) -> Result<Identity, PkiError> {
-    authority.client("steersman-server", "system:masters")
+    authority.client(SERVER, "system:masters")
 }
 
 impl Peers {

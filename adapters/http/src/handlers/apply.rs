@@ -133,6 +133,7 @@ impl Call<'_> {
             object.meta_mut().resource_version = stored.revision;
         }
         self.warn_of_mistakes(address, &object, Some(stored));
+        self.guard_escalation(&object).await?;
         self.guard_change(address, &object, Some(&stored.object))?;
         set_owners(&mut object, &after)?;
         Ok(self.api().update_tracked(object, address.part(), &apply.options, &ApplyTracker { before, after }).await)
@@ -151,6 +152,7 @@ impl Call<'_> {
         let mut object = self.decode_object(address, self.merge(apply, None, &mut owners)?, None)?;
         object.meta_mut().resource_version = Revision::default();
         self.warn_of_mistakes(address, &object, None);
+        self.guard_escalation(&object).await?;
         self.guard_change(address, &object, None)?;
         set_owners(&mut object, &owners)?;
         Ok(self.api().create(object, &apply.options).await)

@@ -35,7 +35,7 @@ impl Call<'_> {
     /// `secrets=plain`. `POST` moves them to another store.
     pub(crate) async fn state(self, body: Body) -> Result<Response<Body>, Failure> {
         let is_move = *self.method == Method::POST;
-        if !self.user.is_master() {
+        if !self.service.is_admin(self.user).await? {
             let verb = if is_move { "move" } else { "save" };
             let message = format!("User \"{}\" may not {verb} the state of the cluster", self.user.name);
             return Err(Failure::forbidden(message));

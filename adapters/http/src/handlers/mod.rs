@@ -23,5 +23,6 @@ pub(crate) mod reported;
 pub(crate) mod review;
 pub(crate) mod scale;
 pub(crate) mod subresource;
+mod token;
 pub(crate) mod watch;
 pub(crate) mod write;

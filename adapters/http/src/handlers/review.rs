@@ -1,8 +1,10 @@
-//! Self-review requests: SelfSubjectReview, SelfSubjectAccessReview and SelfSubjectRulesReview.
-//! They are not stored. The results come from the same rules that authorize requests.
+//! Reviews of a user's identity, access and rules: the user's own, or with a SubjectAccessReview
+//! those of another. They are not stored. The results come from the same rules that authorize requests.
 
 use crate::auth::attributes::{Attributes, Decision};
-use crate::auth::user::{AUTHENTICATED, Identity, UNAUTHENTICATED, User};
+use crate::auth::authorizer::BY_RBAC;
+use crate::auth::rbac::Permission;
+use crate::auth::user::User;
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
@@ -10,7 +12,10 @@ use crate::wire::negotiate::{self, Format};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use steersman_domain::selector::{FieldRequirement, FieldSelector, Requirement, Selector};
+use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_kubernetes::Gvk;
+
+const GROUP: &str = "authorization.k8s.io";
 
 /// Discovery paths, which every authenticated user may read.
 const DISCOVERY: &[&str] =
@@ -52,26 +57,75 @@ impl Call<'_> {
         self.query.dry_run()?;
         let mut value = self.body_value(review.gvk(), body).await?;
         value["status"] = match review {
-            Review::User => json!({"userInfo": user_info(self.identity)}),
-            Review::Access => self.access_review(&value["spec"], may_use).await?,
+            Review::User => json!({"userInfo": self.identity.info()}),
+            Review::Access => self.access_review(self.user, &value["spec"], may_use).await?,
             Review::Rules if value["spec"]["namespace"].as_str().unwrap_or_default().is_empty() => {
                 return Err(Failure::invalid_parameter("spec.namespace", "Required value: namespace"));
             }
-            Review::Rules => rules(self.user, may_use),
+            Review::Rules => {
+                self.rules_review(value["spec"]["namespace"].as_str().unwrap_or_default(), may_use).await?
+            }
         };
         Ok(self.json(StatusCode::CREATED, &value))
     }
 
-    async fn access_review(&self, spec: &Value, may_use: MayUse) -> Result<Value, Failure> {
-        let text = |value: &Value, field: &str| value[field].as_str().unwrap_or_default().to_owned();
-        let decision = match (&spec["resourceAttributes"], &spec["nonResourceAttributes"]) {
+    /// Responds to a SubjectAccessReview, or with a namespace to a LocalSubjectAccessReview.
+    pub(crate) async fn review_subject(
+        mut self,
+        namespace: Option<&str>,
+        may_use: MayUse,
+        body: Body,
+    ) -> Result<Response<Body>, Failure> {
+        let kind = if namespace.is_some() { "LocalSubjectAccessReview" } else { "SubjectAccessReview" };
+        let mut value = self.body_value(Gvk::new(GROUP, "v1", kind), body).await?;
+        let spec = &value["spec"];
+        let groups: Vec<&str> = spec["groups"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        let user = User::new(spec["user"].as_str().unwrap_or_default(), &groups);
+        let errors = subject_errors(spec, &user, namespace);
+        if !errors.is_empty() {
+            return Err(Failure::invalid_request(GROUP, kind, &errors));
+        }
+        value["status"] = self.access_review(&user, spec, may_use).await?;
+        Ok(self.json(StatusCode::CREATED, &value))
+    }
+
+    /// Returns the rules of the user's groups, and those of its roles in a namespace.
+    async fn rules_review(&self, namespace: &str, may_use: MayUse) -> Result<Value, Failure> {
+        let mut status = rules(self.user, may_use);
+        let policy = self.service.rbac().policy(self.api()).await?;
+        for rule in policy.grants(self.user, namespace).filter(|_| !self.user.is_master()).flat_map(|grant| grant.rules)
+        {
+            let field = if rule.paths.is_empty() { "resourceRules" } else { "nonResourceRules" };
+            if let (Value::Array(rules), rule) = (&mut status[field], json!(rule))
+                && !rules.contains(&rule)
+            {
+                rules.push(rule);
+            }
+        }
+        Ok(status)
+    }
+
+    /// Returns the binding that gives a user a permission, as the reason of a review.
+    async fn binding(&self, user: &User, namespace: &str, wanted: Permission<'_>) -> Result<Option<String>, Failure> {
+        let policy = self.service.rbac().policy(self.api()).await?;
+        Ok(policy.find(user, namespace, wanted).map(|grant| grant.to_string()))
+    }
+
+    async fn access_review(&self, user: &User, spec: &Value, may_use: MayUse) -> Result<Value, Failure> {
+        let (allowed, reason) = match (&spec["resourceAttributes"], &spec["nonResourceAttributes"]) {
             (Value::Object(_), Value::Object(_)) | (Value::Null, Value::Null) => {
                 let reason = "must specify exactly one of: nonResourceAttributes or resourceAttributes";
                 return Err(Failure::invalid_parameter("spec", reason));
             }
-            (Value::Null, path) => {
-                let allowed = may_use(self.user, &text(path, "verb"), &text(path, "path"));
-                if allowed { Decision::Allowed("") } else { Decision::Denied(String::new()) }
+            (Value::Null, attrs) => {
+                let [verb, path] = ["verb", "path"].map(|field| attrs[field].as_str().unwrap_or_default());
+                // Below these paths are resources, which the rule for discovery does not open.
+                let is_resource = path.starts_with("/api/") || path.starts_with("/apis/");
+                let wanted = if is_resource { Permission::on_everything("*") } else { Permission::Path { verb, path } };
+                match may_use(user, verb, path) {
+                    true => (true, String::new()),
+                    false => self.binding(user, "", wanted).await?.map(|reason| (true, reason)).unwrap_or_default(),
+                }
             }
             (attrs, _) => {
                 let get = |field: &str| attrs[field].as_str().unwrap_or_default();
@@ -85,12 +139,14 @@ impl Call<'_> {
                     fields: fields(&attrs["fieldSelector"]),
                     labels: labels(&attrs["labelSelector"]),
                 };
-                self.service.decide(self.user, &attrs).await?
+                match self.service.decide(user, &attrs).await? {
+                    Decision::Allowed(BY_RBAC) => {
+                        (true, self.binding(user, attrs.namespace, Permission::of(&attrs)).await?.unwrap_or_default())
+                    }
+                    Decision::Allowed(reason) => (true, reason.to_owned()),
+                    Decision::Denied(reason) => (false, reason),
+                }
             }
-        };
-        let (allowed, reason) = match decision {
-            Decision::Allowed(reason) => (true, reason.to_owned()),
-            Decision::Denied(reason) => (false, reason),
         };
         let mut status = json!({"allowed": allowed});
         if !reason.is_empty() {
@@ -122,19 +178,25 @@ fn labels(selector: &Value) -> Selector {
     labels
 }
 
-fn user_info(identity: &Identity) -> Value {
-    let mut groups = identity.user.groups.to_vec();
-    if !groups.iter().any(|g| g == AUTHENTICATED || g == UNAUTHENTICATED) {
-        groups.push(AUTHENTICATED.into());
+/// Validates the spec of a review of another user, which may be limited to a namespace.
+fn subject_errors(spec: &Value, user: &User, namespace: Option<&str>) -> Vec<FieldError> {
+    let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
+    let mut errors = Vec::new();
+    let mut invalid = |field: &str, detail: &str| errors.push(FieldError::new(FieldErrorKind::Invalid, field, detail));
+    if resource.is_null() == path.is_null() {
+        let detail = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
+        invalid("spec.resourceAttributes", detail);
     }
-    let mut info = json!({"username": identity.user.name, "groups": groups});
-    if !identity.uid.is_empty() {
-        info["uid"] = json!(identity.uid);
+    if user.name.is_empty() && user.groups.is_empty() {
+        invalid("spec.user", "at least one of user or group must be specified");
     }
-    if !identity.extra.is_empty() {
-        info["extra"] = json!(identity.extra);
+    if namespace.is_some_and(|namespace| !resource.is_null() && resource["namespace"] != namespace) {
+        invalid("spec.resourceAttributes.namespace", "must match metadata.namespace");
     }
-    info
+    if namespace.is_some() && !path.is_null() {
+        invalid("spec.nonResourceAttributes", "disallowed on this kind of request");
+    }
+    errors
 }
 
 fn rule(verbs: &[&str], groups: &[&str], resources: &[&str], names: &[&str]) -> Value {
@@ -145,7 +207,7 @@ fn rule(verbs: &[&str], groups: &[&str], resources: &[&str], names: &[&str]) -> 
     rule
 }
 
-/// Returns the user's permissions, as far as unconditional rules can express them.
+/// Returns the permissions of a user's groups, as far as unconditional rules can express them.
 fn rules(user: &User, may_use: MayUse) -> Value {
     if user.is_master() {
         return json!({"incomplete": false, "resourceRules": [rule(&["*"], &["*"], &["*"], &[])],

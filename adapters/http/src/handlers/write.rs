@@ -139,6 +139,7 @@ impl Call<'_> {
         let fresh = creates.then(|| object.clone());
         match (self.api().update_tracked(object, part, &options, &UpdateTracker(Some(address))).await, fresh) {
             (Err(ApiError::NotFound(missing)), Some(mut fresh)) if Some(&missing) == address.key().as_ref() => {
+                self.authorize("create", address).await?;
                 if !fresh.meta().uid.0.is_empty() {
                     let message = format!("the object with the UID {} no longer exists", fresh.meta().uid.0);
                     return Err(ApiError::Conflict { key: missing, message }.into());

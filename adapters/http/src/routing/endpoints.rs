@@ -129,7 +129,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         paths: &["/api/v1/namespaces/{namespace}/bindings"],
         methods: POST,
-        access: Access::only(Users::Masters, "bindings is forbidden: User {user} cannot create them").on_every_method(),
+        access: Access::RESOURCE.on_every_method(),
         label: ["", "v1", "bindings", ""],
         handler: |call, path, body| Box::pin(async move { call.bindings(path.get("namespace"), body).await }),
     },
@@ -153,6 +153,43 @@ static ENDPOINTS: &[Endpoint] = &[
         access: Access::AUTHENTICATED,
         label: ["authorization.k8s.io", "v1", "selfsubjectrulesreviews", ""],
         handler: |call, _, body| Box::pin(async move { call.review(Review::Rules, may_use, body).await }),
+    },
+    Endpoint {
+        paths: &["/apis/authorization.k8s.io/v1/subjectaccessreviews"],
+        methods: POST,
+        access: Access::RESOURCE,
+        label: ["authorization.k8s.io", "v1", "subjectaccessreviews", ""],
+        handler: |call, _, body| Box::pin(call.review_subject(None, may_use, body)),
+    },
+    Endpoint {
+        paths: &["/apis/authorization.k8s.io/v1/namespaces/{namespace}/localsubjectaccessreviews"],
+        methods: POST,
+        access: Access::RESOURCE,
+        label: ["authorization.k8s.io", "v1", "localsubjectaccessreviews", ""],
+        handler: |call, path, body| {
+            Box::pin(async move { call.review_subject(path.find("namespace"), may_use, body).await })
+        },
+    },
+    Endpoint {
+        paths: &["/apis/authentication.k8s.io/v1/tokenreviews"],
+        methods: POST,
+        access: Access::RESOURCE,
+        label: ["authentication.k8s.io", "v1", "tokenreviews", ""],
+        handler: |call, _, body| Box::pin(call.review_token(body)),
+    },
+    Endpoint {
+        paths: &["/.well-known/openid-configuration"],
+        methods: READ,
+        access: Access::AUTHENTICATED,
+        label: ["", "", "", "/openid"],
+        handler: |call, _, _| Box::pin(async move { Ok(call.issuer_configuration()) }),
+    },
+    Endpoint {
+        paths: &["/openid/v1/jwks"],
+        methods: READ,
+        access: Access::AUTHENTICATED,
+        label: ["", "", "", "/openid"],
+        handler: |call, _, _| Box::pin(async move { Ok(call.issuer_keys()) }),
     },
     Endpoint {
         paths: &["/apis/metrics.k8s.io/v1beta1/nodes", "/apis/metrics.k8s.io/v1beta1/nodes/{name}"],
@@ -229,7 +266,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         paths: &["/apis/steersman.io/v1/dashboardlinks"],
         methods: POST,
-        access: Access::only(Users::Readers, "User {user} may not use the dashboard"),
+        access: Access::only(Users::Readers, "User {user} may not use the dashboard").without_rbac(),
         label: ["steersman.io", "v1", "dashboardlinks", ""],
         handler: |call, _, body| Box::pin(async move { call.dashboard_link(body).await }),
     },
@@ -340,7 +377,7 @@ pub(crate) fn route(path: &str) -> Option<Route> {
     })
 }
 
-/// Returns whether a user may use a path with a verb such as `get`. Access to objects is decided by
+/// Returns whether the groups of a user allow a path with a verb such as `get`. Access to objects is decided by
 /// their attributes, and not here.
 fn may_use(user: &User, verb: &str, path: &str) -> bool {
     match route(path) {

@@ -70,6 +70,12 @@ static SUBRESOURCES: &[Subresource] = &[
         handler: |call, address, _| Box::pin(async move { call.log(address).await }),
     },
     Subresource {
+        name: "token",
+        owners: Owners::Listed,
+        methods: POST,
+        handler: |call, address, body| Box::pin(call.request_token(address, body)),
+    },
+    Subresource {
         name: "explain",
         owners: Owners::All,
         methods: GET,

@@ -83,6 +83,16 @@ impl Failure {
         Failure { details, ..Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message) }
     }
 
+    /// Returns the error for the invalid body of a request that stores nothing, such as a review.
+    pub(crate) fn invalid_request(group: &str, kind: &str, errors: &[FieldError]) -> Self {
+        let all = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let all = if errors.len() > 1 { format!("[{all}]") } else { all };
+        let cause = |e: &FieldError| json!({"reason": e.kind.reason(), "message": e.message(), "field": e.path});
+        let details = json!({"group": group, "kind": kind, "causes": errors.iter().map(cause).collect::<Vec<_>>()});
+        let message = format!("{kind}.{group} \"\" is invalid: {all}");
+        Failure { details, ..Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message) }
+    }
+
     /// Returns the error as a `Status` object.
     pub(crate) fn status(&self) -> Value {
         let mut metadata = json!({});

@@ -3,12 +3,13 @@
 //! UID and each extra field.
 
 use crate::auth::attributes::{Attributes, Decision};
-use crate::auth::user::{ANONYMOUS, AUTHENTICATED, Identity, UNAUTHENTICATED, User};
+use crate::auth::user::{ANONYMOUS, AUTHENTICATED, Identity, SERVICE_ACCOUNTS, UNAUTHENTICATED, User};
 use crate::service::ApiService;
 use crate::wire::error::Failure;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
+use steersman_application::service_account::USER_PREFIX;
 
 const USER: HeaderName = HeaderName::from_static("impersonate-user");
 const GROUP: HeaderName = HeaderName::from_static("impersonate-group");
@@ -16,19 +17,16 @@ const UID: HeaderName = HeaderName::from_static("impersonate-uid");
 /// Header prefix. The rest of the header name is the key.
 const EXTRA_PREFIX: &str = "impersonate-extra-";
 
-const SERVICE_ACCOUNT_PREFIX: &str = "system:serviceaccount:";
-const SERVICE_ACCOUNTS: &str = "system:serviceaccounts";
-
 impl ApiService {
-    /// Returns the effective identity of a request: its user, or the user that it impersonates.
-    pub(crate) async fn identity(&self, user: User, headers: &HeaderMap) -> Result<Identity, Failure> {
-        let Some(target) = Impersonation::from_headers(headers)? else { return Ok(user.into()) };
+    /// Returns the identity that a request impersonates, if any.
+    pub(crate) async fn impersonated(&self, user: &User, headers: &HeaderMap) -> Result<Option<Identity>, Failure> {
+        let Some(target) = Impersonation::from_headers(headers)? else { return Ok(None) };
         for attrs in target.attributes() {
-            if let Decision::Denied(reason) = self.decide(&user, &attrs).await? {
+            if let Decision::Denied(reason) = self.decide(user, &attrs).await? {
                 return Err(user.forbidden(&attrs, &reason));
             }
         }
-        Ok(target.identity())
+        Ok(Some(target.identity()))
     }
 }
 
@@ -70,7 +68,7 @@ impl Impersonation {
 
     /// Returns namespace and name if the user is a service account.
     fn service_account(&self) -> Option<(&str, &str)> {
-        let (namespace, name) = self.user.strip_prefix(SERVICE_ACCOUNT_PREFIX)?.split_once(':')?;
+        let (namespace, name) = self.user.strip_prefix(USER_PREFIX)?.split_once(':')?;
         (!namespace.is_empty() && !name.is_empty() && !name.contains(':')).then_some((namespace, name))
     }
 

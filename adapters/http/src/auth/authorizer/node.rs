@@ -51,6 +51,10 @@ pub(super) fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
     let is_self = attrs.name == node;
     match attrs.kind() {
         Some(Kind::Pod) => authorize_pod(node, attrs),
+        Some(Kind::ServiceAccount) if (attrs.verb, attrs.subresource) == ("create", "token") => {
+            let account = attrs.object(Kind::ServiceAccount);
+            account.map_or_else(|| denied("name the service account of a pod"), Verdict::IfReferenced)
+        }
         Some(Kind::Secret | Kind::ConfigMap | Kind::ServiceAccount | Kind::PersistentVolumeClaim) => {
             authorize_referenced(attrs, is_read)
         }

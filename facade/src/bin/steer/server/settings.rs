@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use steersman::domain::cron::CronError;
 use steersman::functions::{Registry, workers};
-use steersman::http::{InvalidToken, JoinToken};
+use steersman::http::{AuditOptions, InvalidToken, JoinToken};
 use steersman::{Autoscaling, Backups, Cluster, ClusterBuilder, Healing, Metrics, Rebalancing, Retention, Storage};
 
 /// Storage and network options of a server.
@@ -64,6 +64,22 @@ pub(crate) struct Serve {
     /// File with static bearer tokens: lines of TOKEN,USER,UID,"GROUP,GROUP", as for kube-apiserver
     #[arg(long, value_name = "FILE")]
     token_auth_file: Option<PathBuf>,
+    /// File of the audit log, or `-` for standard output. Default: no audit log
+    #[arg(long, value_name = "FILE")]
+    audit_log_path: Option<PathBuf>,
+    /// Audit policy, as for kube-apiserver. Default: the metadata of all requests except health
+    /// checks and heartbeats
+    #[arg(long, value_name = "FILE")]
+    audit_policy_file: Option<PathBuf>,
+    /// Size in MiB at which the audit log starts a new file
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+    audit_log_maxsize: u32,
+    /// Number of earlier audit log files to keep
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    audit_log_maxbackup: u16,
+    /// Requests that run at once; a list counts as 10. One user gets at most half, nodes are not limited
+    #[arg(long, value_name = "N", default_value_t = 600, value_parser = clap::value_parser!(u16).range(2..))]
+    max_requests_inflight: u16,
     /// Move pods to balance the load of the nodes, a few at a time and within disruption budgets
     #[arg(long)]
     rebalance: bool,
@@ -162,6 +178,10 @@ pub(crate) struct ServeOptions {
     pub(crate) autoscaling: (Duration, Duration),
     /// File with static bearer tokens; see [`crate::server::token_file::read`].
     pub(crate) tokens: Option<PathBuf>,
+    /// The audit log; `None` disables it.
+    pub(crate) audit: Option<AuditOptions>,
+    /// Maximum requests that run at once.
+    pub(crate) max_requests: u16,
     /// Minimum time on a node before a pod may be moved to balance the load; `None` disables moves.
     pub(crate) rebalance: Option<Duration>,
     /// Time until a silent node counts as unreachable, and times until pods leave nodes that are
@@ -185,7 +205,7 @@ impl ServeOptions {
     /// Returns a builder for a cluster with these options and one node.
     ///
     /// # Errors
-    /// When the token file cannot be read.
+    /// When the token file, the audit log or its policy cannot be opened.
     pub(crate) fn builder(&self) -> anyhow::Result<ClusterBuilder> {
         let functions = Registry::new();
         workers::register(&functions).expect("all names are free in an empty registry");
@@ -198,11 +218,14 @@ impl ServeOptions {
             .healing(self.healing())
             .retention(self.retention)
             .functions(functions)
+            .max_requests(self.max_requests.into())
             .tokens(self.tokens.as_deref().map(token_file::read).transpose()?.unwrap_or_default());
         let builder = match &self.default_runtime {
             Some(handler) => builder.default_runtime(handler),
             None => builder.imageless_runtime("process"),
         };
+        let audit_log = self.audit.as_ref().map(AuditOptions::open).transpose()?;
+        let builder = audit_log.into_iter().fold(builder, ClusterBuilder::audit_log);
         let builder = self.backups.iter().cloned().fold(builder, ClusterBuilder::backups);
         let rebalancing = self.rebalance.map(|min_age| {
             let default = Rebalancing::default();
@@ -233,12 +256,22 @@ impl Serve {
         Ok(Some(dir.into_iter().fold(backups, Backups::folder)))
     }
 
+    fn audit(&self) -> anyhow::Result<Option<AuditOptions>> {
+        let Some(path) = &self.audit_log_path else {
+            anyhow::ensure!(self.audit_policy_file.is_none(), "--audit-policy-file needs --audit-log-path");
+            return Ok(None);
+        };
+        let options =
+            AuditOptions::new(path).rotation(u64::from(self.audit_log_maxsize) << 20, self.audit_log_maxbackup);
+        Ok(Some(self.audit_policy_file.iter().fold(options, AuditOptions::policy_file)))
+    }
+
     /// Applies the defaults.
     ///
     /// # Errors
     /// When no data directory is set and the environment provides no default.
     pub(crate) fn options(self) -> anyhow::Result<ServeOptions> {
-        let backups = self.backups()?;
+        let (backups, audit) = (self.backups()?, self.audit()?);
         let data_dir = match self.data_dir {
             Some(dir) => std::path::absolute(dir)?,
             None => crate::client::default_state_dir()?,
@@ -283,6 +316,8 @@ impl Serve {
             default_runtime,
             autoscaling,
             tokens,
+            audit,
+            max_requests: self.max_requests_inflight,
             rebalance,
             healing,
             retention,

@@ -1,0 +1,106 @@
+//! The steps of every request before its handler: the audit record, authentication, impersonation,
+//! and the wait for a seat.
+
+use crate::audit::{Record, Target};
+use crate::auth::attributes::{Attributes, is_stream, verb};
+use crate::auth::tokens::TokenError;
+use crate::auth::user::{Identity, User, bearer};
+use crate::fair_queues::{LIST_SEATS, Ticket};
+use crate::routing::endpoints::Route;
+use crate::service::ApiService;
+use crate::wire::error::Failure;
+use crate::wire::query::Query;
+use http::Method;
+use http::request::Parts;
+use steersman_application::service_account::ISSUER;
+
+impl ApiService {
+    /// Starts the audit record of a request, if there is an audit log.
+    pub(crate) fn start_record(&self, route: Option<&Route>, parts: &Parts, watch: bool) -> Option<Box<Record>> {
+        let log = self.audit_log()?.clone();
+        let (target, is_named) = match route {
+            Some(Route::Object(address)) => {
+                let attrs = Attributes::of("", address, &Query::default());
+                let names = [attrs.group, address.gvk().version, attrs.resource, attrs.subresource];
+                (Some(target(names, attrs.namespace, attrs.name)), address.name.is_some())
+            }
+            Some(Route::Endpoint(endpoint, path)) if !endpoint.label[1].is_empty() => {
+                let name = ["name", "node", "path"].into_iter().find_map(|parameter| path.find(parameter));
+                (Some(target(endpoint.label, path.get("namespace"), name.unwrap_or_default())), name.is_some())
+            }
+            Some(Route::Endpoint(..)) | None => (None, false),
+        };
+        let verb = match target {
+            Some(_) => verb(&parts.method, is_named, watch).to_owned(),
+            None => parts.method.as_str().to_lowercase(),
+        };
+        Some(Box::new(Record::new(log, self.api(), parts, verb, target)))
+    }
+
+    /// Returns the user of a request, or the user that it impersonates.
+    pub(crate) async fn authenticate(
+        &self,
+        route: Option<&Route>,
+        parts: &Parts,
+        record: &mut Option<Box<Record>>,
+    ) -> Result<Identity, Failure> {
+        let identity = if is_public(route) { Identity::anonymous() } else { self.credentials(parts).await? };
+        record.iter_mut().for_each(|record| record.authenticated(&identity));
+        if is_public(route) {
+            return Ok(identity);
+        }
+        let Some(other) = self.impersonated(&identity.user, &parts.headers).await? else { return Ok(identity) };
+        record.iter_mut().for_each(|record| record.impersonates(&other));
+        Ok(other)
+    }
+
+    async fn credentials(&self, parts: &Parts) -> Result<Identity, Failure> {
+        // RBAC never needs the groups of `system:masters`, which saves a copy.
+        let identity = |user: &User| if user.is_master() { user.clone() } else { user.authenticated() }.into();
+        if let Some(user) = parts.extensions.get::<User>() {
+            return Ok(identity(user));
+        }
+        let token = bearer(&parts.headers).ok_or_else(Failure::unauthorized)?;
+        if let Some(user) = self.config().tokens.find(&token) {
+            return Ok(identity(user));
+        }
+        match self.tokens().authenticate(self.api(), &token, &[ISSUER]).await {
+            Ok((identity, _)) => Ok(identity),
+            Err(TokenError::Unavailable(error)) => Err(error.into()),
+            Err(TokenError::Unknown | TokenError::Invalid(_)) => Err(Failure::unauthorized()),
+        }
+    }
+
+    /// Waits for the seats of a request. Nodes, servers and health checks need none, and neither do
+    /// requests that wait for a pod.
+    pub(crate) async fn take_seats(
+        &self,
+        route: Option<&Route>,
+        parts: &Parts,
+        user: &User,
+    ) -> Result<Option<Ticket<'_>>, Failure> {
+        let seats = match route {
+            _ if is_public(route) || user.node().is_some() || user.is_server() => return Ok(None),
+            Some(Route::Object(address)) if is_stream(&address.subresource) => return Ok(None),
+            Some(Route::Object(address)) if address.name.is_none() && parts.method != Method::POST => LIST_SEATS,
+            _ => 1,
+        };
+        let ticket = self.queues().enter(&user.name, seats, &**self.api().clock()).await?;
+        // A list runs to its end without waiting. Yielding first lets the other lists of a flood find
+        // the seats taken, so that they leave the run queue, in which they would delay nodes.
+        if seats > 1 {
+            tokio::task::yield_now().await;
+        }
+        Ok(Some(ticket))
+    }
+}
+
+fn is_public(route: Option<&Route>) -> bool {
+    matches!(route, Some(Route::Endpoint(endpoint, _)) if endpoint.access.is_public())
+}
+
+/// `names` are group, version, resource and subresource.
+fn target(names: [&str; 4], namespace: &str, name: &str) -> Target {
+    let [api_group, api_version, resource, subresource] = names.map(str::to_owned);
+    Target { api_group, api_version, resource, subresource, namespace: namespace.into(), name: name.into() }
+}

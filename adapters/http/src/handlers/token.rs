@@ -1,0 +1,132 @@
+//! Tokens of service accounts: TokenRequest, TokenReview, and the documents with which other
+//! programs verify them.
+
+use crate::auth::attributes::Attributes;
+use crate::auth::tokens::{ALGORITHM, TokenError};
+use crate::auth::user::Identity;
+use crate::routing::route::Address;
+use crate::service::Call;
+use crate::wire::body::Body;
+use crate::wire::error::{Failure, bytes_response};
+use http::{Response, StatusCode, header};
+use serde_json::{Value, json};
+use std::time::Duration;
+use steersman_application::client::{ApiError, Client as _};
+use steersman_application::service_account::{DEFAULT_LIFETIME, ISSUER, TokenRequest};
+use steersman_domain::{Key, Kind, Pod, Uid};
+use steersman_kubernetes::Gvk;
+
+const GROUP: &str = "authentication.k8s.io";
+/// Maximum total length of a token's audiences, so that the token fits into a header.
+const MAX_AUDIENCE_BYTES: usize = 4096;
+
+fn texts(list: &Value) -> Vec<&str> {
+    list.as_array().into_iter().flatten().filter_map(Value::as_str).collect()
+}
+
+impl Call<'_> {
+    /// Issues a token of a service account.
+    pub(crate) async fn request_token(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+        let account = address.key().ok_or_else(Failure::no_such_path)?;
+        let mut value = self.body_value(Gvk::new(GROUP, "v1", "TokenRequest"), body).await?;
+        let request = parse_request(account, &value["spec"])?;
+        self.guard_node_token(address, &request).await?;
+        let token = self.api().request_token(&request).await.map_err(|error| match error {
+            ApiError::Invalid { errors, .. } => Failure::invalid_request(GROUP, "TokenRequest", &errors),
+            error => error.into(),
+        })?;
+        let Key { namespace, name, .. } = &request.account;
+        value["metadata"] = json!({"name": name, "namespace": namespace, "creationTimestamp": self.api().now()});
+        value["spec"]["expirationSeconds"] = json!(request.lifetime.as_secs());
+        if request.audiences.is_empty() {
+            value["spec"]["audiences"] = json!([ISSUER]);
+        }
+        let text = if self.query.dry_run()? { "" } else { &token.text };
+        value["status"] = json!({"token": text, "expirationTimestamp": token.expires});
+        Ok(self.json(StatusCode::CREATED, &value))
+    }
+
+    /// Rejects a node's request unless the token ends with one of its pods.
+    async fn guard_node_token(&self, address: &Address, request: &TokenRequest) -> Result<(), Failure> {
+        let Some(node) = self.user.node() else { return Ok(()) };
+        if let Some((key, uid)) = request.bound.as_ref().filter(|(key, _)| key.kind == Kind::Pod) {
+            let stored = self.api().get(key).await?;
+            if stored.typed::<Pod>().is_some_and(|pod| pod.spec.node_name == node && pod.metadata.uid == *uid) {
+                return Ok(());
+            }
+        }
+        let reason = format!("node {node} may request only tokens that are bound to one of its pods, with its UID");
+        Err(self.user.forbidden(&Attributes::of("create", address, &self.query), &reason))
+    }
+
+    /// Returns the user of a token, or the reason why it is not valid.
+    pub(crate) async fn review_token(mut self, body: Body) -> Result<Response<Body>, Failure> {
+        let mut value = self.body_value(Gvk::new(GROUP, "v1", "TokenReview"), body).await?;
+        let Some(token) = value["spec"]["token"].as_str().filter(|token| !token.is_empty()) else {
+            return Err(Failure::bad_request("token is required for TokenReview in authentication"));
+        };
+        let mut audiences = texts(&value["spec"]["audiences"]);
+        if audiences.is_empty() {
+            audiences.push(ISSUER);
+        }
+        let found = match self.service.config().tokens.find(token).filter(|_| audiences.contains(&ISSUER)) {
+            Some(user) => Ok((Identity::from(user.clone()), vec![ISSUER])),
+            None => self.service.tokens().authenticate(self.api(), token, &audiences).await,
+        };
+        let status = match found {
+            Ok((identity, audiences)) => {
+                json!({"authenticated": true, "user": identity.info(), "audiences": audiences})
+            }
+            Err(TokenError::Unavailable(error)) => return Err(error.into()),
+            Err(error) => json!({"user": {}, "error": error.to_string()}),
+        };
+        value["status"] = status;
+        Ok(self.json(StatusCode::CREATED, &value))
+    }
+
+    /// Returns the OpenID Connect discovery document. Its link leads to the address that the client used.
+    pub(crate) fn issuer_configuration(&self) -> Response<Body> {
+        let host = self.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        let host = self.uri.authority().map(http::uri::Authority::as_str).or(host);
+        let base = host.map_or_else(|| ISSUER.to_owned(), |host| format!("https://{host}"));
+        let document = json!({"issuer": ISSUER, "jwks_uri": format!("{base}/openid/v1/jwks"),
+            "response_types_supported": ["id_token"], "subject_types_supported": ["public"],
+            "id_token_signing_alg_values_supported": [ALGORITHM]});
+        self.json(StatusCode::OK, &document)
+    }
+
+    /// Returns the public key of the tokens.
+    pub(crate) fn issuer_keys(&self) -> Response<Body> {
+        bytes_response(StatusCode::OK, "application/jwk-set+json", self.service.tokens().key_set().to_string())
+    }
+}
+
+fn parse_request(account: Key, spec: &Value) -> Result<TokenRequest, Failure> {
+    if !spec.is_object() && !spec.is_null() {
+        return Err(Failure::bad_request("spec must be an object"));
+    }
+    let mut request = TokenRequest::new(account);
+    request.audiences = texts(&spec["audiences"]).into_iter().map(Into::into).collect();
+    if request.audiences.iter().map(|audience| audience.len() + 1).sum::<usize>() > MAX_AUDIENCE_BYTES {
+        let message = format!("Too long: may not be more than {MAX_AUDIENCE_BYTES} bytes");
+        return Err(Failure::invalid_parameter("spec.audiences", message));
+    }
+    let seconds = spec["expirationSeconds"].as_i64().map(|seconds| u64::try_from(seconds).unwrap_or(0));
+    request.lifetime = seconds.map_or(DEFAULT_LIFETIME, Duration::from_secs);
+    let reference = &spec["boundObjectRef"];
+    if reference.is_object() {
+        let text = |field: &str| reference[field].as_str().unwrap_or_default();
+        let key = match (text("apiVersion"), text("kind")) {
+            ("v1" | "", "Pod") => Key::new(Kind::Pod, &request.account.namespace, text("name")),
+            ("v1" | "", "Secret") => Key::new(Kind::Secret, &request.account.namespace, text("name")),
+            ("v1" | "", "Node") => Key::cluster(Kind::Node, text("name")),
+            (version, kind) => {
+                let slash = if version.contains('/') { "" } else { "/" };
+                let message = format!("cannot bind token to object of type {slash}{version}, Kind={kind}");
+                return Err(Failure::bad_request(message));
+            }
+        };
+        request.bound = Some((key, Uid(text("uid").into())));
+    }
+    Ok(request)
+}
