@@ -8,30 +8,24 @@ use serde_json::{Map, Value};
 use steersman_domain::Quantity;
 
 /// Converts an object of a type to its canonical form. Values of the wrong type stay unchanged.
-pub(crate) fn canonicalize(id: TypeId, value: &mut Value) {
+/// `is_typed` is true if a domain type reads the object, and drops the zeros of active fields.
+pub(crate) fn canonicalize(id: TypeId, value: &mut Value, is_typed: bool) {
     let Value::Object(map) = value else { return };
     let ty = schema().get(id);
-    map.retain(|name, value| ty.field(name).is_some_and(|field| !is_omittable(field, value)));
+    map.retain(|name, value| ty.field(name).is_some_and(|field| !is_omittable(field, value, is_typed)));
     for (name, value) in map {
         let Some(field) = ty.field(name) else { continue };
+        let convert = |value: &mut Value| match field.base {
+            Base::Object(id) => canonicalize(id, value, is_typed),
+            Base::Quantity => canonicalize_quantity(value),
+            _ => {}
+        };
         match (field.shape, value) {
-            (Shape::One, value) => canonicalize_value(field.base, value),
-            (Shape::List(_), Value::Array(list)) => {
-                list.iter_mut().for_each(|value| canonicalize_value(field.base, value))
-            }
-            (Shape::Map, Value::Object(map)) => {
-                map.values_mut().for_each(|value| canonicalize_value(field.base, value))
-            }
+            (Shape::One, value) => convert(value),
+            (Shape::List(_), Value::Array(list)) => list.iter_mut().for_each(convert),
+            (Shape::Map, Value::Object(map)) => map.values_mut().for_each(convert),
             _ => {}
         }
-    }
-}
-
-fn canonicalize_value(base: Base, value: &mut Value) {
-    match base {
-        Base::Object(id) => canonicalize(id, value),
-        Base::Quantity => canonicalize_quantity(value),
-        _ => {}
     }
 }
 
@@ -46,14 +40,18 @@ fn canonicalize_quantity(value: &mut Value) {
     }
 }
 
-/// Returns whether an inactive field's value is equivalent to its absence. The domain types drop
-/// the zeros of active fields.
-fn is_omittable(field: &Field, value: &Value) -> bool {
-    if field.acted || field.required || field.pointer || field.default.is_some() {
+/// Returns whether a field's value is equivalent to its absence, and no domain type drops it.
+fn is_omittable(field: &Field, value: &Value, is_typed: bool) -> bool {
+    if !is_typed && (value.is_null() || value.as_array().is_some_and(Vec::is_empty)) {
+        return true;
+    }
+    if field.acted && is_typed || field.required || field.pointer || field.default.is_some() {
         return false;
     }
     match value {
         Value::Null | Value::Bool(false) => true,
+        // Other numbers are zero if absent, but these are optional.
+        Value::Number(_) if matches!(field.base, Base::IntOrString | Base::Quantity) && !is_typed => false,
         Value::Number(number) => number.as_i64() == Some(0),
         Value::String(text) => text.is_empty(),
         Value::Array(list) => list.is_empty(),
@@ -98,7 +96,7 @@ mod tests {
     use serde_json::json;
 
     fn canonical(type_name: &str, mut value: Value) -> Value {
-        canonicalize(schema().named(type_name).expect("a type"), &mut value);
+        canonicalize(schema().named(type_name).expect("a type"), &mut value, true);
         value
     }
 

@@ -249,7 +249,7 @@ fn trim_object(id: TypeId, value: &mut Value) {
                 _ => {}
             }
         }
-        !field.always || !is_empty(value)
+        !field.always || !is_empty(value) || field.base == Base::Raw && !value.is_null()
     });
 }
 
@@ -291,6 +291,9 @@ mod tests {
                 (None, _) if field.always => found.push(path),
                 (Some(value), Base::Object(inner)) => match value {
                     Value::Array(list) => list.iter().for_each(|value| collect_missing(inner, value, &path, found)),
+                    Value::Object(map) if field.shape == Shape::Map => {
+                        map.values().for_each(|value| collect_missing(inner, value, &path, found));
+                    }
                     value => collect_missing(inner, value, &path, found),
                 },
                 _ => {}
@@ -304,7 +307,12 @@ mod tests {
         for field in schema().get(id).fields.iter().filter(|_| depth > 0) {
             let Base::Object(inner) = field.base else { continue };
             let value = sparse(inner, depth - 1);
-            map.insert(field.name.to_owned(), if field.shape == Shape::One { value } else { json!([value]) });
+            let value = match field.shape {
+                Shape::One => value,
+                Shape::List(_) => json!([value]),
+                Shape::Map => json!({"key": value}),
+            };
+            map.insert(field.name.to_owned(), value);
         }
         Value::Object(map)
     }

@@ -3,9 +3,13 @@
 //! more defaults that templates do not get. The server sets those when it creates the objects
 //! (`Pod::set_defaults` and `Job::set_defaults` of the domain), since controllers create them too.
 
+mod dynamic;
+mod fields;
+
 use crate::canonical::{canonicalize, restore};
 use crate::complete::trim;
-use crate::schema::{Base, Field, Gvk, Shape, TypeId, schema};
+use crate::schema::{Base, Field, Gvk, Kind, Shape, TypeId, kind_of, schema};
+use fields::{set_if_absent, text};
 use serde_json::{Map, Value, json};
 
 /// Converts an object to its stored form, in place: drops unknown fields, normalizes values, and
@@ -13,7 +17,7 @@ use serde_json::{Map, Value, json};
 /// validation.
 pub fn apply_defaults(gvk: Gvk<'_>, object: &mut Value) {
     let Some(id) = schema().of_kind(gvk) else { return };
-    canonicalize(id, object);
+    canonicalize(id, object, !kind_of(gvk).is_some_and(Kind::is_dynamic));
     default_object(id, object);
     if schema().get(id).name == "core.v1.Namespace" {
         default_namespace(object);
@@ -84,17 +88,7 @@ fn computed_defaults(type_name: &str, map: &mut Map<String, Value>) {
         "core.v1.ServiceSpec" => default_service(map),
         "core.v1.ServicePort" => default_target_port(map),
         "core.v1.Volume" => default_volume(map),
-        _ => {}
-    }
-}
-
-fn text<'a>(map: &'a Map<String, Value>, name: &str) -> &'a str {
-    map.get(name).and_then(Value::as_str).unwrap_or_default()
-}
-
-fn set_if_absent(map: &mut Map<String, Value>, name: &str, value: Value) {
-    if map.get(name).is_none_or(|v| v.is_null() || v == "") {
-        map.insert(name.to_owned(), value);
+        _ => dynamic::computed_defaults(type_name, map),
     }
 }
 

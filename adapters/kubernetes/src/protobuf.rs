@@ -6,6 +6,7 @@
 //! as absent, except in pointer fields. Responses are never protobuf, since clients accept JSON.
 
 mod decode;
+mod json_schema;
 mod wire;
 
 use crate::schema::{Gvk, schema};

@@ -1,7 +1,7 @@
 //! The field table: for every field of every served type, its JSON type, list type, merge keys,
 //! default, protobuf number, description, and whether it has an effect in Steersman.
 //!
-//! The table is embedded text, parsed on first use (about a thousand lines). It has eight files.
+//! The table is embedded text, parsed on first use (about 2,500 lines). It has eight files.
 //! `cargo xtask schema` generates `types.tsv`. `defaults.tsv`, `neutral.tsv`, `values.tsv`,
 //! `acted.txt`, `quiet.txt`, `pointers.txt` and `always.txt` are maintained by hand. The table
 //! drives everything else in this crate. It contains no rules for values beyond their type.
@@ -9,7 +9,7 @@
 mod kinds;
 mod load;
 
-pub use kinds::{KINDS, Kind, Subresource, kind_of};
+pub use kinds::{KINDS, Kind, Subresource, kind_of, selectable_fields};
 use serde_json::Value;
 use std::sync::LazyLock;
 
@@ -191,11 +191,13 @@ impl Type {
     /// Returns the OpenAPI name, such as `io.k8s.api.core.v1.PodSpec`.
     #[must_use]
     pub fn openapi_name(&self) -> String {
-        if self.name.starts_with("meta.") {
-            format!("io.k8s.apimachinery.pkg.apis.{}", self.name)
-        } else {
-            format!("io.k8s.api.{}", self.name)
-        }
+        let module = match self.name.split('.').next() {
+            Some("meta") => "apimachinery.pkg.apis",
+            Some("apiextensions") => "apiextensions-apiserver.pkg.apis",
+            Some("apiregistration") => "kube-aggregator.pkg.apis",
+            _ => "api",
+        };
+        format!("io.k8s.{module}.{}", self.name)
     }
 }
 

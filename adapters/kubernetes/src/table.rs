@@ -2,9 +2,13 @@
 //! named and formatted like those of Kubernetes' printers. Kinds without a printer show name and
 //! age.
 
+mod access;
 mod autoscaling;
 mod batch;
+mod drivers;
 mod events;
+mod extensions;
+mod networking;
 mod nodes;
 mod pods;
 mod quotas;
@@ -17,6 +21,7 @@ mod workloads;
 use crate::duration::since;
 use crate::schema::Gvk;
 use serde_json::{Value, json};
+use steersman_domain::dynamic::builtin;
 
 /// Representation of the object in each row (`includeObject`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -47,7 +52,7 @@ impl IncludeObject {
 pub struct Column {
     /// Kubernetes' name, such as `Up-to-date`. Clients print it in upper case.
     pub name: &'static str,
-    /// `string`, `integer` or `number`.
+    /// `string`, `integer`, `number`, `boolean` or `date`.
     pub kind: &'static str,
     /// `name` for the column with the object's name, otherwise empty.
     pub format: &'static str,
@@ -94,6 +99,11 @@ const GENERIC: Printer = Printer {
     cells: |object, now| vec![name(object), age(object, now), object["metadata"]["creationTimestamp"].clone()],
 };
 
+const CREATION_TIME: Printer = Printer {
+    columns: &[NAME, Column { kind: "date", priority: 0, ..CREATED }],
+    cells: |object, _| vec![name(object), object["metadata"]["creationTimestamp"].clone()],
+};
+
 fn printer(gvk: Gvk<'_>) -> &'static Printer {
     match (gvk.group, gvk.kind) {
         ("", "Pod") => &pods::PRINTER,
@@ -126,7 +136,37 @@ fn printer(gvk: Gvk<'_>) -> &'static Printer {
         ("coordination.k8s.io", "Lease") => &small::LEASE,
         ("node.k8s.io", "RuntimeClass") => &small::RUNTIME_CLASS,
         ("scheduling.k8s.io", "PriorityClass") => &small::PRIORITY_CLASS,
+        _ if builtin::find(gvk.group, gvk.kind).is_some() => dynamic_printer(gvk.kind),
         _ => &GENERIC,
+    }
+}
+
+fn dynamic_printer(kind: &str) -> &'static Printer {
+    match kind {
+        "APIService" => &extensions::API_SERVICE,
+        "CertificateSigningRequest" => &access::SIGNING_REQUEST,
+        "ClusterRoleBinding" | "RoleBinding" => &access::BINDING,
+        "CSIDriver" => &drivers::CSI_DRIVER,
+        "CSINode" => &drivers::CSI_NODE,
+        "DeviceClass" | "ResourceClaimTemplate" => &drivers::NAME_AND_AGE,
+        "FlowSchema" => &access::FLOW_SCHEMA,
+        "Ingress" => &networking::INGRESS,
+        "IngressClass" => &networking::INGRESS_CLASS,
+        "IPAddress" => &networking::IP_ADDRESS,
+        "MutatingAdmissionPolicy" => &extensions::MUTATING_POLICY,
+        "MutatingAdmissionPolicyBinding" | "ValidatingAdmissionPolicyBinding" => &extensions::POLICY_BINDING,
+        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => &extensions::WEBHOOKS,
+        "NetworkPolicy" => &networking::POLICY,
+        "PodTemplate" => &workloads::POD_TEMPLATE,
+        "PriorityLevelConfiguration" => &access::PRIORITY_LEVEL,
+        "ReplicationController" => &workloads::REPLICATION_CONTROLLER,
+        "ResourceClaim" => &drivers::RESOURCE_CLAIM,
+        "ResourceSlice" => &drivers::RESOURCE_SLICE,
+        "ServiceCIDR" => &networking::SERVICE_CIDR,
+        "ValidatingAdmissionPolicy" => &extensions::VALIDATING_POLICY,
+        "VolumeAttachment" => &drivers::ATTACHMENT,
+        "VolumeAttributesClass" => &drivers::ATTRIBUTES_CLASS,
+        _ => &CREATION_TIME,
     }
 }
 

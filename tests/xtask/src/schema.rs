@@ -22,47 +22,8 @@ use std::process::Command;
 const RELEASE: &str = "v1_35";
 /// Path of the table from the workspace root.
 const TABLE: &str = "adapters/kubernetes/src/schema/types.tsv";
-/// The served types; the types that they refer to are added automatically.
-const ROOTS: &[&str] = &[
-    "core.v1.Namespace",
-    "core.v1.Node",
-    "core.v1.PersistentVolume",
-    "core.v1.PersistentVolumeClaim",
-    "core.v1.Pod",
-    "core.v1.Service",
-    "core.v1.Endpoints",
-    "core.v1.ConfigMap",
-    "core.v1.Secret",
-    "core.v1.ServiceAccount",
-    "core.v1.Event",
-    "core.v1.ResourceQuota",
-    "core.v1.LimitRange",
-    "core.v1.Binding",
-    "apps.v1.Deployment",
-    "apps.v1.ReplicaSet",
-    "apps.v1.DaemonSet",
-    "apps.v1.StatefulSet",
-    "apps.v1.ControllerRevision",
-    "policy.v1.PodDisruptionBudget",
-    "batch.v1.CronJob",
-    "batch.v1.Job",
-    "discovery.v1.EndpointSlice",
-    "coordination.v1.Lease",
-    "events.v1.Event",
-    "node.v1.RuntimeClass",
-    "policy.v1.Eviction",
-    "scheduling.v1.PriorityClass",
-    "storage.v1.StorageClass",
-    "autoscaling.v1.Scale",
-    "autoscaling.v1.HorizontalPodAutoscaler",
-    "autoscaling.v2.HorizontalPodAutoscaler",
-    "authentication.v1.SelfSubjectReview",
-    "authorization.v1.SelfSubjectAccessReview",
-    "authorization.v1.SelfSubjectRulesReview",
-    "meta.v1.DeleteOptions",
-    "meta.v1.ListMeta",
-    "meta.v1.Status",
-];
+/// The served types, one per line; the types that they refer to are added automatically.
+const ROOTS: &str = include_str!("schema/roots.txt");
 
 /// Writes the field table; with `check` it only verifies that the committed one is current.
 ///
@@ -145,7 +106,7 @@ fn render(
     bindings: &BTreeMap<String, Binding>,
     versions: &str,
 ) -> Result<String> {
-    let mut pending: Vec<String> = ROOTS.iter().map(|name| name.to_lowercase()).collect();
+    let mut pending: Vec<String> = ROOTS.lines().map(str::to_lowercase).collect();
     let mut blocks: BTreeMap<String, String> = BTreeMap::new();
     let mut seen: BTreeSet<String> = BTreeSet::new();
     while let Some(key) = pending.pop() {
@@ -197,9 +158,10 @@ fn block(
     Ok((name.clone(), text))
 }
 
-/// Returns the fields of an inlined message.
+/// Returns the fields of an inlined message and of its own messages, which may be inlined too.
 fn inlined_keys(base: &str, messages: &BTreeMap<String, Message>) -> Vec<String> {
-    messages.get(base).map(|m| m.fields.iter().map(|f| f.key.clone()).collect()).unwrap_or_default()
+    let fields = |name: &str| messages.get(name).into_iter().flat_map(|message| &message.fields);
+    fields(base).chain(fields(base).flat_map(|field| fields(&field.base))).map(|field| field.key.clone()).collect()
 }
 
 /// Formats a field.
@@ -228,6 +190,8 @@ fn type_name(field: &MessageField, bindings: &BTreeMap<String, Binding>, pending
         "resource.quantity" => "quantity".to_owned(),
         "intstr.intorstring" => "intstr".to_owned(),
         "runtime.rawextension" | "meta.v1.fieldsv1" => "raw".to_owned(),
+        // Their JSON has another structure than their messages; the protobuf decoder converts them.
+        base if base.ends_with(".extravalue") || base.ends_with(".jsonschemaprops") => "raw".to_owned(),
         base if is_message(base) => {
             pending.push(base.to_owned());
             bindings.get(base).map_or_else(|| field.written.clone(), |b| b.name.clone())

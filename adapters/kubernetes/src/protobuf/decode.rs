@@ -1,6 +1,7 @@
 //! Decodes messages to JSON by the field table.
 
 use super::ProtobufError;
+use super::json_schema;
 use super::wire::{Reader, WireValue};
 use crate::check::Path;
 use crate::schema::{Base, Field, Shape, TypeId, Wire, schema};
@@ -70,6 +71,10 @@ impl Decoder {
                         self.message(id, bytes, inner)?;
                     }
                 }
+                (Base::Raw, WireValue::Bytes(bytes)) if field.name == "openAPIV3Schema" => {
+                    let decoded = json_schema::decode(bytes).map_err(|problem| self.invalid(problem))?;
+                    map.insert(field.name.to_owned(), decoded);
+                }
                 (base, value) => match self.scalar(base, value)? {
                     Some(value) if field.required || field.pointer || !is_zero(&value) => {
                         map.insert(field.name.to_owned(), value);
@@ -129,6 +134,8 @@ impl Decoder {
         while let Some((number, value)) = reader.next().map_err(|problem| self.invalid(problem))? {
             match (number, value) {
                 (1, WireValue::Bytes(bytes)) => key = self.text(bytes)?.to_owned(),
+                // The only maps of raw values are the `extra` of users, whose values are lists.
+                (2, WireValue::Bytes(bytes)) if base == Base::Raw => found = Some(self.strings(bytes)?),
                 (2, value) => found = self.scalar(base, value)?,
                 _ => {}
             }
@@ -161,6 +168,18 @@ impl Decoder {
 
     fn text<'a>(&self, bytes: &'a [u8]) -> Result<&'a str, ProtobufError> {
         std::str::from_utf8(bytes).map_err(|_| self.invalid("invalid UTF-8"))
+    }
+
+    /// Decodes a message whose first field is a list of strings.
+    fn strings(&self, bytes: &[u8]) -> Result<Value, ProtobufError> {
+        let mut list = Vec::new();
+        let mut reader = Reader::new(bytes);
+        while let Some((number, value)) = reader.next().map_err(|problem| self.invalid(problem))? {
+            if let (1, WireValue::Bytes(bytes)) = (number, value) {
+                list.push(Value::from(self.text(bytes)?));
+            }
+        }
+        Ok(Value::Array(list))
     }
 
     fn quantity(&self, bytes: &[u8]) -> Result<Value, ProtobufError> {

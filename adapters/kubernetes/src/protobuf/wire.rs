@@ -5,8 +5,9 @@
 pub(super) enum WireValue<'a> {
     Varint(u64),
     Bytes(&'a [u8]),
-    /// Eight or four bytes. Kubernetes' messages do not use them, but unknown fields must be
-    /// skipped.
+    /// The bits of a `double`.
+    Double(u64),
+    /// Four bytes. Kubernetes' messages do not use them, but unknown fields must be skipped.
     Fixed,
 }
 
@@ -32,10 +33,7 @@ impl<'a> Reader<'a> {
         }
         let value = match key & 7 {
             0 => WireValue::Varint(self.varint()?),
-            1 => {
-                self.take(8)?;
-                WireValue::Fixed
-            }
+            1 => WireValue::Double(self.take(8)?.iter().rfold(0, |bits, byte| bits << 8 | u64::from(*byte))),
             2 => {
                 let length = usize::try_from(self.varint()?).map_err(|_| "length out of range")?;
                 WireValue::Bytes(self.take(length)?)

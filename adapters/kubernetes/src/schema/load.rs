@@ -201,14 +201,16 @@ fn make_reference_name_optional(types: &mut [TypeBuilder]) {
 
 /// Adds the fields of inlined messages to their parent types.
 fn flatten(types: &mut [TypeBuilder]) {
-    let fields: Vec<Vec<TaggedField>> = types.iter().map(|t| t.fields.clone()).collect();
-    for parsed in types.iter_mut() {
-        for (_, id) in &parsed.inlined {
-            for inner in &fields[usize::from(id.0)] {
-                parsed.fields.push(TaggedField { tag: 0, field: inner.field.clone() });
-            }
+    fn inlined(types: &[TypeBuilder], at: usize) -> Vec<TaggedField> {
+        let mut fields = Vec::new();
+        for inner in types[at].inlined.iter().map(|(_, id)| usize::from(id.0)) {
+            fields.extend(types[inner].fields.iter().map(|own| TaggedField { tag: 0, field: own.field.clone() }));
+            fields.extend(inlined(types, inner));
         }
+        fields
     }
+    let added: Vec<_> = (0..types.len()).map(|at| inlined(types, at)).collect();
+    types.iter_mut().zip(added).for_each(|(parsed, fields)| parsed.fields.extend(fields));
 }
 
 /// Adds `apiVersion` and `kind` to top-level types. In protobuf they are in the envelope.
@@ -234,9 +236,13 @@ fn find<'a>(schema: &'a mut Schema, type_name: &str, name: &str) -> Result<&'a m
     fields.iter_mut().find(|f| f.name == name).ok_or_else(|| format!("{type_name} has no field {name}"))
 }
 
-/// Applies `set` to the named field, or to all fields for `*`.
+/// Applies `set` to the named field, or to all fields for `*`. A type name that ends with `*` is a
+/// prefix, and selects all fields of those types.
 fn mark(schema: &mut Schema, type_name: &str, name: &str, set: impl Fn(&mut Field)) -> Result<(), String> {
-    if name == "*" {
+    if let Some(prefix) = type_name.strip_suffix('*') {
+        let types = schema.types.iter_mut().filter(|ty| ty.name.starts_with(prefix));
+        types.flat_map(|ty| &mut ty.fields).for_each(set);
+    } else if name == "*" {
         let id = schema.named(type_name).ok_or_else(|| format!("no type {type_name}"))?;
         schema.types[usize::from(id.0)].fields.iter_mut().for_each(set);
     } else {

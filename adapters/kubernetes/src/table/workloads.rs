@@ -1,7 +1,7 @@
-//! Tables of deployments, replica sets and scales.
+//! Tables of deployments, replica sets, replication controllers, pod templates and scales.
 
 use super::services::containers;
-use super::{AGE, Column, NAME, NONE, Printer, age, column, count, elements, name, number, text, wide};
+use super::{AGE, Column, NAME, NONE, Printer, age, column, count, elements, labels, name, number, text, wide};
 use serde_json::Value;
 
 pub(super) const CONTAINERS: Column = wide("Containers", "Names of the containers.");
@@ -59,6 +59,29 @@ pub(super) const REPLICA_SET: Printer = Printer {
             images,
             selector(&spec["selector"]).into(),
         ]
+    },
+};
+
+pub(super) const REPLICATION_CONTROLLER: Printer = Printer {
+    columns: REPLICA_SET.columns,
+    cells: |controller, now| {
+        let mut cells = (REPLICA_SET.cells)(controller, now);
+        cells.pop();
+        cells.push(labels(&controller["spec"]["selector"]).into());
+        cells
+    },
+};
+
+pub(super) const POD_TEMPLATE: Printer = Printer {
+    columns: &[
+        NAME,
+        Column { priority: 0, ..CONTAINERS },
+        Column { priority: 0, ..IMAGES },
+        column("Pod Labels", "Labels of the pods."),
+    ],
+    cells: |object, _| {
+        let [names, images] = containers(&object["template"]);
+        vec![name(object), names, images, labels(&object["template"]["metadata"]["labels"]).into()]
     },
 };
 

@@ -49,6 +49,8 @@ pub(super) fn visit(dir: &Path, each: &mut dyn FnMut(&str)) -> Result<()> {
 fn short_name(definition: &str) -> Option<String> {
     let name = definition
         .strip_prefix("io.k8s.api.")
+        .or_else(|| definition.strip_prefix("io.k8s.apiextensions-apiserver.pkg.apis."))
+        .or_else(|| definition.strip_prefix("io.k8s.kube-aggregator.pkg.apis."))
         .or_else(|| definition.strip_prefix("io.k8s.apimachinery.pkg.apis."))
         .or_else(|| definition.strip_prefix("io.k8s.apimachinery.pkg."))?;
     Some(name.to_owned())

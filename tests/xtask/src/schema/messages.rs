@@ -95,12 +95,13 @@ fn modules(dir: &Path) -> Vec<(std::path::PathBuf, String)> {
     all.push((machinery.join("runtime"), "runtime".to_owned()));
     all.push((machinery.join("util/intstr"), "intstr".to_owned()));
     all.push((machinery.join("api/resource"), "resource".to_owned()));
-    let groups =
-        ["core", "apps", "discovery", "coordination", "events", "node", "policy", "scheduling", "autoscaling", "batch"];
-    for group in groups.into_iter().chain(["authentication", "authorization", "storage"]) {
-        all.push((dir.join("api").join(group).join("v1"), format!("{group}.v1")));
+    all.push((dir.join("apiextensions_apiserver/pkg/apis/apiextensions/v1"), "apiextensions.v1".to_owned()));
+    all.push((dir.join("kube_aggregator/pkg/apis/apiregistration/v1"), "apiregistration.v1".to_owned()));
+    for group in std::fs::read_dir(dir.join("api")).into_iter().flatten().flatten() {
+        for version in ["v1", "v2", "v1beta1"] {
+            all.push((group.path().join(version), format!("{}.{version}", group.file_name().to_string_lossy())));
+        }
     }
-    all.push((dir.join("api/autoscaling/v2"), "autoscaling.v2".to_owned()));
     all
 }
 
@@ -172,6 +173,7 @@ fn message_name(kind: &str, module: &str) -> String {
         [.., "resource", name] => format!("resource.{name}"),
         [.., "intstr", name] => format!("intstr.{name}"),
         [.., "runtime", name] => format!("runtime.{name}"),
+        [version, name] => format!("{}.{version}.{name}", module.split('.').next().unwrap_or_default()),
         [.., group, version, name] => format!("{group}.{version}.{name}"),
         _ => path.to_owned(),
     }
