@@ -1,9 +1,10 @@
 //! A kube-apiserver on loopback with its own etcd, without controllers or nodes.
 
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use steersman_tests::exchanges::{self, Normalizer};
+use steersman_tests::exchanges::{self, Normalizer, Request};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::steer::free_port;
 use steersman_tests::wait::eventually;
@@ -16,6 +17,7 @@ const TOKEN: &str = "comparison";
 pub(crate) struct ControlPlane {
     pub(crate) kubeconfig: PathBuf,
     curl: PathBuf,
+    kubectl: Kubectl,
     port: u16,
     servers: Vec<Child>,
     _data: tempfile::TempDir,
@@ -64,10 +66,10 @@ impl ControlPlane {
         ));
         let kubeconfig = data.path().join("kubeconfig");
         std::fs::write(&kubeconfig, kubeconfig_yaml(port)).expect("written");
-        let started = Self { kubeconfig, curl: bin.join("curl"), port, servers, _data: data };
-        let kubectl = Kubectl::new(&bin.join("kubectl"), &started.kubeconfig);
+        let kubectl = Kubectl::new(&bin.join("kubectl"), &kubeconfig);
+        let started = Self { kubeconfig, curl: bin.join("curl"), kubectl, port, servers, _data: data };
         eventually(START_TIMEOUT, "kube-apiserver has the namespace default", || {
-            let output = kubectl.run(&["get", "namespace", "default"]);
+            let output = started.kubectl.run(&["get", "namespace", "default"]);
             if output.status == Some(0) { Ok(()) } else { Err(output.to_string()) }
         });
         started
@@ -77,18 +79,26 @@ impl ControlPlane {
     pub(crate) fn record(&self, script: &Path) {
         let (mut normalizer, mut lines) = (Normalizer::default(), String::new());
         for request in exchanges::parse(&std::fs::read_to_string(script).expect("the script is readable")) {
-            let mut curl = Command::new(&self.curl);
-            curl.args(["--silent", "--insecure", "--noproxy", "*", "--write-out", "\n%{http_code}"]);
-            curl.args(["--oauth2-bearer", TOKEN, "--request", request.method, "--data-raw", &request.body]);
-            curl.arg("--header").arg(format!("Content-Type: {}", request.media_type));
-            let output =
-                curl.arg(format!("https://127.0.0.1:{}{}", self.port, request.uri)).output().expect("curl starts");
-            let output = String::from_utf8_lossy(&output.stdout);
-            let (body, code) = output.rsplit_once('\n').expect("a body and a status");
-            let body = serde_json::from_str(body).expect("the response is JSON");
-            lines.push_str(&format!("{}\n", normalizer.normalize(code.parse().expect("a status"), body)));
+            let (code, body) = self.send(&request);
+            if let (201, Some(name)) = (code, body["metadata"]["name"].as_str())
+                && body["kind"] == "CustomResourceDefinition"
+            {
+                self.kubectl.ok(&["wait", "--for=condition=Established", "crd", name]);
+            }
+            lines.push_str(&format!("{}\n", normalizer.normalize(code, body)));
         }
         std::fs::write(script.with_extension("jsonl"), lines).expect("the recording is writable");
+    }
+
+    fn send(&self, request: &Request) -> (u16, Value) {
+        let mut curl = Command::new(&self.curl);
+        curl.args(["--silent", "--insecure", "--noproxy", "*", "--write-out", "\n%{http_code}"]);
+        curl.args(["--oauth2-bearer", TOKEN, "--request", request.method, "--data-raw", &request.body]);
+        curl.arg("--header").arg(format!("Content-Type: {}", request.media_type));
+        let output = curl.arg(format!("https://127.0.0.1:{}{}", self.port, request.uri)).output().expect("curl starts");
+        let output = String::from_utf8_lossy(&output.stdout);
+        let (body, code) = output.rsplit_once('\n').expect("a body and a status");
+        (code.parse().expect("a status"), serde_json::from_str(body).expect("the response is JSON"))
     }
 }
 

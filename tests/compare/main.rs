@@ -35,6 +35,13 @@ fn main() -> ExitCode {
         programs.expect("STEERSMAN_KUBERNETES names the folder of kube-apiserver: run `cargo xtask compare`");
     let given: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
     let files = if given.is_empty() { default_files() } else { given };
+    let (scripts, files): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| has_extension(file, "txt"));
+    for script in &scripts {
+        ControlPlane::start(&programs).record(script);
+    }
+    if files.is_empty() {
+        return ExitCode::SUCCESS;
+    }
     let kubernetes = ControlPlane::start(&programs);
     // No pod needs to run, since only the responses matter.
     let steer = SteerUp::start_with(Options::with(&["--default-runtime", "simulated", "--simulated-nodes", "1"]));
@@ -46,7 +53,6 @@ fn main() -> ExitCode {
     for file in &files {
         compare(file, &servers, &mut report);
     }
-    kubernetes.record(&tree::root().join("tests/compare/exchanges/apply.txt"));
     report.print();
     if report.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -54,13 +60,18 @@ fn main() -> ExitCode {
 const PROCESS_CLASS: &str =
     "{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: process}, handler: process}";
 
-/// Returns the default manifests for the comparison.
+fn has_extension(file: &Path, extension: &str) -> bool {
+    file.extension().is_some_and(|found| found == extension)
+}
+
+/// Returns the default manifests and scripts.
 fn default_files() -> Vec<PathBuf> {
     let root = tree::root();
-    let folders = [root.join("docs/examples"), root.join("tests/compare/manifests")];
+    let folders =
+        [root.join("docs/examples"), root.join("tests/compare/manifests"), root.join("tests/compare/exchanges")];
     let entries = folders.iter().flat_map(|dir| std::fs::read_dir(dir).expect("a folder of manifests"));
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
-    files.retain(|file| file.extension().is_some_and(|extension| extension == "yaml"));
+    files.retain(|file| has_extension(file, "yaml") || has_extension(file, "txt"));
     files.sort();
     files
 }

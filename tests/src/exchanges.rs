@@ -6,9 +6,10 @@
 //! VERB[/SUBRESOURCE] MANAGER[&PARAMETERS] YAML    a request
 //! ```
 //!
-//! The verbs are `create`, `put`, `apply`, and the patches `merge`, `strategic` and `json`. Whole
-//! objects get the version, kind and name of the target and the namespace `default`, unless they
-//! have their own.
+//! The verbs are `create`, `put`, `apply`, `get`, `delete`, and the patches `merge`, `strategic` and
+//! `json`. Whole objects get the version, kind and name of the target and the namespace `default`,
+//! unless they have their own. `define SPEC` creates the target as a CustomResourceDefinition whose
+//! group and names follow from its name.
 
 use serde_json::{Value, json};
 
@@ -39,14 +40,19 @@ pub fn parse(script: &str) -> Vec<Request> {
             target = rest.split(' ').collect();
             continue;
         }
-        let words: Vec<&str> = text.splitn(3, ' ').collect();
+        let words = match text.strip_prefix("define ") {
+            Some(spec) => vec!["define", "u", spec],
+            None => text.splitn(3, ' ').collect(),
+        };
         let (&[version, kind, path], &[verb, manager, yaml]) = (&target[..], &words[..]) else {
             panic!("line {line}: expected a target, then a verb, a manager and a body");
         };
         let (verb, subresource) = verb.split_at(verb.find('/').unwrap_or(verb.len()));
         let (collection, name) = path.rsplit_once('/').expect("a path ends with a name");
         let (method, path, media_type) = match verb {
-            "create" => ("POST", collection, "application/json"),
+            "get" => ("GET", path, "application/json"),
+            "delete" => ("DELETE", path, "application/json"),
+            "create" | "define" => ("POST", collection, "application/json"),
             "put" => ("PUT", path, "application/json"),
             "apply" => ("PATCH", path, "application/apply-patch+yaml"),
             "merge" => ("PATCH", path, "application/merge-patch+json"),
@@ -55,7 +61,10 @@ pub fn parse(script: &str) -> Vec<Request> {
             other => panic!("line {line}: unknown verb {other}"),
         };
         let mut body: Value = serde_saphyr::from_str(yaml).unwrap_or_else(|error| panic!("line {line}: {error}"));
-        if matches!(verb, "create" | "put" | "apply") {
+        if verb == "define" {
+            body = json!({"spec": with_names(body, name)});
+        }
+        if matches!(verb, "create" | "define" | "put" | "apply") {
             set_default(&mut body["apiVersion"], version);
             set_default(&mut body["kind"], kind);
             set_default(&mut body["metadata"]["name"], name);
@@ -65,6 +74,15 @@ pub fn parse(script: &str) -> Vec<Request> {
         requests.push(Request { line, method, uri, media_type, body: body.to_string() });
     }
     requests
+}
+
+/// Completes the spec of a definition with a name such as `widgets.example.com`.
+#[must_use]
+pub fn with_names(mut spec: Value, name: &str) -> Value {
+    let (plural, group) = name.split_once('.').unwrap_or_default();
+    let kind = plural[..1].to_uppercase() + plural[1..].trim_end_matches('s');
+    (spec["group"], spec["names"]["plural"], spec["names"]["kind"]) = (group.into(), plural.into(), kind.into());
+    spec
 }
 
 fn set_default(value: &mut Value, default: &str) {
@@ -88,11 +106,20 @@ impl Normalizer {
             causes.dedup();
             return json!({"code": code, "message": body["message"], "causes": causes});
         }
+        // Kubernetes establishes a definition in a later write.
+        if body["kind"] == "CustomResourceDefinition" || body["kind"] == "Status" {
+            return json!({"code": code});
+        }
+        let generation = body["metadata"]["generation"].clone();
+        let is_custom = body["apiVersion"].as_str().is_some_and(|version| version.contains(".example/"));
         let metadata = &mut body["metadata"];
         let revision = metadata["resourceVersion"].take();
         let is_new_revision = revision != std::mem::replace(&mut self.last_revision, revision.clone());
         for name in ["uid", "creationTimestamp", "generation"] {
             metadata[name].take();
+        }
+        if is_custom {
+            metadata["generation"] = generation;
         }
         if let Some(entries) = metadata["managedFields"].as_array_mut() {
             entries.iter_mut().for_each(|entry| entry["time"] = Value::Null);

@@ -9,7 +9,7 @@ use crate::routing::endpoint::{Endpoint, has_method};
 use crate::routing::endpoints::{Route, counter_index, route};
 use crate::routing::path::PathParams;
 use crate::routing::requests::{OTHER, RequestLabels};
-use crate::routing::route::{Address, rewrite_legacy_watch};
+use crate::routing::route::{Address, custom_address, rewrite_legacy_watch};
 use crate::routing::subresources;
 use crate::serve::Handler;
 use crate::service::{ApiService, Call};
@@ -38,7 +38,10 @@ impl ApiService {
         if let Some(uri) = rewrite_legacy_watch(&parts.uri) {
             parts.uri = uri;
         }
-        let route = route(parts.uri.path());
+        let route = match route(parts.uri.path()) {
+            None => Box::pin(self.custom_address(parts.uri.path())).await.map(Route::Object),
+            builtin => builtin,
+        };
         let watch = matches!(route, Some(Route::Object(_)))
             && Query::parse(parts.uri.query()).flag("watch").unwrap_or_default();
         let framing = match &route {
@@ -103,7 +106,7 @@ impl ApiService {
             warnings,
         };
         match route {
-            None => Err(Failure::no_such_path()),
+            None => Box::pin(call.unknown_path(body)).await,
             Some(Route::Endpoint(endpoint, path)) => call.endpoint(endpoint, path, body).await,
             // Logs are plain text, whatever the client accepts.
             Some(Route::Object(address)) if format.is_none() && address.subresource != "log" => {
@@ -111,6 +114,11 @@ impl ApiService {
             }
             Some(Route::Object(address)) => call.object_or_subresource(&address, body).await,
         }
+    }
+
+    /// Returns the custom resource with a path, by the definitions that this server knows.
+    async fn custom_address(&self, path: &str) -> Option<Address> {
+        custom_address(path, &*self.definitions().await.ok()?)
     }
 }
 
@@ -139,10 +147,21 @@ impl Call<'_> {
         (endpoint.handler)(self, path, body).await
     }
 
+    /// Handles a path without a route. Another server may have just accepted its definition.
+    async fn unknown_path(self, body: Body) -> Result<Response<Body>, Failure> {
+        if !self.uri.path().starts_with("/apis/") {
+            return Err(Failure::no_such_path());
+        }
+        self.api().head().await?;
+        let address = self.service.custom_address(self.uri.path()).await.ok_or_else(Failure::no_such_path)?;
+        self.object_or_subresource(&address, body).await
+    }
+
     /// Handles a request for an object, a collection or a subresource.
     async fn object_or_subresource(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let verb = verb(self.method, address.name.is_some(), self.query.flag("watch")?);
         self.authorize(verb, address).await?;
+        self.warnings.extend(address.wire.deprecation());
         if let Some(response) = self.replay_response(address).await? {
             return Ok(response);
         }

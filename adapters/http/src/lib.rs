@@ -7,6 +7,7 @@
 mod audit;
 pub mod auth;
 pub mod client;
+mod custom;
 mod deprecated;
 mod dispatch;
 mod fair_queues;
@@ -20,6 +21,7 @@ pub(crate) mod routing;
 pub mod serve;
 mod service;
 pub mod tunnel;
+mod webhook;
 pub(crate) mod wire;
 
 pub use crate::audit::{AuditError, AuditLog, AuditOptions};

@@ -7,12 +7,15 @@ use crate::auth::references::References;
 use crate::auth::tokens::Tokens;
 use crate::auth::user::{Identity, TokenTable, User};
 use crate::client::peers::Peers;
+use crate::custom::definitions::CustomKind;
 use crate::fair_queues::FairQueues;
+use crate::informer::{Informer, Objects};
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
 use crate::node::node_metrics::NodeMetrics;
 use crate::routing::requests::Requests;
+use crate::webhook::Webhooks;
 use crate::wire::body::Body;
 use crate::wire::error::{Failure, json_response};
 use crate::wire::managed_fields::UpdateTracker;
@@ -22,6 +25,8 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use steersman_application::client::ApiError;
+use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
 use steersman_driver::api::Api;
@@ -73,6 +78,8 @@ pub(crate) struct Shared {
     queues: FairQueues,
     audit_log: OnceLock<Arc<AuditLog>>,
     requests: Arc<Requests>,
+    definitions: Informer<CustomKind>,
+    webhooks: Webhooks,
     node_metrics: NodeMetrics,
     remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
     function_names: OnceLock<FunctionNames>,
@@ -104,6 +111,8 @@ impl ApiService {
             queues: FairQueues::default(),
             audit_log: OnceLock::new(),
             requests: Arc::default(),
+            definitions: Informer::new(&CUSTOM_RESOURCE_DEFINITION, CustomKind::parse),
+            webhooks: Webhooks::default(),
             node_metrics: NodeMetrics::default(),
             remote_workers: OnceLock::new(),
             function_names: OnceLock::new(),
@@ -169,6 +178,15 @@ impl ApiService {
 
     pub(crate) fn requests(&self) -> &Arc<Requests> {
         &self.0.requests
+    }
+
+    /// Returns the CustomResourceDefinitions that this server knows.
+    pub(crate) async fn definitions(&self) -> Result<Arc<Objects<CustomKind>>, ApiError> {
+        self.0.definitions.get(self.api()).await
+    }
+
+    pub(crate) fn webhooks(&self) -> &Webhooks {
+        &self.0.webhooks
     }
 
     pub(crate) fn node_metrics(&self) -> &NodeMetrics {

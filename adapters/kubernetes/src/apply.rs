@@ -13,7 +13,7 @@
 //! use steersman_kubernetes::apply::{ManagedFields, Writer};
 //!
 //! let gvk = Gvk::new("", "v1", "ConfigMap");
-//! let writer = |manager| Writer { gvk, manager, subresource: "", now: Default::default() };
+//! let writer = |manager| Writer { gvk, custom: None, manager, subresource: "", now: Default::default() };
 //! let mut fields = ManagedFields::default();
 //! let live = fields.apply(&writer("a"), None, &json!({"data": {"x": "1"}}), false)?;
 //! let error = fields.apply(&writer("b"), Some(&live), &json!({"data": {"x": "2"}}), false).unwrap_err();
@@ -21,7 +21,7 @@
 //! # Ok::<(), steersman_kubernetes::apply::ApplyError>(())
 //! ```
 //!
-//! Only `layout` reads the field table. Another source of schemas is another variant there.
+//! Only `layout` reads schemas: the field table, or that of a custom resource.
 
 mod changes;
 mod error;

@@ -28,6 +28,7 @@ pub mod apply;
 mod canonical;
 pub mod check;
 mod complete;
+pub mod custom;
 mod defaults;
 mod difference;
 mod duplicate_keys;

@@ -5,10 +5,12 @@
 //! Building a document takes milliseconds, and its text is about a megabyte. Servers should cache
 //! the bytes.
 
+mod custom;
 mod definitions;
 mod gnostic;
 mod paths;
 
+use crate::custom::{Definition, Version};
 use crate::schema::{Base, KINDS, Kind, Type, TypeId, schema};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -55,6 +57,26 @@ pub fn v2() -> Value {
 #[must_use]
 pub fn v2_protobuf() -> Vec<u8> {
     gnostic::document(&v2())
+}
+
+/// Returns `/openapi/v2` with custom resources, as JSON or as protobuf.
+#[must_use]
+pub fn v2_with(resources: &[(&Definition, &Version)], as_protobuf: bool) -> Vec<u8> {
+    let mut document = v2();
+    resources.iter().for_each(|(definition, version)| custom::add(&mut document, definition, version, Dialect::V2));
+    if as_protobuf { gnostic::document(&document) } else { document.to_string().into_bytes() }
+}
+
+/// Like [`v3_document`], with the custom resources of that group and version.
+#[must_use]
+pub fn v3_document_with(path: &str, resources: &[(&Definition, &Version)]) -> Value {
+    let mut document = v3_document(path).unwrap_or_else(|| {
+        let scale: Vec<&Kind> = KINDS.iter().filter(|kind| kind.kind == "Scale").collect();
+        let schemas = definitions(&scale, Dialect::V3);
+        json!({"openapi": "3.0.0", "info": info(), "paths": {}, "components": {"schemas": schemas}})
+    });
+    resources.iter().for_each(|(definition, version)| custom::add(&mut document, definition, version, Dialect::V3));
+    document
 }
 
 /// Returns `/openapi/v3`: the index of the documents of all groups and versions.

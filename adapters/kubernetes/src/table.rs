@@ -5,6 +5,7 @@
 mod access;
 mod autoscaling;
 mod batch;
+mod custom;
 mod drivers;
 mod events;
 mod extensions;
@@ -20,6 +21,7 @@ mod workloads;
 
 use crate::duration::since;
 use crate::schema::Gvk;
+pub use custom::custom_table;
 use serde_json::{Value, json};
 use steersman_domain::dynamic::builtin;
 
@@ -193,16 +195,22 @@ pub fn table<'a>(
     include: IncludeObject,
 ) -> Value {
     let printer = printer(gvk);
-    let columns: Vec<Value> = printer
-        .columns
-        .iter()
-        .map(|c| {
-            json!({"name": c.name, "type": c.kind, "format": c.format, "description": c.description,
-                "priority": c.priority})
-        })
-        .collect();
+    let columns = printer.columns.iter().map(column_definition).collect();
+    assemble(columns, objects, |object| (printer.cells)(object, now), include)
+}
+
+fn column_definition(c: &Column) -> Value {
+    json!({"name": c.name, "type": c.kind, "format": c.format, "description": c.description, "priority": c.priority})
+}
+
+fn assemble<'a>(
+    columns: Vec<Value>,
+    objects: impl IntoIterator<Item = &'a Value>,
+    cells: impl Fn(&Value) -> Vec<Value>,
+    include: IncludeObject,
+) -> Value {
     let row = |object: &Value| {
-        let mut row = json!({"cells": (printer.cells)(object, now)});
+        let mut row = json!({"cells": cells(object)});
         match include {
             IncludeObject::None => {}
             IncludeObject::Metadata => {

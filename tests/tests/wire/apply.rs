@@ -9,35 +9,9 @@ use steersman_application::client::{Client as _, Part, WriteOptions};
 use steersman_domain::{Key, Kind, Object};
 use steersman_http::User;
 use steersman_kubernetes::apply::MEDIA_TYPE;
-use steersman_kubernetes::differences;
-use steersman_tests::exchanges::{self, Normalizer};
 
 async fn apply(env: &TestEnv, path: &str, config: impl ToString) -> TestResponse {
     env.request(Method::PATCH, &format!("{path}?fieldManager=test")).body(MEDIA_TYPE, config.to_string()).send().await
-}
-
-#[tokio::test]
-async fn responses_are_those_of_kubernetes() {
-    let env = TestEnv::new().await;
-    let requests = exchanges::parse(include_str!("../../compare/exchanges/apply.txt"));
-    let recorded = include_str!("../../compare/exchanges/apply.jsonl").lines();
-    assert_eq!(requests.len(), recorded.clone().count(), "record the script with `cargo xtask compare`");
-    let (mut normalizer, mut errors) = (Normalizer::default(), Vec::new());
-    for (request, expected) in requests.into_iter().zip(recorded) {
-        let expected: Value = serde_json::from_str(expected).expect("JSON");
-        let method = request.method.parse().expect("a method");
-        let response = env.request(method, &request.uri).body(request.media_type, request.body).send().await;
-        let mut found = normalizer.normalize(response.code.as_u16(), response.json());
-        // A message may go on with a remedy.
-        if found["message"].as_str().zip(expected["message"].as_str()).is_some_and(|(a, b)| a.starts_with(b)) {
-            found["message"] = expected["message"].clone();
-        }
-        if found != expected {
-            let fields: Vec<String> = differences(&expected, &found).iter().map(ToString::to_string).collect();
-            errors.push(format!("apply.txt:{}: {}", request.line, fields.join("; ")));
-        }
-    }
-    assert!(errors.is_empty(), "Kubernetes -> Steersman\n{}", errors.join("\n"));
 }
 
 #[tokio::test]

@@ -3,7 +3,9 @@
 mod access;
 mod apply;
 mod bodies;
+mod custom;
 mod discovery;
+mod exchanges;
 mod fixture;
 mod impersonation;
 mod lists;
@@ -13,4 +15,5 @@ mod pods;
 mod responses;
 mod revisions;
 mod stored;
+mod tls_server;
 mod watches;

@@ -47,8 +47,8 @@ impl<'a> Attributes<'a> {
         let namespace = if address.kind == Kind::Namespace { &address.name } else { &address.namespace };
         Attributes {
             verb,
-            group: address.wire.group,
-            resource: address.wire.plural,
+            group: &address.wire.group,
+            resource: &address.wire.plural,
             subresource: address.subresource.split('/').next().unwrap_or_default(),
             namespace: namespace.as_deref().unwrap_or_default(),
             name: address.name.as_deref().unwrap_or_default(),

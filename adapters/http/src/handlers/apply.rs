@@ -1,6 +1,7 @@
 //! Server-side apply to an object, its status or its scale. A missing object is created.
 
-use crate::handlers::scale::{SCALE, rescaled, scale_of};
+use crate::handlers::commit::Committed;
+use crate::handlers::scale::{self, SCALE, rescaled, scale_of};
 use crate::handlers::write::MAX_ATTEMPTS;
 use crate::routing::route::Address;
 use crate::service::Call;
@@ -10,7 +11,6 @@ use crate::wire::error::Failure;
 use crate::wire::managed_fields::{self, ApplyTracker, MAX_OBJECT_BYTES};
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
-use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, WriteOptions};
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_domain::{Object, Revision, Stored};
@@ -50,7 +50,10 @@ impl Call<'_> {
         let mut attempts = 1..MAX_ATTEMPTS;
         loop {
             let (code, result) = match self.api().get(&key).await {
-                Ok(stored) => (StatusCode::OK, Box::pin(self.apply_to(&apply, &stored)).await?),
+                Ok(stored) => {
+                    let stored = self.service.present(&address.wire, stored).await?;
+                    (StatusCode::OK, Box::pin(self.apply_to(&apply, &stored)).await?)
+                }
                 Err(ApiError::NotFound(_)) if address.subresource.is_empty() => {
                     (StatusCode::CREATED, Box::pin(self.create_applied(&apply)).await?)
                 }
@@ -63,7 +66,7 @@ impl Call<'_> {
             };
             if !lost_race || attempts.next().is_none() {
                 return Ok(match address.subresource.as_str() {
-                    "scale" => self.json(code, &scale_of(&*result?)),
+                    "scale" => self.json(code, &scale_of(address, &*result?)),
                     _ => self.renderer(address).response(code, &*result?),
                 });
             }
@@ -86,7 +89,8 @@ impl Call<'_> {
         if !config["metadata"]["managedFields"].is_null() {
             return Err(Failure::bad_request("metadata.managedFields must be nil"));
         }
-        if let Some(problem) = check_fields(gvk, &config).into_iter().next() {
+        let problems = if gvk == SCALE { check_fields(gvk, &config) } else { address.wire.check_fields(&config) };
+        if let Some(problem) = problems.into_iter().next() {
             let fault = match problem.kind {
                 ProblemKind::Unknown => format!(".{}: field not declared in schema", problem.path),
                 ProblemKind::WrongType => problem.message,
@@ -102,6 +106,9 @@ impl Call<'_> {
             }
         }
         self.warn_of_carried(address, &config).await;
+        if gvk == SCALE {
+            scale::move_replicas_to_object(address, &mut config);
+        }
         Ok(config)
     }
 
@@ -111,8 +118,8 @@ impl Call<'_> {
         owners.apply(&writer, live, &apply.config, apply.force).map_err(|error| failure(apply.address, error))
     }
 
-    /// Updates a stored object. The inner error is that of the write, which a retry may avoid.
-    async fn apply_to(&mut self, apply: &Apply<'_>, stored: &Stored) -> Result<Result<Arc<Stored>, ApiError>, Failure> {
+    /// Updates a stored object.
+    async fn apply_to(&mut self, apply: &Apply<'_>, stored: &Stored) -> Committed {
         let address = apply.address;
         if let Some(uid) = apply.precondition("uid").filter(|uid| *uid != stored.object.meta().uid.as_str()) {
             let error = FieldError::new(FieldErrorKind::Invalid, "metadata.uid", "field is immutable")
@@ -124,8 +131,7 @@ impl Call<'_> {
         let mut after = before.clone();
         let merged = self.merge(apply, Some(&live), &mut after)?;
         let mut object = match address.subresource.as_str() {
-            // A Scale has its replicas at the same path as the workloads.
-            "scale" => rescaled(stored, &merged)?,
+            "scale" => rescaled(address, stored, &scale::of_merged(address, &merged))?,
             _ => self.decode_object(address, merged, Some(stored))?,
         };
         // The owners were computed for this revision only.
@@ -136,11 +142,11 @@ impl Call<'_> {
         self.guard_escalation(&object).await?;
         self.guard_change(address, &object, Some(&stored.object))?;
         set_owners(&mut object, &after)?;
-        Ok(self.api().update_tracked(object, address.part(), &apply.options, &ApplyTracker { before, after }).await)
+        self.commit_update(address, object, &apply.options, &ApplyTracker { before, after }).await
     }
 
-    /// Creates the object. The inner error is that of the write, which a retry may avoid.
-    async fn create_applied(&mut self, apply: &Apply<'_>) -> Result<Result<Arc<Stored>, ApiError>, Failure> {
+    /// Creates the object.
+    async fn create_applied(&mut self, apply: &Apply<'_>) -> Committed {
         let address = apply.address;
         self.authorize("create", address).await?;
         if let Some(uid) = apply.precondition("uid") {
@@ -155,7 +161,7 @@ impl Call<'_> {
         self.guard_escalation(&object).await?;
         self.guard_change(address, &object, None)?;
         set_owners(&mut object, &owners)?;
-        Ok(self.api().create(object, &apply.options).await)
+        self.commit_create(address, object, &apply.options).await
     }
 }
 
@@ -188,8 +194,11 @@ fn failure(address: &Address, mut error: ApplyError) -> Failure {
     match &error {
         ApplyError::Malformed(fault) => {
             let (key, kind) = (address.partial_key(), describe(address.gvk()));
-            let message =
-                format!("failed to create typed patch object ({}/{}; {kind}): {fault}", key.namespace, key.name);
+            let message = format!(
+                "failed to create typed patch object ({}/{}; {kind}): {fault}",
+                key.object_namespace(),
+                key.object_name()
+            );
             Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
         }
         ApplyError::Conflicts(conflicts) => {

@@ -17,6 +17,7 @@ impl Call<'_> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
         let stored = self.api().delete_as(&key, &options, &write_options).await?;
+        let stored = self.service.present(&address.wire, stored).await?;
         Ok(self.delete_response(address, &stored))
     }
 
@@ -25,7 +26,8 @@ impl Call<'_> {
     fn delete_response(&self, address: &Address, stored: &Stored) -> Response<Body> {
         let meta = stored.object.meta();
         let prefers_object = self.headers.get_all("prefer").iter().any(|v| v.as_bytes() == b"return=representation");
-        if address.wire.is_returned_when_deleted() || meta.is_deleting() || prefers_object {
+        let is_returned = address.wire.builtin().is_some_and(|wire| wire.is_returned_when_deleted());
+        if is_returned || meta.is_deleting() || prefers_object {
             return self.renderer(address).response(StatusCode::OK, stored);
         }
         json_response(StatusCode::OK, &success(Some((&stored.key, meta.uid.as_str()))))
@@ -41,7 +43,8 @@ impl Call<'_> {
         }
         let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
         let selection = self.selection(address)?;
-        let deleted = self.api().delete_selected(&selection, &options, &write_options).await?;
+        let mut deleted = self.api().delete_selected(&selection, &options, &write_options).await?;
+        self.service.present_all(&address.wire, &mut deleted).await?;
         let revision = self.api().head().await?.revision;
         Ok(self.renderer(address).list(deleted, revision, None, None))
     }

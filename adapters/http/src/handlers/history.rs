@@ -144,7 +144,7 @@ fn item(before: Option<&Stored>, after: Option<&Stored>, at: Point, by: &str) ->
     };
     let mut item = json!({"type": event_type, "resourceVersion": at.revision, "time": at.time, "by": by});
     if let (Some(before), Some(after)) = (before, after) {
-        let value = |stored: &Stored| serde_json::from_slice::<Value>(&stored.json()).unwrap_or_default();
+        let value = |stored: &Stored| serde_json::from_slice::<Value>(&stored.object.manifest()).unwrap_or_default();
         let diffs = differences(&value(before), &value(after)).into_iter().map(|difference| {
             let is_data = difference.path.starts_with("data") || difference.path.starts_with("stringData");
             let is_secret = after.key.kind == Kind::Secret && is_data;

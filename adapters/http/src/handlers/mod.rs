@@ -4,6 +4,7 @@
 pub(crate) mod agents;
 mod apply;
 pub(crate) mod cluster_admin;
+pub(crate) mod commit;
 pub(crate) mod components;
 pub(crate) mod dashboard;
 pub(crate) mod delete;
@@ -17,6 +18,7 @@ pub(crate) mod log;
 pub(crate) mod members;
 pub(crate) mod message;
 pub(crate) mod metrics;
+mod openapi;
 pub(crate) mod patch;
 pub(crate) mod read;
 pub(crate) mod reported;

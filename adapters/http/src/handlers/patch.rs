@@ -13,8 +13,8 @@ use serde_json::Value;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_kubernetes::{
-    FieldProblem, Gvk, PatchError, PatchType, carried_fields, check_fields, duplicate_fields, json_patch, merge_patch,
-    strategic_merge, yaml_documents,
+    Gvk, PatchError, PatchType, carried_fields, duplicate_fields, json_patch, merge_patch, strategic_merge,
+    yaml_documents,
 };
 
 impl From<PatchError> for Failure {
@@ -42,14 +42,16 @@ impl Call<'_> {
     /// Validates only what a patch changes. Problems in the stored object are ignored.
     fn validate_change(
         &mut self,
-        gvk: Gvk<'static>,
+        address: &Address,
         original: &Value,
         patched: &Value,
         duplicates: Vec<String>,
     ) -> Result<(), Failure> {
-        let existing = check_fields(gvk, original);
-        let added: Vec<FieldProblem> =
-            check_fields(gvk, patched).into_iter().filter(|p| !existing.contains(p)).collect();
+        let (gvk, mut added) = (address.gvk(), address.wire.check_fields(patched));
+        if !added.is_empty() {
+            let existing = address.wire.check_fields(original);
+            added.retain(|problem| !existing.contains(problem));
+        }
         self.enforce_field_validation(gvk, added, duplicates)?;
         let existing = carried_fields(gvk, original);
         self.warn_no_effect(carried_fields(gvk, patched).into_iter().filter(|path| !existing.contains(path)));
@@ -83,9 +85,15 @@ impl Call<'_> {
         let options = self.write_options()?;
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let (patch_type, patch, duplicates) = self.patch_body(body).await?;
+        if patch_type == PatchType::Strategic && address.wire.custom().is_some() {
+            return Err(Failure::unsupported_media_type(
+                "the body of the request was in an unknown format - accepted media types include: \
+                 application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml",
+            ));
+        }
         let renderer = self.renderer(address);
         for attempt in 1.. {
-            let stored = self.api().get(&key).await?;
+            let stored = self.current(address, &key).await?;
             let original = renderer.value(&stored);
             let patched = apply(patch_type, address.gvk(), &original, &patch)?;
             let uid = &patched["metadata"]["uid"];
@@ -98,7 +106,7 @@ impl Call<'_> {
             let pinned = patched["metadata"]["resourceVersion"] != original["metadata"]["resourceVersion"]
                 || patch["metadata"].get("resourceVersion").is_some();
             if attempt == 1 {
-                self.validate_change(address.gvk(), &original, &patched, duplicates.clone())?;
+                self.validate_change(address, &original, &patched, duplicates.clone())?;
             }
             let mut object = self.decode_object(address, patched, Some(&stored))?;
             if attempt == 1 {
@@ -108,7 +116,7 @@ impl Call<'_> {
                 Err(failure) if failure.reason == "Conflict" && !pinned && attempt < MAX_ATTEMPTS => continue,
                 guarded => guarded?,
             }
-            match self.api().update_tracked(object, address.part(), &options, &UpdateTracker(Some(address))).await {
+            match self.commit_update(address, object, &options, &UpdateTracker(Some(address))).await? {
                 Err(ApiError::Conflict { .. }) if !pinned && attempt < MAX_ATTEMPTS => {}
                 result => return Ok(renderer.response(StatusCode::OK, &*result?)),
             }

@@ -12,6 +12,7 @@ use steersman_domain::Revision;
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{FieldRequirement, FieldSelector, Selector};
 use steersman_driver::api::PageQuery;
+use steersman_kubernetes::schema::selectable_fields;
 
 impl Call<'_> {
     /// Returns one object. Without a revision, returns the current state; with one, the state of
@@ -24,6 +25,7 @@ impl Call<'_> {
             (None, true) => self.api().get_local(&key).await?,
             (None, false) => self.api().get(&key).await?,
         };
+        let stored = self.service.present(&address.wire, stored).await?;
         Ok(self.renderer(address).response(StatusCode::OK, &stored))
     }
 
@@ -37,11 +39,18 @@ impl Call<'_> {
         if let Some(name) = &address.name {
             fields.0.push(FieldRequirement { path: "metadata.name".into(), value: name.clone(), equal: true });
         }
-        Ok(Selection {
-            scope: Scope { kind: Some(address.kind), namespace: address.namespace.clone(), node: None },
-            labels,
-            fields,
-        })
+        let Some(kind) = &address.wire.dynamic else {
+            let scope = Scope { kind: Some(address.kind), namespace: address.namespace.clone(), node: None };
+            return Ok(Selection { scope, labels, fields });
+        };
+        check_selectable(address, &fields)?;
+        if let Some(namespace) = &address.namespace {
+            fields.0.insert(
+                0,
+                FieldRequirement { path: "metadata.namespace".into(), value: namespace.clone(), equal: true },
+            );
+        }
+        Ok(Selection { scope: kind.scope(), labels, fields })
     }
 
     /// Returns the revision parameter of a read, if any.
@@ -68,13 +77,14 @@ impl Call<'_> {
         };
         let (at, cached) = self.list_revision(limit, from.as_ref()).await?;
         let after = from.as_ref().map(|c| c.after.clone());
-        let page = match self.api().list_page(&selection, &PageQuery { after, limit, at, cached }).await {
+        let mut page = match self.api().list_page(&selection, &PageQuery { after, limit, at, cached }).await {
             Ok(page) => page,
             Err(ApiError::Expired(message)) => {
                 return Err(from.as_ref().map_or_else(|| ApiError::Expired(message).into(), expired));
             }
             Err(error) => return Err(error.into()),
         };
+        self.service.present_all(&address.wire, &mut page.items).await?;
         let next = page.next.map(|after| Continuation { at: Some(page.revision), after });
         Ok(self.renderer(address).list(page.items, page.revision, next.as_ref(), page.remaining))
     }
@@ -114,4 +124,16 @@ impl Call<'_> {
             (other, _) => forbidden(&format!("supported values: \"Exact\", \"NotOlderThan\", got {other:?}")),
         }
     }
+}
+
+/// Rejects a field selector that a dynamic kind does not support.
+fn check_selectable(address: &Address, fields: &FieldSelector) -> Result<(), Failure> {
+    let mut supported = vec!["metadata.name", "metadata.namespace"];
+    match address.wire.custom_version() {
+        Some(version) => supported.extend(version.selectable_fields()),
+        None => supported.extend(selectable_fields(address.gvk())),
+    }
+    let Some(field) = fields.0.iter().find(|field| !supported.contains(&field.path.as_str())) else { return Ok(()) };
+    let (path, plural) = (&field.path, &address.wire.plural);
+    Err(Failure::bad_request(format!("field label not supported: {path}: {plural} support {}", supported.join(", "))))
 }

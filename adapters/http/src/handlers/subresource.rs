@@ -11,7 +11,7 @@ use crate::wire::managed_fields::UpdateTracker;
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use serde_json::Value;
-use steersman_application::client::{ApiError, Client as _, Part};
+use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::{Pod, Stored};
 use steersman_driver::api::explain::Explanation;
 
@@ -23,13 +23,13 @@ impl Call<'_> {
         }
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let options = self.write_options()?;
-        let stored = self.api().get(&key).await?;
+        let stored = self.current(address, &key).await?;
         enum ScaleUpdate {
             Replace(Value),
             Patch(steersman_kubernetes::PatchType, Value),
         }
         let update = match *self.method {
-            Method::GET | Method::HEAD => return Ok(self.json(StatusCode::OK, &scale_of(&stored))),
+            Method::GET | Method::HEAD => return Ok(self.json(StatusCode::OK, &scale_of(address, &stored))),
             Method::PUT => ScaleUpdate::Replace(self.body_value(SCALE, body).await?),
             Method::PATCH => {
                 let (patch_type, patch, _) = self.patch_body(body).await?;
@@ -38,7 +38,7 @@ impl Call<'_> {
             _ => return Err(Failure::method_not_allowed()),
         };
         for attempt in 1.. {
-            let stored = self.api().get(&key).await?;
+            let stored = self.current(address, &key).await?;
             let (desired, pinned) = match &update {
                 ScaleUpdate::Replace(value) => {
                     let pinned = value["metadata"]["resourceVersion"].as_str().is_some_and(|v| !v.is_empty());
@@ -46,13 +46,13 @@ impl Call<'_> {
                 }
                 ScaleUpdate::Patch(patch_type, patch) => {
                     let pinned = patch["metadata"].get("resourceVersion").is_some();
-                    (apply(*patch_type, SCALE, &scale_of(&stored), patch)?, pinned)
+                    (apply(*patch_type, SCALE, &scale_of(address, &stored), patch)?, pinned)
                 }
             };
-            let object = rescaled(&stored, &desired)?;
-            match self.api().update_tracked(object, Part::Main, &options, &UpdateTracker(Some(address))).await {
+            let object = rescaled(address, &stored, &desired)?;
+            match self.commit_update(address, object, &options, &UpdateTracker(Some(address))).await? {
                 Err(ApiError::Conflict { .. }) if !pinned && attempt < MAX_ATTEMPTS => {}
-                result => return Ok(self.json(StatusCode::OK, &scale_of(&*result?))),
+                result => return Ok(self.json(StatusCode::OK, &scale_of(address, &*result?))),
             }
         }
         Err(Failure::no_such_path())

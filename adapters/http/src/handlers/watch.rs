@@ -4,6 +4,7 @@
 //! text, never the whole list.
 
 use crate::routing::requests::OpenWatch;
+use crate::routing::resource::Resource;
 use crate::routing::route::Address;
 use crate::service::{ApiService, Call};
 use crate::wire::body::{Body, BoxError};
@@ -16,9 +17,12 @@ use http::{HeaderValue, Response, header};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection};
+use steersman_domain::dynamic::Dynamic;
+use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::ports::{Change, WatchStream};
+use steersman_domain::selector::FieldSelector;
 use steersman_domain::{Revision, Stored};
-use steersman_driver::api::{Api, Page, PageQuery};
+use steersman_driver::api::{Page, PageQuery};
 use tokio::time::Instant;
 
 /// Interval between bookmarks, for watchers that accept them.
@@ -49,6 +53,8 @@ struct WatchStart {
 #[derive(Default)]
 struct InitialList {
     page: std::vec::IntoIter<Arc<Stored>>,
+    /// True once the page is in the version of the request.
+    is_presented: bool,
     /// Query for the next page; `None` after the last one.
     next: Option<(Selection, PageQuery)>,
 }
@@ -57,17 +63,24 @@ impl InitialList {
     fn from_page(page: Page, selection: Selection) -> Self {
         let revision = page.revision;
         let query = |after| PageQuery { after: Some(after), limit: PAGE_SIZE, at: Some(revision), cached: true };
-        InitialList { next: page.next.map(|after| (selection, query(after))), page: page.items.into_iter() }
+        InitialList {
+            next: page.next.map(|after| (selection, query(after))),
+            page: page.items.into_iter(),
+            is_presented: false,
+        }
     }
 
     /// Returns the next object.
-    async fn next(&mut self, api: &Api) -> Result<Option<Arc<Stored>>, ApiError> {
+    async fn next(&mut self, service: &ApiService, resource: &Resource) -> Result<Option<Arc<Stored>>, Failure> {
         loop {
+            if !std::mem::replace(&mut self.is_presented, true) {
+                service.present_all(resource, self.page.as_mut_slice()).await?;
+            }
             if let Some(stored) = self.page.next() {
                 return Ok(Some(stored));
             }
             let Some((selection, query)) = self.next.take() else { return Ok(None) };
-            *self = InitialList::from_page(api.list_page(&selection, &query).await?, selection);
+            *self = InitialList::from_page(service.api().list_page(&selection, &query).await?, selection);
         }
     }
 }
@@ -105,6 +118,7 @@ impl Call<'_> {
             initial: start.initial,
             mark_end: start.mark_end.then_some(start.from),
             inner,
+            definition: self.watch_definition(address).await?,
             changes: Vec::new().into_iter(),
             deadline: now.saturating_add(timeout),
             next_bookmark: bookmarks.then_some(now + BOOKMARK_INTERVAL),
@@ -116,6 +130,15 @@ impl Call<'_> {
         let mut response = Response::new(Body::stream(stream::unfold(watcher, Watcher::next_chunk)));
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         Ok(response)
+    }
+
+    /// Watches the definition of a custom resource.
+    async fn watch_definition(&self, address: &Address) -> Result<Option<Box<dyn WatchStream>>, Failure> {
+        let Some((kind, _)) = address.wire.custom() else { return Ok(None) };
+        let fields = FieldSelector::parse(&format!("metadata.name={}", kind.object.meta().name));
+        let (scope, fields) = (CUSTOM_RESOURCE_DEFINITION.scope(), fields.map_err(Failure::bad_request)?);
+        let selection = Selection { scope, fields, ..Selection::default() };
+        Ok(Some(self.api().watch(&selection, self.api().local_revision().await?).await?))
     }
 
     /// Returns the start of a watch by the table in Kubernetes' "API concepts".
@@ -173,6 +196,8 @@ struct Watcher {
     initial: InitialList,
     mark_end: Option<Revision>,
     inner: Box<dyn WatchStream>,
+    /// Changes of the definition. The watch ends with its schema, and clients then resume with the new one.
+    definition: Option<Box<dyn WatchStream>>,
     /// Changes that the store delivered and that are not sent yet.
     changes: std::vec::IntoIter<Change>,
     /// Monotonic time at which the watch ends.
@@ -219,6 +244,7 @@ impl Watcher {
                 biased;
                 _ = stopping.wait_for(|stop| *stop) => return None,
                 changes = self.inner.next() => changes,
+                () = schema_changed(self.definition.as_mut()) => return None,
                 () = clock.sleep(pause) => {
                     let now = clock.monotonic();
                     if now >= self.deadline {
@@ -232,7 +258,10 @@ impl Watcher {
             };
             match changes {
                 Ok(changes) => self.changes = changes.into_iter(),
-                Err(error) => return Some((Ok(self.fail(error.into())), self)),
+                Err(error) => return Some((Ok(self.fail(ApiError::from(error).into())), self)),
+            }
+            if let Err(failure) = self.present_changes().await {
+                return Some((Ok(self.fail(failure)), self));
             }
             if let Some(chunk) = self.changes_chunk() {
                 return Some((Ok(chunk), self));
@@ -240,18 +269,32 @@ impl Watcher {
         }
     }
 
+    /// Converts the pending changes of a custom resource to the version of the request.
+    async fn present_changes(&mut self) -> Result<(), Failure> {
+        if self.definition.is_none() {
+            return Ok(());
+        }
+        let changes = self.changes.as_mut_slice().iter_mut();
+        let sent: Vec<_> =
+            changes.map(|(Change::Put { after: sent, .. } | Change::Delete { last: sent, .. })| sent).collect();
+        let mut items: Vec<Arc<Stored>> = sent.iter().map(|stored| Arc::clone(stored)).collect();
+        self.service.present_all(&self.renderer.resource, &mut items).await?;
+        sent.into_iter().zip(items).for_each(|(sent, presented)| *sent = presented);
+        Ok(())
+    }
+
     /// Returns the error frame that ends the watch.
-    fn fail(&mut self, error: ApiError) -> Bytes {
+    fn fail(&mut self, failure: Failure) -> Bytes {
         self.finished = true;
-        frame("ERROR", Failure::from(error).status().to_string().as_bytes())
+        frame("ERROR", failure.status().to_string().as_bytes())
     }
 
     /// Returns the next chunk of the objects that existed at the start.
-    async fn initial_chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
+    async fn initial_chunk(&mut self) -> Result<Option<Bytes>, Failure> {
         let mut chunk = BytesMut::with_capacity(CHUNK_CAPACITY.min(self.initial.page.len() * 1024));
         let mut sent = 0;
         while chunk.len() < CHUNK_BYTES {
-            let Some(stored) = self.initial.next(self.service.api()).await? else { break };
+            let Some(stored) = self.initial.next(&self.service, &self.renderer.resource).await? else { break };
             push_frame(&mut chunk, "ADDED", &self.renderer.next_object(&stored));
             sent += 1;
         }
@@ -301,6 +344,18 @@ impl Watcher {
         self.sent = seen;
         Some(frame("BOOKMARK", self.renderer.bookmark(seen, false).to_string().as_bytes()))
     }
+}
+
+/// Completes when a watched definition is deleted or gets another spec.
+async fn schema_changed(definition: Option<&mut Box<dyn WatchStream>>) {
+    let Some(definition) = definition else { return std::future::pending().await };
+    let keeps_spec = |change: &Change| match change {
+        Change::Put { before: Some(before), after } => {
+            Dynamic::of(&before.object).map(Dynamic::content) == Dynamic::of(&after.object).map(Dynamic::content)
+        }
+        Change::Put { before: None, .. } | Change::Delete { .. } => false,
+    };
+    while definition.next().await.is_ok_and(|changes| changes.iter().all(keeps_spec)) {}
 }
 
 fn frame(kind: &str, object: &[u8]) -> Bytes {

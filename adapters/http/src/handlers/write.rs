@@ -42,9 +42,10 @@ impl Call<'_> {
         else {
             return Ok(None);
         };
-        let applied = self.api().earlier_result(request, &address.partial_key()).await?;
-        Ok(applied.map(|stored| match address.subresource.as_str() {
-            "scale" => self.json(StatusCode::OK, &scale_of(&stored)),
+        let Some(stored) = self.api().earlier_result(request, &address.partial_key()).await? else { return Ok(None) };
+        let stored = self.service.present(&address.wire, stored).await?;
+        Ok(Some(match address.subresource.as_str() {
+            "scale" => self.json(StatusCode::OK, &scale_of(address, &stored)),
             _ => self.renderer(address).response(StatusCode::OK, &stored),
         }))
     }
@@ -77,7 +78,7 @@ impl Call<'_> {
         if address.wire.namespaced && address.namespace.is_none() {
             return Err(Failure::method_not_allowed());
         }
-        let value = self.body_value(address.gvk(), body).await?;
+        let value = self.object_body(address, body).await?;
         self.warn_of_carried(address, &value).await;
         let mut object = self.decode_object(address, value, None)?;
         self.warn_of_mistakes(address, &object, None);
@@ -103,12 +104,12 @@ impl Call<'_> {
         address: &Address,
         mut object: Object,
         options: &WriteOptions,
-    ) -> Result<Arc<Stored>, ApiError> {
+    ) -> Result<Arc<Stored>, Failure> {
         // Agents are part of the control plane, wherever they run. A heartbeat must change only its time.
         if self.user.node().is_none() && object.meta().namespace != LEASE_NAMESPACE {
             managed_fields::track_create(address, &options.field_manager, self.api().now(), &mut object);
         }
-        self.api().create(object, options).await
+        Ok(self.commit_create(address, object, options).await??)
     }
 
     /// Returns a dry-run object with the expected scheduling of its pods in the annotation
@@ -129,15 +130,15 @@ impl Call<'_> {
     pub(crate) async fn update(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let options = self.write_options()?;
         let part = address.part();
-        let value = self.body_value(address.gvk(), body).await?;
+        let value = self.object_body(address, body).await?;
         self.warn_of_carried(address, &value).await;
         let cached = self.get_cached(address).await;
         let mut object = self.decode_object(address, value, cached.as_deref())?;
         self.warn_of_mistakes(address, &object, cached.as_deref());
         self.guard_write(address, &mut object).await?;
-        let creates = part == Part::Main && address.wire.is_created_by_update();
+        let creates = part == Part::Main && address.wire.builtin().is_some_and(|wire| wire.is_created_by_update());
         let fresh = creates.then(|| object.clone());
-        match (self.api().update_tracked(object, part, &options, &UpdateTracker(Some(address))).await, fresh) {
+        match (self.commit_update(address, object, &options, &UpdateTracker(Some(address))).await?, fresh) {
             (Err(ApiError::NotFound(missing)), Some(mut fresh)) if Some(&missing) == address.key().as_ref() => {
                 self.authorize("create", address).await?;
                 if !fresh.meta().uid.0.is_empty() {

@@ -1,13 +1,14 @@
 //! Request metrics of the API: counts, latencies, and requests in flight. Each request maps to an
 //! index in a fixed-size table. Clients therefore cannot create labels, and counting takes no lock.
 
-use crate::routing::route::{Address, Representation};
+use crate::routing::resource::Origin;
+use crate::routing::route::Address;
 use http::{Method, StatusCode};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use steersman_domain::Kind;
 use steersman_domain::meter::{Counter, Gauge, Histogram, HistogramSnapshot};
 use steersman_domain::ports::{Family, Meter, Page, Value};
+use steersman_kubernetes::schema::KINDS;
 
 const REQUESTS: Family<'_> =
     Family::counter("apiserver_request", "Number of API requests by resource, verb and status code.");
@@ -64,8 +65,8 @@ pub(crate) struct RequestLabels {
     names: [&'static str; 3],
 }
 
-/// Maximum number of representations of a kind.
-const MAX_REPRESENTATIONS: usize = 2;
+/// Rows of resources: one for each built-in one, and the last for all custom resources.
+const RESOURCE_ROWS: usize = KINDS.len() + 1;
 
 impl RequestLabels {
     /// Returns the labels of a request for an object or a collection.
@@ -76,15 +77,11 @@ impl RequestLabels {
             (false, Some(_)) => 1,
             (false, None) => 2,
         };
-        let alias = usize::from(address.representation() != Representation::Stored);
-        let wire = address.wire;
-        RequestLabels {
-            row: address.kind as usize * MAX_REPRESENTATIONS + alias,
-            verb: verb(method, named, watch),
-            scope,
-            subresource,
-            names: [wire.group, wire.version, wire.plural],
-        }
+        let (row, names) = match address.wire.origin {
+            Origin::Builtin(row) => (row, [KINDS[row].group, KINDS[row].version, KINDS[row].plural]),
+            Origin::Custom(..) => (RESOURCE_ROWS - 1, ["", "", "customresources"]),
+        };
+        RequestLabels { row, verb: verb(method, named, watch), scope, subresource, names }
     }
 
     /// Returns the labels of a request for an endpoint, whose counters have the index `counter`.
@@ -92,7 +89,7 @@ impl RequestLabels {
         let [group, version, resource, name] = label;
         let counter = if label == OTHER { MAX_ENDPOINTS - 1 } else { counter };
         RequestLabels {
-            row: Kind::ALL.len() * MAX_REPRESENTATIONS + counter,
+            row: RESOURCE_ROWS + counter,
             verb: verb(method, true, false),
             scope: SCOPES.len() - 1,
             subresource: SubresourceLabel { counter: 0, name },
@@ -160,7 +157,7 @@ pub(crate) struct Requests {
 
 impl Default for Requests {
     fn default() -> Self {
-        let rows = Kind::ALL.len() * MAX_REPRESENTATIONS + MAX_ENDPOINTS;
+        let rows = RESOURCE_ROWS + MAX_ENDPOINTS;
         let rows = std::iter::repeat_with(OnceLock::new).take(rows).collect();
         Requests { rows, read_only: Gauge::default(), mutating: Gauge::default() }
     }

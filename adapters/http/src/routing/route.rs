@@ -1,8 +1,12 @@
 //! URL paths of objects and collections.
 
+use crate::custom::definitions::CustomKind;
+use crate::informer::Objects;
+use crate::routing::resource::{BUILTIN, Resource};
 use http::Uri;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
+use std::sync::Arc;
 use steersman_application::client::Part;
 use steersman_domain::{Key, Kind, Str};
 use steersman_kubernetes::Gvk;
@@ -20,9 +24,10 @@ pub(crate) enum Representation {
 }
 
 /// Address of an object or a collection.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Address {
-    pub(crate) wire: &'static WireKind,
+    pub(crate) wire: Arc<Resource>,
+    /// The kind in the store.
     pub(crate) kind: Kind,
     /// `None`: cluster scope, or all namespaces.
     pub(crate) namespace: Option<Str>,
@@ -33,8 +38,8 @@ pub(crate) struct Address {
 
 impl Address {
     /// Returns the group, version and kind on the wire.
-    pub(crate) fn gvk(&self) -> Gvk<'static> {
-        Gvk::new(self.wire.group, self.wire.version, self.wire.kind)
+    pub(crate) fn gvk(&self) -> Gvk<'_> {
+        self.wire.gvk()
     }
 
     /// Returns whether events are represented in `events.k8s.io/v1`.
@@ -44,7 +49,8 @@ impl Address {
 
     /// Returns the representation of the objects.
     pub(crate) fn representation(&self) -> Representation {
-        match (self.wire.group, self.wire.version) {
+        match (&*self.wire.group, &*self.wire.version) {
+            _ if self.wire.dynamic.is_some() => Representation::Stored,
             ("events.k8s.io", _) => Representation::EventsV1,
             ("autoscaling", "v1") => Representation::AutoscalingV1,
             _ => Representation::Stored,
@@ -58,8 +64,7 @@ impl Address {
 
     /// Returns the key of the addressed object, without a name for a collection.
     pub(crate) fn partial_key(&self) -> Key {
-        let (namespace, name) = (self.namespace.clone().unwrap_or_default(), self.name.clone().unwrap_or_default());
-        Key { kind: self.kind, namespace, name }
+        self.wire.key(self.namespace.as_deref().unwrap_or_default(), self.name.as_deref().unwrap_or_default())
     }
 
     /// Returns the part of the object that an update of the address changes.
@@ -70,13 +75,6 @@ impl Address {
             _ => Part::Main,
         }
     }
-}
-
-/// Returns the resource for a group, version and plural.
-pub(crate) fn resource(group: &str, version: &str, plural: &str) -> Option<(&'static WireKind, Kind)> {
-    let wire = KINDS.iter().find(|k| k.plural == plural && k.group == group && k.version == version)?;
-    let kind = if wire.group == "events.k8s.io" { Kind::Event } else { Kind::find(wire.group, wire.kind)? };
-    kind.info().served.then_some((wire, kind))
 }
 
 /// Returns the kind with a plural that may include its group, such as `deployments.apps`.
@@ -90,13 +88,28 @@ pub(crate) fn segments(path: &str) -> Option<Vec<Cow<'_, str>>> {
     path.trim_matches('/').split('/').map(|segment| percent_decode_str(segment).decode_utf8().ok()).collect()
 }
 
-/// Returns the object or collection with a path, if there is one.
+/// Returns the object or collection of a built-in kind with a path, if there is one.
 pub(crate) fn address(segments: &[&str]) -> Option<Address> {
-    match segments {
-        ["api", "v1", rest @ ..] => address_in_group("", "v1", rest),
-        ["apis", group, version, rest @ ..] => address_in_group(group, version, rest),
-        _ => None,
-    }
+    let (group, version, rest) = match segments {
+        ["api", "v1", rest @ ..] => ("", "v1", rest),
+        ["apis", group, version, rest @ ..] => (*group, *version, rest),
+        _ => return None,
+    };
+    let find =
+        |plural: &str| BUILTIN.iter().find(|r| r.plural == plural && r.group == group && r.version == version).cloned();
+    address_in_group(group, rest, &find)
+}
+
+/// Returns the object or collection of a custom resource with a path, if there is one.
+pub(crate) fn custom_address(path: &str, definitions: &Objects<CustomKind>) -> Option<Address> {
+    let segments = segments(path)?;
+    let segments: Vec<&str> = segments.iter().map(|segment| &**segment).collect();
+    let ["apis", group, version, rest @ ..] = &segments[..] else { return None };
+    let find = |plural: &str| {
+        let definition = definitions.get(&(Str::default(), format!("{plural}.{group}").into()))?;
+        Resource::of_definition(definition).find(|r| r.version == *version && r.group == *group).map(Arc::new)
+    };
+    address_in_group(group, rest, &find)
 }
 
 /// Rewrites the deprecated watch paths of old clients: `/api/v1/watch/pods` becomes
@@ -111,7 +124,7 @@ pub(crate) fn rewrite_legacy_watch(uri: &Uri) -> Option<Uri> {
     format!("{root}/{rest}?watch=true{query}").parse().ok()
 }
 
-fn address_in_group(group: &str, version: &str, rest: &[&str]) -> Option<Address> {
+fn address_in_group(group: &str, rest: &[&str], find: &dyn Fn(&str) -> Option<Arc<Resource>>) -> Option<Address> {
     let (namespace, rest) = match rest {
         // A namespace is itself an object: its third path segment is its own subresource.
         ["namespaces", _, "status" | "finalize"] | ["namespaces"] | ["namespaces", _] if group.is_empty() => {
@@ -129,7 +142,12 @@ fn address_in_group(group: &str, version: &str, rest: &[&str]) -> Option<Address
         [plural, name, subresource @ ..] => (plural, Some(Str::from(*name)), subresource.join("/")),
         [] => return None,
     };
-    let (wire, kind) = resource(group, version, plural)?;
+    let wire = find(plural)?;
+    let kind = wire.stored_as?;
+    // The key of a dynamic object joins its namespace and its name with a slash.
+    if wire.dynamic.is_some() && namespace.as_ref().is_some_and(|namespace| namespace.contains('/')) {
+        return None;
+    }
     // Only namespaced objects have a namespace in their address.
     let scope_matches = match (wire.namespaced, &namespace, &name) {
         (true, None, Some(_)) | (false, Some(_), _) => false,

@@ -10,6 +10,7 @@ use crate::service::{Call, ResponseFuture};
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
 use http::{Method, Response};
+use steersman_domain::Kind;
 
 /// A subresource: a row of [`SUBRESOURCES`].
 pub(crate) struct Subresource {
@@ -111,7 +112,7 @@ async fn part(call: Call<'_>, address: &Address, body: Body) -> Result<Response<
 }
 
 fn is_listed(address: &Address) -> bool {
-    address.wire.subresources.iter().any(|listed| listed.name == address.subresource)
+    address.wire.has_subresource(&address.subresource)
 }
 
 impl Subresource {
@@ -119,7 +120,7 @@ impl Subresource {
         match self.owners {
             Owners::Listed => is_listed(address),
             Owners::All => true,
-            Owners::Workers => matches!(address.wire.plural, "pods" | "services"),
+            Owners::Workers => matches!(address.kind, Kind::Pod | Kind::Service),
         }
     }
 }
@@ -140,7 +141,7 @@ pub(crate) fn find(address: &Address, method: &Method) -> Result<&'static Subres
 /// Returns the error for a subresource that does not exist here, with an alternative if Kubernetes
 /// has it.
 fn missing(address: &Address) -> Failure {
-    match (address.wire.plural, address.subresource.as_str()) {
+    match (address.wire.plural.as_str(), address.subresource.as_str()) {
         ("pods", sub @ ("exec" | "attach" | "portforward")) => Failure::not_supported(format!(
             "pods/{sub} is not supported: this server opens no streams into pods; use `kubectl logs` to see \
                 the output of a container"

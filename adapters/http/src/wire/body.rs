@@ -12,7 +12,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use steersman_domain::Stored;
+use steersman_domain::dynamic::Dynamic;
+use steersman_domain::{Object, Stored};
 use steersman_kubernetes::{Gvk, complete};
 
 /// Error while a body is read.
@@ -69,8 +70,15 @@ enum Inner {
 
 /// Returns the JSON of an object in its storage version, as clients receive it.
 pub(crate) fn wire_json(stored: &Stored) -> Bytes {
-    let info = stored.key.kind.info();
-    stored.served(|json| complete(Gvk::new(info.group, info.version, info.kind), json))
+    stored.served(|json| complete(stored_gvk(&stored.object), json))
+}
+
+/// Returns the kind of an object in the version that it is stored in.
+pub(crate) fn stored_gvk(object: &Object) -> Gvk<'_> {
+    match Dynamic::of(object) {
+        Some(dynamic) => Gvk::from_api_version(dynamic.api_version(), dynamic.kind()),
+        None => Gvk::from_api_version(object.kind().info().api_version, object.kind().info().kind),
+    }
 }
 
 /// Items of a list, with the JSON text before and after them.

@@ -5,15 +5,16 @@ use crate::routing::route::{Address, Representation};
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
-use crate::wire::{autoscaling, events};
+use crate::wire::{autoscaling, events, managed_fields};
 use bytes::Bytes;
 use http::{HeaderMap, Method, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_application::client::Client as _;
+use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
-use steersman_domain::{Key, Kind, Object, Stored};
+use steersman_domain::{Kind, Object, Stored};
 use steersman_kubernetes::check::{ProblemKind, unite_problems};
 use steersman_kubernetes::{
     FieldProblem, Gvk, apply_defaults, apply_defaults_over, carried_fields, check_fields, duplicate_fields, protobuf,
@@ -87,15 +88,29 @@ impl Call<'_> {
         }
     }
 
+    /// Returns the object in a request body, which must have a built-in kind.
+    pub(crate) async fn body_value(&mut self, gvk: Gvk<'_>, body: Body) -> Result<Value, Failure> {
+        self.checked_body(gvk, body, &|value| check_fields(gvk, value)).await
+    }
+
     /// Returns the object in a request body, which must have the kind of the path.
-    pub(crate) async fn body_value(&mut self, gvk: Gvk<'static>, body: Body) -> Result<Value, Failure> {
+    pub(crate) async fn object_body(&mut self, address: &Address, body: Body) -> Result<Value, Failure> {
+        self.checked_body(address.gvk(), body, &|value| address.wire.check_fields(value)).await
+    }
+
+    async fn checked_body(
+        &mut self,
+        gvk: Gvk<'_>,
+        body: Body,
+        check: &(dyn Fn(&Value) -> Vec<FieldProblem> + Sync),
+    ) -> Result<Value, Failure> {
         let bytes = body.read().await?;
         if bytes.is_empty() {
             return Err(Failure::bad_request("the request has no body: send the object"));
         }
         let (mut value, duplicates) = parse(media_type(self.headers), &bytes)?;
         ensure_type_meta(&mut value, gvk)?;
-        let problems = unite_problems(&bytes, check_fields(gvk, &value), duplicates);
+        let problems = unite_problems(&bytes, check(&value), duplicates);
         self.enforce_field_validation(gvk, problems, Vec::new())?;
         Ok(value)
     }
@@ -142,7 +157,7 @@ impl Call<'_> {
     /// Rejects the request or adds warnings for problems, as `fieldValidation` requires.
     pub(crate) fn enforce_field_validation(
         &mut self,
-        gvk: Gvk<'static>,
+        gvk: Gvk<'_>,
         problems: Vec<FieldProblem>,
         duplicates: Vec<String>,
     ) -> Result<(), Failure> {
@@ -188,7 +203,10 @@ impl Call<'_> {
         let mut errors = unsupported_values(address.gvk(), value);
         errors.retain(|error| !existing.contains(error));
         let is_unconditional = value["metadata"]["resourceVersion"].as_str().is_none_or(str::is_empty);
-        if address.kind == Kind::PodDisruptionBudget && *self.method == Method::PUT && is_unconditional {
+        let needs_revision = address.kind == Kind::PodDisruptionBudget
+            || address.wire.custom().is_some()
+            || address.wire.is(&CUSTOM_RESOURCE_DEFINITION);
+        if needs_revision && *self.method == Method::PUT && is_unconditional {
             let detail = "must be specified for an update: send the object as it was read, with the change";
             errors.push(FieldError::new(FieldErrorKind::Invalid, "metadata.resourceVersion", detail).value(0));
         }
@@ -197,7 +215,7 @@ impl Call<'_> {
         }
         let name = value["metadata"]["name"].as_str().unwrap_or_default();
         let name = address.name.as_deref().unwrap_or(name);
-        let key = Key::new(address.kind, address.namespace.as_deref().unwrap_or_default(), name);
+        let key = address.wire.key(address.namespace.as_deref().unwrap_or_default(), name);
         Err(ApiError::Invalid { key, errors }.into())
     }
 
@@ -209,7 +227,9 @@ impl Call<'_> {
         mut value: Value,
         stored: Option<&Stored>,
     ) -> Result<Object, Failure> {
-        let stored: Option<Value> = stored.and_then(|stored| serde_json::from_slice(&stored.json()).ok());
+        let custom = address.wire.custom_version();
+        let stored = stored.filter(|_| custom.is_none()).map(|stored| managed_fields::without(&stored.object));
+        let stored: Option<Value> = stored.and_then(|stored| serde_json::from_slice(&stored.manifest()).ok());
         self.check_values(address, &value, stored.as_ref())?;
         match (address.representation(), &stored) {
             (Representation::Stored, Some(stored)) => apply_defaults_over(address.gvk(), stored, &mut value),
@@ -223,7 +243,14 @@ impl Call<'_> {
                 apply_defaults(Gvk { version: "v2", ..address.gvk() }, &mut value);
             }
         }
-        let mut object = Object::from_value(address.kind, value).map_err(|e| {
+        if address.wire.dynamic.is_some() {
+            // A patch may have changed them, and they are stored.
+            ensure_type_meta(&mut value, address.gvk())?;
+        }
+        if let Some(version) = custom {
+            version.coerce(&mut value);
+        }
+        let mut object = address.wire.object(value).map_err(|e| {
             let gvk = address.gvk();
             Failure::bad_request(format!(
                 "{} in version \"{}\" cannot be handled as a {}: {e}",
@@ -258,7 +285,7 @@ impl Call<'_> {
 
 /// Sets `apiVersion` and `kind` if they are missing, and rejects a kind other than that of the
 /// path.
-fn ensure_type_meta(value: &mut Value, gvk: Gvk<'static>) -> Result<(), Failure> {
+fn ensure_type_meta(value: &mut Value, gvk: Gvk<'_>) -> Result<(), Failure> {
     let Value::Object(map) = value else {
         return Err(Failure::bad_request("the request body is not an object: send one with apiVersion and kind"));
     };

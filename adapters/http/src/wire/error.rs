@@ -4,9 +4,10 @@ use crate::wire::body::{Body, BodyError};
 use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Value, json};
 use steersman_application::client::ApiError;
+use steersman_domain::Key;
 use steersman_domain::validate::FieldError;
-use steersman_domain::{Key, Kind};
 use steersman_driver::api::EVICTION_REFUSED;
+use steersman_kubernetes::custom::is_type_error;
 
 /// Start of the message for a revision that does not exist yet.
 pub(crate) const TOO_LARGE: &str = "Too large resource version";
@@ -30,6 +31,10 @@ impl Failure {
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
         Failure::new(StatusCode::BAD_REQUEST, "BadRequest", message)
+    }
+
+    pub(crate) fn internal(message: impl Into<String>) -> Self {
+        Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", message)
     }
 
     pub(crate) fn forbidden(message: impl Into<String>) -> Self {
@@ -78,8 +83,7 @@ impl Failure {
     /// Returns the error for a parameter that does not fit the type of a patch.
     pub(crate) fn invalid_patch_options(error: &FieldError) -> Self {
         let message = format!("PatchOptions.meta.k8s.io \"\" is invalid: {error}");
-        let cause = json!({"reason": error.kind.reason(), "message": error.message(), "field": error.path});
-        let details = json!({"group": "meta.k8s.io", "kind": "PatchOptions", "causes": [cause]});
+        let details = json!({"group": "meta.k8s.io", "kind": "PatchOptions", "causes": [cause(error)]});
         Failure { details, ..Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message) }
     }
 
@@ -143,19 +147,24 @@ pub(crate) fn bytes_response(
 pub(crate) fn success(key: Option<(&Key, &str)>) -> Value {
     let mut status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"});
     if let Some((key, uid)) = key {
-        status["details"] = details(key.kind, key.kind.info().plural, &key.name);
+        status["details"] = details(key, key.kind_names().plural);
         status["details"]["uid"] = json!(uid);
     }
     status
 }
 
 /// Returns the details. `kind` is the plural if an address failed, and the kind if an object did.
-fn details(kind: Kind, kind_name: &str, name: &str) -> Value {
-    let mut details = json!({"name": name, "kind": kind_name});
-    if !kind.info().group.is_empty() {
-        details["group"] = json!(kind.info().group);
+fn details(key: &Key, kind_name: &str) -> Value {
+    let mut details = json!({"name": key.object_name(), "kind": kind_name});
+    if !key.kind_names().group.is_empty() {
+        details["group"] = json!(key.kind_names().group);
     }
     details
+}
+
+fn cause(error: &FieldError) -> Value {
+    let reason = if is_type_error(error) { "FieldValueTypeInvalid" } else { error.kind.reason() };
+    json!({"reason": reason, "message": error.message(), "field": error.path})
 }
 
 impl From<BodyError> for Failure {
@@ -172,7 +181,7 @@ impl From<BodyError> for Failure {
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         let message = error.to_string();
-        let details_of = |key: &Key| details(key.kind, key.kind.info().plural, &key.name);
+        let details_of = |key: &Key| details(key, key.kind_names().plural);
         let with = |code, reason, message: String, details| Failure { details, ..Failure::new(code, reason, message) };
         match error {
             ApiError::NotFound(key) => with(StatusCode::NOT_FOUND, "NotFound", message, details_of(&key)),
@@ -182,18 +191,14 @@ impl From<ApiError> for Failure {
                 let mut failure = with(StatusCode::FORBIDDEN, "Forbidden", message, details_of(&key));
                 if cause.contains("being terminated") {
                     failure.details["causes"] = json!([{"reason": "NamespaceTerminating",
-                        "message": format!("namespace {} is being terminated", key.namespace), "field": "metadata.namespace"}]);
+                        "message": format!("namespace {} is being terminated", key.object_namespace()), "field": "metadata.namespace"}]);
                 }
                 failure
             }
             ApiError::QuotaExceeded { key, .. } => with(StatusCode::FORBIDDEN, "Forbidden", message, details_of(&key)),
             ApiError::Invalid { key, errors } => {
-                let mut details = details(key.kind, key.kind.info().kind, &key.name);
-                let causes: Vec<Value> = errors
-                    .iter()
-                    .map(|e| json!({"reason": e.kind.reason(), "message": e.message(), "field": e.path}))
-                    .collect();
-                details["causes"] = Value::Array(causes);
+                let mut details = details(&key, key.kind_names().kind);
+                details["causes"] = errors.iter().map(cause).collect();
                 with(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message, details)
             }
             ApiError::BadRequest(_) if message.starts_with(TOO_LARGE) => {
@@ -228,6 +233,7 @@ impl From<ApiError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use steersman_domain::Kind;
     use steersman_domain::validate::{FieldError, FieldErrorKind};
 
     #[test]

@@ -1,6 +1,7 @@
 //! Keeps `metadata.managedFields` of stored objects up to date. ADR 0031 says which objects have them.
 
 use crate::routing::route::{Address, Representation};
+use crate::wire::body::stored_gvk;
 use crate::wire::convert::wire_value;
 use serde_json::Value;
 use std::sync::Arc;
@@ -49,18 +50,24 @@ fn write_or_drop(object: &mut Object, fields: &ManagedFields) {
     }
 }
 
-/// Returns an object on the wire without its managed fields, which are often its larger half.
-pub(crate) fn content(object: &Object, gvk: Gvk<'_>, representation: Representation) -> Value {
+/// Returns an object without its managed fields, which are often its larger half.
+pub(crate) fn without(object: &Object) -> Object {
     let mut object = object.clone();
     if text(&object).is_some() {
         object.meta_mut().extra.remove(FIELD);
     }
-    wire_value(&object.encode(), gvk, representation)
+    object
+}
+
+/// Returns an object on the wire without its managed fields.
+pub(crate) fn content(object: &Object, gvk: Gvk<'_>, representation: Representation) -> Value {
+    wire_value(&without(object).manifest(), gvk, representation)
 }
 
 /// Returns the author of a request to an address.
 pub(crate) fn writer<'a>(address: &'a Address, manager: &'a str, now: Time) -> Writer<'a> {
-    Writer { gvk: address.gvk(), manager: or_unknown(manager), subresource: &address.subresource, now }
+    let custom = address.wire.custom_version();
+    Writer { gvk: address.gvk(), custom, manager: or_unknown(manager), subresource: &address.subresource, now }
 }
 
 fn or_unknown(manager: &str) -> &str {
@@ -103,13 +110,13 @@ impl FieldTracker for UpdateTracker<'_> {
         let (writer, representation) = match self.0 {
             Some(address) => (writer(address, manager, now), address.representation()),
             None => {
-                let gvk = Gvk::from_api_version(old.kind().info().api_version, old.kind().info().kind);
+                let gvk = stored_gvk(old);
                 let subresource = match part {
                     Part::Main => "",
                     Part::Status => "status",
                     Part::Finalize => "finalize",
                 };
-                (Writer { gvk, manager: or_unknown(manager), subresource, now }, Representation::Stored)
+                (Writer { gvk, custom: None, manager: or_unknown(manager), subresource, now }, Representation::Stored)
             }
         };
         let [before, after] = [old, new].map(|object| content(object, writer.gvk, representation));

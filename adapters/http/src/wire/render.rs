@@ -1,6 +1,7 @@
 //! Encodes objects and lists in the requested representation. A plain object is sent as its stored
 //! bytes.
 
+use crate::routing::resource::Resource;
 use crate::routing::route::{Address, Representation};
 use crate::service::Call;
 use crate::wire::body::{Body, wire_json};
@@ -13,15 +14,14 @@ use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_domain::{Revision, Stored};
-use steersman_kubernetes::Gvk;
 use steersman_kubernetes::table::{self, IncludeObject};
 
 /// Representation settings of one request.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Renderer {
     format: Format,
     include: IncludeObject,
-    gvk: Gvk<'static>,
+    pub(crate) resource: Arc<Resource>,
     representation: Representation,
     /// Unix time in seconds, for ages.
     pub(crate) now: i64,
@@ -34,7 +34,7 @@ impl Call<'_> {
         Renderer {
             format: self.format,
             include: IncludeObject::from_query(self.query.get("includeObject")),
-            gvk: address.gvk(),
+            resource: address.wire.clone(),
             representation: address.representation(),
             now: self.api().now().secs(),
             columns_sent: false,
@@ -48,7 +48,7 @@ impl Renderer {
         match self.representation {
             Representation::Stored => serde_json::from_slice(&wire_json(stored)).unwrap_or_default(),
             Representation::EventsV1 | Representation::AutoscalingV1 => {
-                wire_value(&stored.json(), self.gvk, self.representation)
+                wire_value(&stored.json(), self.resource.gvk(), self.representation)
             }
         }
     }
@@ -91,7 +91,10 @@ impl Renderer {
     }
 
     fn table(&self, values: &[Value], version: &str) -> Value {
-        let mut table = table::table(self.gvk, values, self.now, self.include);
+        let mut table = match self.resource.custom_version() {
+            Some(version) => table::custom_table(version, values, self.now, self.include),
+            None => table::table(self.resource.gvk(), values, self.now, self.include),
+        };
         if self.columns_sent {
             table["columnDefinitions"] = Value::Null;
         }
@@ -122,8 +125,8 @@ impl Renderer {
                 metadata["remainingItemCount"] = json!(remaining);
             }
         }
-        let kind = format!("{}List", self.gvk.kind);
-        let api_version = self.gvk.api_version();
+        let kind = self.resource.list_kind();
+        let api_version = self.resource.gvk().api_version();
         match self.format {
             Format::Json | Format::Aggregated(_) if self.representation == Representation::Stored => {
                 let head = format!(
@@ -168,7 +171,7 @@ impl Renderer {
                 json!({"kind": "PartialObjectMetadata", "apiVersion": format!("meta.k8s.io/{version}"), "metadata": metadata})
             }
             Format::Json | Format::Aggregated(_) => {
-                json!({"kind": self.gvk.kind, "apiVersion": self.gvk.api_version(), "metadata": metadata})
+                json!({"kind": self.resource.kind, "apiVersion": self.resource.gvk().api_version(), "metadata": metadata})
             }
         }
     }

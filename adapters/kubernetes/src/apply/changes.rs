@@ -16,14 +16,15 @@ pub(super) struct Changes {
 
 impl Changes {
     /// Compares two values, each of which may be absent.
-    pub(super) fn between(layout: Layout, old: Option<&Value>, new: Option<&Value>) -> Changes {
+    pub(super) fn between(layout: Layout<'_>, old: Option<&Value>, new: Option<&Value>) -> Changes {
         if old == new {
             return Changes::default();
         }
         let mut changes = Changes { written: FieldSet::leaf(old.is_none()), removed: FieldSet::leaf(new.is_none()) };
+        let layout = layout.deduce(&[old, new]);
         match layout {
             Layout::Quantity if amount(old).is_some_and(|old| Some(old) == amount(new)) => {}
-            Layout::Atomic | Layout::Quantity => changes.written.is_member = new.is_some(),
+            Layout::Atomic | Layout::Quantity | Layout::Unknown => changes.written.is_member = new.is_some(),
             Layout::Struct(_) | Layout::Map(_) => changes.compare_members(layout, old, new),
             Layout::List(_) => changes.compare_items(layout, old, new),
         }
@@ -41,7 +42,7 @@ impl Changes {
         self.written.insert(element, child.written);
     }
 
-    fn compare_members(&mut self, layout: Layout, old: Option<&Value>, new: Option<&Value>) {
+    fn compare_members(&mut self, layout: Layout<'_>, old: Option<&Value>, new: Option<&Value>) {
         let (old, new) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
         let present = new.into_iter().flatten().map(|(name, new)| (name, old.and_then(|old| old.get(name)), Some(new)));
         let gone = old.into_iter().flatten().filter(|(name, _)| new.is_none_or(|new| !new.contains_key(*name)));
@@ -53,7 +54,7 @@ impl Changes {
         }
     }
 
-    fn compare_items(&mut self, layout: Layout, old: Option<&Value>, new: Option<&Value>) {
+    fn compare_items(&mut self, layout: Layout<'_>, old: Option<&Value>, new: Option<&Value>) {
         let mut items: BTreeMap<String, [Vec<&Value>; 2]> = BTreeMap::new();
         for (side, list) in [old, new].into_iter().enumerate() {
             for item in list.and_then(Value::as_array).into_iter().flatten() {

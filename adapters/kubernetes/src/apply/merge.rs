@@ -6,7 +6,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Merges a configuration, whose lists have no duplicate keys, into a live value.
-pub(super) fn merge(layout: Layout, live: &mut Value, config: &Value) {
+pub(super) fn merge(layout: Layout<'_>, live: &mut Value, config: &Value) {
+    let layout = layout.deduce(&[Some(live), Some(config)]);
     match (layout, live, config) {
         (Layout::Struct(_) | Layout::Map(_), Value::Object(live), Value::Object(config)) => {
             for (name, value) in config {
@@ -31,7 +32,7 @@ enum Slot {
 }
 
 /// Merges two lists. Applied items take the order of the configuration; others keep their position.
-fn merge_items(layout: Layout, live: Vec<Value>, config: &[Value]) -> Vec<Value> {
+fn merge_items(layout: Layout<'_>, live: Vec<Value>, config: &[Value]) -> Vec<Value> {
     let indexes: BTreeMap<String, usize> = config.iter().map(|item| layout.element_of(item)).zip(0..).collect();
     let mut bases: Vec<Option<Value>> = vec![None; config.len()];
     let mut slots = Vec::with_capacity(live.len());
@@ -69,11 +70,12 @@ fn merge_items(layout: Layout, live: Vec<Value>, config: &[Value]) -> Vec<Value>
 }
 
 /// Removes the fields that a manager applied `before` and that no manager has `owned` since.
-pub(super) fn prune(layout: Layout, value: &mut Value, before: &FieldSet, owned: Option<&FieldSet>) {
+pub(super) fn prune(layout: Layout<'_>, value: &mut Value, before: &FieldSet, owned: Option<&FieldSet>) {
+    let layout = layout.deduce(&[Some(value)]);
     // Owning a part of a declared field is owning the field. Items of lists and maps need an owner of
     // their own: a container goes with its applier, even if another manager has changed its image.
     let is_owner = |set: &FieldSet| set.is_member || matches!(layout, Layout::Struct(_));
-    let keep = |element: String, layout: Layout, child: &mut Value| {
+    let keep = |element: String, layout: Layout<'_>, child: &mut Value| {
         let Some(before) = before.child(&element) else { return true };
         let owned = owned.and_then(|owned| owned.child(&element));
         if is_owner(before) && !owned.is_some_and(is_owner) {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 fn writer(manager: &str) -> Writer<'_> {
-    Writer { gvk: Gvk::new("", "v1", "Pod"), manager, subresource: "", now: Default::default() }
+    Writer { gvk: Gvk::new("", "v1", "Pod"), custom: None, manager, subresource: "", now: Default::default() }
 }
 
 /// Images by the name of their container.

@@ -4,6 +4,7 @@ use super::changes::Changes;
 use super::field_set::FieldSet;
 use super::layout::Layout;
 use crate::complete::complete;
+use crate::custom::Version;
 use crate::schema::{Gvk, kind_of};
 use serde_json::Value;
 use steersman_domain::Time;
@@ -13,6 +14,8 @@ use steersman_domain::Time;
 pub struct Writer<'a> {
     /// The kind of the object, in the version of the request.
     pub gvk: Gvk<'a>,
+    /// The version of the request, if the kind is a custom resource.
+    pub custom: Option<&'a Version>,
     /// Name of the field manager.
     pub manager: &'a str,
     /// Subresource of the request; empty for the object itself.
@@ -22,8 +25,8 @@ pub struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    pub(super) fn layout(&self) -> Layout {
-        Layout::of_kind(self.gvk)
+    pub(super) fn layout(&self) -> Layout<'_> {
+        self.custom.map_or_else(|| Layout::of_kind(self.gvk), |version| Layout::of_custom(version.structural()))
     }
 
     /// Returns the object that a create starts from: the fields that are always on the wire.
@@ -42,7 +45,8 @@ impl Writer<'_> {
     /// Removes the fields that the server sets, and those that only another subresource changes.
     pub(super) fn restrict(&self, set: &mut FieldSet) {
         let is_status = self.subresource == "status";
-        let has_status = || kind_of(self.gvk).is_some_and(|kind| kind.subresources.iter().any(|s| s.name == "status"));
+        let is_listed = || kind_of(self.gvk).is_some_and(|kind| kind.subresources.iter().any(|s| s.name == "status"));
+        let has_status = || self.custom.map_or_else(is_listed, Version::has_status);
         set.is_member = false;
         set.retain(|element, child| match element {
             "f:apiVersion" | "f:kind" => false,

@@ -1,13 +1,15 @@
 //! Types of an OpenAPI document.
 
 use super::Dialect;
-use crate::schema::{Base, Field, KINDS, Kind, ListKind, ListMerge, Shape, Type, schema};
+use crate::schema::{Base, Field, Gvk, KINDS, Kind, ListKind, ListMerge, Shape, Type, schema};
 use serde_json::{Map, Value, json};
 
 const QUANTITY: &str = "io.k8s.apimachinery.pkg.api.resource.Quantity";
 const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
 const TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Time";
 const MICRO_TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime";
+pub(super) const API_VERSION: &str = "The versioned schema of this representation of an object.";
+pub(super) const KIND: &str = "The REST resource that this object represents, in CamelCase.";
 const LIST_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta";
 
 /// Returns the scalar types that have their own names.
@@ -64,29 +66,34 @@ fn kinds_of(ty: &Type) -> Vec<Value> {
 pub(super) fn list(kind: &Kind, dialect: Dialect) -> (String, Value) {
     let item = schema().named(kind.type_name).map(|id| schema().get(id).openapi_name()).unwrap_or_default();
     let name = format!("{}.{}List", item.rsplit_once('.').map_or("", |(p, _)| p), kind.kind);
+    let gvk = Gvk::new(kind.group, kind.version, kind.kind);
+    (name, list_of(&item, gvk, &format!("{}List", kind.kind), dialect))
+}
+
+/// Returns the type of a list of objects whose type has the name `item`.
+pub(super) fn list_of(item: &str, kind: Gvk<'_>, list_kind: &str, dialect: Dialect) -> Value {
     let text = |docs: &str| json!({"type": "string", "description": docs});
     let mut metadata = reference(LIST_META, dialect);
     describe(&mut metadata, "Standard list metadata.");
-    let definition = json!({
+    json!({
         "type": "object",
-        "description": format!("{}List is a list of {} objects.", kind.kind, kind.kind),
+        "description": format!("{list_kind} is a list of {} objects.", kind.kind),
         "required": ["items"],
         "properties": {
-            "apiVersion": text("The versioned schema of this representation of an object."),
-            "kind": text("The REST resource that this object represents, in CamelCase."),
+            "apiVersion": text(API_VERSION),
+            "kind": text(KIND),
             "metadata": metadata,
-            "items": {"type": "array", "description": "The objects.", "items": reference(&item, dialect)},
+            "items": {"type": "array", "description": "The objects.", "items": reference(item, dialect)},
         },
         "x-kubernetes-group-version-kind": [
-            {"group": kind.group, "version": kind.version, "kind": format!("{}List", kind.kind)}
+            {"group": kind.group, "version": kind.version, "kind": list_kind}
         ],
-    });
-    (name, definition)
+    })
 }
 
 /// Returns a reference to a named type. Version 3 allows no siblings of `$ref`, so the reference is
 /// wrapped.
-fn reference(name: &str, dialect: Dialect) -> Value {
+pub(super) fn reference(name: &str, dialect: Dialect) -> Value {
     let target = json!({"$ref": dialect.reference(name)});
     if dialect == Dialect::V3 { json!({"allOf": [target]}) } else { target }
 }

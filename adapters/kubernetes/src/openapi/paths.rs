@@ -1,6 +1,6 @@
 //! Paths of an OpenAPI document: the operations of each resource, with their query parameters.
 
-use super::{Dialect, group_path};
+use super::Dialect;
 use crate::schema::{Gvk, Kind, Subresource, kind_of, schema};
 use serde_json::{Map, Value, json};
 
@@ -72,39 +72,68 @@ struct Operation<'a> {
     response: String,
 }
 
+/// A built-in or custom resource.
+pub(super) struct Target<'a> {
+    pub(super) gvk: Gvk<'a>,
+    pub(super) plural: &'a str,
+    pub(super) namespaced: bool,
+    pub(super) verbs: &'a [&'a str],
+    pub(super) subresources: &'a [Subresource],
+    /// Full type names of an object and a list.
+    pub(super) type_name: String,
+    pub(super) list_name: String,
+    pub(super) is_custom: bool,
+}
+
 /// Returns the paths of these kinds.
 pub(super) fn paths(kinds: &[&Kind], dialect: Dialect) -> Map<String, Value> {
     let mut all = Map::new();
     for kind in kinds.iter().filter(|k| !k.plural.is_empty()) {
-        let root = format!("/{}", group_path(kind));
-        let collection = match kind.namespaced {
-            true => format!("{root}/namespaces/{{namespace}}/{}", kind.plural),
-            false => format!("{root}/{}", kind.plural),
+        let target = Target {
+            gvk: Gvk::new(kind.group, kind.version, kind.kind),
+            plural: kind.plural,
+            namespaced: kind.namespaced,
+            verbs: kind.verbs(),
+            subresources: kind.subresources,
+            type_name: full_name(kind.type_name),
+            list_name: format!("{}List", full_name(kind.type_name)),
+            is_custom: false,
         };
-        let item = format!("{collection}/{{name}}");
-        if kind.is_ask() {
-            all.insert(collection.clone(), path_item(&collection, &[create(kind)], dialect));
-            continue;
-        }
-        if kind.namespaced {
-            let all_namespaces = format!("{root}/{}", kind.plural);
-            all.insert(all_namespaces.clone(), path_item(&all_namespaces, &[list(kind)], dialect));
-        }
-        let mut operations = vec![list(kind), create(kind)];
-        if kind.verbs().contains(&"deletecollection") {
-            operations.push(operation(kind, "deletecollection"));
-        }
-        all.insert(collection.clone(), path_item(&collection, &operations, dialect));
-        let operations = ["get", "put", "patch", "delete"].map(|action| operation(kind, action));
-        all.insert(item.clone(), path_item(&item, &operations, dialect));
-        for subresource in kind.subresources {
-            let path = format!("{item}/{}", subresource.name);
-            let operations: Vec<Operation<'_>> =
-                subresource.verbs.iter().map(|v| subresource_operation(subresource, v)).collect();
-            all.insert(path.clone(), path_item(&path, &operations, dialect));
-        }
+        add(&mut all, &target, dialect);
     }
     all
+}
+
+/// Adds the paths of a resource.
+pub(super) fn add(all: &mut Map<String, Value>, kind: &Target<'_>, dialect: Dialect) {
+    let mut insert = |path: &str, operations: &[Operation<'_>]| {
+        all.insert(path.to_owned(), path_item(path, operations, kind.is_custom, dialect));
+    };
+    let root = format!("/{}/{}", if kind.gvk.group.is_empty() { "api" } else { "apis" }, kind.gvk.api_version());
+    let collection = match kind.namespaced {
+        true => format!("{root}/namespaces/{{namespace}}/{}", kind.plural),
+        false => format!("{root}/{}", kind.plural),
+    };
+    if !kind.verbs.contains(&"get") {
+        return insert(&collection, &[create(kind)]);
+    }
+    if kind.namespaced {
+        insert(&format!("{root}/{}", kind.plural), &[list(kind)]);
+    }
+    let mut operations = vec![list(kind), create(kind)];
+    if kind.verbs.contains(&"deletecollection") {
+        operations.push(operation(kind, "deletecollection"));
+    }
+    insert(&collection, &operations);
+    let item = format!("{collection}/{{name}}");
+    insert(&item, &["get", "put", "patch", "delete"].map(|action| operation(kind, action)));
+    for subresource in kind.subresources {
+        let operations: Vec<Operation<'_>> = match subresource.kind {
+            "" => ["get", "put", "patch"].map(|action| operation(kind, action)).into(),
+            _ => subresource.verbs.iter().map(|v| subresource_operation(subresource, v)).collect(),
+        };
+        insert(&format!("{item}/{}", subresource.name), &operations);
+    }
 }
 
 /// Returns the kind of a subresource's body.
@@ -116,24 +145,19 @@ fn full_name(type_name: &str) -> String {
     schema().named(type_name).map(|id| schema().get(id).openapi_name()).unwrap_or_default()
 }
 
-fn gvk(kind: &Kind) -> Gvk<'static> {
-    Gvk::new(kind.group, kind.version, kind.kind)
+fn list<'a>(kind: &Target<'a>) -> Operation<'a> {
+    let response = kind.list_name.clone();
+    Operation { method: "get", action: "list", kind: kind.gvk, query: LIST, body: String::new(), response }
 }
 
-fn list(kind: &Kind) -> Operation<'static> {
-    let item = full_name(kind.type_name);
-    let response = format!("{item}List");
-    Operation { method: "get", action: "list", kind: gvk(kind), query: LIST, body: String::new(), response }
-}
-
-fn create(kind: &Kind) -> Operation<'static> {
-    let name = full_name(kind.type_name);
-    Operation { method: "post", action: "post", kind: gvk(kind), query: WRITE, body: name.clone(), response: name }
+fn create<'a>(kind: &Target<'a>) -> Operation<'a> {
+    let name = kind.type_name.clone();
+    Operation { method: "post", action: "post", kind: kind.gvk, query: WRITE, body: name.clone(), response: name }
 }
 
 /// Returns an operation on one object or a collection.
-fn operation(kind: &Kind, action: &'static str) -> Operation<'static> {
-    let name = full_name(kind.type_name);
+fn operation<'a>(kind: &Target<'a>, action: &'static str) -> Operation<'a> {
+    let name = kind.type_name.clone();
     let status = full_name("meta.v1.Status");
     let options = full_name("meta.v1.DeleteOptions");
     let (method, query, body, response) = match action {
@@ -143,7 +167,7 @@ fn operation(kind: &Kind, action: &'static str) -> Operation<'static> {
         "deletecollection" => ("delete", LIST, options, status),
         _ => ("get", READ, String::new(), name),
     };
-    Operation { method, action, kind: gvk(kind), query, body, response }
+    Operation { method, action, kind: kind.gvk, query, body, response }
 }
 
 /// Returns an operation on a subresource for its discovery verb.
@@ -164,10 +188,10 @@ fn subresource_operation(subresource: &Subresource, verb: &str) -> Operation<'st
     }
 }
 
-fn path_item(path: &str, operations: &[Operation<'_>], dialect: Dialect) -> Value {
+fn path_item(path: &str, operations: &[Operation<'_>], is_custom: bool, dialect: Dialect) -> Value {
     let mut item = Map::new();
     for operation in operations {
-        item.insert(operation.method.to_owned(), operation_json(operation, path, dialect));
+        item.insert(operation.method.to_owned(), operation_json(operation, path, is_custom, dialect));
     }
     let mut parameters = Vec::new();
     for name in ["name", "namespace"].iter().filter(|n| path.contains(&format!("{{{n}}}"))) {
@@ -189,7 +213,7 @@ fn set_type(parameter: &mut Value, kind: &str, dialect: Dialect) {
     }
 }
 
-fn operation_json(operation: &Operation<'_>, path: &str, dialect: Dialect) -> Value {
+fn operation_json(operation: &Operation<'_>, path: &str, is_custom: bool, dialect: Dialect) -> Value {
     let kind = operation.kind;
     let mut parameters: Vec<Value> = Vec::new();
     for (name, type_name, docs) in operation.query {
@@ -198,7 +222,9 @@ fn operation_json(operation: &Operation<'_>, path: &str, dialect: Dialect) -> Va
         parameters.push(parameter);
     }
     let is_patch = operation.method == "patch";
-    let media: &[&str] = if is_patch { PATCHES } else { BODIES };
+    let mut media = if is_patch { PATCHES } else { BODIES }.to_vec();
+    // kubectl chooses its type of patch by this list.
+    media.retain(|media| !is_custom || !media.contains("strategic") && !media.contains("protobuf"));
     let body = match (is_patch, operation.body.is_empty()) {
         (true, _) => Some(json!({"type": "object"})),
         (false, false) => Some(json!({"$ref": dialect.reference(&operation.body)})),

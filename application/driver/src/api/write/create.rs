@@ -324,7 +324,7 @@ pub(crate) fn immutable(path: &str) -> FieldError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use steersman_domain::Kind;
+    use steersman_domain::{Key, Kind};
 
     #[test]
     fn string_data_wins_over_data() {
@@ -338,6 +338,9 @@ mod tests {
 
     #[test]
     fn the_kinds_with_a_generation_start_at_one() {
-        assert!(parts::has_generation(Kind::Deployment) && !parts::has_generation(Kind::ConfigMap));
+        assert!(
+            parts::has_generation(&Key::cluster(Kind::Deployment, "a"))
+                && !parts::has_generation(&Key::cluster(Kind::ConfigMap, "a"))
+        );
     }
 }

@@ -1,0 +1,176 @@
+//! The last steps of all creates and updates. The [`Api`](steersman_driver::api::Api) knows the
+//! rules of typed objects. Those of dynamic objects depend on their schemas, and are applied here.
+//!
+//! The inner error of a result is that of the write, which a retry may avoid.
+
+use crate::handlers::write::MAX_ATTEMPTS;
+use crate::routing::route::Address;
+use crate::service::Call;
+use crate::wire::error::Failure;
+use crate::wire::managed_fields;
+use serde_json::Value;
+use std::sync::Arc;
+use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
+use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
+use steersman_domain::dynamic::{Dynamic, definition};
+use steersman_domain::{Key, Object, Revision, Stored, names};
+use steersman_driver::api::{FieldTracker, TrackedUpdate};
+use steersman_kubernetes::custom::validate_definition;
+
+/// The written object as the client sees it, or the error of the write.
+pub(crate) type Committed = Result<Result<Arc<Stored>, ApiError>, Failure>;
+
+const MODIFIED: &str = "the object has been modified; please apply your changes to the latest version and try again";
+
+/// Leaves managed fields as they are.
+struct Tracked;
+
+impl FieldTracker for Tracked {
+    fn track(&self, _: TrackedUpdate<'_>, _: &mut Object) {}
+}
+
+impl Call<'_> {
+    /// Returns the newest state of an object as the client sees it.
+    pub(crate) async fn current(&self, address: &Address, key: &Key) -> Result<Arc<Stored>, Failure> {
+        self.service.present(&address.wire, self.api().get(key).await?).await
+    }
+
+    async fn committed(&self, address: &Address, result: Result<Arc<Stored>, ApiError>) -> Committed {
+        match result {
+            Ok(stored) => self.service.present(&address.wire, stored).await.map(Ok),
+            Err(error) => Ok(Err(error)),
+        }
+    }
+
+    /// Creates an object that has its managed fields.
+    pub(crate) async fn commit_create(
+        &self,
+        address: &Address,
+        mut object: Object,
+        options: &WriteOptions,
+    ) -> Committed {
+        if let Some(new) = Dynamic::of(&object) {
+            if new.status().is_some() && address.wire.has_subresource("status") {
+                object = without_status(address, new)?;
+            }
+            object = Box::pin(self.prepare(address, object, None)).await?;
+            object = self.service.for_storage(&address.wire, object).await?;
+        }
+        self.committed(address, self.api().create(object, options).await).await
+    }
+
+    /// Replaces the part of an object that the address names.
+    pub(crate) async fn commit_update(
+        &self,
+        address: &Address,
+        object: Object,
+        options: &WriteOptions,
+        tracker: &dyn FieldTracker,
+    ) -> Committed {
+        if address.wire.dynamic.is_none() {
+            return Ok(self.api().update_tracked(object, address.part(), options, tracker).await);
+        }
+        let mut attempts = 1..MAX_ATTEMPTS;
+        let is_unconditional = object.meta().resource_version == Revision::default();
+        loop {
+            match Box::pin(self.update_dynamic(address, &object, options, tracker)).await? {
+                Err(ApiError::Conflict { .. }) if is_unconditional && attempts.next().is_some() => {}
+                result => return self.committed(address, result).await,
+            }
+        }
+    }
+
+    /// Merges an update with the current revision, and commits it with that as its precondition.
+    async fn update_dynamic(
+        &self,
+        address: &Address,
+        object: &Object,
+        options: &WriteOptions,
+        tracker: &dyn FieldTracker,
+    ) -> Committed {
+        let (key, expected) = (object.key(), object.meta().resource_version);
+        let stored = match self.api().get_local(&key).await {
+            Ok(stored) if stored.revision == expected => stored,
+            _ => match self.api().get(&key).await {
+                Ok(stored) if expected == Revision::default() || stored.revision == expected => stored,
+                Ok(_) => return Ok(Err(ApiError::Conflict { key, message: MODIFIED.into() })),
+                Err(error) => return Ok(Err(error)),
+            },
+        };
+        let old = self.service.present(&address.wire, stored).await?;
+        let mut new = self.prepare(address, merge_parts(address, object, &old.object), Some(&old.object)).await?;
+        let (manager, now) = (&options.field_manager, self.api().now());
+        tracker.track(TrackedUpdate { old: &old, part: address.part(), manager, now }, &mut new);
+        // Only the main part has a generation, and a new storage version or default does not count for it.
+        let is_same = Dynamic::of(&new).zip(Dynamic::of(&old.object)).is_some_and(|(new, old)| {
+            new.content() == old.content() && (new.status() == old.status() || !new.status_is_content())
+        });
+        let part = if is_same { Part::Status } else { Part::Main };
+        let new = self.service.for_storage(&address.wire, new).await?;
+        Ok(self.api().update_tracked(new, part, options, &Tracked).await)
+    }
+
+    /// Completes and validates a definition or a custom object.
+    async fn prepare(&self, address: &Address, mut object: Object, old: Option<&Object>) -> Result<Object, Failure> {
+        let errors = if let Some(version) = address.wire.custom_version() {
+            let mut value = content(&object);
+            // Rules may read the name, which the server is about to generate.
+            if object.meta().name.is_empty() {
+                value["metadata"]["name"] = names::generated(&object.meta().generate_name, &names::suffix(0)).into();
+            }
+            version.validate(&value, old.map(content).as_ref())
+        } else if address.wire.is(&CUSTOM_RESOURCE_DEFINITION) {
+            if address.part() == Part::Main {
+                let all = self.service.definitions().await?;
+                let status = definition::status(&object, &mut all.values().map(|kind| &kind.object), self.api().now());
+                object = Dynamic::of(&object).map(|dynamic| dynamic.with_status(&status)).unwrap_or(object);
+            }
+            validate_definition(&content(&object), old.map(content).as_ref())
+        } else {
+            Vec::new()
+        };
+        if errors.is_empty() { Ok(object) } else { Err(ApiError::Invalid { key: object.key(), errors }.into()) }
+    }
+}
+
+/// Returns the JSON of a dynamic object without its managed fields.
+fn content(object: &Object) -> Value {
+    Dynamic::of(&managed_fields::without(object)).map(Dynamic::value).unwrap_or_default()
+}
+
+/// Returns an object with the default status of its schema, if there is one.
+fn without_status(address: &Address, object: Dynamic<'_>) -> Result<Object, Failure> {
+    let object = object.with_status(&Value::Null);
+    let (Some(version), Some(dynamic)) = (address.wire.custom_version(), Dynamic::of(&object)) else {
+        return Ok(object);
+    };
+    let mut value = dynamic.value();
+    version.coerce(&mut value);
+    address.wire.object(value).map_err(|error| Failure::bad_request(error.to_string()))
+}
+
+/// Returns an update with the parts of the old object that its address cannot change.
+fn merge_parts(address: &Address, update: &Object, old: &Object) -> Object {
+    let (Some(given), Some(kept)) = (Dynamic::of(update), Dynamic::of(old)) else { return update.clone() };
+    let mut merged = match address.part() {
+        Part::Main if address.wire.has_subresource("status") => given.with_status_of(kept),
+        Part::Main | Part::Finalize => update.clone(),
+        Part::Status => {
+            let mut merged = kept.with_status_of(given);
+            // Built-in kinds take labels and annotations with their status.
+            if address.wire.builtin().is_some() {
+                merged.meta_mut().labels = update.meta().labels.clone();
+                merged.meta_mut().annotations = update.meta().annotations.clone();
+            }
+            merged.meta_mut().uid = update.meta().uid.clone();
+            merged
+        }
+    };
+    let (meta, old) = (merged.meta_mut(), old.meta());
+    if meta.uid.0.is_empty() {
+        meta.uid = old.uid.clone();
+    }
+    meta.creation_timestamp = old.creation_timestamp;
+    (meta.resource_version, meta.generation) = (old.resource_version, old.generation);
+    merged
+}

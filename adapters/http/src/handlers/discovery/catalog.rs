@@ -1,0 +1,185 @@
+//! The groups, versions and resources of a server, in the two formats of discovery.
+
+use crate::custom::definitions::CustomKind;
+use crate::handlers::{components, metrics, reported};
+use crate::informer::Objects;
+use crate::routing::resource::{BUILTIN, Resource};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use steersman_domain::Str;
+use steersman_kubernetes::Gvk;
+use steersman_kubernetes::custom::version_priority;
+
+/// The first groups and their versions. Clients resolve an ambiguous name to the earliest group.
+const FIRST_GROUPS: &[(&str, &[&str])] = &[
+    ("", &["v1"]),
+    ("apps", &["v1"]),
+    ("authentication.k8s.io", &["v1"]),
+    ("authorization.k8s.io", &["v1"]),
+    ("autoscaling", &["v2", "v1"]),
+    ("batch", &["v1"]),
+    reported::CUSTOM,
+    ("events.k8s.io", &["v1"]),
+    reported::EXTERNAL,
+    (metrics::GROUP, &[metrics::VERSION]),
+    ("policy", &["v1", "v1beta1"]),
+];
+const GET_PUT_PATCH: &[&str] = &["get", "patch", "update"];
+
+/// An API group with its versions, the preferred one first.
+pub(crate) struct Group {
+    pub(crate) name: Str,
+    pub(crate) versions: Vec<(Str, Vec<Listed>)>,
+}
+
+/// A resource or a subresource in discovery.
+#[derive(Default)]
+pub(crate) struct Listed {
+    pub(crate) name: Str,
+    pub(crate) singular: Str,
+    /// Group, version and kind of its objects.
+    pub(crate) kind: [Str; 3],
+    pub(crate) namespaced: bool,
+    pub(crate) verbs: Vec<Str>,
+    pub(crate) short_names: Vec<Str>,
+    pub(crate) categories: Vec<Str>,
+    pub(crate) subresources: Vec<Listed>,
+}
+
+fn texts(list: &[&'static str]) -> Vec<Str> {
+    list.iter().copied().map(Str::new_static).collect()
+}
+
+impl Listed {
+    fn new(name: &str, gvk: Gvk<'_>, verbs: &[&'static str]) -> Listed {
+        let kind = [gvk.group, gvk.version, gvk.kind].map(Str::from);
+        Listed { name: name.into(), kind, verbs: texts(verbs), ..Listed::default() }
+    }
+
+    fn of(resource: &Resource) -> Listed {
+        let mut listed = Listed {
+            namespaced: resource.namespaced,
+            ..Listed::new(&resource.plural, resource.gvk(), resource.verbs())
+        };
+        if let Some(wire) = resource.builtin() {
+            listed.singular = wire.singular.into();
+            (listed.short_names, listed.categories) = (texts(wire.short_names), texts(wire.categories));
+            let all = wire.subresources.iter();
+            listed.subresources =
+                all.map(|s| Listed::new(s.name, Gvk::new(s.group, s.version, s.kind), s.verbs)).collect();
+        }
+        if let Some((kind, _)) = resource.custom() {
+            let names = kind.accepted.clone();
+            (listed.singular, listed.short_names, listed.categories) =
+                (names.singular, names.short_names, names.categories);
+            let all = [("status", resource.gvk()), ("scale", crate::handlers::scale::SCALE)].into_iter();
+            let present = all.filter(|(name, _)| resource.has_subresource(name));
+            listed.subresources = present.map(|(name, gvk)| Listed::new(name, gvk, GET_PUT_PATCH)).collect();
+        }
+        listed
+    }
+
+    fn with_aliases(&self, mut entry: Value) -> Value {
+        for (field, names) in [("shortNames", &self.short_names), ("categories", &self.categories)] {
+            if !names.is_empty() {
+                entry[field] = json!(names);
+            }
+        }
+        entry
+    }
+
+    /// Returns the entries of an `APIResourceList`.
+    pub(super) fn entries(&self) -> impl Iterator<Item = Value> {
+        let entry = |name: String, listed: &Listed| {
+            json!({"name": name, "singularName": listed.singular, "namespaced": self.namespaced, "kind": listed.kind[2],
+                "verbs": listed.verbs})
+        };
+        let own = self.with_aliases(entry(self.name.to_string(), self));
+        std::iter::once(own).chain(self.subresources.iter().map(move |subresource| {
+            let mut entry = entry(format!("{}/{}", self.name, subresource.name), subresource);
+            if subresource.kind[..2] != self.kind[..2] {
+                (entry["group"], entry["version"]) = (json!(subresource.kind[0]), json!(subresource.kind[1]));
+            }
+            entry
+        }))
+    }
+
+    fn aggregated(&self) -> Value {
+        let kind =
+            |listed: &Listed| json!({"group": listed.kind[0], "version": listed.kind[1], "kind": listed.kind[2]});
+        let mut entry = json!({"resource": self.name, "singularResource": self.singular, "verbs": self.verbs,
+            "responseKind": kind(self), "scope": if self.namespaced { "Namespaced" } else { "Cluster" }});
+        if !self.subresources.is_empty() {
+            let subresource = |s: &Listed| json!({"subresource": s.name, "verbs": s.verbs, "responseKind": kind(s)});
+            entry["subresources"] = self.subresources.iter().map(subresource).collect();
+        }
+        self.with_aliases(entry)
+    }
+}
+
+impl Group {
+    /// Returns an `APIGroup` without its own kind.
+    pub(super) fn summary(&self) -> Value {
+        let version = |name: &Str| json!({"groupVersion": format!("{}/{name}", self.name), "version": name});
+        let versions: Vec<Value> = self.versions.iter().map(|(name, _)| version(name)).collect();
+        json!({"name": self.name, "preferredVersion": versions.first(), "versions": versions})
+    }
+
+    /// Returns an `APIGroupDiscovery`.
+    pub(super) fn aggregated(&self) -> Value {
+        let versions = self.versions.iter().map(|(name, resources)| {
+            json!({"version": name, "freshness": "Current", "resources": resources.iter().map(Listed::aggregated).collect::<Value>()})
+        });
+        json!({"metadata": {"name": self.name, "creationTimestamp": null}, "versions": versions.collect::<Value>()})
+    }
+}
+
+/// The groups of a server while they are collected: the rank and the versions of each.
+#[derive(Default)]
+pub(crate) struct Catalog(BTreeMap<Str, (usize, BTreeMap<Str, Vec<Listed>>)>);
+
+impl Catalog {
+    /// Collects the built-in and custom resources of the groups that are `wanted`.
+    pub(super) fn new(definitions: &Objects<CustomKind>, wanted: &dyn Fn(&str) -> bool) -> Catalog {
+        let mut catalog = Catalog::default();
+        for (group, versions) in FIRST_GROUPS.iter().filter(|(group, _)| wanted(group)) {
+            for version in *versions {
+                let computed = match (*group, *version) {
+                    (metrics::GROUP, metrics::VERSION) => &metrics::RESOURCES[..],
+                    ("", "v1") => &[components::RESOURCE],
+                    _ => &[],
+                };
+                catalog.resources(group, version).extend(computed.iter().map(|(plural, kind, namespaced)| Listed {
+                    namespaced: *namespaced,
+                    ..Listed::new(plural, Gvk::new(group, version, kind), &["get", "list"])
+                }));
+            }
+        }
+        let mut custom: Vec<&Arc<CustomKind>> = definitions.values().filter(|kind| wanted(&kind.spec.group)).collect();
+        custom.sort_by_key(|kind| &kind.spec.group);
+        let custom = custom.into_iter().flat_map(Resource::of_definition).map(Arc::new);
+        for resource in BUILTIN.iter().filter(|resource| wanted(&resource.group)).cloned().chain(custom) {
+            catalog.resources(&resource.group, &resource.version).push(Listed::of(&resource));
+        }
+        catalog
+    }
+
+    /// Returns the resources of a version, which is added if it is new.
+    pub(crate) fn resources(&mut self, group: &str, version: &str) -> &mut Vec<Listed> {
+        let rank = self.0.len();
+        self.0.entry(group.into()).or_insert_with(|| (rank, BTreeMap::new())).1.entry(version.into()).or_default()
+    }
+
+    /// Returns the groups in the order in which they were added.
+    pub(super) fn into_groups(self) -> Vec<Group> {
+        let mut ranked: Vec<_> = self.0.into_iter().collect();
+        ranked.sort_by_key(|(_, (rank, _))| *rank);
+        let groups = ranked.into_iter().map(|(name, (_, versions))| {
+            let mut versions: Vec<_> = versions.into_iter().collect();
+            versions.sort_by_cached_key(|(name, _)| version_priority(name));
+            Group { name, versions }
+        });
+        groups.collect()
+    }
+}

@@ -1,0 +1,79 @@
+//! Properties of arbitrary schemas and objects. The responses of Kubernetes to examples are in
+//! `tests/compare/exchanges`.
+
+use super::pattern::Pattern;
+use super::{Definition, JsonPath, validate_definition, version_priority};
+use proptest::prelude::*;
+use proptest::test_runner::{Config, RngSeed};
+use serde_json::{Value, json};
+
+const WORDS: &[&str] = &[
+    "a",
+    "b",
+    "type",
+    "object",
+    "array",
+    "string",
+    "properties",
+    "items",
+    "default",
+    "nullable",
+    "required",
+    "anyOf",
+    "not",
+    "enum",
+    "pattern",
+    "maximum",
+    "additionalProperties",
+    "x-kubernetes-list-type",
+    "set",
+    "metadata",
+];
+
+fn value() -> impl Strategy<Value = Value> {
+    let word = || prop::sample::select(WORDS).prop_map(str::to_owned);
+    let leaf = prop_oneof![
+        Just(Value::Null),
+        any::<bool>().prop_map(Value::from),
+        (-2..3).prop_map(Value::from),
+        word().prop_map(Value::from)
+    ];
+    leaf.prop_recursive(5, 48, 5, move |inner| {
+        prop_oneof![
+            1 => prop::collection::vec(inner.clone(), 0..3).prop_map(Value::from),
+            4 => prop::collection::vec((word(), inner), 0..5).prop_map(Value::from_iter),
+        ]
+    })
+}
+
+proptest! {
+    #![proptest_config(Config { rng_seed: RngSeed::Fixed(25), failure_persistence: None, ..Config::default() })]
+
+    #[test]
+    fn coercion_is_idempotent_and_unchanged_objects_stay_valid(schema in value(), mut object in value()) {
+        let json = json!({"spec": {"versions": [{"schema": {"openAPIV3Schema": schema}}]}});
+        prop_assert!(!validate_definition(&json, None).is_empty());
+        let definition = Definition::parse(json.to_string().as_bytes()).expect("well-typed");
+        let version = &definition.versions[0];
+        version.coerce(&mut object);
+        let mut again = object.clone();
+        version.coerce(&mut again);
+        prop_assert_eq!(&again, &object);
+        prop_assert!(version.unknown_fields(&object).is_empty());
+        prop_assert!(version.validate(&object, None).len() >= version.validate(&object, Some(&object)).len());
+    }
+
+    #[test]
+    fn patterns_and_paths_of_any_text_do_not_panic(text in r#"[\]\[\\{}:^ä1dQEpx.?()@=*'-]{0,12}"#, object in value()) {
+        let is_literal = !text.contains(|c: char| c.is_ascii_punctuation());
+        let matches = Pattern::new(&text).regex().is_ok_and(|regex| regex.is_match(&text));
+        prop_assert!(matches || !is_literal);
+        let _found = JsonPath::parse(&text).map(|path| path.first(&object));
+    }
+}
+
+#[test]
+fn versions_are_ordered_by_stability_and_number() {
+    let ordered = ["v10", "v2", "v1", "v11beta2", "v10beta3", "v3beta1", "v12alpha1", "v11alpha2", "foo1", "foo10"];
+    assert!(ordered.is_sorted_by_key(|name| version_priority(name)));
+}
