@@ -175,7 +175,9 @@ impl Postgres {
         // There is nothing to restore beyond the copy, so a new timeline starts immediately.
         let settings = self.data().join("postgresql.auto.conf");
         let before = std::fs::read_to_string(&settings).expect("there");
-        std::fs::write(settings, format!("{before}restore_command = 'false'\n")).expect("the folder is ours");
+        // A hot standby would report that it is ready while it is still read-only.
+        let recovery = "restore_command = 'false'\nhot_standby = off\n";
+        std::fs::write(settings, before + recovery).expect("the folder is ours");
         std::fs::write(self.data().join("recovery.signal"), "").expect("the folder is ours");
         self.restart();
     }
