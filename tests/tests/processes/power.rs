@@ -108,8 +108,13 @@ async fn check_full_disk(backend: Backend, words: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn writes_that_the_disk_fails_to_store_are_not_acknowledged() {
+async fn raft_acknowledges_no_write_that_the_disk_fails_to_store() {
     check_failed_sync(Backend::Raft).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
+async fn sqlite_acknowledges_no_write_that_the_disk_fails_to_store() {
     check_failed_sync(Backend::Sqlite).await;
 }
 

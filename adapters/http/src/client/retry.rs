@@ -41,6 +41,7 @@ impl RemoteClient {
         self.0.ready().await?;
         let (started, initial_age) = (Instant::now(), idempotency.told.unwrap_or_default());
         let deadline = started + REQUEST_TIMEOUT;
+        let mut last_reason = None;
         loop {
             let mut request = self.request(method.clone(), path, Body::whole(body.clone()))?;
             let value =
@@ -59,12 +60,14 @@ impl RemoteClient {
                     }
                     error
                 }
-                Err(error) => error,
+                // The last attempt may have next to no time, and its timeout says less than the one before.
+                Err(error) => last_reason.take_if(|_| Instant::now() >= deadline).unwrap_or(error),
             };
             if deadline.saturating_duration_since(Instant::now()) < RETRY_INTERVAL {
                 return Err(ApiError::Late(format!("{reason}; the outcome of this write is unknown")));
             }
             tracing::debug!(%key, %reason, "response lost: retrying the write");
+            last_reason = Some(reason);
             tokio::time::sleep(RETRY_INTERVAL).await;
             idempotency.told = Some(initial_age + started.elapsed());
         }
