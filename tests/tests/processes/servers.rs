@@ -232,7 +232,11 @@ fn check_paused_leader(backend: &Backend) {
         output if output == running && !is_leader(&a) => Ok(()),
         output => Err(format!("{output:?}")),
     });
-    assert_eq!(revision(&a), before, "it has changed nothing");
+    // The leader updates the endpoints of the API when a server leaves or returns.
+    let changes = a.ok(&["get", "--raw", &format!("/apis/steersman.io/v1/changes?from={before}")]);
+    let changes: serde_json::Value = serde_json::from_str(&changes).expect("JSON");
+    let mut changed = changes["items"].as_array().expect("a list").iter().map(|item| &item["object"]["name"]);
+    assert!(changed.all(|name| name.as_str().is_some_and(|name| name.starts_with("kubernetes"))), "{changes}");
     b.ok(&["get", "--raw", &past]);
     assert!(is_leader(&b) != is_leader(&c));
     // It works like the other one.
