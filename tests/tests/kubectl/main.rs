@@ -5,6 +5,7 @@
 mod auth;
 mod autoscale;
 mod compat;
+mod custom;
 mod delete;
 mod discovery;
 mod functions;

@@ -4,6 +4,7 @@
 mod autoscaling;
 mod crashes;
 mod cron;
+mod custom;
 mod faults;
 mod fencing;
 mod fixture;

@@ -10,7 +10,7 @@ use crate::wire::error::Failure;
 use crate::wire::managed_fields::UpdateTracker;
 use http::{Response, StatusCode};
 use serde_json::Value;
-use steersman_application::client::{ApiError, Client as _};
+use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_kubernetes::{
     Gvk, PatchError, PatchType, carried_fields, duplicate_fields, json_patch, merge_patch, strategic_merge,

@@ -10,7 +10,7 @@ use crate::wire::managed_fields::{self, UpdateTracker};
 use http::{Method, Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use steersman_application::client::{ApiError, Client as _, IdempotencyKey, Part, WriteOptions};
+use steersman_application::client::{ApiError, IdempotencyKey, Part, WriteOptions};
 use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_domain::{Object, Revision, Stored};
 use steersman_driver::api::explain::PredictedPlacement;
