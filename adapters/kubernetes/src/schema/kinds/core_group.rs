@@ -119,6 +119,13 @@ pub(super) const KINDS: &[Kind] = &[
         singular: "serviceaccount",
         short_names: &["sa"],
         type_name: "core.v1.ServiceAccount",
+        subresources: &[Subresource {
+            name: "token",
+            group: "authentication.k8s.io",
+            version: "v1",
+            kind: "TokenRequest",
+            verbs: &["create"],
+        }],
         ..CORE
     },
     Kind {
