@@ -69,7 +69,7 @@ impl Structural {
                 });
                 let metadata = members.get_mut("metadata").filter(|_| self.is_resource);
                 if let Some((metadata, id)) = metadata.and_then(|found| Some((found, schema().named(OBJECT_META)?))) {
-                    canonicalize(id, metadata);
+                    canonicalize(id, metadata, false);
                 }
             }
             Value::Array(items) => {
