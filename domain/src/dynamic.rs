@@ -25,6 +25,7 @@
 pub mod builtin;
 pub mod definition;
 mod kind;
+pub mod replication;
 mod view;
 
 pub use kind::DynamicKind;

@@ -81,7 +81,8 @@ pub fn same(old: &Object, new: &Object) -> bool {
                 && containers.all(|(old, new)| Shared::ptr_eq(old, new) || old.resources == new.resources)
         }
         (Object::Service(old), Object::Service(new)) => {
-            old.spec.kind == new.spec.kind && old.spec.ports.len() == new.spec.ports.len()
+            let has_same_ports = old.spec.ports.len() == new.spec.ports.len();
+            old.spec.kind == new.spec.kind && has_same_ports && (!new.is_load_balancer() || old.spec == new.spec)
         }
         (Object::PersistentVolumeClaim(old), Object::PersistentVolumeClaim(new)) => {
             old.spec.resources == new.spec.resources
@@ -101,7 +102,7 @@ fn is_released(pod: &Pod) -> bool {
 /// Returns the usage of an object.
 pub fn charge(object: &Object) -> Charge {
     let mut used = Amounts::default();
-    used.put(format!("count/{}", object.kind().qualified_plural()), Amount::units(1));
+    used.put(format!("count/{}", object.key().qualified_plural()), Amount::units(1));
     let class = match object {
         Object::Pod(pod) => {
             add_pod_usage(pod, &mut used);

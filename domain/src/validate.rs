@@ -6,6 +6,7 @@
 mod advice;
 mod autoscaling;
 mod batch;
+mod builtin;
 mod config;
 mod container;
 mod dns;
@@ -126,6 +127,7 @@ impl fmt::Display for FieldError {
 pub fn validate_create(object: &Object) -> Vec<FieldError> {
     let mut errors = Errors::default();
     validate_object(object, &mut errors);
+    builtin::check(object, None, &mut errors);
     let mut violations = errors.strict;
     if object.meta().controller().is_none() {
         violations.append(&mut errors.ratcheting);
@@ -145,6 +147,7 @@ pub fn tolerated(object: &Object) -> Vec<FieldError> {
 pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
     let mut errors = Errors::default();
     validate_object(new, &mut errors);
+    builtin::check(new, Some(old), &mut errors);
     let root = Path::root();
     match (new, old) {
         (Object::Pod(new), Object::Pod(old)) => pod::update(new, old, &mut errors),
@@ -185,6 +188,7 @@ pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
             );
         }
         (Object::ResourceQuota(new), Object::ResourceQuota(old)) => quota::update_resource_quota(new, old, &mut errors),
+        (Object::Service(new), Object::Service(old)) => service::update(new, old, &mut errors),
         (Object::Node(new), Object::Node(old)) => node::update(new, old, &mut errors),
         _ => {}
     }

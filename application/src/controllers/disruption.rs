@@ -12,6 +12,7 @@ use crate::snapshot::Snapshot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::dynamic::{builtin::REPLICATION_CONTROLLER, replication};
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::Change;
 use steersman_domain::{
@@ -45,6 +46,10 @@ impl Reconciler for Disruptions {
             Kind::Deployment | Kind::ReplicaSet | Kind::StatefulSet => {
                 snapshot.in_namespace::<PodDisruptionBudget>(&key.namespace).map(|budget| budget.key()).collect()
             }
+            Kind::DYNAMIC if REPLICATION_CONTROLLER.contains(key) => snapshot
+                .in_namespace::<PodDisruptionBudget>(key.object_namespace())
+                .map(|budget| budget.key())
+                .collect(),
             _ => Vec::new(),
         }
     }
@@ -185,7 +190,7 @@ fn total_scale(pods: &[&Arc<Pod>], snapshot: &Snapshot) -> Result<i32, String> {
                 None => Some((set.key(), set.replicas())),
             },
             Object::StatefulSet(set) => Some((set.key(), set.replicas())),
-            _ => None,
+            other => replication::as_replica_set(other).map(|set| (other.key(), set.replicas())),
         };
         // A deleted controller counts 0; one without a scale is an error.
         match snapshot.owner(&pod.metadata.namespace, owner) {

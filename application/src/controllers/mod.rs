@@ -15,6 +15,7 @@ pub mod endpoints;
 pub mod garbage;
 mod hash;
 pub mod healing;
+pub mod load_balancer;
 pub mod nodes;
 mod outcome;
 mod ownership;
@@ -32,6 +33,7 @@ use cluster::api_access::{ApiBoard, ApiService, RootCertificates};
 use cluster::definitions::DefinitionReconciler;
 use cluster::{housekeeping::Housekeeping, namespace::NamespaceReconciler, tokens::JoinTokens};
 pub use hash::fnv64;
+use load_balancer::LoadBalancers;
 use nodes::{node_lifecycle::NodeLifecycle, overdue::Overdue, recovery::Recoveries};
 pub use outcome::{Heal, Note, Outcome};
 pub use reconciler::{Moment, Reconciler};
@@ -40,7 +42,7 @@ use std::sync::Arc;
 use storage::ephemeral::EphemeralVolumes;
 use workloads::{
     cron_job::CronJobs, daemon_set::DaemonSets, deployment::Deployments, horizontal::Autoscalers, job::Jobs,
-    replica_set::ReplicaSets, stateful_set::StatefulSets,
+    replica_set::ReplicaSets, replication::ReplicationControllers, stateful_set::StatefulSets,
 };
 
 /// Returns all controllers of a cluster whose API has no address.
@@ -63,6 +65,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(ApiService::new(api.clone())),
         Box::new(Deployments::default()),
         Box::new(ReplicaSets::default()),
+        Box::new(ReplicationControllers::default()),
         Box::new(DaemonSets::default()),
         Box::new(StatefulSets),
         Box::new(CronJobs::default()),
@@ -72,6 +75,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(EphemeralVolumes),
         Box::new(Autoscalers::new(autoscaler, settings.autoscaler_sync, reported)),
         Box::new(endpoints::EndpointsReconciler),
+        Box::new(LoadBalancers),
         Box::new(healing::HealingController::new(healer.clone(), finder)),
         Box::new(Overdue),
         Box::new(Recoveries::new(settings.recovery)),

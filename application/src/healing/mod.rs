@@ -111,7 +111,7 @@ fn reason_to_stay(pod: &Pod) -> Option<&'static str> {
         return Some("its restart policy lets it terminate");
     }
     match pod.metadata.controller().map(|owner| owner.kind.as_str()) {
-        Some("ReplicaSet" | "StatefulSet") => None,
+        Some("ReplicaSet" | "ReplicationController" | "StatefulSet") => None,
         Some("DaemonSet") => Some("pods of a DaemonSet are tied to their node"),
         Some(_) => Some("its controller handles failures itself"),
         None => Some("it has no controller"),

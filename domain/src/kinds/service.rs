@@ -3,7 +3,10 @@
 use crate::entity::{Omit, entity};
 use crate::{Condition, IntOrString, Kind, Map, ObjectMeta, ObjectReference, Str};
 use serde::{Deserialize, Serialize};
+use serde_json::value::to_raw_value;
+use serde_json::{Value, json};
 use std::fmt;
+use std::net::Ipv4Addr;
 
 /// A transport protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -46,7 +49,7 @@ entity! {
 
     /// The desired state of a Service.
     pub struct ServiceSpec {
-        /// `ClusterIP` (the default) or `NodePort`; others are rejected.
+        /// `ClusterIP` (the default), `NodePort`, `LoadBalancer` or `ExternalName`.
         kind: Str = "type",
         selector: Map<Str> = "selector",
         ports: Vec<ServicePort> = "ports",
@@ -148,9 +151,58 @@ entity! {
 }
 
 impl Service {
-    /// Returns whether the service also has ports on the hosts.
+    /// Returns whether the type of the service is `NodePort`.
     pub fn is_node_port(&self) -> bool {
         self.spec.kind == "NodePort"
+    }
+
+    /// Returns whether the type of the service is `LoadBalancer`.
+    pub fn is_load_balancer(&self) -> bool {
+        self.spec.kind == "LoadBalancer"
+    }
+
+    /// Returns whether the service may have ports on the hosts.
+    pub fn has_node_ports(&self) -> bool {
+        self.is_node_port() || self.is_load_balancer()
+    }
+
+    /// Returns whether the hosts are the load balancer of the service. A service with a
+    /// `loadBalancerClass` belongs to another implementation.
+    pub fn is_balanced_by_hosts(&self) -> bool {
+        self.is_load_balancer() && self.spec.extra.get("loadBalancerClass").is_none()
+    }
+
+    /// Returns the target of a service of type `ExternalName`, without a final dot.
+    pub fn external_name(&self) -> Option<String> {
+        let name =
+            || self.spec_field("externalName").as_str().map(|name| name.strip_suffix('.').unwrap_or(name).into());
+        (self.spec.kind == "ExternalName").then(|| name().unwrap_or_default())
+    }
+
+    /// Returns a field of the spec that has no member; null if it is absent.
+    pub fn spec_field(&self, name: &str) -> Value {
+        self.spec.extra.get(name).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    }
+
+    /// Returns the IPv4 addresses in `status.loadBalancer.ingress`.
+    pub fn ingress_addresses(&self) -> Vec<Ipv4Addr> {
+        let status = self.status.extra.get("loadBalancer");
+        let status: Value = status.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        status["ingress"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|point| point["ip"].as_str()?.parse().ok())
+            .collect()
+    }
+
+    /// Replaces `status.loadBalancer.ingress`.
+    pub fn set_ingress_addresses(&mut self, addresses: &[Ipv4Addr]) {
+        let points: Vec<Value> = addresses.iter().map(|ip| json!({"ip": ip.to_string(), "ipMode": "Proxy"})).collect();
+        match to_raw_value(&json!({"ingress": points})) {
+            Ok(status) if !addresses.is_empty() => self.status.extra.insert("loadBalancer", status),
+            _ => self.status.extra.remove("loadBalancer"),
+        }
     }
 
     /// Returns whether the service is headless.

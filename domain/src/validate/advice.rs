@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// Returns probable mistakes in an object with their paths; usually empty.
 pub fn advice(object: &Object) -> Vec<String> {
-    let Some((path, spec)) = object.pod_spec() else { return Vec::new() };
+    let Some((path, spec)) = object.pod_spec() else { return Vec::from_iter(super::builtin::warning(object)) };
     let mut found = Vec::new();
     for (list, containers) in [("initContainers", &spec.init_containers), ("containers", &spec.containers)] {
         for (at, container) in containers.iter().enumerate() {

@@ -41,7 +41,7 @@ fn bytes(data: &Map<Str>, path: &Path<'_>, errors: &mut Errors) -> usize {
 }
 
 /// Returns the decoded length of standard, padded base64; `None` if it is invalid.
-fn base64_len(text: &str) -> Option<usize> {
+pub(super) fn base64_len(text: &str) -> Option<usize> {
     let body = text.trim_end_matches('=');
     let padding = text.len() - body.len();
     let ok = text.len().is_multiple_of(4)

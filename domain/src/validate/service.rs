@@ -8,18 +8,31 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
-/// Validates a Service: type ClusterIP or NodePort, and unique ports.
+const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
+
+/// Validates a Service: the fields of its type, and unique ports.
 pub(super) fn check(service: &Service, errors: &mut Errors) {
     let root = Path::root();
     let (path, spec) = (root.field("spec"), &service.spec);
-    if !matches!(spec.kind.as_str(), "" | "ClusterIP" | "NodePort") {
-        errors.unsupported(&path.field("type"), spec.kind.as_str(), &["ClusterIP", "NodePort"]);
+    if !spec.kind.is_empty() {
+        errors.one_of(&path.field("type"), &spec.kind, TYPES);
     }
-    if service.is_node_port() && service.is_headless() {
-        errors.invalid(&path.field("clusterIP"), "None", "may not be set to 'None' for NodePort services");
+    if service.has_node_ports() && service.is_headless() {
+        errors.invalid(
+            &path.field("clusterIP"),
+            "None",
+            format!("may not be set to 'None' for {} services", spec.kind),
+        );
+    }
+    let external_name = service.external_name();
+    if let Some(name) = &external_name {
+        alias(service, name, &path, errors);
+    }
+    if service.is_load_balancer() {
+        load_balancer(service, &path, errors);
     }
     node_ports(service, &path.field("ports"), errors);
-    if spec.ports.is_empty() && !service.is_headless() {
+    if spec.ports.is_empty() && !service.is_headless() && external_name.is_none() {
         errors.required(&path.field("ports"), "");
     }
     ports(&spec.ports, &path.field("ports"), errors);
@@ -42,6 +55,41 @@ pub(super) fn check(service: &Service, errors: &mut Errors) {
     errors.ratcheting(|errors| external_addresses(service, &path.field("externalIPs"), errors));
 }
 
+/// Validates a change of a Service.
+pub(super) fn update(new: &Service, old: &Service, errors: &mut Errors) {
+    const CLASS: &str = "loadBalancerClass";
+    if new.is_load_balancer() && old.is_load_balancer() && new.spec_field(CLASS) != old.spec_field(CLASS) {
+        let class = new.spec_field(CLASS);
+        errors.invalid(&Path::root().field("spec").field(CLASS), class.as_str(), "may not change once set");
+    }
+}
+
+fn alias(service: &Service, name: &str, path: &Path<'_>, errors: &mut Errors) {
+    const FORBIDDEN: &str = "may not be set for ExternalName services";
+    if !service.spec.cluster_ip.is_empty() || !service.spec.cluster_ips.is_empty() {
+        errors.forbidden(&path.field("clusterIPs"), FORBIDDEN);
+    }
+    for field in ["ipFamilies", "ipFamilyPolicy"].into_iter().filter(|field| service.spec.extra.get(field).is_some()) {
+        errors.forbidden(&path.field(field), FORBIDDEN);
+    }
+    if name.is_empty() {
+        errors.required(&path.field("externalName"), "");
+    } else {
+        errors.check_name(&path.field("externalName"), name, names::subdomain(name));
+    }
+}
+
+fn load_balancer(service: &Service, path: &Path<'_>, errors: &mut Errors) {
+    if let Some(class) = service.spec_field("loadBalancerClass").as_str() {
+        errors.check_name(&path.field("loadBalancerClass"), class, names::qualified_name(class));
+    }
+    let ranges = service.spec_field("loadBalancerSourceRanges");
+    for (at, range) in ranges.as_array().into_iter().flatten().filter_map(|range| range.as_str()).enumerate() {
+        let checked = super::builtin::cidr(range.trim());
+        errors.check_name(&path.field("LoadBalancerSourceRanges").index(at), range, checked);
+    }
+}
+
 fn external_addresses(service: &Service, path: &Path<'_>, errors: &mut Errors) {
     let addresses: Vec<String> =
         service.spec.extra.get("externalIPs").and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
@@ -58,7 +106,7 @@ fn node_ports(service: &Service, path: &Path<'_>, errors: &mut Errors) {
     for (at, port) in service.spec.ports.iter().enumerate().filter(|(_, port)| port.node_port != 0) {
         let path = path.index(at);
         let path = path.field("nodePort");
-        if !service.is_node_port() {
+        if !service.has_node_ports() {
             errors.forbidden(&path, "may not be used when `type` is 'ClusterIP'");
         } else if !NODE_PORTS.contains(&port.node_port) {
             let (first, last) = (NODE_PORTS.start(), NODE_PORTS.end());

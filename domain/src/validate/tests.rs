@@ -269,8 +269,8 @@ fn autoscalers() {
 fn services() {
     for (patch, expected) in [
         (
-            json!({"spec": {"type": "LoadBalancer"}}),
-            "spec.type: Unsupported value: \"LoadBalancer\": supported values: \"ClusterIP\", \"NodePort\"",
+            json!({"spec": {"type": "Balancer"}}),
+            "spec.type: Unsupported value: \"Balancer\": supported values: \"ClusterIP\", \"ExternalName\"",
         ),
         (json!({"spec": {"ports": []}}), "spec.ports: Required value"),
         (json!({"spec": {"ports": [{"port": 0}]}}), "spec.ports[0].port: Invalid value: 0"),

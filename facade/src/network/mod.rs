@@ -133,6 +133,11 @@ impl Network {
             if changes.iter().any(|c| c.key().kind == Kind::Node) {
                 self.update_nodes(&tables);
             }
+            // The status of a Service can name the address of a node before the node is known here.
+            if changes.iter().any(|c| c.key().kind == Kind::Node && self.local.contains(&c.key().name)) {
+                touched
+                    .extend(tables.services.iter().filter(|(_, s)| s.is_load_balancer()).map(|(key, _)| key.clone()));
+            }
             touched.sort();
             touched.dedup();
             for key in touched {
@@ -175,8 +180,11 @@ impl Network {
         for removed in &changes.removed {
             self.proxy.remove(removed);
         }
-        for spec in spec.iter().chain(&changes.remote) {
-            if let Err(error) = self.proxy.apply(spec) {
+        let hosts =
+            service.map(|service| specs::host_addresses(service, &tables.nodes, &self.local)).unwrap_or_default();
+        let remote = changes.remote.iter().map(|spec| (spec, &[][..]));
+        for (spec, hosts) in spec.iter().map(|spec| (spec, &hosts[..])).chain(remote) {
+            if let Err(error) = self.proxy.apply_on(spec, hosts) {
                 tracing::warn!(%error, "cannot proxy a Service");
             }
         }

@@ -105,9 +105,10 @@ impl DnsNames {
             self.stand_ins.assigned.remove(removed);
         }
         let mut zone = self.server.zone().write();
-        match named {
-            Some(named) => zone.put(key, named),
-            None => zone.remove(key),
+        match (named, service.and_then(Service::external_name)) {
+            (Some(named), _) => zone.put(key, named),
+            (None, Some(target)) => zone.put_alias(key, &target),
+            (None, None) => zone.remove(key),
         }
         drop(zone);
         changes

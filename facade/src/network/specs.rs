@@ -1,9 +1,10 @@
 //! Conversion of a Service and its EndpointSlices to the proxy's data types.
 
 use super::LocalNodeNames;
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
-use steersman_domain::{EndpointSlice, Protocol, Service, ServicePort, Uid};
+use steersman_domain::{EndpointSlice, Node, Protocol, Service, ServicePort, Str, Uid};
 use steersman_runtime::proxy::{
     AppProtocol, Endpoint, EndpointState, PodUid, PortSpec, Protocol as Transport, ServiceKey, ServiceSpec,
     SessionAffinity,
@@ -26,6 +27,21 @@ pub(super) fn service_spec(
         _ => SessionAffinity::None,
     };
     Some(ServiceSpec { key: key.clone(), virtual_ip, ports, session_affinity })
+}
+
+/// Returns the addresses of a load balancer that belong to the nodes of this process.
+pub(super) fn host_addresses(
+    service: &Service,
+    nodes: &BTreeMap<Str, Arc<Node>>,
+    local: &LocalNodeNames,
+) -> Vec<Ipv4Addr> {
+    if !service.is_balanced_by_hosts() {
+        return Vec::new();
+    }
+    let own = || local.0.iter().filter_map(|name| nodes.get(name)).flat_map(|node| &node.status.addresses);
+    let mut addresses = service.ingress_addresses();
+    addresses.retain(|ip| own().any(|own| own.kind == "InternalIP" && own.address.parse() == Ok(*ip)));
+    addresses
 }
 
 fn affinity_timeout(service: &Service) -> u32 {

@@ -61,6 +61,26 @@ fn a_node_port_listens_on_every_address_of_the_host() {
 }
 
 #[test]
+fn a_load_balancer_listens_on_the_address_of_the_node() {
+    each("balancer", |k| {
+        apply(k, &Web { version: "v8", ..Web::named("web") }.deployment());
+        let port = steersman_tests::steer::free_port();
+        let flag = format!("--port={port}");
+        k.ok(&["expose", "deployment", "web", "--type=LoadBalancer", &flag, "--target-port=8080"]);
+        let address = eventually(TIMEOUT, "the service has an address", || {
+            let ip = k.ok(&["get", "service", "web", "--output", "jsonpath={.status.loadBalancer.ingress[0].ip}"]);
+            format!("{ip}:{port}").parse().map_err(|_| ip)
+        });
+        for address in [address, k.service_address("web", port)] {
+            let body = eventually(TIMEOUT, "it answers", || fetch(address).map_err(|reason| format!("{reason:?}")));
+            assert!(body.trim_end().ends_with(" v8"), "{body:?}");
+        }
+        k.ok(&["patch", "service", "web", "--patch", r#"{"spec":{"type":"ClusterIP"}}"#]);
+        until(TIMEOUT, "the port is closed", || fetch(address).is_err(), || format!("{:?}", fetch(address)));
+    });
+}
+
+#[test]
 fn a_service_without_endpoints_refuses() {
     each("empty", |k| {
         apply(k, &Web::named("web").service());

@@ -13,7 +13,7 @@ use steersman_tests::wait::eventually;
 const PODS: usize = 4;
 
 /// A chain of pods: each responds with its name and the response of the next one, which it finds
-/// through the headless service.
+/// through the headless service. The first one uses an alias.
 fn chain() -> String {
     format!(
         "apiVersion: v1
@@ -25,6 +25,11 @@ apiVersion: v1
 kind: Service
 metadata: {{name: door}}
 spec: {{selector: {{statefulset.kubernetes.io/pod-name: chain-0}}, ports: [{{name: http, port: 8080}}]}}
+---
+apiVersion: v1
+kind: Service
+metadata: {{name: alias}}
+spec: {{type: ExternalName, externalName: chain-1.chain.default.svc.cluster.local}}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -46,6 +51,7 @@ spec:
         - |
           next=$(( ${{HOSTNAME##*-}} + 1 ))
           if [ $next = {PODS} ]; then exec steer example http; fi
+          if [ $next = 1 ]; then exec steer example http --upstream alias:8080; fi
           exec steer example http --upstream chain-$next.chain:8080
         ports: [{{containerPort: 8080}}]
 "

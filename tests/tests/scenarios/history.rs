@@ -22,6 +22,11 @@ impl State {
         State(snapshot)
     }
 
+    /// Returns the JSON of a typed or dynamic object; null if there is none.
+    pub(crate) fn json(&self, key: &steersman_domain::Key) -> serde_json::Value {
+        self.0.object(key).map(|object| serde_json::from_slice(&object.manifest()).expect("JSON")).unwrap_or_default()
+    }
+
     /// All objects of a kind.
     pub(crate) fn all<T: Resource>(&self) -> impl Iterator<Item = &T> {
         self.0.all::<T>().map(|object| &**object)

@@ -2,6 +2,7 @@
 //! is virtual and advances only when no task can run.
 
 mod autoscaling;
+mod balancers;
 mod crashes;
 mod cron;
 mod custom;
@@ -18,6 +19,7 @@ mod plugins;
 mod previews;
 mod priorities;
 mod probes;
+mod replication;
 mod rollouts;
 mod scheduling;
 mod scripts;

@@ -5,7 +5,7 @@ use dns_wire::base::iana::{Class, Opcode, Rcode, Rtype};
 use dns_wire::base::message_builder::{AdditionalBuilder, AnswerBuilder, PushError, StaticCompressor};
 use dns_wire::base::name::FromStrError;
 use dns_wire::base::{Message, MessageBuilder, Name, Serial, ToName, Ttl};
-use dns_wire::rdata::{A, Ptr, Soa, Srv, Txt};
+use dns_wire::rdata::{A, Aaaa, Cname, Ptr, Soa, Srv, Txt};
 #[cfg(test)]
 use std::net::Ipv4Addr;
 
@@ -26,6 +26,8 @@ pub(super) enum Reply {
     Response(Vec<u8>),
     /// Forward the query: the name is outside the cluster's zone.
     Forward,
+    /// Forward this other query, for the target of an alias, then call [`respond_with`].
+    Follow(Vec<u8>),
     /// Ignore the message: it is not a query.
     Ignore,
 }
@@ -41,6 +43,11 @@ type Target = StaticCompressor<Vec<u8>>;
 
 /// Responds to a query from the zone, if the name belongs to it.
 pub(super) fn respond(query: &[u8], zone: &Zone, transport: Transport) -> Reply {
+    respond_with(query, zone, transport, None)
+}
+
+/// Like [`respond`], with the response to a [`Reply::Follow`]; empty if there was none.
+pub(super) fn respond_with(query: &[u8], zone: &Zone, transport: Transport, followed: Option<&[u8]>) -> Reply {
     let Ok(message) = Message::from_octets(query) else { return Reply::Ignore };
     if message.header().qr() {
         return Reply::Ignore;
@@ -54,9 +61,40 @@ pub(super) fn respond(query: &[u8], zone: &Zone, transport: Transport) -> Reply 
     if question.qclass() != Class::IN || !zone.is_authoritative(name) {
         return Reply::Forward;
     }
-    let found = zone.find(name, query_type(question.qtype()));
+    let (kind, chain) = (question.qtype(), zone.follow(name));
+    let aliases = || chain.iter().map(|target| RecordData::Alias((*target).to_owned()));
+    let found = match (chain.last(), followed) {
+        (None, _) => zone.find(name, query_type(kind)),
+        _ if kind == Rtype::CNAME => Some(aliases().take(1).collect()),
+        (Some(target), _) if zone.is_authoritative(target) => {
+            Some(aliases().chain(zone.find(target, query_type(kind)).unwrap_or_default()).collect())
+        }
+        // The resolvers of programs do not follow aliases: they expect the addresses behind them.
+        (Some(target), None) if matches!(kind, Rtype::A | Rtype::AAAA) => {
+            let query = query_for(target, kind, message.header().id());
+            return query.map_or_else(|_| error_response(&message, Rcode::SERVFAIL), Reply::Follow);
+        }
+        (Some(_), followed) => Some(aliases().chain(followed.and_then(addresses_in).unwrap_or_default()).collect()),
+    };
     encode_response(&message, zone, found.as_deref(), transport)
         .map_or_else(|_| error_response(&message, Rcode::SERVFAIL), Reply::Response)
+}
+
+fn query_for(name: &str, kind: Rtype, id: u16) -> Result<Vec<u8>, EncodeError> {
+    let mut query = MessageBuilder::new_vec().question();
+    query.header_mut().set_id(id);
+    query.header_mut().set_rd(true);
+    query.push((Name::vec_from_str(name)?, kind))?;
+    Ok(query.finish())
+}
+
+/// Returns the addresses in a response, without the aliases that lead to them.
+fn addresses_in(response: &[u8]) -> Option<Vec<RecordData>> {
+    let message = Message::from_octets(response).ok()?;
+    let v4 = message.answer().ok()?.limit_to::<A>().map_while(Result::ok);
+    let v6 = message.answer().ok()?.limit_to::<Aaaa>().map_while(Result::ok);
+    let v4 = v4.map(|record| RecordData::Address(record.data().addr()));
+    Some(v4.chain(v6.map(|record| RecordData::AddressV6(record.data().addr()))).collect())
 }
 
 fn query_type(kind: Rtype) -> QueryType {
@@ -115,10 +153,14 @@ fn encode_response(
     answer.header_mut().set_ra(true);
     let records = found.unwrap_or_default();
     let mut complete = true;
+    let mut owner: Name<Vec<u8>> = message.sole_question().map_err(|_| EncodeError::Name)?.qname().to_name();
     for data in records {
-        if let Err(EncodeError::Full) = push_record(&mut answer, message, data) {
+        if let Err(EncodeError::Full) = push_record(&mut answer, &owner, data) {
             complete = false;
             break;
+        }
+        if let RecordData::Alias(target) = data {
+            owner = Name::vec_from_str(target)?;
         }
     }
     answer.header_mut().set_tc(!complete);
@@ -141,15 +183,11 @@ fn encode_response(
     Ok(additional.finish().into_target())
 }
 
-fn push_record(
-    answer: &mut AnswerBuilder<Target>,
-    message: &Message<&[u8]>,
-    data: &RecordData,
-) -> Result<(), EncodeError> {
-    let Ok(question) = message.sole_question() else { return Err(EncodeError::Name) };
-    let name = question.qname();
+fn push_record(answer: &mut AnswerBuilder<Target>, name: &Name<Vec<u8>>, data: &RecordData) -> Result<(), EncodeError> {
     match data {
         RecordData::Address(address) => answer.push((name, TTL, A::new(*address)))?,
+        RecordData::AddressV6(address) => answer.push((name, TTL, Aaaa::new(*address)))?,
+        RecordData::Alias(target) => answer.push((name, TTL, Cname::new(Name::vec_from_str(target)?)))?,
         // All pods have equal priority and weight.
         RecordData::Service(port, target, _) => {
             answer.push((name, TTL, Srv::new(0, 100, *port, Name::vec_from_str(target)?)))?;

@@ -1,6 +1,6 @@
 //! The sockets of the DNS server.
 
-use super::response::{Reply, Transport, error_response, respond};
+use super::response::{Reply, Transport, error_response, respond, respond_with};
 use super::upstream::{forward_query, read_framed, resolvers, write_framed};
 use super::zone::Zone;
 use dns_wire::base::Message;
@@ -95,13 +95,20 @@ async fn bind() -> io::Result<(UdpSocket, TcpListener)> {
 }
 
 impl Inner {
-    /// Forwards a query to the host's resolvers. Returns an error response if none responds.
-    async fn forward(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let resolvers = self.resolvers();
-        match forward_query(&resolvers, query, transport).await {
-            Some(response) => Some(response),
-            None => servfail(query),
-        }
+    /// Returns the response to a query, from the host's resolvers if the reply needs them.
+    async fn complete(&self, query: &[u8], reply: Reply, transport: Transport) -> Option<Vec<u8>> {
+        let reply = match reply {
+            Reply::Forward => match forward_query(&self.resolvers(), query, transport).await {
+                Some(response) => Reply::Response(response),
+                None => error_response(&Message::from_octets(query).ok()?, Rcode::SERVFAIL),
+            },
+            Reply::Follow(target) => {
+                let followed = forward_query(&self.resolvers(), &target, transport).await.unwrap_or_default();
+                respond_with(query, &self.zone.read(), transport, Some(&followed))
+            }
+            Reply::Response(_) | Reply::Ignore => reply,
+        };
+        if let Reply::Response(response) = reply { Some(response) } else { None }
     }
 
     /// Returns the host's resolvers, except this server under the address of its Service.
@@ -110,14 +117,6 @@ impl Inner {
         let zone = self.zone.read();
         found.retain(|address| !matches!(address, IpAddr::V4(v4) if zone.contains(*v4)));
         found
-    }
-}
-
-fn servfail(query: &[u8]) -> Option<Vec<u8>> {
-    let message = Message::from_octets(query).ok()?;
-    match error_response(&message, Rcode::SERVFAIL) {
-        Reply::Response(response) => Some(response),
-        Reply::Forward | Reply::Ignore => None,
     }
 }
 
@@ -131,11 +130,11 @@ async fn serve_udp(inner: Arc<Inner>, socket: Arc<UdpSocket>) {
         match reply {
             Reply::Response(response) => drop(socket.send_to(&response, client).await),
             Reply::Ignore => {}
-            Reply::Forward => {
+            Reply::Forward | Reply::Follow(_) => {
                 let (inner, socket, query) = (inner.clone(), socket.clone(), query.to_vec());
                 tokio::spawn(async move {
                     let Ok(_permit) = inner.forward_permits.try_acquire() else { return };
-                    if let Some(response) = inner.forward(&query, Transport::Datagram).await {
+                    if let Some(response) = inner.complete(&query, reply, Transport::Datagram).await {
                         drop(socket.send_to(&response, client).await);
                     }
                 });
@@ -170,12 +169,7 @@ async fn serve_connection(inner: &Inner, mut stream: TcpStream) -> io::Result<()
     while let Ok(query) = timeout(IDLE_TIMEOUT, read_framed(&mut stream)).await {
         let query = query?;
         let reply = respond(&query, &inner.zone.read(), Transport::Stream);
-        let response = match reply {
-            Reply::Response(response) => Some(response),
-            Reply::Forward => inner.forward(&query, Transport::Stream).await,
-            Reply::Ignore => None,
-        };
-        let Some(response) = response else { return Ok(()) };
+        let Some(response) = inner.complete(&query, reply, Transport::Stream).await else { return Ok(()) };
         write_framed(&mut stream, &response).await?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-use super::response::{Reply, Transport, addresses, query, respond};
+use super::response::{Reply, Transport, addresses, query, respond, respond_with};
 use super::zone::{QueryType, RecordData};
 use super::{DnsServer, NamedEndpoint, NamedPort, NamedService, Zone};
 use crate::proxy::{Protocol, ServiceKey};
@@ -166,4 +166,30 @@ async fn responds_over_udp_and_tcp() {
     server.zone().write().remove(&ServiceKey::new("default", "web"));
     let (datagram, _) = resolve(&server, &query("web.default.svc.cluster.local", Rtype::A, None)).await;
     assert_eq!(addresses(&datagram), (Rcode::NXDOMAIN, false, Vec::new()));
+}
+
+#[test]
+fn an_alias_is_answered_with_the_addresses_of_its_target() {
+    let mut zone = zone();
+    for (name, target) in
+        [("inner", "web.default.svc.cluster.local."), ("outer", "web.example"), ("loop", "loop.a.svc.cluster.local")]
+    {
+        zone.put_alias(&ServiceKey::new("a", name), target);
+    }
+    let ask = |name: &str, kind, followed: Option<&[u8]>| {
+        respond_with(&query(&format!("{name}.a.svc.cluster.local"), kind, None), &zone, Transport::Datagram, followed)
+    };
+    let check = |reply: Reply, records: u16, expected: &[Ipv4Addr]| {
+        let Reply::Response(response) = reply else { panic!("{reply:?}") };
+        assert_eq!(addresses(&response), (Rcode::NOERROR, false, expected.to_vec()));
+        assert_eq!(Message::from_octets(&response[..]).expect("a message").header_counts().ancount(), records);
+        response
+    };
+    let web = [Ipv4Addr::new(127, 64, 0, 9)];
+    let upstream = check(ask("inner", Rtype::A, None), 2, &web);
+    check(ask("loop", Rtype::A, None), 8, &[]);
+    check(ask("outer", Rtype::CNAME, None), 1, &[]);
+    assert_eq!(ask("outer", Rtype::A, None), Reply::Follow(query("web.example", Rtype::A, None)));
+    check(ask("outer", Rtype::A, Some(&upstream)), 2, &web);
+    check(ask("outer", Rtype::A, Some(&[])), 1, &[]);
 }

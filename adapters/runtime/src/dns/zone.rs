@@ -2,11 +2,13 @@
 
 use crate::proxy::{Protocol, ServiceKey};
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 /// Version of the DNS schema, as in the `dns-version` record.
 const SCHEMA: &str = "1.1.0";
+/// Maximum number of aliases that a response follows. It ends cycles.
+const MAX_ALIASES: usize = 8;
 
 /// A port in an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +50,10 @@ pub enum NamedService {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RecordData {
     Address(Ipv4Addr),
+    /// AAAA, of the target of an alias.
+    AddressV6(Ipv6Addr),
+    /// CNAME: the name to which the records after it belong.
+    Alias(String),
     /// SRV: the port, the full name of the target, and its address for the additional section.
     Service(u16, String, Ipv4Addr),
     /// PTR: the full name of an address.
@@ -72,6 +78,8 @@ pub(super) enum QueryType {
 pub struct Zone {
     domain: String,
     services: BTreeMap<ServiceKey, NamedService>,
+    /// Targets of Services of type `ExternalName`.
+    aliases: BTreeMap<ServiceKey, String>,
     /// Full names by address.
     addresses: BTreeMap<Ipv4Addr, String>,
 }
@@ -82,6 +90,7 @@ impl Zone {
         Zone {
             domain: domain.trim_matches('.').to_ascii_lowercase(),
             services: BTreeMap::new(),
+            aliases: BTreeMap::new(),
             addresses: BTreeMap::new(),
         }
     }
@@ -103,8 +112,25 @@ impl Zone {
         self.services.insert(key.clone(), service);
     }
 
+    /// Adds or replaces a Service that is another name of `target`.
+    pub fn put_alias(&mut self, key: &ServiceKey, target: &str) {
+        self.remove(key);
+        self.aliases.insert(key.clone(), target.trim_end_matches('.').to_ascii_lowercase());
+    }
+
+    /// Returns the chain of targets of a name; empty unless it is an alias.
+    pub(super) fn follow(&self, name: &str) -> Vec<&str> {
+        let target = |name: &str| {
+            let (name, namespace) = name.strip_suffix(self.domain.as_str())?.strip_suffix(".svc.")?.split_once('.')?;
+            self.aliases.get(&ServiceKey::new(namespace, name)).map(String::as_str)
+        };
+        let first = if self.aliases.is_empty() { None } else { target(name) };
+        std::iter::successors(first, |name| target(name)).take(MAX_ALIASES).collect()
+    }
+
     /// Removes a Service.
     pub fn remove(&mut self, key: &ServiceKey) {
+        self.aliases.remove(key);
         let Some(old) = self.services.remove(key) else { return };
         for (address, name) in self.names(key, &old) {
             // The address may belong to another Service by now, and a pod can be behind several.
@@ -116,6 +142,7 @@ impl Zone {
 
     /// Removes all Services for which `exists` returns false.
     pub fn retain(&mut self, exists: impl Fn(&ServiceKey) -> bool) {
+        self.aliases.retain(|key, _| exists(key));
         let gone: Vec<ServiceKey> = self.services.keys().filter(|key| !exists(key)).cloned().collect();
         for key in gone {
             self.remove(&key);
@@ -158,7 +185,9 @@ impl Zone {
                 Some(if matches_type(qtype, QueryType::Text) { vec![RecordData::Text(SCHEMA)] } else { Vec::new() })
             }
             ["svc"] => Some(Vec::new()),
-            [namespace, "svc"] => self.services.keys().any(|key| *key.namespace == *namespace).then(Vec::new),
+            [namespace, "svc"] => {
+                self.services.keys().chain(self.aliases.keys()).any(|key| *key.namespace == *namespace).then(Vec::new)
+            }
             [name, namespace, "svc"] => {
                 let key = ServiceKey::new(namespace, name);
                 Some(self.service_records(&key, self.services.get(&key)?, qtype))

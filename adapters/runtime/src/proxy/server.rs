@@ -54,14 +54,17 @@ struct Service {
     ports: BTreeMap<PortId, PortHandle>,
 }
 
-/// Protocol, port number, and whether it is a node port instead of one of the virtual IP.
-type PortId = (Protocol, u16, bool);
+/// Protocol, port number, and the address unless it is the virtual IP.
+type PortId = (Protocol, u16, Option<Ipv4Addr>);
 
 /// Returns the ports that a spec requires, each with its part of the spec.
-fn required_ports(spec: &ServiceSpec) -> impl Iterator<Item = (PortId, &PortSpec)> {
-    spec.ports.iter().flat_map(|port| {
-        let node_port = port.node_port.map(|number| ((port.protocol, number, true), port));
-        std::iter::once(((port.protocol, port.port, false), port)).chain(node_port)
+fn required_ports<'a>(spec: &'a ServiceSpec, hosts: &'a [Ipv4Addr]) -> impl Iterator<Item = (PortId, &'a PortSpec)> {
+    spec.ports.iter().flat_map(move |port| {
+        let node_port = port.node_port.map(|number| (number, Some(Ipv4Addr::UNSPECIFIED)));
+        // A node port of the same number answers on the host's addresses already.
+        let hosts = hosts.iter().filter(|_| port.node_port != Some(port.port)).map(|host| (port.port, Some(*host)));
+        let all = std::iter::once((port.port, None)).chain(node_port).chain(hosts);
+        all.map(move |(number, address)| ((port.protocol, number, address), port))
     })
 }
 
@@ -143,6 +146,15 @@ impl Proxy {
     /// # Errors
     /// [`ApplyError`] if the spec is invalid or the proxy was shut down. Nothing has changed then.
     pub fn apply(&self, spec: &ServiceSpec) -> Result<(), ApplyError> {
+        self.apply_on(spec, &[])
+    }
+
+    /// Like [`Proxy::apply`], and also listens on the Service's ports at addresses of this host.
+    /// Listening on all addresses would take these ports from every virtual IP.
+    ///
+    /// # Errors
+    /// As [`Proxy::apply`].
+    pub fn apply_on(&self, spec: &ServiceSpec, hosts: &[Ipv4Addr]) -> Result<(), ApplyError> {
         spec.validate()?;
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -157,12 +169,12 @@ impl Proxy {
         });
         let ports_before = service.ports.len();
         if service.virtual_ip != spec.virtual_ip {
-            service.ports.retain(|(.., node_port), _| *node_port);
+            service.ports.retain(|(.., address), _| address.is_some());
             service.virtual_ip = spec.virtual_ip;
         }
-        service.ports.retain(|id, _| required_ports(spec).any(|(required, _)| required == *id));
+        service.ports.retain(|id, _| required_ports(spec, hosts).any(|(required, _)| required == *id));
         let mut pods_removed = service.ports.len() < ports_before;
-        for (id, required) in required_ports(spec) {
+        for (id, required) in required_ports(spec, hosts) {
             if let Some(running) = service.ports.get(&id) {
                 pods_removed |= configure(&running.port, required, spec, &mut state.pods);
             } else {
@@ -262,8 +274,8 @@ impl Proxy {
         while tasks.join_next().await.is_some() {}
     }
 
-    fn port(&self, spec: &ServiceSpec, (protocol, port, node_port): PortId, counters: &Arc<Counters>) -> Arc<Port> {
-        let virtual_ip = if node_port { Ipv4Addr::UNSPECIFIED } else { spec.virtual_ip };
+    fn port(&self, spec: &ServiceSpec, (protocol, port, address): PortId, counters: &Arc<Counters>) -> Arc<Port> {
+        let virtual_ip = address.unwrap_or(spec.virtual_ip);
         let binding = BindRequest { service: spec.key.clone(), protocol, port, virtual_ip };
         Arc::new(Port::new(binding, counters.clone(), self.shared.clone()))
     }

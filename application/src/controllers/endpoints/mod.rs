@@ -67,7 +67,8 @@ impl Reconciler for EndpointsReconciler {
             return outcome;
         };
         // A terminating service keeps its objects: new ones would block a foreground deletion.
-        if service.metadata.is_deleting() {
+        // An alias has no endpoints.
+        if service.metadata.is_deleting() || service.external_name().is_some() {
             return outcome;
         }
         mirror::plan(snapshot, service, &mut outcome);

@@ -158,7 +158,11 @@ fn apply_decision(
         Remedy::Move(to) => {
             let mut moving = Pod::clone(pod);
             moving.departs(Departure { at: now.truncated(), from: node.clone(), failed: true });
-            if pod.metadata.controller().is_some_and(|owner| owner.kind == "ReplicaSet") {
+            if pod
+                .metadata
+                .controller()
+                .is_some_and(|owner| matches!(&*owner.kind, "ReplicaSet" | "ReplicationController"))
+            {
                 replace(pod, replacement(&moving, to), &decision.reason, now, outcome);
             } else {
                 moving.metadata.finalizers.push(MOVE.into());

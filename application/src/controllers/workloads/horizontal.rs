@@ -10,6 +10,7 @@ use crate::snapshot::Snapshot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::dynamic::{builtin::REPLICATION_CONTROLLER, replication};
 use steersman_domain::meta::set_condition;
 use steersman_domain::ports::{AutoScaler, Change, ScaleDecision, ScaleHistory, ScaleInput};
 use steersman_domain::{
@@ -205,6 +206,17 @@ fn target<'a>(snapshot: &'a Snapshot, namespace: &str, to: &CrossReference) -> R
                 pods: snapshot.controlled::<Pod>(&found.metadata.uid).map(|pod| &**pod).collect(),
             })
         }
+        "ReplicationController" => {
+            let found = snapshot.object(&REPLICATION_CONTROLLER.key(namespace, &to.name));
+            let found = found.and_then(|object| Some((object, replication::as_replica_set(object)?)));
+            let (object, set) = found.ok_or_else(|| not_found("replicationcontrollers"))?;
+            Ok(Target {
+                object: object.clone(),
+                spec_replicas: set.replicas(),
+                status_replicas: set.status.replicas.0,
+                pods: snapshot.controlled::<Pod>(&set.metadata.uid).map(|pod| &**pod).collect(),
+            })
+        }
         kind => Err(format!("a {kind} cannot be scaled: use a Deployment, ReplicaSet or StatefulSet")),
     }
 }
@@ -226,7 +238,7 @@ fn scaled(object: &Object, replicas: i32) -> Object {
             new.spec.replicas = Some(replicas);
             Object::StatefulSet(Arc::new(new))
         }
-        other => other.clone(),
+        other => replication::with_replicas(other, replicas).unwrap_or_else(|| other.clone()),
     }
 }
 

@@ -7,6 +7,7 @@ pub mod horizontal;
 pub mod job;
 pub(crate) mod pod_names;
 pub mod replica_set;
+pub mod replication;
 pub(crate) mod revisions;
 pub mod stateful_set;
 pub(crate) mod template;

@@ -70,7 +70,26 @@ impl Reconciler for ReplicaSets {
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
-        let Some(set) = snapshot.get::<ReplicaSet>(&key.namespace, &key.name) else {
+        self.reconcile_set(snapshot.get::<ReplicaSet>(&key.namespace, &key.name), snapshot, key, now)
+    }
+
+    fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
+        if let Some(states) = self.states.get_mut(key) {
+            states.last_error = error.map(ToString::to_string);
+        }
+    }
+}
+
+impl ReplicaSets {
+    /// Reconciles the ReplicaSet with a key, or a view of a ReplicationController.
+    pub(super) fn reconcile_set(
+        &mut self,
+        set: Option<&Arc<ReplicaSet>>,
+        snapshot: &Snapshot,
+        key: &Key,
+        now: Moment,
+    ) -> Outcome {
+        let Some(set) = set else {
             self.states.remove(key);
             return Outcome::default();
         };
@@ -113,12 +132,6 @@ impl Reconciler for ReplicaSets {
         }
         status::report(set, &pods, states.last_error.as_deref(), now.time, &mut outcome);
         outcome
-    }
-
-    fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
-        if let Some(states) = self.states.get_mut(key) {
-            states.last_error = error.map(ToString::to_string);
-        }
     }
 }
 

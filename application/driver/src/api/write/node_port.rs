@@ -1,5 +1,5 @@
-//! Node ports of services of type NodePort. Allocated ports are recorded in the ledger of cluster
-//! IPs, so that two services never share one.
+//! Node ports of services of type NodePort and LoadBalancer. Allocated ports are recorded in the
+//! ledger of cluster IPs, so that two services never share one.
 
 use super::open_ledger::OpenLedger;
 use crate::api::write::batch::WriteBatch;
@@ -26,7 +26,7 @@ impl WriteBatch<'_> {
         new: &mut Service,
         old: Option<&Service>,
     ) -> Result<Result<Option<usize>, FieldError>, ApiError> {
-        if !new.is_node_port() && !old.is_some_and(Service::is_node_port) {
+        if !new.has_node_ports() && !old.is_some_and(Service::has_node_ports) {
             return Ok(Ok(None));
         }
         let random = self.api.entropy.random();
@@ -45,14 +45,14 @@ fn previous_port(old: Option<&Service>, protocol: Protocol, port: i32) -> i32 {
 /// Keeps the node ports of a service if an update omits them. They are released when the type
 /// changes, unless the client sets them: then validation rejects the update.
 pub(crate) fn preserve(new: &mut Service, old: &Service) {
-    let is_node_port = new.is_node_port();
-    if old.is_node_port() && !is_node_port && new.spec.extra.get("externalIPs").is_none() {
+    let has_node_ports = new.has_node_ports();
+    if old.has_node_ports() && !has_node_ports && new.spec.extra.get("externalIPs").is_none() {
         // This default came with the node ports.
         new.spec.extra.remove("externalTrafficPolicy");
     }
     for port in &mut new.spec.ports {
         let previous = previous_port(Some(old), port.protocol, port.port);
-        match (is_node_port, port.node_port) {
+        match (has_node_ports, port.node_port) {
             (true, 0) => port.node_port = previous,
             (false, requested) if requested == previous => port.node_port = 0,
             _ => {}
@@ -75,7 +75,7 @@ fn allocate_ports(
 ) -> Result<(), FieldError> {
     let before: BTreeSet<Str> = old.into_iter().flat_map(allocated_ports).collect();
     let mut taken: BTreeSet<Str> = ledger.node_ports.iter().filter(|p| !before.contains(*p)).cloned().collect();
-    if !new.is_node_port() {
+    if !new.has_node_ports() {
         ledger.node_ports = taken.into_iter().collect();
         return Ok(());
     }
@@ -93,7 +93,8 @@ fn allocate_ports(
             return Err(FieldError::new(FieldErrorKind::Invalid, path, detail).value(port.node_port));
         }
     }
-    for (at, port) in new.spec.ports.iter_mut().enumerate().filter(|(_, p)| p.node_port == 0) {
+    let allocates = new.is_node_port() || new.spec_field("allocateLoadBalancerNodePorts") != false;
+    for (at, port) in new.spec.ports.iter_mut().enumerate().filter(|(_, p)| allocates && p.node_port == 0) {
         let Some(free) = find_free(&taken, port.protocol, random) else {
             let detail = "all node ports are allocated: delete a service of type NodePort";
             return Err(FieldError::new(FieldErrorKind::Invalid, format!("spec.ports[{at}].nodePort"), detail));

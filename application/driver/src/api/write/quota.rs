@@ -11,6 +11,7 @@ use crate::api::write::keys::{key_of, unchanged};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
+use steersman_domain::dynamic::Dynamic;
 use steersman_domain::ports::{ListQuery, Op, Precondition, Scope, Txn};
 use steersman_domain::quota::{charge, is_counted, same};
 use steersman_domain::{Key, Kind, Object, QuotaLedger, Resource, ResourceQuota, Revision, Stored, Uid};
@@ -33,7 +34,8 @@ impl WriteBatch<'_> {
         let quota = object.kind() == Kind::ResourceQuota;
         let is_same = |(old, new): (&Object, &Object)| old.meta().uid == new.meta().uid && same(old, new);
         let unchanged = !quota && old.zip(new).is_some_and(is_same);
-        if unchanged || !is_counted(object.kind(), &namespace) {
+        let is_dynamic = Dynamic::of(object).is_some() && !namespace.is_empty();
+        if unchanged || !is_dynamic && !is_counted(object.kind(), &namespace) {
             return Ok(None);
         }
         let key = ledger_key(&namespace);
@@ -156,6 +158,11 @@ impl Api {
         let page = self.store.list(ListQuery { scope, ..ListQuery::default() }).await?;
         let mut sum = QuotaLedger::default();
         for stored in page.items.iter().filter(|stored| is_counted(stored.key.kind, namespace)) {
+            sum.enter(&charge(&stored.object));
+        }
+        let query = ListQuery { scope: Scope::kind(Kind::DYNAMIC), at: Some(page.revision), ..ListQuery::default() };
+        let dynamic = self.store.list(query).await?.items;
+        for stored in dynamic.iter().filter(|stored| stored.key.object_namespace() == namespace) {
             sum.enter(&charge(&stored.object));
         }
         Ok((sum, page.revision))

@@ -20,6 +20,9 @@ impl WriteBatch<'_> {
         if service.spec.kind.is_empty() {
             service.spec.kind = "ClusterIP".into();
         }
+        if service.external_name().is_some() {
+            return Ok(None);
+        }
         if service.spec.cluster_ip.is_empty() {
             service.spec.cluster_ip = service.spec.cluster_ips.first().cloned().unwrap_or_default();
         }
@@ -75,6 +78,18 @@ impl WriteBatch<'_> {
         Ok(Some(index))
     }
 
+    /// Allocates and releases the cluster IP and the node ports of an updated service.
+    pub(crate) async fn reallocate(&mut self, new: &mut Service, old: &Service) -> Result<Option<usize>, ApiError> {
+        match (old.external_name(), new.external_name()) {
+            (Some(_), _) => self.allocate_cluster_ip(new).await,
+            (None, Some(_)) => self.release_cluster_ip(old).await,
+            (None, None) => {
+                let allocated = self.allocate_node_ports(new, Some(old)).await?;
+                allocated.map_err(|error| invalid(&Object::Service(Arc::new(new.clone())), error))
+            }
+        }
+    }
+
     /// Releases the cluster IP of a deleted service.
     pub(crate) async fn release_cluster_ip(&mut self, service: &Service) -> Result<Option<usize>, ApiError> {
         let Ok(address) = service.spec.cluster_ip.parse::<Ipv4Addr>() else { return Ok(None) };
@@ -87,12 +102,34 @@ impl WriteBatch<'_> {
     }
 }
 
-/// Keeps the cluster IP if an update omits it, and rejects a change.
-pub(crate) fn preserve_cluster_ip(new: &mut Service, old: &Service) -> Option<FieldError> {
-    let spec = &mut new.spec;
-    if spec.kind.is_empty() {
-        spec.kind = old.spec.kind.clone();
+/// Removes the unchanged fields that only the previous type of a service has.
+fn drop_fields_of_old_type(new: &mut Service, old: &Service) {
+    let mut fields = Vec::new();
+    if old.is_load_balancer() && !new.is_load_balancer() {
+        fields.extend(["allocateLoadBalancerNodePorts", "loadBalancerClass"]);
+        new.set_ingress_addresses(&[]);
     }
+    if old.external_name().is_none() && new.external_name().is_some() {
+        fields.extend(["ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"]);
+        if new.spec.cluster_ip.is_empty() || new.spec.cluster_ip == old.spec.cluster_ip {
+            (new.spec.cluster_ip, new.spec.cluster_ips) = Default::default();
+        }
+    }
+    fields.retain(|field| new.spec_field(field) == old.spec_field(field));
+    fields.into_iter().for_each(|field| new.spec.extra.remove(field));
+}
+
+/// Keeps the cluster IP if an update omits it, and rejects a change. Only a service of type
+/// `ExternalName` has none.
+pub(crate) fn preserve_cluster_ip(new: &mut Service, old: &Service) -> Option<FieldError> {
+    if new.spec.kind.is_empty() {
+        new.spec.kind = old.spec.kind.clone();
+    }
+    drop_fields_of_old_type(new, old);
+    if old.external_name().is_some() || new.external_name().is_some() {
+        return None;
+    }
+    let spec = &mut new.spec;
     if spec.cluster_ip.is_empty() {
         spec.cluster_ip = old.spec.cluster_ip.clone();
     }

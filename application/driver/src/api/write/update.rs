@@ -75,10 +75,7 @@ impl WriteBatch<'_> {
         let ledger = match (&mut new, &old.object) {
             (Object::Pod(new), Object::Pod(old)) if new.is_terminal() => self.release_pod(old).await?,
             (Object::Service(new), Object::Service(old)) if part == Part::Main => {
-                match self.allocate_node_ports(Arc::make_mut(new), Some(old)).await? {
-                    Ok(ledger) => ledger,
-                    Err(error) => return Err(ApiError::Invalid { key, errors: vec![error] }),
-                }
+                self.reallocate(Arc::make_mut(new), old).await?
             }
             _ => None,
         };

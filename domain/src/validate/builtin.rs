@@ -1,0 +1,78 @@
+//! Validation of the built-in kinds that are stored as dynamic objects. The rules read JSON whose
+//! types the field table has checked, and accept the absence of fields that have defaults.
+//!
+//! CustomResourceDefinitions and the admission kinds need schemas and CEL, so the HTTP API
+//! validates them.
+
+mod certificates;
+mod devices;
+mod field;
+mod flow_control;
+mod ingress;
+mod networking;
+mod rbac;
+mod registration;
+mod storage;
+mod templates;
+
+use super::path::Errors;
+use crate::Object;
+use crate::dynamic::{Dynamic, builtin};
+use field::Field;
+pub(super) use networking::cidr;
+use serde_json::Value;
+use std::cell::RefCell;
+
+/// Validates an object, given the one that it replaces; null on creation.
+type Rules = fn(&Field<'_>, &Value);
+
+fn rules(kind: &str) -> Option<Rules> {
+    Some(match kind {
+        "APIService" => registration::api_service,
+        "CertificateSigningRequest" => certificates::request,
+        "ClusterRole" | "Role" => rbac::role,
+        "ClusterRoleBinding" | "RoleBinding" => rbac::binding,
+        "CSIDriver" => storage::driver,
+        "CSINode" => storage::node,
+        "CSIStorageCapacity" => storage::capacity,
+        "DeviceClass" => devices::class,
+        "FlowSchema" => flow_control::schema,
+        "Ingress" => ingress::ingress,
+        "IngressClass" => ingress::class,
+        "IPAddress" => networking::ip_address,
+        "NetworkPolicy" => networking::policy,
+        "PodTemplate" => templates::pod_template,
+        "PriorityLevelConfiguration" => flow_control::priority_level,
+        "ReplicationController" => templates::replication_controller,
+        "ResourceClaim" => devices::claim,
+        "ResourceClaimTemplate" => devices::claim_template,
+        "ResourceSlice" => devices::slice,
+        "ServiceCIDR" => networking::service_cidr,
+        "VolumeAttachment" => storage::attachment,
+        "VolumeAttributesClass" => storage::attributes_class,
+        _ => return None,
+    })
+}
+
+/// Validates a dynamic object that is new, or that replaces `old`.
+pub(super) fn check(new: &Object, old: Option<&Object>, errors: &mut Errors) {
+    let Some(dynamic) = Dynamic::of(new) else { return };
+    let Some(rules) = builtin::of(&new.key()).and_then(|kind| rules(&kind.kind)) else { return };
+    let old = old.and_then(Dynamic::of).map(Dynamic::value).unwrap_or_default();
+    rules(&Field::root(&dynamic.value(), &RefCell::new(errors)), &old);
+}
+
+/// Returns a warning for an object that other clusters act on and Steersman only stores.
+pub(super) fn warning(object: &Object) -> Option<String> {
+    let kind = builtin::of(&object.key())?;
+    let consequence = match (&*kind.group, &*kind.kind) {
+        (_, "NetworkPolicy") => "it is not enforced, so all pods can still reach each other",
+        (_, "Ingress") => "it routes no traffic unless you run an ingress controller",
+        (_, "ServiceCIDR" | "IPAddress") => "the addresses of services come only from the server's own range",
+        ("flowcontrol.apiserver.k8s.io", _) => "it does not change how requests are queued",
+        ("resource.k8s.io", _) => "no devices are allocated to pods",
+        ("storage.k8s.io", _) => "nodes do not call CSI drivers",
+        _ => return None,
+    };
+    Some(format!("{} {:?} is only stored: {consequence}", kind.kind, object.meta().name.as_str()))
+}
