@@ -3,11 +3,13 @@
 mod access;
 mod apply;
 mod bodies;
+mod certificates;
 mod custom;
 mod discovery;
 mod exchanges;
 mod fixture;
 mod impersonation;
+mod kinds;
 mod lists;
 mod objects;
 mod patches;

@@ -2,6 +2,7 @@
 //! Keys are ECDSA P-256, and files are readable only by their owner. Certificates are issued at
 //! each start and renewed while a server runs, so only the CA is stored.
 
+pub(crate) mod requests;
 mod sec1;
 
 use base64::Engine as _;

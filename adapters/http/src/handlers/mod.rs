@@ -3,6 +3,7 @@
 
 pub(crate) mod agents;
 mod apply;
+mod certificates;
 pub(crate) mod cluster_admin;
 pub(crate) mod commit;
 pub(crate) mod components;

@@ -70,7 +70,7 @@ impl Address {
     /// Returns the part of the object that an update of the address changes.
     pub(crate) fn part(&self) -> Part {
         match self.subresource.as_str() {
-            "status" => Part::Status,
+            "status" | "approval" => Part::Status,
             "finalize" => Part::Finalize,
             _ => Part::Main,
         }

@@ -41,6 +41,12 @@ static SUBRESOURCES: &[Subresource] = &[
         handler: |call, address, body| Box::pin(part(call, address, body)),
     },
     Subresource {
+        name: "approval",
+        owners: Owners::Listed,
+        methods: &[Method::GET, Method::HEAD, Method::PUT, Method::PATCH],
+        handler: |call, address, body| Box::pin(part(call, address, body)),
+    },
+    Subresource {
         name: "finalize",
         owners: Owners::Listed,
         methods: &[Method::GET, Method::HEAD, Method::PUT],

@@ -1,6 +1,8 @@
 //! Kinds of authentication, authorization and flow control.
 
-use super::kind::{CORE, Kind, status};
+use super::kind::{CORE, Kind, Subresource, status};
+
+const REQUEST_STATUS: Subresource = status("certificates.k8s.io", "v1", "CertificateSigningRequest");
 
 pub(super) const KINDS: &[Kind] = &[
     Kind {
@@ -65,7 +67,7 @@ pub(super) const KINDS: &[Kind] = &[
         short_names: &["csr"],
         namespaced: false,
         type_name: "certificates.v1.CertificateSigningRequest",
-        subresources: &[status("certificates.k8s.io", "v1", "CertificateSigningRequest")],
+        subresources: &[Subresource { name: "approval", ..REQUEST_STATUS }, REQUEST_STATUS],
         ..CORE
     },
     Kind {

@@ -1,0 +1,33 @@
+//! Built-in kinds without a Rust type, and the types of services. `compare/exchanges/kinds.txt` has
+//! their defaults and validation.
+
+use crate::fixture::TestEnv;
+use serde_json::{Value, json};
+
+const SERVICES: &str = "/api/v1/namespaces/default/services";
+
+#[tokio::test]
+async fn a_change_of_type_allocates_and_releases_addresses() {
+    let env = TestEnv::new().await;
+    let service = |name: &str, spec: Value| json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
+    let change = async |spec: Value| {
+        env.patch(&format!("{SERVICES}/a"), "merge", &json!({"spec": spec})).await.expect(200)["spec"].take()
+    };
+    let alias = env.post(SERVICES, &service("a", json!({"type": "ExternalName", "externalName": "a.example."}))).await;
+    assert_eq!((&alias.expect(201)["spec"]["clusterIP"], alias.warnings()), (&Value::Null, vec![]));
+
+    let balanced = change(json!({"type": "LoadBalancer", "ports": [{"port": 80}]})).await;
+    let (address, port) = (&balanced["clusterIP"], &balanced["ports"][0]["nodePort"]);
+    assert!(address.is_string() && port.is_number(), "{balanced}");
+    let same =
+        service("b", json!({"type": "NodePort", "clusterIP": address, "ports": [{"port": 80, "nodePort": port}]}));
+    env.post(SERVICES, &same).await.failure(422, "Invalid");
+
+    let alias = change(json!({"type": "ExternalName"})).await;
+    let fields: Vec<&String> = alias.as_object().expect("a spec").keys().collect();
+    assert_eq!(fields, ["externalName", "ports", "sessionAffinity", "type"]);
+    env.post(SERVICES, &same).await.expect(201);
+
+    let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": [{"port": 80}]});
+    assert_eq!(change(spec).await["ports"][0]["nodePort"], Value::Null);
+}
