@@ -11,6 +11,7 @@ mod discovery;
 mod functions;
 mod get;
 mod jobs;
+mod kinds;
 mod logs;
 mod nodes;
 mod objects;

@@ -23,6 +23,11 @@ pub(crate) fn object_kind(object: &Value) -> (&str, &str) {
     kind_of(object).map_or_else(|| (text("apiVersion"), text("kind")), |kind| kind.object_kind())
 }
 
+/// Returns whether a document is a CustomResourceDefinition.
+pub(crate) fn is_definition(document: &Document) -> bool {
+    object_kind(&document.object) == ("apiextensions.k8s.io/v1", "CustomResourceDefinition")
+}
+
 /// Reads the documents of all sources. A directory contributes its `.yaml`, `.yml` and `.json`
 /// files in order of name, including subdirectories when `recursive` is set. `-` is standard input.
 ///

@@ -96,9 +96,12 @@ impl Discovery {
         }
         let mut discovery = Self::default();
         for (group, version, path) in paths {
-            // A group that was removed meanwhile is skipped.
-            if let Some(list) = api.find(ApiRequest::get(path)).await? {
-                discovery.add(&group, &version, &list);
+            match api.find(ApiRequest::get(path)).await {
+                Ok(Some(list)) => discovery.add(&group, &version, &list),
+                // The group was removed meanwhile, or its aggregated server is down.
+                Ok(None) => {}
+                Err(error) if !group.is_empty() && super::has_status(&error, 503) => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(discovery)

@@ -22,6 +22,11 @@ use steersman_kubernetes::{Gvk, schema::schema};
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// Maximum attempts when another client creates or deletes the object meanwhile.
 const MAX_ATTEMPTS: u32 = 5;
+/// Maximum size of the annotation. Servers allow 256 KiB for all annotations of an object.
+const MAX_LAST_APPLIED_BYTES: usize = 240 * 1024;
+/// Time limit until a server serves the kinds of new definitions.
+const DEFINITION_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFINITION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The arguments of `apply`.
 #[derive(Debug, Args)]
@@ -105,7 +110,8 @@ pub(crate) async fn run(apply: Apply) -> anyhow::Result<()> {
     }
 }
 
-/// Applies documents in order and prints each result. Continues when one fails.
+/// Applies documents in order, CustomResourceDefinitions first, and prints each result. Continues
+/// when one fails.
 ///
 /// # Errors
 /// The error itself when there is one, else the number of errors, each already printed.
@@ -115,18 +121,44 @@ pub(crate) async fn apply_documents(
     namespace: Option<&str>,
     options: ApplyOptions,
 ) -> anyhow::Result<()> {
-    let discovery = Discovery::load(api).await?;
-    let applier = Applier { api, discovery: &discovery, namespace, options };
-    let (mut failures, mut printed) = (Vec::new(), Ok(()));
-    for document in documents {
-        let line = applier.apply_object(&document.object).await;
-        match line.with_context(|| format!("applying {}", document.origin)) {
-            // A closed standard output does not stop the remaining documents.
-            Ok(line) => printed = printed.and_then(|()| out::println(line)),
-            Err(error) => failures.push(error),
+    let (definitions, others): (Vec<_>, Vec<_>) = documents.iter().partition(|document| files::is_definition(document));
+    let (mut failures, mut printed, mut defined) = (Vec::new(), Ok(()), Vec::new());
+    for documents in [definitions, others].into_iter().filter(|documents| !documents.is_empty()) {
+        let discovery = discover(api, &defined).await?;
+        let applier = Applier { api, discovery: &discovery, namespace, options };
+        for document in documents {
+            let line = applier.apply_object(&document.object).await;
+            if line.is_ok() && files::is_definition(document) && !options.dry_run {
+                defined.push(&document.object);
+            }
+            match line.with_context(|| format!("applying {}", document.origin)) {
+                // A closed standard output does not stop the remaining documents.
+                Ok(line) => printed = printed.and_then(|()| out::println(line)),
+                Err(error) => failures.push(error),
+            }
         }
     }
     crate::combine_errors(failures).and(printed)
+}
+
+/// Loads the resource types as soon as they include those of the definitions, or the time is up.
+async fn discover(api: &Api, definitions: &[&Value]) -> anyhow::Result<Discovery> {
+    let deadline = tokio::time::Instant::now() + DEFINITION_TIMEOUT;
+    loop {
+        let discovery = Discovery::load(api).await?;
+        let is_served = |definition: &&Value| {
+            let (spec, text) = (&definition["spec"], |value: &Value| value.as_str().unwrap_or_default().to_owned());
+            let versions = spec["versions"].as_array().into_iter().flatten();
+            versions.filter(|version| version["served"] == true).all(|version| {
+                let api_version = format!("{}/{}", text(&spec["group"]), text(&version["name"]));
+                discovery.of_kind(&api_version, &text(&spec["names"]["kind"])).is_ok()
+            })
+        };
+        if definitions.iter().all(is_served) || tokio::time::Instant::now() >= deadline {
+            return Ok(discovery);
+        }
+        tokio::time::sleep(DEFINITION_INTERVAL).await;
+    }
 }
 
 struct Applier<'a> {
@@ -233,7 +265,8 @@ fn choose_namespace(object: &mut Value, requested: Option<&str>, default: &str) 
     Ok(namespace)
 }
 
-/// Returns the object with its own manifest in the annotation.
+/// Returns the object with its own manifest in the annotation, unless that is too large. A later
+/// apply then removes no fields.
 fn with_last_applied(object: &Value) -> anyhow::Result<Value> {
     let mut object = object.clone();
     let metadata = object.get_mut("metadata").and_then(Value::as_object_mut).context("metadata is not an object")?;
@@ -243,7 +276,9 @@ fn with_last_applied(object: &Value) -> anyhow::Result<Value> {
     }
     annotations.as_object_mut().context("metadata.annotations is not an object")?.remove(LAST_APPLIED);
     let text = format!("{object}\n");
-    object["metadata"]["annotations"][LAST_APPLIED] = text.into();
+    if text.len() <= MAX_LAST_APPLIED_BYTES {
+        object["metadata"]["annotations"][LAST_APPLIED] = text.into();
+    }
     Ok(object)
 }
 

@@ -201,7 +201,10 @@ async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> an
 
 fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
     let mut to_delete = Vec::new();
-    for document in files::read(&delete.files, delete.recursive)? {
+    let mut documents = files::read(&delete.files, delete.recursive)?;
+    // A definition takes its objects with it, so it goes last.
+    documents.sort_by_key(files::is_definition);
+    for document in documents {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let object = &document.object;
         let (api_version, kind) = files::object_kind(object);

@@ -25,7 +25,9 @@ fn check_document(document: &Document) -> anyhow::Result<()> {
     let text = |field: &str| object[field].as_str().unwrap_or_default();
     let (api_version, kind) = (text("apiVersion"), text("kind"));
     let gvk = Gvk::from_api_version(api_version, kind);
-    if !kind_of(gvk).is_some_and(|k| k.is_kept()) {
+    // Only the cluster knows its custom resources.
+    let is_custom = gvk.group.contains('.') && KINDS.iter().all(|k| k.group != gvk.group);
+    if !is_custom && !kind_of(gvk).is_some_and(|k| k.is_kept()) {
         let others: Vec<String> =
             KINDS.iter().filter(|k| k.kind == kind && k.is_kept()).map(|k| k.api_version()).collect();
         let hint = if others.is_empty() {
@@ -63,6 +65,7 @@ mod tests {
             map
         };
         assert_eq!(check(map(json!({"data": {"k": "v"}}))), Ok(()));
+        assert_eq!(check(map(json!({"apiVersion": "example.com/v1", "kind": "Widget", "spec": 1}))), Ok(()));
         for (object, words) in [
             (map(json!({"kind": "ConfigMop"})), "no matches for kind \"ConfigMop\""),
             (map(json!({"kind": "Deployment"})), "it is in apps/v1"),
