@@ -50,6 +50,11 @@ pub fn all(settings: &Settings) -> Vec<Box<dyn Reconciler>> {
     all_with_api(settings, &Arc::default())
 }
 
+/// Returns the controllers whose work kube-apiserver does itself, for a test cluster without others.
+pub fn of_api_server(api: &Arc<ApiBoard>) -> Vec<Box<dyn Reconciler>> {
+    vec![Box::new(ApiService::new(api.clone())), Box::new(DefinitionReconciler), Box::new(Housekeeping::default())]
+}
+
 /// Returns all controllers of a cluster, in the order in which they process a change. The live
 /// driver, the simulation and other hosts use this list: add new controllers only here. `api` has
 /// the addresses and the CA certificate for programs in pods.

@@ -1,6 +1,7 @@
 //! The configuration of a cluster.
 
 use super::Storage;
+use super::api_server::ApiServerSettings;
 use super::host_ports::{HostClock, HostStore};
 use crate::functions::Registry;
 use crate::simulation::SimulatedNode;
@@ -54,6 +55,7 @@ pub struct ClusterBuilder {
     pub(super) tokens: TokenTable,
     pub(super) audit_log: Option<Arc<AuditLog>>,
     pub(super) max_requests: Option<usize>,
+    pub(super) api_server: ApiServerSettings,
     /// The server to join, and the join token.
     #[cfg(feature = "raft")]
     pub(super) join: Option<(String, Option<JoinToken>)>,
@@ -98,6 +100,7 @@ impl ClusterBuilder {
             tokens: TokenTable::default(),
             audit_log: None,
             max_requests: None,
+            api_server: ApiServerSettings::default(),
             #[cfg(feature = "raft")]
             join: None,
             #[cfg(feature = "raft")]

@@ -42,6 +42,8 @@ pub(crate) struct Core {
     pub(crate) api_access: Arc<ApiBoard>,
     /// Limits of the store's history.
     pub(crate) retention: Retention,
+    /// True if only the controllers of the API server run, and no scheduler.
+    pub(crate) is_api_server_only: bool,
     /// Metrics of this process.
     pub(crate) meters: Meters,
     scheduling: Scheduling,
@@ -84,6 +86,7 @@ impl Core {
             settings,
             api_access: Arc::default(),
             retention: Retention::default(),
+            is_api_server_only: false,
             meters,
             scheduling,
             records,
@@ -103,6 +106,9 @@ impl Core {
     pub(crate) fn leader_tasks(self: Arc<Self>) -> Leading {
         Box::new(move |term| {
             let client: Arc<dyn Client> = Arc::new(Fenced::new(self.client(), term));
+            if self.is_api_server_only {
+                return vec![("controllers", self.controllers(client)), ("housekeeping", self.housekeeping(term))];
+            }
             vec![
                 ("controllers", self.controllers(client.clone())),
                 ("scheduler", self.scheduler(client, self.entropy.clone())),
@@ -120,10 +126,11 @@ impl Core {
 
     /// Starts the controllers with empty caches.
     pub(crate) fn controllers(&self, client: Arc<dyn Client>) -> Task {
-        let host = ControllerHost::new(
-            steersman_application::controllers::all_with_api(&self.settings, &self.api_access),
-            self.reasons.clone(),
-        );
+        let reconcilers = match self.is_api_server_only {
+            true => steersman_application::controllers::of_api_server(&self.api_access),
+            false => steersman_application::controllers::all_with_api(&self.settings, &self.api_access),
+        };
+        let host = ControllerHost::new(reconcilers, self.reasons.clone());
         let host = host.with_meter(self.controller_meter.clone());
         Box::pin(controllers::run(host, client, self.clock.clone()))
     }

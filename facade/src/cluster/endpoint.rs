@@ -75,9 +75,13 @@ pub(super) fn open(
 ) -> Result<(ApiEndpoint, Arc<Kubeconfig>), StartError> {
     let address = listener.address;
     let host = options.address.unwrap_or_else(|| host_address(address));
-    let path = data_dir.map(|data_dir| data_dir.dir.path().join("kubeconfig"));
+    let path =
+        data_dir.filter(|_| options.api_server.tls.is_none()).map(|data_dir| data_dir.dir.path().join("kubeconfig"));
     let server = format!("https://{}", local_address(address));
     let kubeconfig = Arc::new(Kubeconfig::new(authority.clone(), server, path.clone())?);
+    if options.api_server.tls.is_some() {
+        return Ok((ApiEndpoint { host, kubeconfig: None, kubeconfig_path: None, listener }, kubeconfig));
+    }
     let (authority, router) = (authority.clone(), listener.router.clone());
     let ip_sans = BTreeSet::new();
     let cluster_ip = core.config.service_cidr.of_api().into();
@@ -90,7 +94,7 @@ pub(super) fn open(
         let renew = move || renewed.renew().map_err(|error| error.to_string());
         certificates.add("kubeconfig", &kubeconfig.certificate(), renew);
     }
-    Ok((ApiEndpoint { host, kubeconfig: kubeconfig.text(), kubeconfig_path: path, listener }, kubeconfig))
+    Ok((ApiEndpoint { host, kubeconfig: Some(kubeconfig.text()), kubeconfig_path: path, listener }, kubeconfig))
 }
 
 #[cfg(all(test, feature = "cli"))]

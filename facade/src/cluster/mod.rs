@@ -3,6 +3,7 @@
 
 mod access;
 mod addresses;
+mod api_server;
 mod backup;
 mod builder;
 pub(crate) mod core;
@@ -91,7 +92,8 @@ struct ApiEndpoint {
     listener: ApiListener,
     /// IP address by which other hosts reach this one.
     host: IpAddr,
-    kubeconfig: String,
+    /// `None` if the certificates are those of another authority.
+    kubeconfig: Option<String>,
     kubeconfig_path: Option<PathBuf>,
 }
 
@@ -154,7 +156,7 @@ impl Cluster {
     /// It holds a private key: treat it as a secret. Its certificate is valid for one year from the
     /// start of the cluster. The one in the file ([`Cluster::kubeconfig_path`]) is renewed.
     pub fn kubeconfig(&self) -> Option<&str> {
-        self.endpoint.as_ref().map(|endpoint| endpoint.kubeconfig.as_str())
+        self.endpoint.as_ref()?.kubeconfig.as_deref()
     }
 
     /// Returns the path of the kubeconfig file, if there is one. Only the owner of the data

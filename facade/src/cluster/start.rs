@@ -48,7 +48,12 @@ impl ClusterBuilder {
     /// # Errors
     /// When the data directory, an address or a key is unavailable. Nothing is left running.
     pub async fn start(self) -> Result<Cluster, StartError> {
-        Box::pin(start(self)).await
+        let tls = self.api_server.tls.clone();
+        let cluster = Box::pin(start(self)).await?;
+        if let Some(tls) = &tls {
+            cluster.serve_with(tls).await;
+        }
+        Ok(cluster)
     }
 }
 
@@ -235,7 +240,7 @@ async fn core(
         }
         (Some(data_dir), _) => ServiceCidr::new(data_dir.addresses.services(), 20)?,
         // No proxy serves these addresses. The range is the Kubernetes default.
-        (None, _) => ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12)?,
+        (None, _) => options.api_server.service_cidr.unwrap_or(ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12)?),
     };
     let timeouts = options.healing.eviction_timeouts();
     let config = ApiConfig { default_runtime: options.pod_runtime(), service_cidr, patience: timeouts };
@@ -252,6 +257,8 @@ async fn core(
     core.settings.autoscaler_sync = options.autoscaling.sync;
     core.settings.rebalancing = options.rebalancing;
     core.retention = options.retention;
+    core.is_api_server_only = options.api_server.is_alone;
+    options.api_server.configure(&core.api);
     Ok(Arc::new(core))
 }
 

@@ -95,6 +95,7 @@ pub struct Api {
     tolerations: [[Shared<Toleration>; 2]; 2],
     /// Default toleration of nodes that are not ready, if it differs from that of unreachable ones.
     not_ready_toleration: OnceLock<Shared<Toleration>>,
+    disabled: admission::switches::DisabledAdmission,
 }
 
 impl std::fmt::Debug for Api {
@@ -141,6 +142,7 @@ impl Api {
             used: Arc::default(),
             imageless_runtime: OnceLock::new(),
             not_ready_toleration: OnceLock::new(),
+            disabled: admission::switches::DisabledAdmission::default(),
         }
     }
 

@@ -4,7 +4,8 @@ use crate::commands::{
     apply, backup, cluster, delete, describe, events, get, kubeconfig, logs, message, past, rollout, scale, secrets,
     state, token, top, version, why,
 };
-use crate::server::{agent, down, up};
+use crate::envtest::assets;
+use crate::server::{agent, down, test_cluster, up};
 use crate::{config, dashboard, demo, example, kclone, kube9, manual, server, simulate};
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
@@ -69,6 +70,10 @@ pub(crate) enum Command {
     Why(Box<why::Why>),
     /// Simulate a cluster: run manifests, jobs and failures on virtual nodes in virtual time
     Simulate(Box<simulate::Simulate>),
+    /// Run an isolated cluster in memory for tests, and print its kubeconfig
+    TestCluster(test_cluster::TestCluster),
+    /// Fill a directory with the etcd, kube-apiserver and kubectl that envtest starts
+    EnvtestAssets(assets::EnvtestAssets),
     /// Save, compare and load all objects, or move them to another store
     #[command(subcommand)]
     State(Box<state::State>),

@@ -9,6 +9,7 @@ mod commands;
 mod config;
 mod dashboard;
 mod demo;
+mod envtest;
 mod example;
 mod files;
 mod kclone;
@@ -26,7 +27,8 @@ use commands::{
     apply, backup, cluster, delete, describe, events, get, kubeconfig, logs, message, past, rollout, scale, secrets,
     state, token, top, version, why,
 };
-use server::{agent, down, up};
+use server::{agent, down, test_cluster, up};
+use std::ffi::OsString;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
@@ -102,8 +104,7 @@ fn main() -> ExitCode {
     if let Err(error) = steersman::serve_as_first_process() {
         out::eprintln(format!("cannot reap zombie processes as process 1: {error}"));
     }
-    let line: Vec<_> = kclone::expand_alias(std::env::args_os().collect());
-    match config::command_line::<Cli>(&line).and_then(|line| run(line.command)) {
+    match envtest::run_by_name(std::env::args_os().collect(), run_line) {
         Ok(code) => code,
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -113,6 +114,11 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Runs a command line of `steer`.
+fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
+    run(config::command_line::<Cli>(&kclone::expand_alias(line))?.command)
 }
 
 fn run(command: Command) -> anyhow::Result<ExitCode> {
@@ -126,6 +132,8 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Down(down) => run_client(down::run(down)),
         Command::Token(token::Token::Create(create)) => out::println(token::create_token(&create.options()?)?),
         Command::Simulate(args) => simulate::run(*args),
+        Command::TestCluster(args) => return test_cluster::run(&args),
+        Command::EnvtestAssets(args) => envtest::assets::run(&args),
         Command::Config(args) => config::run(args, Cli::command()),
         Command::Cluster(args) => run_client(cluster::run(args)),
         Command::State(args) => return run_client(state::run(*args)),

@@ -4,8 +4,10 @@
 pub(crate) mod agent;
 pub(crate) mod down;
 pub(crate) mod notify;
+pub(crate) mod parent;
 pub(crate) mod settings;
 pub(crate) mod stop;
+pub(crate) mod test_cluster;
 pub(crate) mod token_file;
 pub(crate) mod up;
 

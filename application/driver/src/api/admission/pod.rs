@@ -43,7 +43,10 @@ impl WriteBatch<'_> {
         }
         // The `default` account is created shortly after its namespace.
         let key = Key::new(Kind::ServiceAccount, &pod.metadata.namespace, account);
-        if !matches!(account.as_str(), "" | "default") && self.get_cached(&key).await?.is_none() {
+        if self.api.admits_service_accounts()
+            && !matches!(account.as_str(), "" | "default")
+            && self.get_cached(&key).await?.is_none()
+        {
             errors.push(missing("spec.serviceAccountName", account, "serviceaccounts"));
         }
         if errors.is_empty() {

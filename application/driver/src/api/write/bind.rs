@@ -26,26 +26,36 @@ impl WriteBatch<'_> {
             let assigned = &pod.spec.node_name;
             return Err(conflict(format!("pod {} is already assigned to node \"{assigned}\"", key.name)));
         }
-        let Some(index) = self.node_ledger_for_bind(node).await? else {
-            return Err(conflict(format!("node \"{node}\" does not exist")));
-        };
         let mut bound = (**pod).clone();
         self.mark_unique(&mut bound).await?;
         bound.spec.node_name = node.clone();
         // The pod no longer needs its nominated node.
         bound.status.nominated_node_name = Str::default();
-        let (now, generation) = (self.now.truncated(), bound.metadata.generation);
+        let ledger = match self.api.admits_to_nodes() {
+            true => Some(self.enter_node(key, &bound).await?),
+            false => None,
+        };
+        set_condition(&mut bound.status.conditions, scheduled_condition(self.now.truncated()));
+        bound.metadata.generation += 1;
+        Ok(Plan::replace(&old, Pod::into_object(Arc::new(bound)), [ledger, None, None], Vec::new()))
+    }
+
+    /// Enters a pod into the ledger of its node if it fits, and returns the index of the ledger.
+    async fn enter_node(&mut self, key: &Key, pod: &Pod) -> Result<usize, ApiError> {
+        let conflict = |message: String| ApiError::Conflict { key: key.clone(), message };
+        let node = &pod.spec.node_name;
+        let Some(index) = self.node_ledger_for_bind(node).await? else {
+            return Err(conflict(format!("node \"{node}\" does not exist")));
+        };
         let Some((ledger, allocatable)) = self.ledger_mut(index).and_then(OpenLedger::node) else {
             return Err(conflict(format!("node \"{node}\" has no resource ledger")));
         };
-        let obstacles = ledger.obstacles(allocatable, &bound);
+        let obstacles = ledger.obstacles(allocatable, pod);
         if !obstacles.is_empty() {
             return Err(conflict(format!("pod does not fit on node \"{node}\": {}", obstacles.join(", "))));
         }
-        ledger.enter(&bound);
-        set_condition(&mut bound.status.conditions, scheduled_condition(now));
-        bound.metadata.generation = generation + 1;
-        Ok(Plan::replace(&old, Pod::into_object(Arc::new(bound)), [Some(index), None, None], Vec::new()))
+        ledger.enter(pod);
+        Ok(index)
     }
 }
 

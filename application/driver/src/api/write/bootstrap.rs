@@ -40,7 +40,7 @@ impl Api {
             namespace.metadata.name = (*name).into();
             required.push((Key::cluster(Kind::Namespace, name), Namespace::into_object(Arc::new(namespace))));
         }
-        for name in RUNTIMES {
+        for name in RUNTIMES.iter().filter(|_| self.admits_to_nodes()) {
             let mut class = RuntimeClass::default();
             class.metadata.name = (*name).into();
             class.handler = (*name).into();

@@ -87,7 +87,9 @@ impl WriteBatch<'_> {
         let ledger = match &mut object {
             Object::Node(node) => Some(self.open_node_ledger(&node.metadata.name).await?),
             Object::Service(service) => self.allocate_cluster_ip(Arc::make_mut(service)).await?,
-            Object::Pod(pod) if !pod.spec.node_name.is_empty() => self.admit_to_node(Arc::make_mut(pod)).await?,
+            Object::Pod(pod) if !pod.spec.node_name.is_empty() && self.api.admits_to_nodes() => {
+                self.admit_to_node(Arc::make_mut(pod)).await?
+            }
             _ => None,
         };
         if let (Some(_), Object::Pod(pod)) = (old, &object)
@@ -268,7 +270,7 @@ fn admit_pod(api: &Api, pod: &mut Pod) {
     if pod.spec.runtime_class_name.is_empty() {
         pod.spec.runtime_class_name = api.runtime_of(&pod.spec);
     }
-    if pod.spec.service_account_name.is_empty() {
+    if pod.spec.service_account_name.is_empty() && api.admits_service_accounts() {
         pod.spec.service_account_name = "default".into();
     }
     let [standard, compat] = &api.tolerations;

@@ -50,7 +50,7 @@ impl WriteBatch<'_> {
     /// Removes a pod from its node's ledger. Returns the index of the ledger if the pod was
     /// counted.
     pub(crate) async fn release_pod(&mut self, pod: &steersman_domain::Pod) -> Result<Option<usize>, ApiError> {
-        if !steersman_domain::ledger::counts(pod) {
+        if !steersman_domain::ledger::counts(pod) || !self.api.admits_to_nodes() {
             return Ok(None);
         }
         let node = &pod.spec.node_name;

@@ -1,0 +1,114 @@
+//! `steer test-cluster`: an isolated cluster in memory, for the tests of other programs.
+
+use crate::out;
+use crate::server::parent::Parent;
+use crate::server::stop::{self, StopSignals};
+use anyhow::Context as _;
+use clap::Args;
+use rustix::process::{Pid, Signal, kill_process};
+use std::cell::Cell;
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::net::Ipv4Addr;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+use steersman::domain::{Node, Service, ServiceAccount};
+use steersman::{Cluster, Snapshot};
+
+/// Maximum wait for the initial objects. Only an overloaded machine needs more than milliseconds.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The arguments of `test-cluster`.
+#[derive(Debug, Args)]
+pub(crate) struct TestCluster {
+    /// Number of simulated nodes, whose pods become ready without running anything
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(..=1000))]
+    nodes: u16,
+    /// Run only the API server, as envtest does: no nodes, controllers or garbage collection
+    #[arg(long, conflicts_with = "nodes")]
+    api_only: bool,
+    /// Run this command with KUBECONFIG set, and exit with its status. Without one, the kubeconfig
+    /// is printed and the cluster runs until its parent process ends
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+}
+
+impl TestCluster {
+    /// Starts the cluster, and waits for the objects that tests expect.
+    async fn start(&self) -> anyhow::Result<Cluster> {
+        let builder = Cluster::builder().listen((Ipv4Addr::LOCALHOST, 0).into());
+        let builder = match self.api_only {
+            true => builder.api_server_only().without_service_account_admission(),
+            false => builder.nodes(0).simulated_nodes(self.nodes).default_runtime("simulated"),
+        };
+        let cluster = builder.start().await?;
+        let is_ready = |snapshot: &Snapshot| {
+            let has_nodes = snapshot.all::<Node>().filter(|node| node.is_ready()).count() >= usize::from(self.nodes);
+            let has_account = snapshot.get::<ServiceAccount>("default", "default").is_some();
+            snapshot.get::<Service>("default", "kubernetes").is_some() && (self.api_only || has_nodes && has_account)
+        };
+        cluster.until("the initial objects exist", READY_TIMEOUT, is_ready).await?;
+        Ok(cluster)
+    }
+}
+
+/// Runs a test cluster. It has nothing to save, so it stops at once.
+///
+/// # Errors
+/// When the cluster or the command cannot start.
+pub(crate) fn run(options: &TestCluster) -> anyhow::Result<ExitCode> {
+    let parent = Parent::current();
+    let code = &Cell::new(ExitCode::SUCCESS);
+    stop::block_on(async move |mut stop| {
+        let cluster = options.start().await?;
+        let kubeconfig = cluster.kubeconfig().context("the cluster has no API listener")?;
+        if let Some((program, args)) = options.command.split_first() {
+            code.set(run_command(Command::new(program).args(args), kubeconfig, parent, &mut stop).await?);
+        } else {
+            print_and_close(kubeconfig)?;
+            parent.ended_or_signalled(&mut stop).await;
+        }
+        Ok(())
+    })?;
+    Ok(code.get())
+}
+
+/// Prints the kubeconfig and closes standard output, so that the parent can read it to its end.
+fn print_and_close(kubeconfig: &str) -> anyhow::Result<()> {
+    out::print(kubeconfig)?;
+    std::io::stdout().flush()?;
+    let null = std::fs::File::options().write(true).open("/dev/null").context("cannot open /dev/null")?;
+    rustix::stdio::dup2_stdout(&null).context("cannot close standard output")
+}
+
+/// Runs a command against the cluster and returns its exit code. A stop signal, or the end of the
+/// parent, sends it SIGTERM; a further signal kills it.
+async fn run_command(
+    command: &mut Command,
+    kubeconfig: &str,
+    parent: Parent,
+    stop: &mut StopSignals,
+) -> anyhow::Result<ExitCode> {
+    let mut file = tempfile::NamedTempFile::with_prefix("kubeconfig-").context("cannot create the kubeconfig")?;
+    file.write_all(kubeconfig.as_bytes()).context("cannot write the kubeconfig")?;
+    let program = command.get_program().display().to_string();
+    let mut child = command.env("KUBECONFIG", file.path()).spawn().with_context(|| format!("cannot run {program}"))?;
+    let pid = Pid::from_child(&child);
+    let forward_signals = async {
+        parent.ended_or_signalled(stop).await;
+        // An error means that the command has just ended.
+        let _sent = kill_process(pid, Signal::TERM);
+        stop.signalled().await;
+        let _sent = kill_process(pid, Signal::KILL);
+        std::future::pending().await
+    };
+    let status = tokio::select! {
+        biased;
+        status = tokio::task::spawn_blocking(move || child.wait()) => status??,
+        status = forward_signals => status,
+    };
+    // As shells report a signal.
+    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
+    Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
+}

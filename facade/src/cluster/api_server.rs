@@ -1,0 +1,85 @@
+//! Settings by which a cluster stands in for a kube-apiserver in tests: no controllers, given
+//! certificates, and fewer admission steps.
+
+use super::{Cluster, ClusterBuilder};
+use std::time::Duration;
+use steersman_application::snapshot::Snapshot;
+use steersman_domain::Service;
+use steersman_driver::api::{Api, ServiceCidr};
+use steersman_http::auth::pki::ServingTls;
+
+/// Maximum wait for the Service `kubernetes`. It is below the timeout of the TLS handshakes that
+/// wait with it.
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The settings of this module.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ApiServerSettings {
+    pub(super) is_alone: bool,
+    pub(super) tls: Option<ServingTls>,
+    pub(super) service_cidr: Option<ServiceCidr>,
+    ignores_service_accounts: bool,
+}
+
+impl ApiServerSettings {
+    /// Turns off the admission steps that these settings exclude.
+    pub(super) fn configure(&self, api: &Api) {
+        if self.is_alone {
+            api.disable_node_admission();
+        }
+        if self.ignores_service_accounts {
+            api.disable_service_account_admission();
+        }
+    }
+}
+
+impl ClusterBuilder {
+    /// Runs only what kube-apiserver runs: no nodes, scheduler, workload controllers, garbage
+    /// collector or namespace controller. Objects stay as a test writes them, and pods may name any
+    /// node. Not for a store that a full cluster uses: pods are not counted on their nodes.
+    #[must_use]
+    pub fn api_server_only(mut self) -> Self {
+        self.api_server.is_alone = true;
+        self.nodes(0).simulated_nodes(0).default_runtime("")
+    }
+
+    /// Accepts pods whose service account does not exist, and gives them no default account and no
+    /// token.
+    #[must_use]
+    pub fn without_service_account_admission(mut self) -> Self {
+        self.api_server.ignores_service_accounts = true;
+        self
+    }
+
+    /// Sets the range of cluster IPs of a cluster without a data directory. By default
+    /// `10.96.0.0/12`.
+    #[must_use]
+    pub fn service_cidr(mut self, range: ServiceCidr) -> Self {
+        self.api_server.service_cidr = Some(range);
+        self
+    }
+
+    /// Serves the API with certificates of another authority. The cluster then has no kubeconfig,
+    /// and no node or server can join it.
+    #[must_use]
+    pub fn serving_tls(mut self, tls: ServingTls) -> Self {
+        self.api_server.tls = Some(tls);
+        self
+    }
+}
+
+impl Cluster {
+    /// Starts to serve the API with given certificates, once the Service `kubernetes` exists: test
+    /// suites begin at the first response.
+    pub(super) async fn serve_with(&self, tls: &ServingTls) {
+        let Some(endpoint) = &self.endpoint else { return };
+        let exists = |snapshot: &Snapshot| snapshot.get::<Service>("default", "kubernetes").is_some();
+        // The Service is only created for servers with an IPv4 address.
+        if endpoint.listener.address.is_ipv4()
+            && let Err(error) = self.until("the Service kubernetes exists", SERVICE_TIMEOUT, exists).await
+        {
+            tracing::warn!(%error, "the API is served without its Service");
+        }
+        endpoint.listener.router.open(tls.config(), self.service.clone());
+    }
+}
