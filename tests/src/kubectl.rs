@@ -229,7 +229,12 @@ pub struct Running {
 }
 
 impl Running {
-    fn start(mut command: Command) -> Self {
+    /// Starts any program, and collects its output.
+    ///
+    /// # Panics
+    /// When it does not start.
+    #[must_use]
+    pub fn start(mut command: Command) -> Self {
         let words = std::iter::once(command.get_program()).chain(command.get_args());
         let line = words.map(OsStr::to_string_lossy).collect::<Vec<_>>().join(" ");
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -237,6 +242,12 @@ impl Running {
         let stdout = Stream::collect(child.stdout.take().expect("stdout is piped"));
         let stderr = Stream::collect(child.stderr.take().expect("stderr is piped"));
         Self { child, command: line, stdout, stderr }
+    }
+
+    /// Returns its process ID.
+    #[must_use]
+    pub fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     /// Returns its standard output so far.

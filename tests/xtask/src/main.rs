@@ -1,9 +1,10 @@
-//! Steersman's tasks: `cargo xtask verify | fix | test | simulate | compare | vm | released |
-//! semver | schema | dist`.
+//! Steersman's tasks: `cargo xtask verify | fix | test | clients | simulate | compare | vm |
+//! released | semver | schema | dist`.
 //!
 //! - `verify` checks the tree without changing it.
 //! - `fix` applies automatic corrections.
 //! - `test` downloads the required tools and runs all tests of the workspace.
+//! - `clients` runs the example operators in Go and Java.
 //! - `simulate` runs clusters of several servers with any number of seeds.
 //! - `compare` compares with a real Kubernetes.
 //! - `vm` runs some of the tests in an emulated machine.
@@ -19,6 +20,7 @@
 #![allow(clippy::print_stdout)]
 
 mod binaries;
+mod clients;
 mod compare;
 mod conda;
 mod dist;
@@ -47,6 +49,7 @@ usage: cargo xtask TASK
   fix               generate the field tables, format, and apply automatic lint fixes
   test [--filter NAME]
                     fetch kubectl and Prometheus, build `steer`, run every unit, integration and documentation test
+  clients           run the example operators in Go and Java against `steer envtest-assets`
   simulate [--seeds N] [--seed FIRST] [--trace]
                     run clusters of several servers in virtual time while network, disks, clocks and power fail
   compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the responses differ
@@ -67,6 +70,7 @@ fn main() -> ExitCode {
         ["fix"] => verify::fix(),
         ["test"] => suite::test(None),
         ["test", "--filter", name] => suite::test(Some(name)),
+        ["clients"] => clients::clients(),
         ["simulate", options @ ..] => simulate::simulate(options),
         ["compare", files @ ..] => compare::compare(files),
         ["vm"] => vm::vm(),

@@ -1,6 +1,7 @@
 //! `test`: runs all unit, integration and documentation tests with the required tools.
 
 use crate::binaries::{self, Binary};
+use crate::clients;
 use crate::kubectl::{kubectls, version};
 use crate::npm;
 use crate::packages::{programs, with_libraries};
@@ -157,6 +158,7 @@ fn prepare() -> Result<(Environment, Vec<Binary>)> {
     let axe = npm::files(AXE)
         .context("the accessibility checker axe-core is not available; give this machine npm and its registry")?;
     let python = python::modules().context("the tests in Python need python3 with pip")?;
+    let clients = clients::environment()?;
     println!("-- building steer and the tests");
     // Built together, so that both use the same crates; separate builds would compile each crate
     // twice.
@@ -178,7 +180,7 @@ fn prepare() -> Result<(Environment, Vec<Binary>)> {
         ("STEERSMAN_CHROMIUM", chromium.into_os_string()),
         ("STEERSMAN_AXE", axe.join("axe.min.js").into_os_string()),
     ];
-    Ok((environment, binaries))
+    Ok(([environment, clients].concat(), binaries))
 }
 
 #[cfg(test)]

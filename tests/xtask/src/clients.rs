@@ -1,0 +1,140 @@
+//! The tools and libraries of the suite `clients`, and the task `clients`, which runs the example
+//! operators in Go and Java. Their first builds take minutes, so `test` leaves them out.
+
+use crate::binaries::SELECTED;
+use crate::kubectl::on_path;
+use crate::run::{Steps, capture, cargo, root, run, target_dir};
+use crate::tools::tools_dir;
+use crate::{conda, python};
+use anyhow::{Context, Result, bail};
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// The example operators, relative to the workspace.
+const EXAMPLES: &str = "docs/examples/operators";
+
+/// A program, and the conda-forge packages that provide it.
+struct Tool {
+    program: &'static str,
+    /// Arguments that print its version, and the prefix of the versions that are good enough.
+    version: (&'static [&'static str], &'static str),
+    packages: &'static [&'static str],
+}
+
+const HELM: Tool =
+    Tool { program: "helm", version: (&["version", "--short"], "v4."), packages: &["kubernetes-helm=4.2.0"] };
+const KUSTOMIZE: Tool = Tool { program: "kustomize", version: (&["version"], "v5."), packages: &["kustomize=5.8.1"] };
+const OPENSSL: Tool = Tool { program: "openssl", version: (&["version"], "OpenSSL 3."), packages: &["openssl=3"] };
+const GO: Tool = Tool { program: "go", version: (&["version"], "go version"), packages: &["go-nocgo=1.26"] };
+const MAVEN: Tool = Tool { program: "mvn", version: (&["--version"], ""), packages: &["maven=3.9", "openjdk=17"] };
+
+impl Tool {
+    /// Returns the directory of the program: that on `PATH` if its version fits, else a download.
+    fn dir(&self) -> Result<PathBuf> {
+        let (args, prefix) = self.version;
+        let fits = |program: &PathBuf| capture(Command::new(program).args(args)).is_ok_and(|v| v.starts_with(prefix));
+        let installed = on_path(self.program, std::env::var_os("PATH").as_deref()).filter(fits);
+        match installed.as_deref().and_then(Path::parent) {
+            Some(dir) => Ok(dir.to_owned()),
+            None => conda::programs(&self.packages.join("-").replace('=', "-"), self.packages).with_context(|| {
+                format!("{} is not available; install {}, or micromamba to fetch it", self.program, self.packages[0])
+            }),
+        }
+    }
+}
+
+/// Fetches what the suite `clients` needs, and returns its variables.
+///
+/// # Errors
+/// When a tool or a library is not available.
+pub(crate) fn environment() -> Result<Vec<(&'static str, OsString)>> {
+    // In parallel, since each download also waits for its registry.
+    let (tools, kopf, node) = std::thread::scope(|scope| {
+        let (kopf, node) = (scope.spawn(python_libraries), scope.spawn(node_libraries));
+        (programs(), kopf.join(), node.join())
+    });
+    let (Ok(kopf), Ok(node)) = (kopf, node) else { bail!("a download has panicked") };
+    let kopf = kopf.context("the operator in Python needs python3 3.11 or newer, with pip")?;
+    let node = node.context("the operator in JavaScript needs node 20 or newer, with npm")?;
+    Ok(vec![
+        ("STEERSMAN_CLIENT_TOOLS", tools?.into()),
+        ("STEERSMAN_KOPF", kopf.into()),
+        ("STEERSMAN_NODE_MODULES", node.into()),
+    ])
+}
+
+/// Returns a directory with links to the chosen programs, so that none hides another.
+fn programs() -> Result<PathBuf> {
+    let dir = empty_dir(tools_dir()?.join("clients"))?;
+    for tool in [HELM, KUSTOMIZE, OPENSSL] {
+        let program = tool.dir()?.join(tool.program);
+        std::os::unix::fs::symlink(&program, dir.join(tool.program))
+            .with_context(|| format!("cannot link {}", program.display()))?;
+    }
+    Ok(dir)
+}
+
+fn empty_dir(dir: PathBuf) -> Result<PathBuf> {
+    if dir.exists() {
+        std::fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
+    }
+    std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    Ok(dir)
+}
+
+fn read_example(file: &str) -> Result<String> {
+    std::fs::read_to_string(root()?.join(EXAMPLES).join(file)).with_context(|| format!("cannot read {EXAMPLES}/{file}"))
+}
+
+fn python_libraries() -> Result<PathBuf> {
+    let requirements = read_example("python/requirements.txt")?;
+    // The list is complete, and the test imports a small part of it.
+    let mut args = vec!["--no-deps", "--no-compile"];
+    args.extend(requirements.lines().filter(|line| !line.starts_with('#')));
+    python::packages("kopf", &args)
+}
+
+fn node_libraries() -> Result<PathBuf> {
+    let (dir, lock) = (tools_dir()?.join("client-node"), read_example("node/package-lock.json")?);
+    // Written last, so that an interrupted download is repeated, and one of other versions too.
+    let mark = dir.join("installed");
+    if !std::fs::read_to_string(&mark).is_ok_and(|installed| installed == lock) {
+        let dir = empty_dir(dir.clone())?;
+        std::fs::write(dir.join("package.json"), read_example("node/package.json")?)?;
+        std::fs::write(dir.join("package-lock.json"), &lock)?;
+        let mut npm = Command::new("npm");
+        npm.args(["ci", "--loglevel=error", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(&dir);
+        run(npm.stdin(Stdio::null()).stdout(Stdio::null()))?;
+        std::fs::write(&mark, lock).with_context(|| format!("cannot write {}", mark.display()))?;
+    }
+    Ok(dir.join("node_modules"))
+}
+
+/// Runs the tests of the operators in Go and Java against `steer envtest-assets`.
+///
+/// # Errors
+/// When a tool is not available, or a build or a test fails.
+pub(crate) fn clients() -> Result<()> {
+    run(&mut cargo(&[&["build", "--quiet", "--bin", "steer", "--test", "clients"][..], &SELECTED].concat())?)?;
+    // A copy, since Maven builds beside its sources.
+    let dir = empty_dir(target_dir()?.join("clients"))?;
+    run(Command::new("cp").arg("-R").arg(root()?.join(EXAMPLES).join(".")).arg(&dir))?;
+    let assets = dir.join("assets");
+    capture(Command::new(target_dir()?.join("debug/steer")).arg("envtest-assets").arg(&assets))?;
+    let test = |tool: &Tool, example: &str, args: &[&str]| {
+        let bin = tool.dir()?;
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let path = std::env::join_paths([bin.clone()].into_iter().chain(std::env::split_paths(&path)))?;
+        let mut command = Command::new(bin.join(tool.program));
+        command.args(args).current_dir(dir.join(example)).stdin(Stdio::null()).env("PATH", path);
+        command.env("KUBEBUILDER_ASSETS", &assets).env_remove("USE_EXISTING_CLUSTER");
+        run(command.env("KUBE_API_TEST_DIR", &assets))
+    };
+    let mut steps = Steps::default();
+    steps.step("controller-runtime with envtest", || test(&GO, "go", &["test", "-count=1", "-v", "./..."]));
+    steps.step("fabric8 with kube-api-test", || {
+        test(&MAVEN, "java", &["--batch-mode", "--no-transfer-progress", "test"])
+    });
+    steps.finish()
+}
