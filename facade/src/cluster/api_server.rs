@@ -43,8 +43,7 @@ impl ClusterBuilder {
         self.nodes(0).simulated_nodes(0).default_runtime("")
     }
 
-    /// Accepts pods whose service account does not exist, and gives them no default account and no
-    /// token.
+    /// Accepts pods whose service account does not exist, and gives them no default account.
     #[must_use]
     pub fn without_service_account_admission(mut self) -> Self {
         self.api_server.ignores_service_accounts = true;

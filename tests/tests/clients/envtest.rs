@@ -174,7 +174,8 @@ fn self_signed_rsa_certificates_work_as_in_kube_api_test() {
     assets.certificate("admin", RSA, "/O=system:masters/CN=admin", "");
     assets.certificate("stranger", ECDSA, "/O=system:masters/CN=admin", leaf);
     let args = "--feature-gates A=true --cert-dir . --etcd-servers http://0.0.0.0:1 --authorization-mode RBAC -v 2 \
-        --disable-admission-plugins ServiceAccount,LimitRanger --client-ca-file admin.crt --allow-privileged";
+        --disable-admission-plugins ServiceAccount,LimitRanger --client-ca-file admin.crt \
+        --audit-log-path audit.log --allow-privileged";
     let server = assets.start(args, "");
     assert_ne!(server.kubectl_as("stranger", "get ns default").status, Some(0));
     has(&server.kubectl_as("admin", "config view").stderr, "this needs kubectl on PATH");
@@ -183,6 +184,11 @@ fn self_signed_rsa_certificates_work_as_in_kube_api_test() {
     let dirs = [assets.0.path().join("bin"), binaries()[0].parent().expect("a directory").to_owned()];
     real.env("PATH", std::env::join_paths(dirs).expect("no colons"));
     assert_eq!(ok(real), "ok");
+
+    eventually(TIMEOUT, "the audit log has the requests", || {
+        let log = std::fs::read_to_string(assets.0.path().join("audit.log")).map_err(|error| error.to_string())?;
+        if log.contains(r#""username":"admin""#) { Ok(()) } else { Err(log) }
+    });
 
     assert!(process::signal(server.running.pid(), Signal::TERM));
     let output = server.running.finish(TIMEOUT);

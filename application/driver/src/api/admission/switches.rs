@@ -11,8 +11,8 @@ pub(crate) struct DisabledAdmission {
 }
 
 impl Api {
-    /// Accepts pods whose service account does not exist, and gives them no default account and no
-    /// token. It corresponds to `--disable-admission-plugins=ServiceAccount` of kube-apiserver.
+    /// Accepts pods whose service account does not exist, and gives them no default account. It
+    /// corresponds to `--disable-admission-plugins=ServiceAccount` of kube-apiserver.
     pub fn disable_service_account_admission(&self) {
         self.disabled.service_accounts.store(true, Ordering::Relaxed);
     }

@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use steersman::application::api::ServiceCidr;
+use steersman::http::AuditOptions;
 use steersman::http::pki::{Authority, Identity, ServingTls, write_private};
 use steersman::{Cluster, ClusterBuilder, Healing};
 
@@ -24,6 +25,8 @@ With STEERSMAN_CONTROLLERS=1 it also runs controllers, a scheduler and a simulat
 Flags:
   --advertise-address IP                       Address in the Service kubernetes
   --allow-privileged                           Always true
+  --audit-log-path FILE                        Audit log, or - for standard output
+  --audit-policy-file FILE                     Default: the metadata of requests
   --authorization-mode MODES                   Always RBAC
   --bind-address IP                            Default: 127.0.0.1
   --cert-dir DIR                               Has apiserver.crt and apiserver.key; created if missing
@@ -184,10 +187,14 @@ fn admission(mut builder: ClusterBuilder, flags: &mut Flags) -> anyhow::Result<C
     Ok(builder.healing(healing))
 }
 
-/// Applies the flags for authentication and authorization.
+/// Applies the flags for authentication, authorization and the audit log.
 fn access(mut builder: ClusterBuilder, flags: &mut Flags) -> anyhow::Result<ClusterBuilder> {
     if let Some(file) = flags.take("token-auth-file") {
         builder = builder.tokens(token_file::read(file.as_ref())?);
+    }
+    if let Some(path) = flags.take("audit-log-path") {
+        let policy = flags.take("audit-policy-file");
+        builder = builder.audit_log(policy.iter().fold(AuditOptions::new(path), AuditOptions::policy_file).open()?);
     }
     for mode in flags.take_list("authorization-mode") {
         if !matches!(mode.as_str(), "RBAC" | "Node") {
