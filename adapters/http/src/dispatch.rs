@@ -147,14 +147,17 @@ impl Call<'_> {
         (endpoint.handler)(self, path, body).await
     }
 
-    /// Handles a path without a route. Another server may have just accepted its definition.
+    /// Handles a path without a route: that of an aggregated server, or of a definition that another
+    /// server has just accepted.
     async fn unknown_path(self, body: Body) -> Result<Response<Body>, Failure> {
         if !self.uri.path().starts_with("/apis/") {
             return Err(Failure::no_such_path());
         }
         self.api().head().await?;
-        let address = self.service.custom_address(self.uri.path()).await.ok_or_else(Failure::no_such_path)?;
-        self.object_or_subresource(&address, body).await
+        match self.service.custom_address(self.uri.path()).await {
+            Some(address) => self.object_or_subresource(&address, body).await,
+            None => self.aggregate(body).await,
+        }
     }
 
     /// Handles a request for an object, a collection or a subresource.

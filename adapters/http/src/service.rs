@@ -1,5 +1,6 @@
 //! State of the API service, and the request that handlers work on.
 
+use crate::aggregation::state::Aggregator;
 use crate::audit::AuditLog;
 use crate::auth::pki::Authority;
 use crate::auth::rbac::Rbac;
@@ -80,6 +81,7 @@ pub(crate) struct Shared {
     requests: Arc<Requests>,
     definitions: Informer<CustomKind>,
     webhooks: Webhooks,
+    aggregator: Aggregator,
     node_metrics: NodeMetrics,
     remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
     function_names: OnceLock<FunctionNames>,
@@ -113,6 +115,7 @@ impl ApiService {
             requests: Arc::default(),
             definitions: Informer::new(&CUSTOM_RESOURCE_DEFINITION, CustomKind::parse),
             webhooks: Webhooks::default(),
+            aggregator: Aggregator::default(),
             node_metrics: NodeMetrics::default(),
             remote_workers: OnceLock::new(),
             function_names: OnceLock::new(),
@@ -183,6 +186,10 @@ impl ApiService {
     /// Returns the CustomResourceDefinitions that this server knows.
     pub(crate) async fn definitions(&self) -> Result<Arc<Objects<CustomKind>>, ApiError> {
         self.0.definitions.get(self.api()).await
+    }
+
+    pub(crate) fn aggregator(&self) -> &Aggregator {
+        &self.0.aggregator
     }
 
     pub(crate) fn webhooks(&self) -> &Webhooks {

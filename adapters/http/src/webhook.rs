@@ -51,16 +51,11 @@ impl Webhooks {
         review: &Value,
     ) -> Result<Value, String> {
         let path = format!("{}?timeout={}s", config.path, timeout.as_secs());
-        let body = bytes::Bytes::from(review.to_string());
         let exchange = async {
-            let request = || {
-                let request = Request::post(&path).header(header::CONTENT_TYPE, "application/json");
-                request
-                    .header(header::ACCEPT, "application/json")
-                    .body(Body::whole(body.clone()))
-                    .map_err(|e| e.to_string())
-            };
-            let (parts, body) = self.send(api, config, None, &request).await?.into_parts();
+            let request = Request::post(&path).header(header::CONTENT_TYPE, "application/json");
+            let request = request.header(header::ACCEPT, "application/json").body(Body::whole(review.to_string()));
+            let request = request.map_err(|error| error.to_string())?;
+            let (parts, body) = self.send(api, config, None, request).await?.into_parts();
             let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|e| e.to_string())?.to_bytes();
             if !parts.status.is_success() {
                 let text: String = String::from_utf8_lossy(&body).trim().chars().take(200).collect();
@@ -80,13 +75,12 @@ impl Webhooks {
         api: &Api,
         config: &ClientConfig,
         identity: Option<&Identity>,
-        request: &(dyn Fn() -> Result<Request<Body>, String> + Sync),
+        mut request: Request<Body>,
     ) -> Result<Response<Incoming>, String> {
         let addresses = match &config.destination {
             Destination::Host(host) => vec![(host.clone(), config.port)],
             Destination::Service { namespace, name } => service::addresses(api, namespace, name, config.port).await?,
         };
-        let mut request = request()?;
         request
             .headers_mut()
             .insert(header::HOST, HeaderValue::try_from(config.authority()).map_err(|e| e.to_string())?);

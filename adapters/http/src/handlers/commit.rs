@@ -11,7 +11,7 @@ use crate::wire::managed_fields;
 use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
-use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
+use steersman_domain::dynamic::builtin::{API_SERVICE, CUSTOM_RESOURCE_DEFINITION};
 use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::{Key, Object, Revision, Stored, names};
 use steersman_driver::api::{FieldTracker, TrackedUpdate};
@@ -36,6 +36,10 @@ impl Call<'_> {
     }
 
     async fn committed(&self, address: &Address, result: Result<Arc<Stored>, ApiError>) -> Committed {
+        if address.wire.is(&API_SERVICE) {
+            // The first one starts the checks.
+            self.service.remote_apis().await?;
+        }
         match result {
             Ok(stored) => self.service.present(&address.wire, stored).await.map(Ok),
             Err(error) => Ok(Err(error)),

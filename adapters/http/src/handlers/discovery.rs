@@ -1,6 +1,6 @@
 //! API discovery: groups, versions, and resources with their short names and subresources.
 
-pub(crate) mod catalog;
+mod catalog;
 
 use crate::service::Call;
 use crate::wire::body::Body;
@@ -24,7 +24,13 @@ impl Call<'_> {
     async fn groups(&self, wanted: &(dyn Fn(&str) -> bool + Sync)) -> Result<Vec<Group>, Failure> {
         self.accepted_format()?;
         let definitions = self.service.definitions().await?;
-        Ok(Catalog::new(&definitions, wanted).into_groups())
+        let mut catalog = Catalog::new(&definitions, wanted);
+        for api in self.service.remote_apis().await?.values() {
+            if wanted(&api.group) && !catalog.contains(&api.group, &api.version) {
+                catalog.add_remote(&api.group, &api.version, self.service.remote_resources(api).await.as_deref());
+            }
+        }
+        Ok(catalog.into_groups())
     }
 
     /// `GET /` lists the paths.
@@ -68,9 +74,12 @@ impl Call<'_> {
 
     /// Returns the resources of a version of a group.
     pub(crate) async fn api_resources(&self, group: &str, version: &str) -> Result<Response<Body>, Failure> {
-        let groups = self.groups(&|other| other == group).await?;
+        self.accepted_format()?;
+        let groups = Catalog::new(&*self.service.definitions().await?, &|other| other == group).into_groups();
         let mut versions = groups.iter().flat_map(|group| &group.versions);
-        let (_, resources) = versions.find(|(name, _)| name == version).ok_or_else(Failure::no_such_path)?;
+        let Some((_, resources)) = versions.find(|(name, _)| name == version) else {
+            return Box::pin(self.aggregate(Body::empty())).await;
+        };
         let list = json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": Gvk::new(group, version, "").api_version(),
             "resources": resources.iter().flat_map(Listed::entries).collect::<Value>()});
         Ok(self.json(StatusCode::OK, &list))

@@ -5,7 +5,6 @@ use crate::handlers::{components, metrics, reported};
 use crate::informer::Objects;
 use crate::routing::resource::{BUILTIN, Resource};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_domain::Str;
 use steersman_kubernetes::Gvk;
@@ -28,23 +27,25 @@ const FIRST_GROUPS: &[(&str, &[&str])] = &[
 const GET_PUT_PATCH: &[&str] = &["get", "patch", "update"];
 
 /// An API group with its versions, the preferred one first.
-pub(crate) struct Group {
-    pub(crate) name: Str,
-    pub(crate) versions: Vec<(Str, Vec<Listed>)>,
+pub(super) struct Group {
+    pub(super) name: Str,
+    pub(super) versions: Vec<(Str, Vec<Listed>)>,
+    /// Versions of aggregated servers that are unavailable.
+    stale: Vec<Str>,
 }
 
 /// A resource or a subresource in discovery.
 #[derive(Default)]
-pub(crate) struct Listed {
-    pub(crate) name: Str,
-    pub(crate) singular: Str,
+pub(super) struct Listed {
+    pub(super) name: Str,
+    singular: Str,
     /// Group, version and kind of its objects.
-    pub(crate) kind: [Str; 3],
-    pub(crate) namespaced: bool,
-    pub(crate) verbs: Vec<Str>,
-    pub(crate) short_names: Vec<Str>,
-    pub(crate) categories: Vec<Str>,
-    pub(crate) subresources: Vec<Listed>,
+    kind: [Str; 3],
+    namespaced: bool,
+    verbs: Vec<Str>,
+    short_names: Vec<Str>,
+    categories: Vec<Str>,
+    subresources: Vec<Listed>,
 }
 
 fn texts(list: &[&'static str]) -> Vec<Str> {
@@ -129,15 +130,15 @@ impl Group {
     /// Returns an `APIGroupDiscovery`.
     pub(super) fn aggregated(&self) -> Value {
         let versions = self.versions.iter().map(|(name, resources)| {
-            json!({"version": name, "freshness": "Current", "resources": resources.iter().map(Listed::aggregated).collect::<Value>()})
+            json!({"version": name, "freshness": if self.stale.contains(name) { "Stale" } else { "Current" }, "resources": resources.iter().map(Listed::aggregated).collect::<Value>()})
         });
         json!({"metadata": {"name": self.name, "creationTimestamp": null}, "versions": versions.collect::<Value>()})
     }
 }
 
-/// The groups of a server while they are collected: the rank and the versions of each.
+/// The groups of a server while they are collected.
 #[derive(Default)]
-pub(crate) struct Catalog(BTreeMap<Str, (usize, BTreeMap<Str, Vec<Listed>>)>);
+pub(super) struct Catalog(Vec<Group>);
 
 impl Catalog {
     /// Collects the built-in and custom resources of the groups that are `wanted`.
@@ -165,21 +166,57 @@ impl Catalog {
         catalog
     }
 
+    /// Returns a group, which is added if it is new.
+    fn group(&mut self, name: &str) -> &mut Group {
+        let index = self.0.iter().rposition(|group| group.name == name).unwrap_or_else(|| {
+            self.0.push(Group { name: name.into(), versions: Vec::new(), stale: Vec::new() });
+            self.0.len() - 1
+        });
+        &mut self.0[index]
+    }
+
     /// Returns the resources of a version, which is added if it is new.
-    pub(crate) fn resources(&mut self, group: &str, version: &str) -> &mut Vec<Listed> {
-        let rank = self.0.len();
-        self.0.entry(group.into()).or_insert_with(|| (rank, BTreeMap::new())).1.entry(version.into()).or_default()
+    fn resources(&mut self, group: &str, version: &str) -> &mut Vec<Listed> {
+        let versions = &mut self.group(group).versions;
+        let found = versions.binary_search_by_key(&version_priority(version), |(name, _)| version_priority(name));
+        let index = found.unwrap_or_else(|index| {
+            versions.insert(index, (version.into(), Vec::new()));
+            index
+        });
+        &mut versions[index].1
+    }
+
+    pub(super) fn contains(&self, group: &str, version: &str) -> bool {
+        self.0.iter().any(|known| known.name == group && known.versions.iter().any(|(name, _)| name == version))
+    }
+
+    /// Adds the `APIResourceList` of an aggregated server, or `None` for one that is unavailable.
+    pub(super) fn add_remote(&mut self, group: &str, version: &str, list: Option<&Value>) {
+        self.group(group).stale.extend(list.is_none().then(|| version.into()));
+        let resources = self.resources(group, version);
+        for entry in list.and_then(|list| list["resources"].as_array()).into_iter().flatten() {
+            let text = |field: &str, default: &str| Str::from(entry[field].as_str().unwrap_or(default));
+            let texts = |field: &str| serde_json::from_value(entry[field].clone()).unwrap_or_default();
+            let listed = Listed {
+                name: text("name", ""),
+                singular: text("singularName", ""),
+                kind: [text("group", group), text("version", version), text("kind", "")],
+                namespaced: entry["namespaced"] == true,
+                verbs: texts("verbs"),
+                short_names: texts("shortNames"),
+                categories: texts("categories"),
+                subresources: Vec::new(),
+            };
+            let (parent, name) = listed.name.split_once('/').unwrap_or_default();
+            match resources.iter_mut().rfind(|resource| resource.name == parent) {
+                Some(parent) => parent.subresources.push(Listed { name: name.into(), ..listed }),
+                None => resources.push(listed),
+            }
+        }
     }
 
     /// Returns the groups in the order in which they were added.
     pub(super) fn into_groups(self) -> Vec<Group> {
-        let mut ranked: Vec<_> = self.0.into_iter().collect();
-        ranked.sort_by_key(|(_, (rank, _))| *rank);
-        let groups = ranked.into_iter().map(|(name, (_, versions))| {
-            let mut versions: Vec<_> = versions.into_iter().collect();
-            versions.sort_by_cached_key(|(name, _)| version_priority(name));
-            Group { name, versions }
-        });
-        groups.collect()
+        self.0
     }
 }

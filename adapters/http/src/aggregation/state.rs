@@ -1,0 +1,62 @@
+//! The registered servers, and the results of their last checks.
+
+use crate::auth::pki::{Authority, Identity};
+use crate::informer::Informer;
+use crate::webhook::ClientConfig;
+use serde_json::Value;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, OnceLock};
+use steersman_domain::dynamic::Dynamic;
+use steersman_domain::dynamic::builtin::API_SERVICE;
+use steersman_domain::{Stored, Str};
+
+/// Common name of the front-proxy certificate.
+pub(super) const FRONT_PROXY: &str = "front-proxy-client";
+
+/// An APIService with a Service.
+#[derive(Debug)]
+pub(crate) struct RemoteApi {
+    pub(crate) group: Str,
+    pub(crate) version: Str,
+    pub(super) config: ClientConfig,
+    /// The `APIResourceList` of the server, if its last check succeeded.
+    pub(super) resources: Mutex<Option<Arc<Value>>>,
+    /// The condition `Available`.
+    pub(super) is_available: bool,
+}
+
+impl RemoteApi {
+    fn parse(stored: &Stored) -> Option<RemoteApi> {
+        let object = Dynamic::of(&stored.object)?.value();
+        let (spec, is_available) = (&object["spec"], object["status"]["conditions"][0]["status"] == "True");
+        let mut config = ClientConfig::parse(spec).ok()?;
+        config.trusted.take_if(|_| spec["insecureSkipTLSVerify"] == true);
+        let (group, version) = (spec["group"].as_str()?.into(), spec["version"].as_str()?.into());
+        Some(RemoteApi { group, version, config, resources: Mutex::default(), is_available })
+    }
+}
+
+/// The state of aggregation in one server.
+pub(crate) struct Aggregator {
+    pub(crate) apis: Informer<RemoteApi>,
+    /// True once the task that checks the servers runs.
+    pub(super) is_checking: AtomicBool,
+    identity: OnceLock<Option<Identity>>,
+}
+
+impl Default for Aggregator {
+    fn default() -> Self {
+        Aggregator {
+            apis: Informer::new(&API_SERVICE, RemoteApi::parse),
+            is_checking: false.into(),
+            identity: OnceLock::new(),
+        }
+    }
+}
+
+impl Aggregator {
+    /// Returns the front-proxy certificate. Its key never leaves the memory.
+    pub(super) fn identity(&self, authority: Option<&Authority>) -> Option<&Identity> {
+        self.identity.get_or_init(|| authority?.client(FRONT_PROXY, "steersman:front-proxies").ok()).as_ref()
+    }
+}
