@@ -5,6 +5,7 @@
 mod healing;
 mod manifest;
 mod query;
+mod target;
 mod timeout;
 mod watch;
 
@@ -100,7 +101,7 @@ impl Handle {
         self.clock.clone()
     }
 
-    /// Applies the objects of a YAML or JSON stream in order.
+    /// Applies the objects of a YAML or JSON stream in order, CustomResourceDefinitions first.
     ///
     /// Creates missing objects, and merges the manifest into existing ones by strategic merge
     /// patch. Fields that a manifest no longer contains are kept. Objects without a namespace go

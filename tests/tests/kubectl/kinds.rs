@@ -46,6 +46,7 @@ fn steer_applies_shows_and_deletes_the_output_of_a_chart() {
     has(&steer(&["get", "coupons"]), "PERCENT");
     has(&steer(&["get", "clusterrolebinding", "shop:reader"]), "ClusterRole/shop:reader");
     has(&steer(&["describe", "coupon", "spring"]), "spring");
-    has(&steer(&["simulate", "-f", chart, "--nodes", "1"]), "shop");
+    let nodes = tree::root().join("docs/examples/simulate/nodes.yaml");
+    has(&steer(&["simulate", "-f", chart, "--nodes", nodes.to_str().expect("UTF-8")]), "shop");
     assert_eq!(steer(&["delete", "-f", chart]).lines().count(), again.lines().count());
 }

@@ -124,7 +124,6 @@ impl Call<'_> {
     /// was checked against.
     pub(crate) async fn guard_write(&self, address: &Address, object: &mut Object) -> Result<(), Failure> {
         self.guard_escalation(object).await?;
-        self.guard_signing_request(address, object).await?;
         if self.user.node().is_none() || !is_node_restricted(address.kind) {
             return Ok(());
         }

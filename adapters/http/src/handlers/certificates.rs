@@ -11,7 +11,7 @@ use crate::wire::error::Failure;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use steersman_application::client::{ApiError, Client as _};
+use steersman_application::client::ApiError;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::CERTIFICATE_SIGNING_REQUEST as REQUESTS;
 use steersman_domain::validate::{FieldError, FieldErrorKind, validate_create};
@@ -22,36 +22,23 @@ const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 const CLIENT_USAGES: [&str; 3] = ["client auth", "digital signature", "key encipherment"];
 
 impl Call<'_> {
-    /// Restricts a CertificateSigningRequest to what its writer may change. An update is pinned to
-    /// the revision that it was checked against.
-    pub(crate) async fn guard_signing_request(&self, address: &Address, object: &mut Object) -> Result<(), Failure> {
-        let Some(dynamic) = Dynamic::of(object).filter(|_| REQUESTS.contains(&object.key())) else { return Ok(()) };
-        let (key, mut new) = (object.key(), dynamic.value());
-        let stored = match address.name {
-            None => None,
-            Some(_) => match self.api().get(&key).await {
-                Err(ApiError::NotFound(_)) => None,
-                found => Some(found?),
-            },
-        };
-        if let Some(stored) = stored {
-            if ![0, stored.revision.0].contains(&object.meta().resource_version.0) {
-                let message =
-                    "the object has been modified; please apply your changes to the latest version and try again";
-                return Err(ApiError::Conflict { key, message: message.into() }.into());
+    /// Restricts a CertificateSigningRequest to what its writer may change.
+    pub(super) async fn admit_signing_request(
+        &self,
+        address: &Address,
+        object: &Object,
+        old: Option<&Object>,
+    ) -> Result<Object, Failure> {
+        let json = |object: &Object| Dynamic::of(object).map(Dynamic::value).unwrap_or_default();
+        let mut new = json(object);
+        match (old.map(json), address.subresource.as_str()) {
+            (None, _) => self.record_requester(object, &mut new)?,
+            (Some(old), "") => new["spec"] = old["spec"].clone(),
+            (Some(old), subresource) => {
+                new["status"] = self.changed_status(subresource, &object.key(), &new["status"], &old).await?;
             }
-            let old = Dynamic::of(&stored.object).map(Dynamic::value).unwrap_or_default();
-            new["metadata"]["resourceVersion"] = stored.revision.to_string().into();
-            new["spec"] = old["spec"].clone();
-            new["status"] = match address.subresource.as_str() {
-                "" => old["status"].clone(),
-                subresource => self.changed_status(subresource, &key, &new["status"], &old).await?,
-            };
-        } else {
-            self.record_requester(object, &mut new)?;
         }
-        *object = REQUESTS.object(new).map_err(|error| Failure::bad_request(error.to_string()))?;
-        Ok(())
+        REQUESTS.object(new).map_err(|error| Failure::bad_request(error.to_string()))
     }
 
     fn record_requester(&self, object: &Object, new: &mut Value) -> Result<(), Failure> {
@@ -64,7 +51,6 @@ impl Call<'_> {
         if new["spec"]["signerName"] == CLIENT_SIGNER {
             check_subject(&request).map_err(|message| ApiError::Forbidden { key: object.key(), message })?;
         }
-        new["status"] = Value::Null;
         if let Some(spec) = new["spec"].as_object_mut() {
             spec.retain(|name, _| !matches!(name.as_str(), "uid" | "extra"));
             spec.insert("username".into(), json!(*self.user.name));

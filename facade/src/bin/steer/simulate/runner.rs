@@ -149,7 +149,9 @@ async fn run_script(
     for spec in script.nodes.iter().filter(|spec| spec.cordoned) {
         cluster.edit::<Node>("", spec.node.name(), |node| node.spec.unschedulable = true).await?;
     }
-    for document in &script.manifests {
+    let (definitions, others): (Vec<_>, Vec<_>) =
+        script.manifests.iter().partition(|document| crate::files::is_definition(document));
+    for document in definitions.into_iter().chain(others) {
         let applied = cluster.apply(&document.object.to_string()).await;
         applied.with_context(|| format!("in {}", document.origin))?;
     }
