@@ -31,3 +31,32 @@ async fn a_change_of_type_allocates_and_releases_addresses() {
     let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": [{"port": 80}]});
     assert_eq!(change(spec).await["ports"][0]["nodePort"], Value::Null);
 }
+
+/// Kubernetes' messages for these errors show its regular expressions or its Go types.
+#[tokio::test]
+async fn invalid_changes_are_refused_at_their_fields() {
+    let env = TestEnv::new().await;
+    let devices = json!({"devices": {"requests": [{"name": "a", "exactly": {"deviceClassName": "a"}}]}});
+    let attachment = json!({"attacher": "a", "nodeName": "a", "source": {"persistentVolumeName": "a"}});
+    let driver = |id: &str| json!({"drivers": [{"name": "a", "nodeID": id}]});
+    let host = |name: &str| json!({"rules": [{"host": name}]});
+    let selector = json!({"podSelector": {"matchLabels": {"a": "?"}}});
+    for (group, resource, spec, change, field) in [
+        ("networking", "namespaces/default/ingresses", host("*.a"), host("a.*"), "spec.rules[0].host"),
+        ("networking", "namespaces/default/networkpolicies", json!({}), selector, "spec.podSelector.matchLabels"),
+        ("resource", "namespaces/default/resourceclaims", devices, json!({"devices": null}), "spec"),
+        ("storage", "csinodes", driver("a"), driver("b"), "spec.drivers"),
+        ("storage", "volumeattachments", attachment, json!({"nodeName": "b"}), "spec"),
+    ] {
+        let path = format!("/apis/{group}.k8s.io/v1/{resource}");
+        let created = env.post(&path, &json!({"metadata": {"name": "a"}, "spec": spec})).await;
+        created.expect(201);
+        assert!(
+            matches!(&created.warnings()[..], [only] if only.contains("is only stored")),
+            "{:?}",
+            created.warnings()
+        );
+        let refused = env.patch(&format!("{path}/a"), "merge", &json!({"spec": change})).await.expect(422);
+        assert_eq!(refused["details"]["causes"][0]["field"], field, "{refused}");
+    }
+}
