@@ -164,3 +164,15 @@ async fn a_webhook_converts_between_versions() {
     env.patch(DEFINITION, "json", &untrusted).await.expect(200);
     assert!(env.get(&format!("{V2}/a")).await.failure(500, "InternalError").contains("tls: invalid peer certificate"));
 }
+
+#[tokio::test]
+async fn the_history_names_custom_objects_and_their_fields() {
+    let env = with_widgets(|_| {}).await;
+    let created = env.post(WIDGETS, &widget("a", "red")).await.expect(201);
+    env.patch(&format!("{WIDGETS}/a"), "merge", &json!({"spec": {"colour": "blue"}})).await.expect(200);
+    let from = created["metadata"]["resourceVersion"].as_str().expect("a revision");
+    let query = format!("from={from}&namespace=default&resource=widgets.example.com");
+    let change = &env.get(&format!("/apis/steersman.io/v1/changes?{query}")).await.expect(200)["items"][0];
+    assert_eq!(change["object"], json!({"kind": "Widget", "namespace": "default", "name": "a"}));
+    assert_eq!(change["differences"], json!([{"path": "spec.colour", "from": "red", "to": "blue"}]));
+}

@@ -2,6 +2,9 @@
 //! and the differences between two revisions. To read objects at a past revision, clients use
 //! Kubernetes' own `resourceVersionMatch=Exact`.
 
+use crate::custom::definitions::CustomKind;
+use crate::informer::Objects;
+use crate::routing::resource::BUILTIN;
 use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
@@ -87,11 +90,16 @@ impl Call<'_> {
             Some(to) => to,
             None => self.api().head().await?.revision,
         };
-        let kinds: Vec<Kind> = self.query.all("resource").map(parse_resource).collect::<Result<_, _>>()?;
-        let scope = Scope {
-            kind: if let [kind] = kinds[..] { Some(kind) } else { None },
-            namespace: Some(self.query.get("namespace")).filter(|name| !name.is_empty()).map(Into::into),
-            node: None,
+        let definitions = self.service.definitions().await?;
+        let resources: Vec<&str> = self.query.all("resource").collect();
+        let kinds: Vec<Kind> =
+            resources.iter().map(|name| stored_kind(name, &definitions)).collect::<Result<_, _>>()?;
+        let namespace = self.query.get("namespace");
+        // The keys of dynamic objects do not start with their namespace.
+        let scope = match kinds[..] {
+            [kind] if kind != Kind::DYNAMIC && !namespace.is_empty() => Scope::namespaced(kind, namespace),
+            [kind] => Scope::kind(kind),
+            _ => Scope { kind: None, namespace: None, node: None },
         };
         let bounds = (self.api().point(from).await?, self.api().point(to).await?);
         let mut items = Vec::new();
@@ -101,17 +109,19 @@ impl Call<'_> {
             let Some(stored) = after.as_deref().or(before.as_deref()) else { continue };
             let key = &stored.key;
             let is_hidden = key.kind == Kind::Secret && !self.user.is_master();
-            if is_hidden || !kinds.is_empty() && !kinds.contains(&key.kind) {
+            let is_selected = (resources.is_empty() || resources.contains(&key.qualified_plural().as_str()))
+                && (namespace.is_empty() || key.object_namespace() == namespace);
+            if is_hidden || !is_selected {
                 continue;
             }
-            let info = key.kind.info();
             let mut item = item(before.as_deref(), after.as_deref(), last, &by);
             // The object may have been changed back.
             if item["type"] == "MODIFIED" && item["differences"].as_array().is_some_and(Vec::is_empty) {
                 continue;
             }
-            item["resource"] = json!(key.kind.qualified_plural());
-            item["object"] = json!({"kind": info.kind, "namespace": key.namespace, "name": key.name});
+            item["resource"] = json!(key.qualified_plural());
+            item["object"] =
+                json!({"kind": key.kind_names().kind, "namespace": key.object_namespace(), "name": key.object_name()});
             items.push(item);
             if index % YIELD_EVERY == YIELD_EVERY - 1 {
                 tokio::task::yield_now().await;
@@ -127,9 +137,12 @@ fn point_json(point: Point) -> Value {
     json!({"resourceVersion": point.revision, "time": point.time})
 }
 
-fn parse_resource(resource: &str) -> Result<Kind, Failure> {
-    let mut served = Kind::ALL.iter().copied().filter(|kind| kind.info().served);
-    served.find(|kind| kind.qualified_plural() == resource).ok_or_else(|| {
+/// Returns the kind under which the objects of a resource are stored.
+fn stored_kind(resource: &str, definitions: &Objects<CustomKind>) -> Result<Kind, Failure> {
+    let builtin =
+        BUILTIN.iter().find(|known| known.stored_as.is_some() && known.key("", "").qualified_plural() == resource);
+    let custom = || definitions.get(&(Default::default(), resource.into())).map(|_| Kind::DYNAMIC);
+    builtin.and_then(|known| known.stored_as).or_else(custom).ok_or_else(|| {
         let message = format!("Invalid value: {resource:?}: a plural with its group, such as deployments.apps");
         Failure::invalid_parameter("resource", message)
     })

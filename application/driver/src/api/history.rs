@@ -144,7 +144,7 @@ impl Api {
         };
         self.replay(scope, from, to, record).await?;
         let mut changed = Vec::with_capacity(found.len());
-        for (before, last) in found.into_values().filter(|(_, last)| last.key().kind.info().served) {
+        for (before, last) in found.into_values().filter(|(_, last)| last.key().is_served()) {
             let (Change::Put { after: newest, .. } | Change::Delete { last: newest, .. }) = &last;
             let (revision, by) = (newest.revision, newest.by.clone());
             let after = matches!(last, Change::Put { .. }).then(|| newest.clone());

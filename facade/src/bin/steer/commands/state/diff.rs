@@ -67,8 +67,8 @@ async fn compare(diff: Diff) -> anyhow::Result<usize> {
 }
 
 /// Returns whether objects of this kind change constantly without user intent.
-fn is_noise(kind: Kind) -> bool {
-    matches!(kind, Kind::Event | Kind::Lease) || !kind.info().served
+fn is_noise(key: &Key) -> bool {
+    matches!(key.kind, Kind::Event | Kind::Lease) || !key.is_served()
 }
 
 /// Formats each changed object as a block of lines: `+` added, `-` removed, `~` changed.
@@ -80,7 +80,7 @@ fn blocks(
     colour: bool,
 ) -> anyhow::Result<Vec<String>> {
     let by_key = |state: &'_ StateFile| -> BTreeMap<Key, SavedObject> {
-        let wanted = state.objects.iter().filter(|object| all || !is_noise(object.key.kind));
+        let wanted = state.objects.iter().filter(|object| all || !is_noise(&object.key));
         wanted.map(|object| (object.key.clone(), object.clone())).collect()
     };
     let (old, new) = (by_key(from), by_key(to));
@@ -96,9 +96,10 @@ fn blocks(
             (_, None) => ("-", Colour::Red, Vec::new()),
         };
         let sign = if colour { shade.paint(sign) } else { sign.to_owned() };
-        let location = if key.namespace.is_empty() { String::new() } else { format!(" in {}", key.namespace) };
+        let namespace = key.object_namespace();
+        let location = if namespace.is_empty() { String::new() } else { format!(" in {namespace}") };
         let lines: String = details.iter().map(|line| format!("    {line}\n")).collect();
-        blocks.push(format!("{sign} {}/{}{location}\n{lines}", key.kind.qualified_plural(), key.name));
+        blocks.push(format!("{sign} {}/{}{location}\n{lines}", key.qualified_plural(), key.object_name()));
     }
     Ok(blocks)
 }
@@ -112,7 +113,15 @@ fn changes(old: &SavedObject, new: &SavedObject, keys: Option<&KeyRing>) -> anyh
             Some(keys) => Ok(Some(serde_json::from_slice(&object.json(keys)?)?)),
         }
     };
-    Ok(match (value(old)?, value(new)?) {
+    // A dynamic object is stored with its fields below `content`.
+    let unwrap = |mut value: Value| {
+        let content = value.as_object_mut().filter(|_| old.key.is_dynamic()).and_then(|all| all.remove("content"));
+        if let (Some(all), Some(Value::Object(content))) = (value.as_object_mut(), content) {
+            all.extend(content);
+        }
+        value
+    };
+    Ok(match (value(old)?.map(unwrap), value(new)?.map(unwrap)) {
         (Some(old), Some(new)) => differences(&old, &new).iter().map(ToString::to_string).collect(),
         // An equal revision means that the object was not written in between.
         _ if old.revision == new.revision => Vec::new(),
