@@ -10,6 +10,7 @@ mod builtin;
 mod config;
 mod container;
 mod dns;
+mod ephemeral;
 mod meta;
 mod misc;
 mod node;
@@ -128,6 +129,9 @@ pub fn validate_create(object: &Object) -> Vec<FieldError> {
     let mut errors = Errors::default();
     validate_object(object, &mut errors);
     builtin::check(object, None, &mut errors);
+    if let Object::Pod(pod) = object {
+        errors.ratcheting(|errors| ephemeral::create(pod, errors));
+    }
     let mut violations = errors.strict;
     if object.meta().controller().is_none() {
         violations.append(&mut errors.ratcheting);
@@ -198,6 +202,14 @@ pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
         violations.extend(ratcheting.into_iter().filter(|error| !before.contains(error)));
     }
     violations
+}
+
+/// Returns the validation errors of an update that changes only the ephemeral containers of a pod.
+pub fn validate_ephemeral_update(new: &crate::Pod, old: &crate::Pod) -> Vec<FieldError> {
+    let mut errors = Errors::default();
+    ephemeral::update(new, old, &mut errors);
+    errors.strict.append(&mut errors.ratcheting);
+    errors.strict
 }
 
 fn validate_object(object: &Object, errors: &mut Errors) {

@@ -13,6 +13,7 @@ mod address_range;
 mod directories;
 pub mod dns;
 mod health;
+mod port_stream;
 #[cfg(target_os = "linux")]
 pub mod process;
 #[cfg(not(target_os = "linux"))]

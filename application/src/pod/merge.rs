@@ -22,6 +22,7 @@ pub fn merge(fresh: &PodStatus, ours: &PodStatus) -> PodStatus {
     }
     merged.nominated_node_name = fresh.nominated_node_name.clone();
     merged.extra = fresh.extra.clone();
+    merged.set_ephemeral_container_statuses(&ours.ephemeral_container_statuses());
     // A non-terminal phase may advance to any later one, never back.
     merged.phase = fresh.phase.on(ours.phase).unwrap_or(fresh.phase);
     merged

@@ -81,6 +81,7 @@ mod backoff;
 pub mod config;
 mod container_run;
 mod deadlines;
+mod ephemeral;
 mod exits;
 mod merge;
 mod next;

@@ -6,7 +6,7 @@ use super::outcome::final_phase;
 use super::roles::{Role, all_containers, policy, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
 use super::step::{Earliest, Progress, Step, TerminationCause};
-use super::{backoff, termination};
+use super::{backoff, ephemeral, termination};
 use std::time::Duration;
 use steersman_domain::{Container, Pod, ProbeKind, Time};
 
@@ -46,7 +46,7 @@ pub fn next(pod: &Pod, observed: &PodRuntimeState, now: Time) -> Step {
         }
         until.add(deadline);
     }
-    match prepare_pod(pod, observed, now, &mut until) {
+    match prepare_pod(pod, observed, now, &mut until).or_else(|| ephemeral::start(pod, observed, now, &mut until)) {
         Some(step) => step,
         None => containers(pod, observed, now, until),
     }
@@ -100,7 +100,7 @@ fn containers(pod: &Pod, observed: &PodRuntimeState, now: Time, mut until: Earli
             return step;
         }
         let passed = match role {
-            Role::Main => true,
+            Role::Main | Role::Ephemeral => true,
             // A sidecar that crashes later does not block others: it only has to start once.
             Role::Sidecar => run.has_started_once(container),
             Role::Init => run.has_succeeded(),
@@ -182,9 +182,13 @@ fn next_check(container: &Container, attempt: u32, r: &Running) -> Option<Step> 
     Some(Step::Watch { container: name(), attempt, probe })
 }
 
-/// Stops the sidecars of a completed pod, in reverse start order.
+/// Stops the sidecars of a completed pod in reverse start order, then its ephemeral containers.
 fn wind_down(pod: &Pod, observed: &PodRuntimeState, now: Time) -> Step {
     let mut until = Earliest::default();
-    let stop = termination::stop_sidecars(pod, observed, now.after(grace(pod)), now, &mut until);
+    let has_sidecars = all_containers(pod).any(|(_, c)| observed.run(&c.name).is_some_and(ContainerRun::is_alive));
+    let stop = match has_sidecars {
+        true => termination::stop_sidecars(pod, observed, now.after(grace(pod)), now, &mut until),
+        false => termination::stop_ephemeral(pod, observed, now, &mut until),
+    };
     stop.unwrap_or_else(|| termination::release(pod, observed, now, until))
 }

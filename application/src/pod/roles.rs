@@ -11,6 +11,8 @@ pub(super) enum Role {
     Sidecar,
     /// Does the work of the pod.
     Main,
+    /// Added to the running pod. [`all_containers`] does not list it.
+    Ephemeral,
 }
 
 /// Returns the role of an init container.
@@ -40,7 +42,7 @@ pub(super) fn policy(pod: &Pod, role: Role) -> RestartPolicy {
     match (role, pod.spec.restart_policy) {
         (Role::Sidecar, _) => RestartPolicy::Always,
         (Role::Main, policy) => policy,
-        (Role::Init, RestartPolicy::Never) => RestartPolicy::Never,
+        (Role::Ephemeral, _) | (Role::Init, RestartPolicy::Never) => RestartPolicy::Never,
         (Role::Init, RestartPolicy::Always | RestartPolicy::OnFailure) => RestartPolicy::OnFailure,
     }
 }

@@ -52,6 +52,10 @@ pub fn status(pod: &Pod, previous: &PodStatus, observed: &PodRuntimeState, host_
     };
     status.init_container_statuses = statuses(false);
     status.container_statuses = statuses(true);
+    let ephemeral_status =
+        |c: &Container| Some(container_status(pod, observed, Role::Ephemeral, c, observed.run(&c.name)?, now));
+    let ephemeral: Vec<_> = pod.spec.ephemeral_containers().iter().filter_map(|c| ephemeral_status(c)).collect();
+    status.set_ephemeral_container_statuses(&ephemeral);
     let phase = phase(pod, observed);
     status.phase = status.phase.on(phase).unwrap_or(status.phase);
     (status.reason, status.message) = reason(observed);
@@ -80,7 +84,7 @@ fn phase(pod: &Pod, observed: &PodRuntimeState) -> PodPhase {
     }
     let alive = observed.any_alive();
     let cause = observed.termination.as_ref().map(|end| end.cause);
-    let clean = observed.containers.values().all(|run| match &run.phase {
+    let clean = all_containers(pod).filter_map(|(_, c)| observed.run(&c.name)).all(|run| match &run.phase {
         ContainerPhase::Exited(end) => end.exit_code.0 == 0,
         ContainerPhase::Waiting { .. } | ContainerPhase::Starting | ContainerPhase::Running(_) => false,
     });
@@ -144,6 +148,7 @@ fn container_status(
     };
     let ready = match role {
         Role::Init => run.has_succeeded(),
+        Role::Ephemeral => false,
         Role::Main | Role::Sidecar => is_ready(container, run, is_deleted(observed)),
     };
     let image = match &run.phase {
@@ -252,7 +257,7 @@ fn incomplete(pod: &Pod, observed: &PodRuntimeState) -> Vec<Str> {
     let done = |(role, container): (Role, &Container), run: &ContainerRun| match role {
         Role::Init => run.has_succeeded(),
         Role::Sidecar => run.has_started_once(container),
-        Role::Main => true,
+        Role::Main | Role::Ephemeral => true,
     };
     all_containers(pod)
         .filter(|(role, c)| !observed.run(&c.name).is_some_and(|run| done((*role, c), run)))

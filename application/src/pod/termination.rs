@@ -68,7 +68,20 @@ fn stop(pod: &Pod, observed: &PodRuntimeState, end: &Termination, now: Time, mut
     if alive {
         return until.wait();
     }
-    stop_sidecars(pod, observed, kill, now, &mut until).unwrap_or_else(|| until.wait())
+    if let Some(step) = stop_sidecars(pod, observed, kill, now, &mut until) {
+        return step;
+    }
+    let is_alive = |name: &str| observed.run(name).is_some_and(ContainerRun::is_alive);
+    if all_containers(pod).any(|(_, container)| is_alive(&container.name)) {
+        return until.wait();
+    }
+    // They come last and get no grace period: interactive shells ignore SIGTERM.
+    stop_ephemeral(pod, observed, now, &mut until).unwrap_or_else(|| until.wait())
+}
+
+/// Returns the step that kills an ephemeral container, if one runs and is not stopping yet.
+pub(super) fn stop_ephemeral(pod: &Pod, observed: &PodRuntimeState, now: Time, until: &mut Earliest) -> Option<Step> {
+    pod.spec.ephemeral_containers().iter().find_map(|container| stop_one(observed, &container.name, now, now, until))
 }
 
 /// Stops the sidecar that was started last, unless one is already stopping.

@@ -261,6 +261,7 @@ impl<'a> Balance<'a> {
         let before = nodes.take_pod(key)?;
         let mut fresh = Pod::clone(&before.pod);
         fresh.spec.node_name = Str::default();
+        fresh.spec.clear_ephemeral_containers();
         let fresh = Arc::new(fresh);
         let profile = self.context.profile(&fresh).filter(|profile| profile.order() == Preference::Emptiest);
         let to = profile.and_then(|_| {

@@ -7,6 +7,7 @@ mod config;
 mod defaults;
 mod dns;
 mod event;
+mod interactive;
 mod ledgers;
 mod node;
 mod pod;

@@ -46,7 +46,8 @@ impl Pod {
     pub fn references(&self) -> Vec<Key> {
         let namespace = &self.metadata.namespace;
         let mut keys = self.volume_references();
-        for container in self.spec.init_containers.iter().chain(&self.spec.containers) {
+        let ephemeral = self.spec.ephemeral_containers();
+        for container in self.spec.init_containers.iter().chain(&self.spec.containers).chain(&ephemeral) {
             keys.extend(container.env_references(namespace));
         }
         if !self.spec.service_account_name.is_empty() {

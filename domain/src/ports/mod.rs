@@ -20,6 +20,7 @@ mod runtime;
 mod scheduler;
 mod spawner;
 mod store;
+mod streams;
 
 #[doc(hidden)]
 pub use crate::ports::ClusterAdmin as Keeper;
@@ -51,6 +52,7 @@ pub use runtime::*;
 pub use scheduler::*;
 pub use spawner::*;
 pub use store::*;
+pub use streams::*;
 
 /// Former name.
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
-use super::{HealthMonitor, MetricsSource};
+use super::{ContainerStdio, HealthMonitor, MetricsSource, PodStream, StreamRequest};
 use crate::{Condition, Map, Str, Time, Uid};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -203,6 +203,8 @@ pub struct ContainerSpec {
 pub struct StartOptions {
     /// Source of the termination message.
     pub termination_message: TerminationMessage,
+    /// Standard input and terminal of the main process.
+    pub stdio: ContainerStdio,
 }
 
 /// Source of a container's termination message.
@@ -445,6 +447,13 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         command: &[String],
         timeout: Duration,
     ) -> Result<ExecOutput, RuntimeError>;
+
+    /// Opens a stream to a new command, the main process of a container, or a port. Unlike other
+    /// calls it is not idempotent. The default implementation refuses all streams.
+    async fn open_stream(&self, _request: &StreamRequest) -> Result<PodStream, RuntimeError> {
+        let handler = self.handler();
+        Err(RuntimeError::Refused(format!("the runtime {handler} supports neither exec, attach nor port-forward")))
+    }
 
     /// Returns once every TCP port accepts connections at the pod's address. Has no timeout. Cancel
     /// safe.

@@ -14,7 +14,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman_domain::Str;
-use steersman_domain::ports::{ExitRecord, Limits, RuntimeError, TerminationMessage};
+use steersman_domain::ports::{ContainerStdio, ExitRecord, Limits, RuntimeError, StreamTarget, TerminationMessage};
 
 /// The protocol version.
 pub(super) const VERSION: u32 = 1;
@@ -51,6 +51,9 @@ pub(super) enum Request {
         within_ms: u64,
         grace_ms: u64,
     },
+    /// The only request of a connection, without `Hello`. The responses are `StreamOpened` and later
+    /// `StreamEnded`. Closing the connection ends the stream.
+    OpenStream(StreamTarget),
     /// Ends every container, then the shim.
     Shutdown,
 }
@@ -67,12 +70,29 @@ pub(super) enum Reply {
         exit_code: i32,
         output: Vec<u8>,
     },
+    /// Comes with file descriptors.
+    StreamOpened(StreamEnds),
+    StreamEnded {
+        exit_code: i32,
+    },
     Done,
     Failed(Failure),
     /// Event: a container ended.
     Exited(ContainerState),
     /// Event: a process of the pod is about to listen.
     Listening,
+}
+
+/// Meaning of the descriptors of a stream: standard output, standard error if there is one, and the
+/// input or terminal if there is one.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct StreamEnds {
+    pub(super) has_stderr: bool,
+    /// If false, the input is only resized.
+    pub(super) accepts_data: bool,
+    pub(super) is_terminal: bool,
+    /// If true, the end of the client's input detaches it, and the container's input stays open.
+    pub(super) ends_with_input: bool,
 }
 
 /// An error in the protocol.
@@ -117,6 +137,8 @@ pub(super) struct Launch {
     pub(super) rewrite_binds: bool,
     #[serde(default)]
     pub(super) termination: TerminationMessage,
+    #[serde(default)]
+    pub(super) stdio: ContainerStdio,
 }
 
 /// A directory or file to mount in the container's mount namespace.

@@ -4,15 +4,21 @@ use super::Api;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use steersman_application::client::{ApiError, Client};
-use steersman_domain::ports::{LogQuery, LogStream};
+use steersman_domain::ports::{LogQuery, LogStream, PodStream, StreamRequest};
 use steersman_domain::{Container, ContainerStatus, Key, Pod, Shared, Str, Time};
 
-/// Reads the logs of the pods on a node.
+/// Reads the logs of the pods on a node, and opens streams into them.
 #[async_trait::async_trait]
 pub trait LogSource: Send + Sync + 'static {
     /// Opens a log. Pod, container and attempt are already validated. Returns `Unavailable` if the
     /// node agent is unreachable. Dropping the stream ends the read.
     async fn logs(&self, node: &str, pod: &Key, query: LogQuery) -> Result<Box<dyn LogStream>, ApiError>;
+
+    /// Opens a stream into a pod. Returns `Unavailable` if the node agent is unreachable. The default
+    /// implementation refuses all streams.
+    async fn open_stream(&self, node: &str, _pod: &Key, _request: &StreamRequest) -> Result<PodStream, ApiError> {
+        Err(ApiError::NotSupported(format!("node {node} supports neither exec, attach nor port-forward")))
+    }
 }
 
 /// Log sources by node. In-process agents register themselves; remote agents are registered by
@@ -55,6 +61,14 @@ impl LogSource for LogRegistry {
             ))),
         }
     }
+
+    async fn open_stream(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+        let source = self.sources.read().unwrap_or_else(PoisonError::into_inner).get(node).cloned();
+        match source {
+            Some(source) => source.open_stream(node, pod, request).await,
+            None => Err(ApiError::Unavailable(format!("the agent of node {node} is not connected"))),
+        }
+    }
 }
 
 /// Options of a log request.
@@ -84,11 +98,11 @@ impl Api {
         let pod =
             stored.typed::<Pod>().ok_or_else(|| ApiError::BadRequest(format!("{key} has no logs: only pods have")))?;
         let container = select_container(pod, &request.container)?;
-        let status = status_of(pod, container);
-        let attempt = attempt(pod, container, status, request.previous)?;
+        let status = pod.status.container(&container);
+        let attempt = attempt(pod, &container, status.as_ref(), request.previous)?;
         let query = LogQuery {
             pod: pod.metadata.uid.clone(),
-            container: container.clone(),
+            container,
             attempt,
             follow: request.follow,
             tail: request.tail,
@@ -101,18 +115,17 @@ impl Api {
 }
 
 /// Returns the selected container, by Kubernetes' rules.
-fn select_container<'a>(pod: &'a Pod, requested: &str) -> Result<&'a Str, ApiError> {
-    let all = || pod.spec.init_containers.iter().chain(&pod.spec.containers);
+pub(super) fn select_container(pod: &Pod, requested: &str) -> Result<Str, ApiError> {
     let names = |list: &[Shared<Container>]| list.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(" ");
     let name = &pod.metadata.name;
     let default = pod.metadata.annotations.get("kubectl.kubernetes.io/default-container").map_or("", |s| s.as_str());
     let wanted = if requested.is_empty() { default } else { requested };
     if !wanted.is_empty() {
-        let found = all().find(|c| c.name == wanted).map(|c| &c.name);
+        let found = pod.any_container(wanted).map(|c| c.name.clone());
         return found.ok_or_else(|| ApiError::BadRequest(format!("container {wanted} is not valid for pod {name}")));
     }
     match pod.spec.containers.as_slice() {
-        [one] => Ok(&one.name),
+        [one] => Ok(one.name.clone()),
         many if pod.spec.init_containers.is_empty() => Err(ApiError::BadRequest(format!(
             "a container name must be specified for pod {name}, choose one of: [{}]",
             names(many)
@@ -123,10 +136,6 @@ fn select_container<'a>(pod: &'a Pod, requested: &str) -> Result<&'a Str, ApiErr
             names(&pod.spec.init_containers)
         ))),
     }
-}
-
-fn status_of<'a>(pod: &'a Pod, container: &str) -> Option<&'a ContainerStatus> {
-    pod.status.container_statuses.iter().chain(&pod.status.init_container_statuses).find(|s| s.name == container)
 }
 
 /// Returns the attempt to read. Rejects a container that has not started, or has no previous

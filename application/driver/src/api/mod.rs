@@ -12,6 +12,7 @@ pub mod logs;
 mod prediction;
 pub(crate) mod read;
 mod state_metrics;
+pub mod streams;
 #[cfg(test)]
 mod tests;
 mod tokens;

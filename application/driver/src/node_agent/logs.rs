@@ -6,7 +6,7 @@ use crate::api::logs::LogSource;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{LogQuery, LogStream, RuntimeError};
+use steersman_domain::ports::{LogQuery, LogStream, PodStream, RuntimeError, StreamRequest};
 use steersman_domain::{ContainerStatus, Key, Pod, Str, Uid};
 
 /// Logs of one agent's pods, for the log registry of the API.
@@ -30,7 +30,7 @@ impl LogSource for AgentLogs {
             Some(Some(runtime)) => Arc::clone(runtime),
             Some(None) | None => return Err(ApiError::BadRequest(waiting_message(&view, &query))),
         };
-        let Some(status) = status_of(&view, &query) else {
+        let Some(status) = &view.status.container(&query.container) else {
             let (container, pod) = (&query.container, &pod.name);
             return Err(ApiError::BadRequest(format!("container {container:?} in pod {pod:?} is not available")));
         };
@@ -70,6 +70,10 @@ impl LogSource for AgentLogs {
             }
         }
     }
+
+    async fn open_stream(&self, _node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+        super::streams::open(&self.shared, pod, request).await
+    }
 }
 
 /// Maximum time that a followed log waits for the container's exit to appear in the API.
@@ -100,11 +104,8 @@ impl LogStream for FollowedLog {
             // A log that ends at its byte limit says nothing about the container.
             None if self.remaining == Some(0) => {}
             None => {
-                let reports_exit = |pod: &Pod| {
-                    let status = &pod.status;
-                    let mut all = status.container_statuses.iter().chain(&status.init_container_statuses);
-                    all.find(|s| s.name == self.container).is_none_or(|s| has_exited(s, self.attempt))
-                };
+                let reports_exit =
+                    |pod: &Pod| pod.status.container(&self.container).is_none_or(|s| has_exited(&s, self.attempt));
                 tokio::select! {
                     biased;
                     () = self.shared.registry.wait_until(&self.pod, reports_exit) => {}
@@ -130,18 +131,14 @@ fn start_error(status: &ContainerStatus) -> Option<&str> {
     (end.container_id.is_empty() && !end.message.is_empty()).then_some(end.message.as_str())
 }
 
-fn status_of<'a>(view: &'a PodView, query: &LogQuery) -> Option<&'a ContainerStatus> {
-    let status = &view.status;
-    status.container_statuses.iter().chain(&status.init_container_statuses).find(|s| s.name == query.container)
-}
-
 fn ever_started(status: &ContainerStatus) -> bool {
     status.state.waiting.is_none() || status.last_state.terminated.is_some()
 }
 
 fn waiting_message(view: &PodView, query: &LogQuery) -> String {
-    let status = status_of(view, query);
-    let reason = status.and_then(|s| s.state.waiting.as_ref()).map_or("ContainerCreating", |w| w.reason.as_str());
+    let status = view.status.container(&query.container);
+    let reason =
+        status.as_ref().and_then(|s| s.state.waiting.as_ref()).map_or("ContainerCreating", |w| w.reason.as_str());
     format!(
         "container {:?} in pod {:?} is waiting to start: {reason}",
         query.container.as_str(),

@@ -26,6 +26,7 @@ mod probes;
 mod registry;
 mod shared;
 mod source_watches;
+mod streams;
 mod traffic;
 mod usage;
 mod worker;

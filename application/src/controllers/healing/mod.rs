@@ -216,6 +216,7 @@ fn replacement(pod: &Pod, to: &Str) -> Pod {
     meta.owner_references = old.owner_references.clone();
     meta.finalizers = old.finalizers.iter().filter(|finalizer| *finalizer != MOVE).cloned().collect();
     new.spec = pod.spec.clone();
+    new.spec.clear_ephemeral_containers();
     new.spec.node_name = to.clone();
     new
 }

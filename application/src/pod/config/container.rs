@@ -42,6 +42,7 @@ pub fn start_options(container: &Container) -> StartOptions {
         path: PathBuf::from(container.termination_message_path.as_str()),
         log_on_error: container.termination_message_policy == "FallbackToLogsOnError",
     };
+    options.stdio = container.stdio();
     options
 }
 

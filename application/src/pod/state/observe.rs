@@ -2,7 +2,7 @@
 //! have no effect.
 
 use super::{PodRuntimeState, SandboxState, Termination, VolumesState};
-use crate::pod::container_run::{ContainerPhase, ProbeStates, Running};
+use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Running};
 use crate::pod::deadlines::Deadline;
 use crate::pod::exits::{INTERRUPTED, container_id, terminated, unknown_exit};
 use crate::pod::observation::{Block, Observation, StartFailure};
@@ -29,6 +29,10 @@ impl PodRuntimeState {
                 self.volumes.stale = false;
             }
             Step::Start { container, attempt } => {
+                // An ephemeral container is unknown until its start.
+                if self.run(container).is_none() {
+                    self.containers.insert(container.clone(), ContainerRun::new());
+                }
                 if let Some(run) = self.containers.get_mut(container) {
                     run.begin_start(*attempt);
                 }

@@ -29,10 +29,11 @@ impl PodRuntimeState {
                 state.release = Progress::Done;
             }
         }
-        for (role, container) in all_containers(pod) {
-            let status = status_of(pod, &container.name);
+        let ephemeral = pod.spec.ephemeral_containers();
+        for (role, container) in all_containers(pod).chain(ephemeral.iter().map(|c| (Role::Ephemeral, &**c))) {
+            let status = pod.status.container(&container.name);
             let record = sandbox.and_then(|(h, s)| Some((h, s.containers.iter().find(|c| c.name == container.name)?)));
-            let run = match (record, status) {
+            let run = match (record, status.as_ref()) {
                 (Some((handler, record)), status) => adopt(handler, record, container, status),
                 (None, Some(status)) => from_status(pod, role, status, now),
                 (None, None) => ContainerRun::new(),
@@ -47,10 +48,6 @@ impl PodRuntimeState {
         }
         state
     }
-}
-
-fn status_of<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
-    pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses).find(|s| s.name == name)
 }
 
 fn adopt(
@@ -91,10 +88,11 @@ fn from_status(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> Co
         last: status.last_state.terminated.clone(),
         crashes: 0,
     };
+    let may_restart = !pod.is_terminal() && role != Role::Ephemeral;
     if let Some(running) = &status.state.running {
         let message = "the container no longer existed when the agent restarted";
         let mut run = exited(unknown_exit(message, running.started_at, &status.container_id, now));
-        if !pod.is_terminal() {
+        if may_restart {
             run.schedule_restart();
         }
         return run;
@@ -102,7 +100,7 @@ fn from_status(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> Co
     if let Some(end) = &status.state.terminated {
         let mut run = exited(end.clone());
         let interrupted = end.reason == INTERRUPTED || end.reason == STATUS_UNKNOWN;
-        if !pod.is_terminal() && (interrupted || role == Role::Sidecar) {
+        if may_restart && (interrupted || role == Role::Sidecar) {
             run.schedule_restart();
         }
         return run;

@@ -27,6 +27,14 @@ pub(super) struct ShimConnection {
     reader: JoinHandle<()>,
 }
 
+/// Connects to the socket in the directory of a pod.
+pub(super) async fn connect_socket(dir: &Path) -> io::Result<UnixStream> {
+    // The address of a Unix socket is limited to 108 bytes, which the path of a pod may exceed. This
+    // path is short.
+    let directory = File::open(dir)?;
+    UnixStream::connect(format!("/proc/self/fd/{}/{}", directory.as_raw_fd(), layout::SOCKET)).await
+}
+
 impl ShimConnection {
     /// Connects to the shim of a pod. `on_event` is called for each event in order, and `on_close`
     /// once when the shim closes the connection.
@@ -35,12 +43,7 @@ impl ShimConnection {
         on_event: impl Fn(Reply) + Send + 'static,
         on_close: impl FnOnce() + Send + 'static,
     ) -> io::Result<Arc<Self>> {
-        // The address of a Unix socket is limited to 108 bytes, which the path of a pod may exceed.
-        // This path is short.
-        let directory = File::open(dir)?;
-        let path = format!("/proc/self/fd/{}/{}", directory.as_raw_fd(), layout::SOCKET);
-        let stream = UnixStream::connect(path).await?;
-        let (read, write) = stream.into_split();
+        let (read, write) = connect_socket(dir).await?.into_split();
         let pending: Pending = Arc::new(Mutex::new(Some(BTreeMap::new())));
         let in_flight = pending.clone();
         let reader = tokio::spawn(async move {

@@ -99,6 +99,7 @@ pub(super) fn prepare(
         hostname: inner.privileges.can_mount().then(|| pod.sandbox.spec.hostname.to_string()).filter(|n| !n.is_empty()),
         rewrite_binds,
         termination: termination(inner, spec, &options.termination_message),
+        stdio: options.stdio,
     })
 }
 

@@ -11,6 +11,7 @@ mod network;
 mod pod;
 mod runtime;
 mod sandbox;
+mod streams;
 mod volumes;
 
 use super::address::AddressPool;

@@ -1,7 +1,7 @@
 //! The implementation of the runtime port.
 
 use super::pod::{Pod, unexpected};
-use super::{ProcessRuntime, launch, logs, network, volumes};
+use super::{ProcessRuntime, launch, logs, network, streams, volumes};
 use crate::process::usage;
 use crate::process::wire::{Reply, Request, millis};
 use async_trait::async_trait;
@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, FullVolume, HealthAction, HealthCheck, HealthMonitor,
-    LogQuery, LogStream, MachineReading, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvent, RuntimeEvents,
-    SandboxRecord, SandboxSpec, StartOptions, Unhealthy, VolumeContent,
+    LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream, Runtime, RuntimeError, RuntimeEvent,
+    RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, StreamTarget, Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::sync::mpsc;
@@ -163,6 +163,16 @@ impl Runtime for ProcessRuntime {
         match pod.request(&self.inner, request).await? {
             Reply::Executed { exit_code, output } => Ok(ExecOutput { exit_code, output }),
             other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn open_stream(&self, request: &StreamRequest) -> Result<PodStream, RuntimeError> {
+        let pod = self.inner.pod(&request.pod)?;
+        match &request.target {
+            StreamTarget::Exec { stdio, .. } | StreamTarget::Attach { stdio, .. } => {
+                streams::open(&pod, &request.target, *stdio).await
+            }
+            StreamTarget::Port(port) => network::connect(&self.inner, &pod, *port).await,
         }
     }
 

@@ -2,9 +2,10 @@
 //! lifecycle hooks.
 
 use super::connection::ResponseTarget;
-use super::launch::{self, Program};
+use super::launch::{self, Process, Program};
 use super::running::RunningCommand;
 use super::state::Shim;
+use super::stdio::StdioKind;
 use super::tree;
 use crate::process::layout;
 use crate::process::log_format::Stream;
@@ -15,14 +16,13 @@ use std::fs::File;
 use std::time::{Duration, Instant};
 
 impl Shim {
-    /// Starts a command. The response follows when it has ended.
-    pub(super) fn run_command(
+    /// Starts a process beside a running container.
+    pub(super) fn start_beside(
         &mut self,
-        waiter: ResponseTarget,
         name: &str,
-        command: Vec<String>,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
+        command: &[String],
+        stdio: StdioKind,
+    ) -> Result<Process, Failure> {
         let container = self.containers.get(name).ok_or_else(|| Failure::NotFound(format!("container {name}")))?;
         let running =
             container.running.as_ref().ok_or_else(|| Failure::NotFound(format!("running container {name}")))?;
@@ -31,23 +31,36 @@ impl Shim {
         let namespace = format!("/proc/{}/ns/mnt", container.state.pid);
         let program = Program {
             launch: &running.launch,
-            command: &command,
+            command,
             work_dir: self.dir.join(layout::WORK).join(name),
             scratch: self.dir.join(layout::MNT),
             procs_files: running.group.procs_files().map_err(failed)?,
             namespace: has_namespace.then(|| File::open(namespace)).transpose().map_err(failed)?,
+            stdio,
         };
-        let started = launch::start(&program)?;
-        if let Some(binds) = started.binds {
+        let mut started = launch::start(&program)?;
+        if let Some(binds) = started.binds.take() {
             self.add_binds(binds);
         }
+        Ok(started)
+    }
+
+    /// Starts a command. The response follows when it has ended.
+    pub(super) fn run_command(
+        &mut self,
+        waiter: ResponseTarget,
+        name: &str,
+        command: Vec<String>,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let started = self.start_beside(name, &command, StdioKind::default())?;
         let id = self.next_id();
         let command = RunningCommand {
             pid: started.pid,
             waiter,
             timeout,
             deadline: Instant::now().checked_add(timeout),
-            pipes: [Some(started.out), Some(started.err)],
+            pipes: started.ends.outputs,
             output: Vec::new(),
         };
         self.commands.insert(id, command);
@@ -64,6 +77,14 @@ impl Shim {
         self.reply(command.waiter, Reply::Executed { exit_code, output: command.output });
     }
 
+    /// Kills a command with all of its child processes.
+    pub(super) fn kill_command(&self, command: u32) {
+        let containers: BTreeSet<u32> = self.containers.values().map(|c| c.state.pid).collect();
+        for pid in tree::members(&tree::all(), command, std::process::id(), &containers, false) {
+            tree::signal(pid, Signal::KILL);
+        }
+    }
+
     /// Kills commands that exceed their timeout, with all of their child processes.
     pub(super) fn kill_expired_commands(&mut self, now: Instant) {
         let expired: Vec<u64> = self
@@ -74,10 +95,7 @@ impl Shim {
             .collect();
         for id in expired {
             let Some(command) = self.commands.remove(&id) else { continue };
-            let containers: BTreeSet<u32> = self.containers.values().map(|c| c.state.pid).collect();
-            for pid in tree::members(&tree::all(), command.pid, std::process::id(), &containers, false) {
-                tree::signal(pid, Signal::KILL);
-            }
+            self.kill_command(command.pid);
             let message = format!("the command timed out after {} ms", command.timeout.as_millis());
             self.fail(command.waiter, Failure::Unavailable(message));
         }

@@ -1,7 +1,10 @@
 //! A connection from an agent to the shim's socket.
 
 use crate::process::wire::{self, Frame, Reply, Request};
-use std::io::{self, Read, Write};
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
+use std::io::{self, IoSlice, Read, Write};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
 /// Maximum size of the send buffer. An agent that does not read is disconnected beyond it; it can
@@ -54,6 +57,18 @@ impl Connection {
     pub(super) fn send(&mut self, id: u64, reply: Reply) -> io::Result<()> {
         self.output.extend(wire::encode(id, reply)?);
         self.flush()
+    }
+
+    /// Sends the first response of the connection, with up to three descriptors.
+    pub(super) fn send_with(&mut self, id: u64, reply: Reply, descriptors: &[OwnedFd]) -> io::Result<()> {
+        let frame = wire::encode(id, reply)?;
+        let descriptors: Vec<_> = descriptors.iter().map(AsFd::as_fd).collect();
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        control.push(SendAncillaryMessage::ScmRights(&descriptors));
+        let sent = rustix::net::sendmsg(&self.stream, &[IoSlice::new(&frame)], &mut control, SendFlags::NOSIGNAL)?;
+        self.output.extend_from_slice(&frame[sent..]);
+        Ok(())
     }
 
     pub(super) fn has_output(&self) -> bool {

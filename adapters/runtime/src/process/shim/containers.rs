@@ -7,7 +7,9 @@ use super::connection::ResponseTarget;
 use super::launch::{self, Program};
 use super::log_writer::LogWriter;
 use super::running::{Container, MainExit, Running};
+use super::session::attached_to;
 use super::state::Shim;
+use super::stdio::StdioKind;
 use super::{termination, tree};
 use crate::process::cgroup::{self, Group};
 use crate::process::layout;
@@ -94,6 +96,7 @@ impl Shim {
             scratch: self.dir.join(layout::MNT),
             procs_files: group.procs_files().map_err(|e| failed("control group", e))?,
             namespace: None,
+            stdio: StdioKind { stdin: launch.stdio.stdin, terminal: launch.stdio.tty.then(Default::default) },
         };
         let started_at_micros = record::now_micros();
         let started = launch::start(&program).inspect_err(|_| {
@@ -118,7 +121,8 @@ impl Shim {
             group,
             dir: dir.clone(),
             log,
-            pipes: [Some(started.out), Some(started.err)],
+            pipes: started.ends.outputs,
+            input: started.ends.input,
             waiters: Vec::new(),
             // Without its record, the container could not be adopted.
             deadline: written.is_err().then(Instant::now),
@@ -187,6 +191,7 @@ impl Shim {
                 });
             } else {
                 self.command_ended(pid, exit_code);
+                self.session_command_ended(pid, exit_code);
             }
         }
     }
@@ -199,6 +204,7 @@ impl Shim {
             self.advance_container(&name, now);
         }
         self.kill_expired_commands(now);
+        self.end_due_sessions(now);
     }
 
     /// Handles an expired lease: the containers get SIGTERM, and are killed after the grace period.
@@ -260,8 +266,9 @@ impl Shim {
         let Some(container) = self.containers.get_mut(name) else { return };
         let Some(mut running) = container.running.take() else { return };
         for stream in [Stream::Out, Stream::Err] {
-            while running.read_output(stream) {}
+            while running.read_output(stream, &mut self.sessions) {}
         }
+        attached_to(&mut self.sessions, name).for_each(|attachment| attachment.is_complete = true);
         running.log.finish();
         let Some(end) = running.main_exit else { return };
         let oom_killed = end.exit_code != 0 && running.group.oom_kills() > 0;

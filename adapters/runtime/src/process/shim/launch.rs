@@ -5,6 +5,7 @@
 //! why not.
 
 use super::mounts;
+use super::stdio::{self, ChildEnds, ParentEnds, StdioKind};
 use crate::process::sys::{exec, seccomp, signals};
 use crate::process::wire::{Failure, Launch};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};
@@ -40,14 +41,14 @@ pub(super) struct Program<'a> {
     pub(super) procs_files: Vec<File>,
     /// Existing mount namespace to enter, instead of a new one.
     pub(super) namespace: Option<File>,
+    pub(super) stdio: StdioKind,
 }
 
 /// A running process.
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) pid: u32,
-    pub(super) out: OwnedFd,
-    pub(super) err: OwnedFd,
+    pub(super) ends: ParentEnds,
     /// Receives notifications of its binds.
     pub(super) binds: Option<OwnedFd>,
 }
@@ -60,20 +61,19 @@ pub(super) fn start(program: &Program<'_>) -> Result<Process, Failure> {
     let (ours, theirs) =
         rustix::net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)
             .map_err(|e| unavailable("socket pair", e.into()))?;
-    let (out, out_child) = pipe().map_err(|e| unavailable("pipe", e))?;
-    let (err, err_child) = pipe().map_err(|e| unavailable("pipe", e))?;
+    let (ends, child_ends) = stdio::create(program.stdio).map_err(|e| unavailable("standard streams", e))?;
     match exec::fork().map_err(|e| unavailable("fork", e))? {
         exec::Fork::Child => {
             drop(ours);
-            let failure = become_program(program, &command, [out_child, err_child], &theirs);
+            let failure = become_program(program, &command, child_ends, &theirs);
             let text = serde_json::to_vec(&failure).unwrap_or_default();
             let _parent_gone = rustix::net::send(&theirs, &text, SendFlags::NOSIGNAL);
             exec::exit_now(127)
         }
         exec::Fork::Parent { child } => {
-            drop((theirs, out_child, err_child));
+            drop((theirs, child_ends));
             match await_exec(&ours) {
-                Ok(binds) => Ok(Process { pid: child, out, err, binds }),
+                Ok(binds) => Ok(Process { pid: child, ends, binds }),
                 Err(failure) => {
                     kill(child);
                     Err(failure)
@@ -87,13 +87,6 @@ fn kill(pid: u32) {
     if let Some(pid) = rustix::process::Pid::from_raw(pid.cast_signed()) {
         let _gone = rustix::process::kill_process(pid, Signal::KILL);
     }
-}
-
-/// Creates a pipe with a non-blocking read end.
-fn pipe() -> io::Result<(OwnedFd, OwnedFd)> {
-    let (read, write) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
-    rustix::io::ioctl_fionbio(&read, true)?;
-    Ok((read, write))
 }
 
 /// Reads the child's reports until exec closes the socket: at most one descriptor, or a failure.
@@ -162,8 +155,11 @@ impl Command {
                 .map_err(|_| Failure::Refused("the command or environment contains a NUL character".to_owned()))
         };
         let args = program.command.iter().map(|arg| text(arg.as_bytes())).collect::<Result<_, _>>()?;
-        let env =
+        let mut env: Vec<_> =
             program.launch.env.iter().map(|(k, v)| text(format!("{k}={v}").as_bytes())).collect::<Result<_, _>>()?;
+        if program.stdio.terminal.is_some() && !program.launch.env.iter().any(|(name, _)| name == "TERM") {
+            env.push(c"TERM=xterm".to_owned());
+        }
         let candidates = if name.contains('/') {
             vec![text(name.as_bytes())?]
         } else {
@@ -176,8 +172,8 @@ impl Command {
 }
 
 /// Runs in the child. Returns only on failure.
-fn become_program(program: &Program<'_>, command: &Command, output: [OwnedFd; 2], report: &OwnedFd) -> Failure {
-    let result = prepare_process(program, output, report);
+fn become_program(program: &Program<'_>, command: &Command, ends: ChildEnds, report: &OwnedFd) -> Failure {
+    let result = prepare_process(program, ends, report);
     match result {
         Err(failure) => failure,
         Ok(()) => run(program, command),
@@ -188,24 +184,14 @@ fn step<T, E: std::fmt::Display>(context: &str, result: Result<T, E>) -> Result<
     result.map_err(|error| Failure::Unavailable(format!("cannot prepare the process: {context}: {error}")))
 }
 
-fn prepare_process(program: &Program<'_>, [out, err]: [OwnedFd; 2], report: &OwnedFd) -> Result<(), Failure> {
+fn prepare_process(program: &Program<'_>, ends: ChildEnds, report: &OwnedFd) -> Result<(), Failure> {
     let launch = program.launch;
     let parent = rustix::process::getppid();
     step("session", rustix::process::setsid())?;
     signals::reset();
     // Set before anything is created, since mount points must be open to the container's user.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-    if let Some(user) = launch.credentials.user {
-        // Programs reopen `/dev/stdout`, which needs permissions for the pipe itself.
-        for pipe in [&out, &err] {
-            step("owner of the output", rustix::fs::fchown(pipe, Some(rustix::process::Uid::from_raw(user)), None))?;
-        }
-    }
-    let null = step("/dev/null", File::open("/dev/null"))?;
-    step("standard input", rustix::stdio::dup2_stdin(&null))?;
-    step("standard output", rustix::stdio::dup2_stdout(&out))?;
-    step("standard error", rustix::stdio::dup2_stderr(&err))?;
-    drop((out, err, null));
+    step("standard streams", ends.install(launch.credentials.user))?;
     for mut file in &program.procs_files {
         step("control group", file.write_all(b"0"))?;
     }

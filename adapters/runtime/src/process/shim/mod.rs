@@ -14,7 +14,10 @@ mod mounts;
 mod probe;
 mod running;
 mod server;
+mod session;
 mod state;
+mod stdio;
+mod streams;
 mod termination;
 mod tree;
 

@@ -2,6 +2,7 @@
 
 use super::connection::ResponseTarget;
 use super::log_writer::LogWriter;
+use super::session::{Sessions, attached_to};
 use crate::process::cgroup::Group;
 use crate::process::log_format::Stream;
 use crate::process::record::ContainerState;
@@ -29,6 +30,8 @@ pub(super) struct Running {
     pub(super) dir: PathBuf,
     pub(super) log: LogWriter,
     pub(super) pipes: [Option<OwnedFd>; 2],
+    /// Standard input or the terminal, for attached clients.
+    pub(super) input: Option<OwnedFd>,
     pub(super) waiters: Vec<ResponseTarget>,
     /// Time at which all processes are killed.
     pub(super) deadline: Option<Instant>,
@@ -59,10 +62,11 @@ impl Container {
         pipes.filter_map(|(stream, pipe)| Some((stream, pipe.as_ref()?.as_fd())))
     }
 
-    /// Moves output to the log. One read per call, so that a noisy container does not delay others.
-    pub(super) fn read_output(&mut self, stream: Stream) {
+    /// Moves output to the log and to attached clients. One read per call, so that a noisy container
+    /// does not delay others.
+    pub(super) fn read_output(&mut self, stream: Stream, sessions: &mut Sessions) {
         if let Some(running) = &mut self.running {
-            running.read_output(stream);
+            running.read_output(stream, sessions);
         }
     }
 
@@ -82,7 +86,7 @@ impl Container {
 
 impl Running {
     /// Returns whether there may be more.
-    pub(super) fn read_output(&mut self, stream: Stream) -> bool {
+    pub(super) fn read_output(&mut self, stream: Stream, sessions: &mut Sessions) -> bool {
         let Some(pipe) = &self.pipes[stream as usize] else { return false };
         let mut buffer = [0; 64 * 1024];
         match rustix::io::read(pipe, &mut buffer) {
@@ -92,6 +96,7 @@ impl Running {
             }
             Ok(n) => {
                 self.log.write(stream, &buffer[..n]);
+                attached_to(sessions, &self.launch.name).for_each(|attachment| attachment.write(stream, &buffer[..n]));
                 true
             }
             Err(rustix::io::Errno::INTR) => true,

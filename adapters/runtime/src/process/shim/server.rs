@@ -4,6 +4,7 @@ use super::binds::{self, Outcome};
 use super::connection::{Connection, ResponseTarget};
 use super::lease::Lease;
 use super::running::Container;
+use super::session::{Session, is_held_up};
 use super::state::Shim;
 use crate::process::cgroup;
 use crate::process::layout;
@@ -33,6 +34,7 @@ enum Source {
     Connection(u64),
     Output(Str, Stream),
     Command(u64, Stream),
+    Attachment(u64),
     Binds(u64),
     Lease,
 }
@@ -109,7 +111,11 @@ impl Shim {
             let out = if connection.has_output() { PollFlags::OUT } else { PollFlags::empty() };
             sources.push((Source::Connection(*id), connection.stream.as_fd(), PollFlags::IN | out));
         }
-        for (name, container) in &self.containers {
+        for (id, session) in &self.sessions {
+            let full = session.attachment().into_iter().flat_map(|attachment| attachment.full_pipes());
+            sources.extend(full.map(|fd| (Source::Attachment(*id), fd, PollFlags::OUT)));
+        }
+        for (name, container) in self.containers.iter().filter(|(name, _)| !is_held_up(&self.sessions, name)) {
             for (stream, fd) in container.outputs() {
                 sources.push((Source::Output(name.clone(), stream), fd, PollFlags::IN));
             }
@@ -136,6 +142,7 @@ impl Shim {
     fn next_deadline(&self) -> Option<Instant> {
         let containers = self.containers.values().filter_map(Container::next_check);
         let commands = self.commands.values().filter_map(|c| c.deadline);
+        let commands = commands.chain(self.sessions.values().filter_map(|session| session.attachment()?.deadline));
         let unwatched = self.watch.is_none().then(|| Instant::now() + DIRECTORY_POLL_INTERVAL);
         containers.chain(commands).chain(self.idle_since.map(|since| since + IDLE_TIMEOUT)).chain(unwatched).min()
     }
@@ -151,12 +158,17 @@ impl Shim {
             Source::Connection(id) => self.handle_connection(*id),
             Source::Output(name, stream) => {
                 if let Some(container) = self.containers.get_mut(name) {
-                    container.read_output(*stream);
+                    container.read_output(*stream, &mut self.sessions);
                 }
             }
             Source::Command(id, stream) => {
                 if let Some(command) = self.commands.get_mut(id) {
                     command.read_output(*stream);
+                }
+            }
+            Source::Attachment(id) => {
+                if let Some(attachment) = self.sessions.get_mut(id).and_then(Session::attachment_mut) {
+                    attachment.flush();
                 }
             }
             Source::Binds(id) => self.handle_bind(*id, flags),
@@ -249,6 +261,11 @@ impl Shim {
                     Err(error) => {
                         self.fail(waiter, Failure::Unavailable(format!("cannot set the pod's run limit: {error}")))
                     }
+                }
+            }
+            Request::OpenStream(target) => {
+                if let Err(failure) = self.open_stream(waiter, target) {
+                    self.fail(waiter, failure);
                 }
             }
             Request::Shutdown => self.shut_down(Some(waiter)),

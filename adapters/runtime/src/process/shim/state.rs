@@ -4,6 +4,7 @@ use super::binds::Binder;
 use super::connection::{Connection, ResponseTarget};
 use super::lease::Lease;
 use super::running::{Container, RunningCommand};
+use super::session::Sessions;
 use crate::process::record::{self, SandboxFile};
 use crate::process::sys::signals;
 use crate::process::wire::{Failure, Reply};
@@ -33,6 +34,7 @@ pub(super) struct Shim {
     /// The latest attempt of each container.
     pub(super) containers: BTreeMap<Str, Container>,
     pub(super) commands: BTreeMap<u64, RunningCommand>,
+    pub(super) sessions: Sessions,
     pub(super) binds: BTreeMap<u64, OwnedFd>,
     pub(super) binder: Binder,
     /// Run limit of the pod without its agent.
@@ -67,6 +69,7 @@ impl Shim {
             connections: BTreeMap::new(),
             containers: BTreeMap::new(),
             commands: BTreeMap::new(),
+            sessions: Sessions::new(),
             binds: BTreeMap::new(),
             binder,
             lease: None,

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, FullVolume, HealthCheck, HealthMonitor, LogQuery,
-    LogStream, MachineReading, Messenger, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvent,
-    RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, Unhealthy, VolumeContent,
+    LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream, Runtime, RuntimeError, RuntimeEvent,
+    RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::net::UnixListener;
@@ -312,6 +312,10 @@ impl Runtime for MailboxRuntime {
         timeout: Duration,
     ) -> Result<ExecOutput, RuntimeError> {
         self.0.inner.exec(pod, name, command, timeout).await
+    }
+
+    async fn open_stream(&self, request: &StreamRequest) -> Result<PodStream, RuntimeError> {
+        self.0.inner.open_stream(request).await
     }
 
     async fn ports_open(&self, pod: &Uid, ports: &[u16]) -> Result<(), RuntimeError> {

@@ -3,13 +3,14 @@
 use super::super::state::{Sandbox, State};
 use super::super::volumes::{self, Volumes};
 use super::{TaskRuntime, unknown_container, unknown_pod};
+use crate::port_stream;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{
     ContainerReading, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor,
-    LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord,
-    SandboxSpec, Unhealthy, VolumeContent,
+    LogQuery, LogStream, MetricsSource, PodReading, PodStream, Runtime, RuntimeError, RuntimeEvent, RuntimeEvents,
+    SandboxRecord, SandboxSpec, StreamRequest, StreamTarget, Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::sync::mpsc;
@@ -163,6 +164,22 @@ impl Runtime for TaskRuntime {
         Err(RuntimeError::Refused(format!(
             "{name} is a function and cannot run other programs: send it a message instead"
         )))
+    }
+
+    async fn open_stream(&self, request: &StreamRequest) -> Result<PodStream, RuntimeError> {
+        let port = match &request.target {
+            StreamTarget::Port(port) if self.0.config.live => *port,
+            StreamTarget::Port(_) => return Err(RuntimeError::Refused("simulated pods have no ports".to_owned())),
+            StreamTarget::Exec { container, .. } | StreamTarget::Attach { container, .. } => {
+                return Err(RuntimeError::Refused(format!(
+                    "{container} is a function, which supports neither exec nor attach: send it a message instead"
+                )));
+            }
+        };
+        let ip = self.0.state.lock().sandboxes.get(&request.pod).filter(|s| !s.released).map(|s| s.ip);
+        let ip = ip.ok_or_else(|| unknown_pod(&request.pod))?;
+        port_stream::refuse_host_port(port)?;
+        port_stream::connect(ip, port).await
     }
 
     async fn ports_open(&self, pod: &Uid, ports: &[u16]) -> Result<(), RuntimeError> {

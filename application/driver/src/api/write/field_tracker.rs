@@ -22,6 +22,12 @@ pub struct TrackedUpdate<'a> {
 pub trait FieldTracker: Send + Sync {
     /// Sets the managed fields of the `new` object. Called for every attempt of an update.
     fn track(&self, update: TrackedUpdate<'_>, new: &mut Object);
+
+    /// Returns whether the update is one of a pod's subresource `ephemeralcontainers`. It changes
+    /// only those containers, and no other update can.
+    fn is_for_ephemeral_containers(&self) -> bool {
+        false
+    }
 }
 
 impl Api {

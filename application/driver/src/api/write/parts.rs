@@ -117,6 +117,23 @@ pub(crate) fn merge_other_parts(new: &mut Object, old: &Object, part: Part) -> R
     }
 }
 
+/// Reduces an update of a pod to the change of its ephemeral containers.
+pub(crate) fn keep_only_ephemeral_containers(new: &mut Object, old: &Object) {
+    if let (Object::Pod(new), Object::Pod(old)) = (new, old) {
+        let mut merged = old.clone();
+        if new.spec.ephemeral_containers() != old.spec.ephemeral_containers() {
+            Arc::make_mut(&mut merged).spec.copy_ephemeral_containers(&new.spec);
+        }
+        // A server-side apply has already computed the owners.
+        if let Some(fields) = new.metadata.extra.get("managedFields")
+            && let Ok(fields) = serde_json::value::RawValue::from_string(fields.to_owned())
+        {
+            Arc::make_mut(&mut merged).metadata.extra.insert("managedFields", fields);
+        }
+        *new = merged;
+    }
+}
+
 /// Returns whether the desired state differs, so that the generation increments.
 pub(crate) fn desired_changed(new: &Object, old: &Object) -> bool {
     if let (Some(n), Some(o)) = (Dynamic::of(new), Dynamic::of(old)) {

@@ -10,7 +10,7 @@ use crate::api::write::batch::{MODIFIED, Plan, WriteBatch};
 use crate::api::write::keys::{key_of, set_revision};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part};
-use steersman_domain::validate::{FieldError, FieldErrorKind, validate_update};
+use steersman_domain::validate::{FieldError, FieldErrorKind, validate_ephemeral_update, validate_update};
 use steersman_domain::{Job, Object, ObjectMeta, Pod, Stored, Time};
 
 impl WriteBatch<'_> {
@@ -23,10 +23,8 @@ impl WriteBatch<'_> {
         }
         let old = self.get_existing(&key).await?;
         check_preconditions(&old, new.meta())?;
-        parts::merge_other_parts(&mut new, &old.object, part)?;
-        if part == Part::Main {
-            restore_defaults(&mut new, &old.object);
-        }
+        let is_ephemeral = self.field_tracker.is_some_and(|tracker| tracker.is_for_ephemeral_containers());
+        complete(&mut new, &old.object, part, is_ephemeral)?;
         set_revision(&mut new, old.revision);
         let mut errors = merge_meta(new.meta_mut(), old.object.meta());
         match (&mut new, &old.object) {
@@ -51,7 +49,7 @@ impl WriteBatch<'_> {
         if new == old.object {
             return Ok(Plan::Unchanged(old));
         }
-        errors.extend(validate_update(&new, &old.object));
+        errors.extend(validate(&new, &old.object, is_ephemeral));
         if !errors.is_empty() {
             return Err(ApiError::Invalid { key, errors });
         }
@@ -82,6 +80,25 @@ impl WriteBatch<'_> {
         self.record_quota_usage(quota, Some(&old.object), Some(&new));
         self.set_quota_status(quota, &mut new);
         Ok(Plan::replace(&old, new, [ledger, quota, None], preconditions))
+    }
+}
+
+/// Completes an update with what it cannot change or may omit.
+fn complete(new: &mut Object, old: &Object, part: Part, is_ephemeral: bool) -> Result<(), ApiError> {
+    if is_ephemeral {
+        parts::keep_only_ephemeral_containers(new, old);
+    }
+    parts::merge_other_parts(new, old, part)?;
+    if part == Part::Main {
+        restore_defaults(new, old);
+    }
+    Ok(())
+}
+
+fn validate(new: &Object, old: &Object, is_ephemeral: bool) -> Vec<FieldError> {
+    match (new, old) {
+        (Object::Pod(new), Object::Pod(old)) if is_ephemeral => validate_ephemeral_update(new, old),
+        _ => validate_update(new, old),
     }
 }
 

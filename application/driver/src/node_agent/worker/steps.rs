@@ -22,7 +22,7 @@ impl Worker {
     }
 
     fn container(&self, name: &str) -> Option<Sub<Container>> {
-        self.pod.spec.init_containers.iter().chain(&self.pod.spec.containers).find(|c| c.name == name).cloned()
+        self.pod.any_container(name)
     }
 
     /// Starts a step.

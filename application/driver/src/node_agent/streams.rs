@@ -1,0 +1,26 @@
+//! Opens streams into the node's pods.
+
+use super::shared::Shared;
+use steersman_application::client::ApiError;
+use steersman_domain::Key;
+use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
+
+/// Opens a stream in the runtime of the pod.
+pub(super) async fn open(shared: &Shared, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    let not_running = || {
+        ApiError::BadRequest(match request.target.container() {
+            Some(container) => format!("container {container:?} in pod {:?} is not running", pod.name),
+            None => format!("pod {:?} is not running", pod.name),
+        })
+    };
+    // The address of an ended pod may belong to another one.
+    let view = shared.registry.view(&request.pod).filter(|view| !view.status.phase.is_terminal());
+    let runtime = view.and_then(|view| shared.runtimes.get(view.handler?)).ok_or_else(not_running)?;
+    runtime.open_stream(request).await.map_err(|error| match error {
+        RuntimeError::NotFound(_) => not_running(),
+        RuntimeError::Refused(message) | RuntimeError::CannotRun { message, .. } => ApiError::BadRequest(message),
+        RuntimeError::Unavailable(message) => {
+            ApiError::Unavailable(format!("node {}: {message}", shared.config.node_name))
+        }
+    })
+}
