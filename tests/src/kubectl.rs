@@ -168,6 +168,21 @@ impl Kubectl {
         Running::start(command)
     }
 
+    /// Runs a shell script in a terminal. In it, `kubectl` is this one.
+    ///
+    /// # Panics
+    /// As [`Kubectl::run`], and without the program `script` of util-linux.
+    #[must_use]
+    pub fn in_terminal(&self, script: &str, env: &[(&str, &str)]) -> Output {
+        let script = format!("kubectl() {{ \"$KUBECTL\" --namespace {} \"$@\"; }}; {script}", self.namespace());
+        let mut command = Command::new("script");
+        command.args(["--quiet", "--return", "--command", &script, "/dev/null"]).envs(env.iter().copied());
+        command.env("SHELL", "/bin/sh").env("HOME", self.home.path());
+        // The pipe stays open: at its end, `script` would type the end of input.
+        command.env("KUBECTL", &self.binary).env("KUBECONFIG", &self.kubeconfig).stdin(Stdio::piped());
+        Running::start(command).finish(COMMAND_TIMEOUT)
+    }
+
     /// Returns the JSON of an object or a list.
     ///
     /// # Panics

@@ -12,7 +12,7 @@ use http_body_util::{BodyExt as _, Limited};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::sync::Arc;
-use steersman_http::{Body, BoxError, HttpApi, User};
+use steersman_http::{Body, BoxError, HttpApi, User, WithoutStreams};
 use tower_service::Service as _;
 
 /// Content-Security-Policy: pages load and run content only from their own origin.
@@ -108,6 +108,7 @@ impl Site {
             }
         }
         (parts.headers, parts.extensions) = (headers, http::Extensions::new());
+        parts.extensions.insert(WithoutStreams);
         match api.call(Request::from_parts(parts, body)).await {
             Ok(response) => Ok(response),
             Err(never) => match never {},

@@ -34,7 +34,7 @@ impl ApiService {
     /// code in this process can set, or from a bearer token.
     pub async fn call(&self, request: Request<Body>) -> Response<Body> {
         let (mut parts, body) = request.into_parts();
-        let handshake = Handshake::of(&mut parts);
+        let handshake = Handshake::of(&parts);
         if let Some(uri) = rewrite_legacy_watch(&parts.uri) {
             parts.uri = uri;
         }
@@ -42,7 +42,10 @@ impl ApiService {
             None => Box::pin(self.custom_address(parts.uri.path())).await.map(Route::Object),
             builtin => builtin,
         };
+        // The query and the response of such a request are the pod's.
+        let is_connect = matches!(&route, Some(Route::Object(address)) if address.is_connect());
         let watch = matches!(route, Some(Route::Object(_)))
+            && !is_connect
             && Query::parse(parts.uri.query()).flag("watch").unwrap_or_default();
         let framing = match &route {
             Some(Route::Object(address)) => Framing::of(address, watch),
@@ -59,6 +62,7 @@ impl ApiService {
             None => result.unwrap_or_else(|failure| failure.response()),
         };
         response = match (framing, handshake) {
+            (None, _) if is_connect => response,
             (None, _) => encode_response(&parts.headers, response).await,
             (Some(framing), Some(handshake)) if response.status() == StatusCode::OK => {
                 handshake.accept(framing, response.into_body())
@@ -101,6 +105,7 @@ impl ApiService {
             method: &parts.method,
             uri: &parts.uri,
             headers: &parts.headers,
+            extensions: &parts.extensions,
             query: Query::parse(parts.uri.query()),
             format: format.unwrap_or(Format::Json),
             warnings,
@@ -108,6 +113,7 @@ impl ApiService {
         match route {
             None => Box::pin(call.unknown_path(body)).await,
             Some(Route::Endpoint(endpoint, path)) => call.endpoint(endpoint, path, body).await,
+            Some(Route::Object(address)) if address.is_connect() => call.connect(&address, body).await,
             // Logs are plain text, whatever the client accepts.
             Some(Route::Object(address)) if format.is_none() && address.subresource != "log" => {
                 Err(Failure::not_acceptable())
@@ -173,6 +179,14 @@ impl Call<'_> {
         }
         let subresource = subresources::find(address, self.method)?;
         (subresource.handler)(self, address, body).await
+    }
+
+    /// Handles a request that reaches into a pod.
+    async fn connect(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+        // A WebSocket starts with GET, but allows as much as a POST.
+        let verb = if address.subresource == "proxy" { verb(self.method, true, false) } else { "create" };
+        self.authorize(verb, address).await?;
+        (subresources::find(address, self.method)?.handler)(self, address, body).await
     }
 
     /// Handles a request for an object or a collection, without a subresource.

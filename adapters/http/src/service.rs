@@ -247,6 +247,7 @@ pub(crate) struct Call<'a> {
     pub(crate) method: &'a Method,
     pub(crate) uri: &'a Uri,
     pub(crate) headers: &'a HeaderMap,
+    pub(crate) extensions: &'a http::Extensions,
     pub(crate) query: Query<'a>,
     pub(crate) format: Format,
     pub(crate) warnings: &'a mut Vec<String>,

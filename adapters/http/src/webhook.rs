@@ -3,7 +3,7 @@
 
 mod config;
 mod service;
-mod tls;
+pub(crate) mod tls;
 
 use crate::auth::pki::Identity;
 use crate::wire::body::Body;

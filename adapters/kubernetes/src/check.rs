@@ -403,10 +403,7 @@ mod tests {
             },
             "status": {"phase": "Running"},
         });
-        assert_eq!(
-            carried_fields(POD, &object),
-            ["spec.hostPID", "spec.shareProcessNamespace", "spec.containers[0].tty", "spec.volumes[0].nfs"]
-        );
+        assert_eq!(carried_fields(POD, &object), ["spec.hostPID", "spec.shareProcessNamespace", "spec.volumes[0].nfs"]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-async fn connect(served: &TestServer) -> TlsStream<TcpStream> {
+pub(crate) async fn connect(served: &TestServer) -> TlsStream<TcpStream> {
     let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("versions")
@@ -28,7 +28,7 @@ async fn connect(served: &TestServer) -> TlsStream<TcpStream> {
 }
 
 /// Reads the response headers when no body follows yet.
-async fn head(stream: &mut TlsStream<TcpStream>) -> String {
+pub(crate) async fn head(stream: &mut TlsStream<TcpStream>) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.expect("more header bytes"));

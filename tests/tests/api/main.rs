@@ -21,4 +21,5 @@ mod requests;
 mod retries;
 mod reviews;
 mod services;
+mod streams;
 mod watches;

@@ -167,11 +167,6 @@ async fn pods_support_binding_eviction_and_logs() {
 async fn missing_resources_return_errors() {
     let env = TestEnv::new().await;
     env.request("POST", PODS, pod("p", 100)).await;
-    for sub in ["exec", "attach", "portforward", "ephemeralcontainers"] {
-        let response = env.request("POST", &format!("{PODS}/p/{sub}"), Value::Null).await;
-        assert_eq!(response.code, 501, "{sub}");
-        assert!(response.json()["message"].as_str().is_some_and(|m| m.contains("is not supported")), "{sub}");
-    }
     let nonsense = env.request("GET", &format!("{PODS}/p/nonsense"), Value::Null).await;
     assert_eq!((nonsense.code.as_u16(), &nonsense.json()["details"]), (404, &json!({})), "kubectl reads the details");
     assert_eq!(env.request("POST", &format!("{PODS}/p"), json!({})).await.code, 405);

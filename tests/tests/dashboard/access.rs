@@ -84,6 +84,10 @@ fn only_same_origin_requests_are_accepted() {
 
     // The cookie works only here, and only from the dashboard's own pages.
     assert_eq!(request(site, "GET /api/v1/pods", &[SAME_ORIGIN, &cookie], "").0, 200);
+    for subresource in ["exec", "proxy/"] {
+        let line = format!("GET /api/v1/namespaces/default/pods/p/{subresource}");
+        assert_eq!(request(site, &line, &[SAME_ORIGIN, &cookie], "").0, 403, "no pod serves from this origin");
+    }
     for foreign in [
         "Sec-Fetch-Site: cross-site",
         "Sec-Fetch-Site: same-site",

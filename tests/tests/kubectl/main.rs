@@ -22,8 +22,8 @@ mod rollout;
 mod server_side;
 mod services;
 mod sets;
+mod streams;
 mod top;
-mod unsupported;
 mod volumes;
 mod why;
 

@@ -245,7 +245,7 @@ fn check_paused_leader(backend: &Backend) {
 }
 
 #[test]
-fn a_node_fails_over_and_its_logs_are_read_through_any_server() {
+fn a_node_fails_over_and_its_pods_are_reached_through_any_server() {
     let backend = Backend::Raft;
     let mut first = backend.first(&[]);
     let second = backend.another(&first, &[]);
@@ -261,6 +261,7 @@ fn a_node_fails_over_and_its_logs_are_read_through_any_server() {
         kubectl.wait_for(TIMEOUT, "pod/talker", "{.status.phase}", "Running");
         let log = || kubectl.run(&["logs", "talker"]).stdout;
         until(TIMEOUT, "its log is read", || log() == "hello\n", log);
+        assert_eq!(kubectl.ok_with(&["exec", "--stdin", "talker", "--", "cat"], "again"), "again");
     }
     first.stop(Signal::KILL);
     b.ok(&["delete", "pod", "talker", "--grace-period=1", "--timeout=60s"]);

@@ -7,6 +7,7 @@ mod bodies;
 mod certificates;
 mod custom;
 mod discovery;
+mod ephemeral;
 mod exchanges;
 mod fixture;
 mod impersonation;

@@ -86,14 +86,6 @@ async fn log_options_are_passed_through() {
 #[tokio::test]
 async fn unsupported_subresources_return_an_error() {
     let env = bound().await;
-    for path in ["exec?command=true", "attach", "portforward", "proxy", "proxy/some/path"] {
-        for method in [Method::GET, Method::POST] {
-            let response = env.request(method, &format!("{PODS}/a/{path}")).send().await;
-            assert!([405, 501].contains(&response.code.as_u16()), "{path}: {}", response.code);
-            let message = response.json()["message"].as_str().unwrap_or_default().to_owned();
-            assert!(message.contains("not supported"), "{path}: {message}");
-        }
-    }
     let response = env.get("/api/v1/nodes/n/proxy/metrics").await;
     assert!(response.json()["message"].as_str().is_some_and(|m| m.contains("not supported")), "{:?}", response.bytes);
 }

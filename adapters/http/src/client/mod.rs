@@ -13,11 +13,13 @@ mod renew;
 mod retry;
 mod servers;
 mod status;
+mod streams;
 mod token;
 mod watch;
 
 use crate::auth::pki::Identity;
 use crate::node::log_relay::decode_log_request;
+use crate::node::stream_relay::decode_stream_request;
 use crate::wire::body::Body;
 use bytes::{Bytes, BytesMut};
 use connection::Connection;
@@ -215,11 +217,11 @@ impl RemoteClient {
         self.exchange(Method::POST, path, body.into(), &Key::cluster(Kind::Secret, "")).await.map(drop)
     }
 
-    /// Serves the server's log requests for a node's pods from `source` until the connection
-    /// closes, and returns the reason. Each log is read by its own task.
+    /// Serves the server's requests for logs and streams of a node's pods from `source` until the
+    /// connection closes, and returns the reason. Each has its own task.
     pub async fn serve_logs(&self, node: &str, source: Arc<dyn LogSource>) -> ApiError {
         let path = format!("/apis/steersman.io/v1/nodes/{node}/logs");
-        let mut body = match self.send(Method::GET, &path, Body::empty()).await {
+        let mut body = match self.send(Method::GET, &format!("{path}?streams=true"), Body::empty()).await {
             Ok(response) if response.status() == StatusCode::OK => response.into_body(),
             Ok(response) => return ApiError::Unavailable(format!("the server accepts no logs: {}", response.status())),
             Err(error) => return error,
@@ -234,7 +236,12 @@ impl RemoteClient {
             while let Some(end) = buffer.iter().position(|b| *b == b'\n') {
                 let line = buffer.split_to(end + 1);
                 let (client, source, node, path) = (self.clone(), source.clone(), node.to_owned(), path.clone());
-                tokio::spawn(async move { client.serve_log_request(&line, &*source, &node, &path).await });
+                tokio::spawn(async move {
+                    match decode_stream_request(&line) {
+                        Some(id) => client.serve_stream(id, &*source, &node).await,
+                        None => client.serve_log_request(&line, &*source, &node, &path).await,
+                    }
+                });
             }
         }
     }

@@ -27,7 +27,8 @@ impl Call<'_> {
         };
         match (self.method, id) {
             (&Method::GET, None) => {
-                Ok(streaming_response("application/json", relay.listen(node, self.service.stopping())))
+                let requests = relay.listen(node, self.query.flag("streams")?, self.service.stopping());
+                Ok(streaming_response("application/json", requests))
             }
             (&Method::POST, Some(id)) => {
                 let content = self.headers.get(header::CONTENT_TYPE);

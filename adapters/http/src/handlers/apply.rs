@@ -142,7 +142,9 @@ impl Call<'_> {
         self.guard_escalation(&object).await?;
         self.guard_change(address, &object, Some(&stored.object))?;
         set_owners(&mut object, &after)?;
-        self.commit_update(address, object, &apply.options, &ApplyTracker { before, after }).await
+        let is_for_ephemeral_containers = address.subresource == "ephemeralcontainers";
+        let tracker = ApplyTracker { before, after, is_for_ephemeral_containers };
+        self.commit_update(address, object, &apply.options, &tracker).await
     }
 
     /// Creates the object.

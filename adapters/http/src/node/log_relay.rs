@@ -2,6 +2,7 @@
 //! requests as lines. It responds to each with a request whose body is the log. Agents therefore
 //! listen on no port.
 
+use super::stream_relay::{PendingLinks, RemoteStreams};
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{LogQuery, LogStream, RuntimeError};
+use steersman_domain::ports::{LogQuery, LogStream, PodStream, RuntimeError, StreamRequest};
 use steersman_domain::{Key, Kind, Time, Uid};
 use steersman_driver::api::logs::{LogRegistry, LogSource};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -33,6 +34,7 @@ pub struct LogRelay {
     registry: Arc<LogRegistry>,
     next_id: AtomicU64,
     pending: Mutex<BTreeMap<(String, String), oneshot::Sender<OpenResult>>>,
+    links: PendingLinks,
 }
 
 impl std::fmt::Debug for LogRelay {
@@ -44,7 +46,7 @@ impl std::fmt::Debug for LogRelay {
 impl LogRelay {
     /// Creates a relay for the registry that the API reads.
     pub fn new(registry: Arc<LogRegistry>) -> Self {
-        LogRelay { registry, next_id: AtomicU64::new(1), pending: Mutex::default() }
+        LogRelay { registry, next_id: AtomicU64::new(1), pending: Mutex::default(), links: PendingLinks::default() }
     }
 
     fn add_pending(&self, node: &str, id: &str, reply: oneshot::Sender<OpenResult>) {
@@ -58,10 +60,11 @@ impl LogRelay {
     }
 
     /// Registers the logs of a node and returns the log requests to its agent as the lines of a
-    /// body. It ends when `stopping` becomes true.
-    pub(crate) fn listen(self: Arc<Self>, node: &str, stopping: watch::Receiver<bool>) -> Body {
+    /// body. It ends when `stopping` becomes true. `has_streams`: the agent also opens streams into pods.
+    pub(crate) fn listen(self: Arc<Self>, node: &str, has_streams: bool, stopping: watch::Receiver<bool>) -> Body {
         let (sender, requests) = mpsc::channel(MAX_PENDING_LOG_REQUESTS);
-        let source: Arc<dyn LogSource> = Arc::new(RemoteLogs { relay: self.clone(), requests: sender });
+        let streams = has_streams.then(|| RemoteStreams::new(sender.clone()));
+        let source: Arc<dyn LogSource> = Arc::new(RemoteLogs { relay: self.clone(), requests: sender, streams });
         self.registry.register(node, source.clone());
         let agent = AgentConnection { relay: self, node: node.to_owned(), source, requests };
         Body::stream(stream::unfold((agent, stopping), |(mut agent, mut stopping)| async move {
@@ -72,6 +75,11 @@ impl LogRelay {
             };
             Some((Ok(line), (agent, stopping)))
         }))
+    }
+
+    /// Accepts an agent's link for a stream. Returns the response, or `None` if it is not pending.
+    pub(crate) fn accept_stream(&self, node: &str, id: &str, body: Body) -> Option<Body> {
+        self.links.accept(node, id, body)
     }
 
     /// Forwards an agent's response to the reader of the log; `failed` marks a `Status` instead of a
@@ -102,6 +110,8 @@ impl Drop for PendingGuard<'_> {
 struct RemoteLogs {
     relay: Arc<LogRelay>,
     requests: mpsc::Sender<Bytes>,
+    /// `None` for an agent of an earlier release.
+    streams: Option<RemoteStreams>,
 }
 
 #[async_trait::async_trait]
@@ -119,6 +129,15 @@ impl LogSource for RemoteLogs {
         match tokio::time::timeout(RESPONSE_TIMEOUT, opened).await {
             Ok(Ok(opened)) => Ok(Box::new(RemoteLog(opened?))),
             Ok(Err(_)) | Err(_) => Err(lost()),
+        }
+    }
+
+    async fn open_stream(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+        match &self.streams {
+            Some(streams) => streams.open(&self.relay.links, node, pod, request).await,
+            None => Err(ApiError::NotSupported(format!(
+                "the agent of node {node} is too old for exec, attach and port-forward: update steer on that node"
+            ))),
         }
     }
 }

@@ -1,5 +1,7 @@
-//! Connections from node agents: logs, metrics and messages.
+//! Connections from node agents: logs, metrics, messages and streams into pods.
 
 pub(crate) mod links;
 pub(crate) mod log_relay;
 pub(crate) mod node_metrics;
+pub(crate) mod stream_link;
+pub(crate) mod stream_relay;

@@ -344,6 +344,22 @@ static ENDPOINTS: &[Endpoint] = &[
         },
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/nodes/{node}/streams/{id}"],
+        methods: POST,
+        access: Access::NODE,
+        label: ["steersman.io", "v1", "nodes", "streams"],
+        handler: |call, path, body| {
+            Box::pin(async move { call.accept_agent_stream(path.get("node"), path.get("id"), body) })
+        },
+    },
+    Endpoint {
+        paths: &["/apis/steersman.io/v1/nodes/{node}/podstreams"],
+        methods: POST,
+        access: Access::only(Users::Masters, "User {user} is not a server: use the subresources of pods"),
+        label: ["steersman.io", "v1", "nodes", "streams"],
+        handler: |call, path, body| Box::pin(async move { call.serve_peer_stream(path.get("node"), body) }),
+    },
+    Endpoint {
         paths: &["/k4s/{kind}/{name..}"],
         methods: ANY,
         access: Access::only(Users::Masters, "User {user} cannot use the path \"/k4s\""),

@@ -32,7 +32,7 @@ const CODES: [u16; 23] =
 pub(crate) const MAX_ENDPOINTS: usize = 64;
 /// Counter slots for subresources: the first for the object itself, the last for
 /// subresources without a label of their own.
-pub(crate) const MAX_SUBRESOURCES: usize = 16;
+pub(crate) const MAX_SUBRESOURCES: usize = 24;
 
 /// Group, version, resource and subresource of an endpoint.
 pub(crate) type EndpointLabel = [&'static str; 4];

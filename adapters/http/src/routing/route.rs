@@ -67,6 +67,11 @@ impl Address {
         self.wire.key(self.namespace.as_deref().unwrap_or_default(), self.name.as_deref().unwrap_or_default())
     }
 
+    /// Returns whether the subresource reaches into a pod.
+    pub(crate) fn is_connect(&self) -> bool {
+        matches!(self.subresource.as_str(), "exec" | "attach" | "portforward" | "proxy")
+    }
+
     /// Returns the part of the object that an update of the address changes.
     pub(crate) fn part(&self) -> Part {
         match self.subresource.as_str() {
@@ -133,6 +138,8 @@ fn address_in_group(group: &str, rest: &[&str], find: &dyn Fn(&str) -> Option<Ar
         ["namespaces", namespace, rest @ ..] => (Some(Str::from(*namespace)), rest),
         _ => (None, rest),
     };
+    // The path below a proxy belongs to its target.
+    let rest = if rest.get(2) == Some(&"proxy") { &rest[..3] } else { rest };
     if rest.iter().any(|part| part.is_empty()) {
         return None;
     }

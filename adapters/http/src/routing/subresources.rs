@@ -83,6 +83,44 @@ static SUBRESOURCES: &[Subresource] = &[
         handler: |call, address, body| Box::pin(call.request_token(address, body)),
     },
     Subresource {
+        name: "exec",
+        owners: Owners::Listed,
+        methods: &[Method::GET, Method::POST],
+        handler: |call, address, _| Box::pin(async move { call.exec_or_attach(address).await }),
+    },
+    Subresource {
+        name: "attach",
+        owners: Owners::Listed,
+        methods: &[Method::GET, Method::POST],
+        handler: |call, address, _| Box::pin(async move { call.exec_or_attach(address).await }),
+    },
+    Subresource {
+        name: "portforward",
+        owners: Owners::Listed,
+        methods: &[Method::GET, Method::POST],
+        handler: |call, address, _| Box::pin(async move { call.port_forward(address).await }),
+    },
+    Subresource {
+        name: "proxy",
+        owners: Owners::Listed,
+        methods: &[
+            Method::GET,
+            Method::HEAD,
+            Method::POST,
+            Method::PUT,
+            Method::PATCH,
+            Method::DELETE,
+            Method::OPTIONS,
+        ],
+        handler: |call, address, body| Box::pin(async move { call.proxy(address, body).await }),
+    },
+    Subresource {
+        name: "ephemeralcontainers",
+        owners: Owners::Listed,
+        methods: &[Method::GET, Method::HEAD, Method::PUT, Method::PATCH],
+        handler: |call, address, body| Box::pin(part(call, address, body)),
+    },
+    Subresource {
         name: "explain",
         owners: Owners::All,
         methods: GET,
@@ -147,16 +185,9 @@ pub(crate) fn find(address: &Address, method: &Method) -> Result<&'static Subres
 /// Returns the error for a subresource that does not exist here, with an alternative if Kubernetes
 /// has it.
 fn missing(address: &Address) -> Failure {
-    match (address.wire.plural.as_str(), address.subresource.as_str()) {
-        ("pods", sub @ ("exec" | "attach" | "portforward")) => Failure::not_supported(format!(
-            "pods/{sub} is not supported: this server opens no streams into pods; use `kubectl logs` to see \
-                the output of a container"
-        )),
-        ("pods", "ephemeralcontainers") => {
-            Failure::not_supported("pods/ephemeralcontainers is not supported: run a separate pod instead")
-        }
-        (_, sub) if sub == "proxy" || sub.starts_with("proxy/") => Failure::not_supported(
-            "proxying to workloads is not supported: connect to the service's cluster IP instead",
+    match (address.kind, address.subresource.as_str()) {
+        (Kind::Node, "proxy") => Failure::not_supported(
+            "nodes/proxy is not supported: agents listen on no port; read their metrics at /metrics",
         ),
         _ => Failure::no_such_path(),
     }

@@ -16,7 +16,7 @@ const SYSTEM_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// Returns the configuration for [`ClientConfig::trusted`](super::ClientConfig::trusted).
-pub(super) fn config(trusted: Option<&[u8]>, identity: Option<&Identity>) -> Result<ClientConfig, String> {
+pub(crate) fn config(trusted: Option<&[u8]>, identity: Option<&Identity>) -> Result<ClientConfig, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Verifier {
         trusted: trusted.map(certificates).transpose()?,

@@ -98,6 +98,10 @@ pub(crate) fn track_create(address: &Address, manager: &str, now: Time, object: 
 pub(crate) struct UpdateTracker<'a>(pub(crate) Option<&'a Address>);
 
 impl FieldTracker for UpdateTracker<'_> {
+    fn is_for_ephemeral_containers(&self) -> bool {
+        self.0.is_some_and(|address| address.subresource == "ephemeralcontainers")
+    }
+
     fn track(&self, update: TrackedUpdate<'_>, new: &mut Object) {
         let TrackedUpdate { old, part, manager, now } = update;
         let old = &old.object;
@@ -129,9 +133,14 @@ impl FieldTracker for UpdateTracker<'_> {
 pub(crate) struct ApplyTracker {
     pub(crate) before: ManagedFields,
     pub(crate) after: ManagedFields,
+    pub(crate) is_for_ephemeral_containers: bool,
 }
 
 impl FieldTracker for ApplyTracker {
+    fn is_for_ephemeral_containers(&self) -> bool {
+        self.is_for_ephemeral_containers
+    }
+
     fn track(&self, update: TrackedUpdate<'_>, new: &mut Object) {
         // An apply that would change nothing but its time creates no revision.
         if self.after.has_same_owners(&self.before) {

@@ -65,8 +65,20 @@ impl Framing {
 }
 
 /// Returns the elements of a comma-separated header.
-fn header_tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+pub(crate) fn header_tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     headers.get_all(name).iter().filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(',')).map(str::trim)
+}
+
+/// Returns the subprotocols that a client offers, without its bearer token.
+pub(crate) fn protocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    header_tokens(headers, header::SEC_WEBSOCKET_PROTOCOL).filter(|p| !p.is_empty() && !p.starts_with(BEARER))
+}
+
+/// Returns the response to the client's key, if it has sent one.
+pub(crate) fn accept_key(headers: &HeaderMap) -> Option<HeaderValue> {
+    let key = headers.get(header::SEC_WEBSOCKET_KEY)?.to_str().ok()?;
+    let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, format!("{key}{GUID}").as_bytes());
+    HeaderValue::from_str(&BASE64_STANDARD.encode(hash)).ok()
 }
 
 /// Returns the bearer token that a browser sends as a subprotocol.
@@ -89,21 +101,17 @@ pub(crate) struct Handshake {
 impl Handshake {
     /// Returns the WebSocket handshake of a request, or `None` if it has none or its connection
     /// cannot be upgraded.
-    pub(crate) fn of(parts: &mut Parts) -> Option<Self> {
+    pub(crate) fn of(parts: &Parts) -> Option<Self> {
         let has =
             |name, wanted: &str| header_tokens(&parts.headers, name).any(|token| token.eq_ignore_ascii_case(wanted));
         if !has(header::UPGRADE, "websocket") || !has(header::CONNECTION, "upgrade") {
             return None;
         }
-        let key = parts.headers.get(header::SEC_WEBSOCKET_KEY)?.to_str().ok()?;
-        let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, format!("{key}{GUID}").as_bytes());
-        let mut protocols =
-            header_tokens(&parts.headers, header::SEC_WEBSOCKET_PROTOCOL).filter(|p| !p.starts_with(BEARER));
         Some(Handshake {
-            accept: HeaderValue::from_str(&BASE64_STANDARD.encode(hash)).ok()?,
-            protocol: protocols.next().and_then(|protocol| HeaderValue::from_str(protocol).ok()),
-            permit: parts.extensions.remove::<Permit>(),
-            connection: parts.extensions.remove::<OnUpgrade>()?,
+            accept: accept_key(&parts.headers)?,
+            protocol: protocols(&parts.headers).next().and_then(|protocol| HeaderValue::from_str(protocol).ok()),
+            permit: parts.extensions.get::<Permit>().cloned(),
+            connection: parts.extensions.get::<OnUpgrade>().cloned()?,
         })
     }
 

@@ -49,6 +49,12 @@ impl Writer<'_> {
         let has_status = || self.custom.map_or_else(is_listed, Version::has_status);
         set.is_member = false;
         set.retain(|element, child| match element {
+            "f:spec" if self.subresource == "ephemeralcontainers" => {
+                child.is_member = false;
+                child.retain(|element, _| element == "f:ephemeralContainers");
+                true
+            }
+            _ if self.subresource == "ephemeralcontainers" => false,
             "f:apiVersion" | "f:kind" => false,
             "f:metadata" => {
                 child.is_member = false;

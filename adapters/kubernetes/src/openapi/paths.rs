@@ -179,6 +179,11 @@ fn subresource_operation(subresource: &Subresource, verb: &str) -> Operation<'st
         ("log", _) => {
             Operation { method: "get", action: "get", kind, query: LOG, body: String::new(), response: String::new() }
         }
+        ("attach" | "exec" | "portforward" | "proxy", verb) => {
+            let methods = [("create", "post"), ("update", "put"), ("patch", "patch"), ("delete", "delete")];
+            let method = methods.into_iter().find(|(known, _)| *known == verb).map_or("get", |(_, method)| method);
+            Operation { method, action: "connect", kind, query: &[], body: String::new(), response: String::new() }
+        }
         (_, "create") => Operation { method: "post", action: "post", kind, query: WRITE, body, response: name },
         (_, "update") => Operation { method: "put", action: "put", kind, query: WRITE, body, response: name },
         (_, "patch") => {

@@ -1,6 +1,13 @@
 //! Kinds of the core group.
 
-use super::kind::{CORE, Kind, SCALE, Subresource, status};
+use super::kind::{CORE, GET_PUT_PATCH, Kind, SCALE, Subresource, status};
+
+const PROXY_VERBS: &[&str] = &["create", "delete", "get", "patch", "update"];
+
+/// Returns a subresource that reaches into a pod. Its kind names its query parameters.
+const fn connect(name: &'static str, kind: &'static str, verbs: &'static [&'static str]) -> Subresource {
+    Subresource { name, group: "", version: "v1", kind, verbs }
+}
 
 pub(super) const KINDS: &[Kind] = &[
     Kind { kind: "Binding", plural: "bindings", singular: "binding", type_name: "core.v1.Binding", ..CORE },
@@ -78,9 +85,14 @@ pub(super) const KINDS: &[Kind] = &[
         categories: &["all"],
         type_name: "core.v1.Pod",
         subresources: &[
+            connect("attach", "PodAttachOptions", &["create", "get"]),
             Subresource { name: "binding", group: "", version: "v1", kind: "Binding", verbs: &["create"] },
+            Subresource { name: "ephemeralcontainers", group: "", version: "v1", kind: "Pod", verbs: GET_PUT_PATCH },
             Subresource { name: "eviction", group: "policy", version: "v1", kind: "Eviction", verbs: &["create"] },
+            connect("exec", "PodExecOptions", &["create", "get"]),
             Subresource { name: "log", group: "", version: "v1", kind: "Pod", verbs: &["get"] },
+            connect("portforward", "PodPortForwardOptions", &["create", "get"]),
+            connect("proxy", "PodProxyOptions", PROXY_VERBS),
             status("", "v1", "Pod"),
         ],
         ..CORE
@@ -110,7 +122,7 @@ pub(super) const KINDS: &[Kind] = &[
         short_names: &["svc"],
         categories: &["all"],
         type_name: "core.v1.Service",
-        subresources: &[status("", "v1", "Service")],
+        subresources: &[connect("proxy", "ServiceProxyOptions", PROXY_VERBS), status("", "v1", "Service")],
         ..CORE
     },
     Kind {

@@ -1,0 +1,71 @@
+//! Opens streams into one pod: through this server, or the one that its node is connected to.
+
+use crate::node::stream_link::LinkBuilder;
+use crate::service::ApiService;
+use std::time::Duration;
+use steersman_application::client::ApiError;
+use steersman_domain::ports::{PodStream, StreamInput, StreamRequest, StreamSender, StreamTarget};
+use steersman_domain::{Key, Kind, Pod, Str, Uid};
+use steersman_driver::api::streams::node_of;
+use tokio::sync::mpsc;
+
+/// Timeout for another server to accept a link.
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time in which a pod may react to the last input of a client that has left.
+const LAST_INPUT_GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+/// A pod that streams are opened into. A later pod of the same name is another one.
+#[derive(Clone, Debug)]
+pub(crate) struct Dialer {
+    service: ApiService,
+    node: Str,
+    key: Key,
+    uid: Uid,
+}
+
+impl Dialer {
+    /// Creates a dialer for a pod.
+    ///
+    /// # Errors
+    /// If the pod is not scheduled.
+    pub(crate) fn new(service: &ApiService, pod: &Pod) -> Result<Self, ApiError> {
+        let key = Key::new(Kind::Pod, &pod.metadata.namespace, &pod.metadata.name);
+        Ok(Dialer { service: service.clone(), node: node_of(pod)?.clone(), key, uid: pod.metadata.uid.clone() })
+    }
+
+    pub(crate) fn pod_name(&self) -> &str {
+        &self.key.name
+    }
+
+    pub(crate) async fn open(&self, target: StreamTarget) -> Result<PodStream, ApiError> {
+        let request = StreamRequest { pod: self.uid.clone(), target };
+        let (unavailable, peers) =
+            match (self.service.api().open_stream(&self.node, &self.key, &request).await, &self.service.config().peers)
+            {
+                (Err(error @ ApiError::Unavailable(_)), Some(peers)) => (error, peers),
+                (result, _) => return result,
+            };
+        let path = format!("/apis/steersman.io/v1/nodes/{}/podstreams", self.node);
+        for peer in peers.others().await {
+            let (link, body) = LinkBuilder::new();
+            let Ok(Ok(body)) = tokio::time::timeout(PEER_TIMEOUT, peer.open_stream(&path, body)).await else {
+                continue;
+            };
+            match link.connect(body).open(&self.key, &request).await {
+                Err(ApiError::Unavailable(_)) => {}
+                result => return result,
+            }
+        }
+        Err(unavailable)
+    }
+}
+
+/// Sends a client's messages to a pod. Returns shortly after the client has left.
+pub(super) async fn send_input(messages: &mut mpsc::Receiver<StreamInput>, input: &mut dyn StreamSender) {
+    while let Some(message) = messages.recv().await {
+        input.send(message).await;
+    }
+    // Clients of protocols without half close end their input by leaving.
+    input.send(StreamInput::End).await;
+    tokio::time::sleep(LAST_INPUT_GRACE_PERIOD).await;
+}
