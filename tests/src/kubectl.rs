@@ -84,6 +84,12 @@ impl Kubectl {
         Self { namespace: Some(name), ..self.clone() }
     }
 
+    /// Returns a runner for a program that takes the same arguments, such as `steer`.
+    #[must_use]
+    pub fn with_program(&self, program: &Path) -> Self {
+        Self { binary: program.to_path_buf(), ..self.clone() }
+    }
+
     /// Runs a command until it ends.
     ///
     /// # Panics
@@ -174,7 +180,7 @@ impl Kubectl {
     /// As [`Kubectl::run`], and without the program `script` of util-linux.
     #[must_use]
     pub fn in_terminal(&self, script: &str, env: &[(&str, &str)]) -> Output {
-        let script = format!("kubectl() {{ \"$KUBECTL\" --namespace {} \"$@\"; }}; {script}", self.namespace());
+        let script = format!("kubectl() {{ v=$1; shift; \"$KUBECTL\" $v -n {} \"$@\"; }}; {script}", self.namespace());
         let mut command = Command::new("script");
         command.args(["--quiet", "--return", "--command", &script, "/dev/null"]).envs(env.iter().copied());
         command.env("SHELL", "/bin/sh").env("HOME", self.home.path());
@@ -226,10 +232,13 @@ impl Kubectl {
         let path = std::env::var_os("PATH").unwrap_or_default();
         command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("LC_ALL", "C");
         command.env("KUBECONFIG", &self.kubeconfig);
+        // `steer` takes flags only after its subcommand.
+        let (first, rest) = args.split_at(usize::from(self.binary.ends_with("steer")));
+        command.args(first);
         if let Some(namespace) = &self.namespace {
             command.args(["--namespace", namespace]);
         }
-        command.args(args);
+        command.args(rest);
         command
     }
 }

@@ -1,15 +1,15 @@
 //! `kubectl exec`, `cp`, `attach`, `debug` and `port-forward`, and the proxy. kubectl 1.20 speaks
 //! SPDY, and newer ones speak WebSocket.
 
-use crate::{TIMEOUT, apply, each, has};
+use crate::{TIMEOUT, apply, cluster, each, has};
 use serde_json::json;
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::{Kubectl, Running};
 use steersman_tests::manifests::example_pod;
 use steersman_tests::process::find_by_args;
-use steersman_tests::steer::{Options, SteerUp};
+use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::{eventually, until};
 
 /// Starts the pod `web`, which serves HTTP on port 8080 and has a volume at `/data`.
@@ -47,12 +47,27 @@ fn check_command_ends_with_client(k: &Kubectl, marker: u32) {
     until(TIMEOUT, "both have ended", || sleepers() == 0, String::new);
 }
 
+fn check_terminal(k: &Kubectl) {
+    // kubectl needs a terminal itself, which the outer script resizes.
+    let until_size = |size: &str| format!("until [ \"$(stty size)\" = '{size}' ]; do sleep 0.05; done");
+    let inner = format!("{}; touch sized; {}; echo $TERM $(tty); exit 3", until_size("30 100"), until_size("40 120"));
+    let resize = "until kubectl exec web -- test -e sized; do sleep 0.05; done; stty rows 40 cols 120 < /dev/tty";
+    let outer =
+        format!("stty rows 30 cols 100; ({resize}) > /dev/null 2>&1 & kubectl exec -it web -- sh -c \"$INNER\"");
+    let output = k.in_terminal(&outer, &[("INNER", &inner)]);
+    assert!(output.stdout.contains("xterm /dev/pts/") && output.status == Some(3), "{output}");
+}
+
 /// Starts to forward a port, and returns the local one.
 fn forward(k: &Kubectl, port: u16) -> (Running, u16) {
     let client = k.start(&["port-forward", "--address", "127.0.0.1", "pod/web", &format!(":{port}")]);
-    client.wait_for_output(TIMEOUT, " -> ");
-    let local = client.stdout().split([':', ' ']).find_map(|word| word.parse().ok()).expect("a port");
+    let local = local_port(&client);
     (client, local)
+}
+
+fn local_port(client: &Running) -> u16 {
+    client.wait_for_output(TIMEOUT, " -> ");
+    client.stdout().split([':', ' ']).find_map(|word| word.parse().ok()).expect("a port")
 }
 
 fn check_port_forward(k: &Kubectl) {
@@ -92,15 +107,7 @@ fn exec_and_cp_work_inside_the_container() {
 fn exec_has_a_terminal_that_follows_the_size_of_the_clients() {
     each("terminal", |k| {
         start_web(k);
-        // kubectl needs a terminal itself, which the outer script resizes.
-        let until_size = |size: &str| format!("until [ \"$(stty size)\" = '{size}' ]; do sleep 0.05; done");
-        let inner =
-            format!("{}; touch sized; {}; echo $TERM $(tty); exit 3", until_size("30 100"), until_size("40 120"));
-        let resize = "until kubectl exec web -- test -e sized; do sleep 0.05; done; stty rows 40 cols 120 < /dev/tty";
-        let outer =
-            format!("stty rows 30 cols 100; ({resize}) > /dev/null 2>&1 & kubectl exec -it web -- sh -c \"$INNER\"");
-        let output = k.in_terminal(&outer, &[("INNER", &inner)]);
-        assert!(output.stdout.contains("xterm /dev/pts/") && output.status == Some(3), "{output}");
+        check_terminal(k);
     });
 }
 
@@ -180,6 +187,26 @@ fn debug_adds_a_process_to_the_pod() {
         // The shell ignores SIGTERM, and does not get the pod's 30 seconds.
         k.ok(&["delete", "pod", "web", "--timeout=25s"]);
     });
+}
+
+#[test]
+fn steer_has_its_own_exec_and_port_forward() {
+    let k = cluster().kubectl().in_new_namespace("own-streams");
+    start_web(&k);
+    k.ok(&["expose", "pod", "web", "--port", "80", "--target-port", "http"]);
+    let steer = k.with_program(binary());
+    check_exec(&steer);
+    check_terminal(&steer);
+    let client = steer.start(&["port-forward", "service/web", ":80"]);
+    let mut connection = TcpStream::connect(("127.0.0.1", local_port(&client))).expect("steer listens");
+    connection.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    // The server would keep the connection open, but sees the end of the input.
+    connection.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("sent");
+    connection.shutdown(Shutdown::Write).expect("half closed");
+    let mut response = String::new();
+    connection.read_to_string(&mut response).expect("a response with an end");
+    has(&response, "web v1");
+    k.ok(&["delete", "namespace", k.namespace(), "--wait=false"]);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The command line.
 
 use crate::commands::{
-    apply, backup, cluster, delete, describe, events, get, kubeconfig, logs, message, past, rollout, scale, secrets,
-    state, token, top, version, why,
+    apply, backup, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, past, port_forward,
+    rollout, scale, secrets, state, token, top, version, why,
 };
 use crate::envtest::assets;
 use crate::server::{agent, down, test_cluster, up};
@@ -56,6 +56,10 @@ pub(crate) enum Command {
     Send(Box<message::Message>),
     /// Print the logs of containers
     Logs(Box<logs::Logs>),
+    /// Run a command in a container
+    Exec(Box<exec::Exec>),
+    /// Forward local ports to a pod
+    PortForward(Box<port_forward::PortForward>),
     /// List events
     Events(Box<events::Events>),
     /// Print a one-time sign-in link for the dashboard

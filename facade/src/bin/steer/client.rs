@@ -8,6 +8,7 @@ mod kubeconfig;
 mod objects;
 mod retries;
 mod target;
+mod websocket;
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -30,6 +31,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use steersman_application::client::IdempotencyKey;
 pub(crate) use target::{Target, resolve, resolve_one};
+pub(crate) use websocket::{ChannelReceiver, ChannelSender};
 
 /// Timeout for response headers. Watches and logs send theirs immediately; the slowest regular
 /// response is a commit on a busy disk.
@@ -163,6 +165,12 @@ impl ApiRequest {
         if !value.is_empty() {
             self.query.push((name, value));
         }
+        self
+    }
+
+    /// Adds a query parameter once for each value, also for empty ones.
+    pub(crate) fn queries(mut self, name: &'static str, values: Vec<String>) -> Self {
+        self.query.extend(values.into_iter().map(|value| (name, value)));
         self
     }
 

@@ -24,8 +24,8 @@ mod table;
 use clap::CommandFactory as _;
 use cli::{Cli, Command};
 use commands::{
-    apply, backup, cluster, delete, describe, events, get, kubeconfig, logs, message, past, rollout, scale, secrets,
-    state, token, top, version, why,
+    apply, backup, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, past, port_forward,
+    rollout, scale, secrets, state, token, top, version, why,
 };
 use server::{agent, down, test_cluster, up};
 use std::ffi::OsString;
@@ -152,6 +152,8 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Ask(message) => run_client(message::ask(*message)),
         Command::Send(message) => run_client(message::send(*message)),
         Command::Logs(logs) => run_client(logs::run(*logs)),
+        Command::Exec(args) => return run_client(exec::run(*args)),
+        Command::PortForward(args) => run_client(port_forward::run(*args)),
         Command::Dashboard(args) => run_client(dashboard::run(args)),
         Command::Events(events) => run_client(events::run(*events)),
         Command::History(history) => run_client(past::history::run(*history)),

@@ -116,7 +116,7 @@ where
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(async move {
         // The pending request receives the error.
-        let _ended = connection.await;
+        let _ended = connection.with_upgrades().await;
     });
     Ok(sender)
 }

@@ -134,24 +134,40 @@ async fn pods(logs: &Logs, api: &Api, namespace: &str, pods_path: &str) -> anyho
         return api.list(&ApiRequest::get(pods_path).query("labelSelector", selector.as_str())).await;
     }
     let target = logs.what.first().context("name a pod")?;
-    if !target.contains('/') {
-        return Ok(vec![api.json(ApiRequest::get(format!("{pods_path}/{target}"))).await?]);
-    }
-    let (resource, name) = client::resolve_one(std::slice::from_ref(target), &Discovery::load(api).await?)?;
-    let object = api.json(ApiRequest::get(resource.path(Some(namespace), Some(&name)))).await?;
-    if resource.is("", "Pod") {
-        return Ok(vec![object]);
-    }
-    let selector = selector_of(&resource, &object)?;
-    let mut found = api.list(&ApiRequest::get(pods_path).query("labelSelector", selector)).await?;
-    // Running pods first, since they have output.
-    found.sort_by_key(|pod| pod["status"]["phase"] != "Running");
+    let (mut found, _) = pods_of(api, namespace, target).await?;
     if found.len() > 1 {
         let first = found[0]["metadata"]["name"].as_str().unwrap_or_default();
         crate::out::eprintln(format!("Found {} pods, using pod/{first}; for all of them use -l SELECTOR", found.len()));
         found.truncate(1);
     }
     Ok(found)
+}
+
+/// Returns the pods of `POD` or `TYPE/NAME`, running ones first, and the named object.
+async fn pods_of(api: &Api, namespace: &str, target: &str) -> anyhow::Result<(Vec<Value>, Value)> {
+    let pods_path = format!("/api/v1/namespaces/{namespace}/pods");
+    if !target.contains('/') {
+        let pod = api.json(ApiRequest::get(format!("{pods_path}/{target}"))).await?;
+        return Ok((vec![pod.clone()], pod));
+    }
+    let (resource, name) = client::resolve_one(&[target.to_owned()], &Discovery::load(api).await?)?;
+    let object = api.json(ApiRequest::get(resource.path(Some(namespace), Some(&name)))).await?;
+    if resource.is("", "Pod") {
+        return Ok((vec![object.clone()], object));
+    }
+    let selector = selector_of(&resource, &object)?;
+    let mut found = api.list(&ApiRequest::get(pods_path).query("labelSelector", selector)).await?;
+    found.sort_by_key(|pod| (pod["status"]["phase"] != "Running", !pod["metadata"]["deletionTimestamp"].is_null()));
+    Ok((found, object))
+}
+
+/// Returns one pod of `POD` or `TYPE/NAME`, a running one if possible, and the named object.
+///
+/// # Errors
+/// When there is none.
+pub(crate) async fn pod_of(api: &Api, namespace: &str, target: &str) -> anyhow::Result<(Value, Value)> {
+    let (pods, named) = pods_of(api, namespace, target).await?;
+    Ok((pods.into_iter().next().with_context(|| format!("{target} has no pods"))?, named))
 }
 
 /// Returns the pod selector of an object as text.
@@ -184,14 +200,14 @@ pub(crate) fn selector_of(resource: &Resource, object: &Value) -> anyhow::Result
 
 /// Returns the selected containers of a pod.
 fn containers(logs: &Logs, pod: &Value) -> anyhow::Result<Vec<String>> {
-    let names = |field: &str| -> Vec<String> {
-        let list = pod["spec"][field].as_array().into_iter().flatten();
-        list.filter_map(|container| container["name"].as_str().map(str::to_owned)).collect()
-    };
+    let names = |field| container_names(pod, field);
     let (init, regular) = (names("initContainers"), names("containers"));
     let requested = logs.container.as_ref().or(logs.what.get(1));
     if let Some(requested) = requested {
-        if !init.contains(requested) && !regular.contains(requested) {
+        if !init.contains(requested)
+            && !regular.contains(requested)
+            && !names("ephemeralContainers").contains(requested)
+        {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
             let all = [init, regular].concat().join(", ");
             bail!("container {requested} is not valid for pod {name}: it has {all}");
@@ -201,13 +217,27 @@ fn containers(logs: &Logs, pod: &Value) -> anyhow::Result<Vec<String>> {
     if logs.all_containers {
         return Ok([init, regular].concat());
     }
+    Ok(vec![default_container(pod)?])
+}
+
+/// Returns the container in the pod's annotation, else the first.
+///
+/// # Errors
+/// When the pod has none.
+pub(crate) fn default_container(pod: &Value) -> anyhow::Result<String> {
+    let regular = container_names(pod, "containers");
     let annotated = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
     let default = annotated.filter(|name| regular.iter().any(|have| have == name)).map(str::to_owned);
     let chosen = default.or_else(|| regular.first().cloned()).context("the pod has no containers")?;
     if regular.len() > 1 && annotated.is_none() {
         crate::out::eprintln(format!("Defaulted container {chosen:?} out of: {}", regular.join(", ")));
     }
-    Ok(vec![chosen])
+    Ok(chosen)
+}
+
+fn container_names(pod: &Value, field: &str) -> Vec<String> {
+    let list = pod["spec"][field].as_array().into_iter().flatten();
+    list.filter_map(|container| container["name"].as_str().map(str::to_owned)).collect()
 }
 
 #[cfg(test)]
