@@ -62,7 +62,7 @@ impl Command {
             }
         };
         let encode = |channel, data: &[u8]| channels.encode(channel, data);
-        let Some(outcome) = alongside(self.run(receiver, &outgoing, encode), read).await else { return };
+        let Some(outcome) = alongside(Box::pin(self.run(receiver, &outgoing, encode)), read).await else { return };
         let result = match (&outcome, status(&outcome)) {
             (_, status) if matches!(protocol, V5 | V4 | V4_BASE64) => status.to_string(),
             (Ok(0), _) => return,
@@ -95,7 +95,7 @@ impl Command {
             }
         };
         let encode = |channel: u8, data: &[u8]| spdy::data(streams[usize::from(channel)].unwrap_or_default(), data);
-        let Some(outcome) = alongside(self.run(receiver, &outgoing, encode), read).await else { return };
+        let Some(outcome) = alongside(Box::pin(self.run(receiver, &outgoing, encode)), read).await else { return };
         let result = encode(RESULT, status(&outcome).to_string().as_bytes());
         for frame in [result].into_iter().chain(streams.into_iter().flatten().map(spdy::end)) {
             let _gone = outgoing.send(frame).await;
