@@ -167,7 +167,7 @@ impl Call<'_> {
     }
 
     /// Handles a request for an object, a collection or a subresource.
-    async fn object_or_subresource(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+    async fn object_or_subresource(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let verb = verb(self.method, address.name.is_some(), self.query.flag("watch")?);
         self.authorize(verb, address).await?;
         self.warnings.extend(address.wire.deprecation());
@@ -178,6 +178,7 @@ impl Call<'_> {
             return self.object_or_collection(address, body).await;
         }
         let subresource = subresources::find(address, self.method)?;
+        self.admit_connect(address).await?;
         (subresource.handler)(self, address, body).await
     }
 

@@ -4,6 +4,7 @@
 // `pki` (CA, server and client certificates, kubeconfig) and `serve` (TLS listener loop) do not
 // depend on Kubernetes types; all other modules do.
 
+mod admission;
 mod aggregation;
 mod audit;
 pub mod auth;

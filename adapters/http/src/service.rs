@@ -1,5 +1,6 @@
 //! State of the API service, and the request that handlers work on.
 
+use crate::admission::configurations::Configurations;
 use crate::aggregation::state::Aggregator;
 use crate::audit::AuditLog;
 use crate::auth::pki::Authority;
@@ -25,7 +26,7 @@ use crate::wire::query::Query;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use steersman_application::client::ApiError;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
@@ -68,6 +69,15 @@ pub struct ServiceConfig {
 #[derive(Clone)]
 pub struct ApiService(Arc<Shared>);
 
+/// A reference to a service for the hooks of its own [`Api`].
+pub(crate) struct WeakService(Weak<Shared>);
+
+impl WeakService {
+    pub(crate) fn upgrade(&self) -> Option<ApiService> {
+        self.0.upgrade().map(ApiService)
+    }
+}
+
 pub(crate) struct Shared {
     pub(crate) api: Arc<Api>,
     pub(crate) config: ServiceConfig,
@@ -82,6 +92,7 @@ pub(crate) struct Shared {
     definitions: Informer<CustomKind>,
     webhooks: Webhooks,
     aggregator: Aggregator,
+    admission: Configurations,
     node_metrics: NodeMetrics,
     remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
     function_names: OnceLock<FunctionNames>,
@@ -102,7 +113,7 @@ impl ApiService {
         let tokens = Arc::new(Tokens::new(config.authority.clone(), api.entropy().clone()));
         api.set_token_signer(tokens.clone());
         let (stop, _) = watch::channel(false);
-        ApiService(Arc::new(Shared {
+        let service = ApiService(Arc::new(Shared {
             api,
             config,
             ready: AtomicBool::new(true),
@@ -116,11 +127,18 @@ impl ApiService {
             definitions: Informer::new(&CUSTOM_RESOURCE_DEFINITION, CustomKind::parse),
             webhooks: Webhooks::default(),
             aggregator: Aggregator::default(),
+            admission: Configurations::default(),
             node_metrics: NodeMetrics::default(),
             remote_workers: OnceLock::new(),
             function_names: OnceLock::new(),
             dashboard: OnceLock::new(),
-        }))
+        }));
+        service.admit_local_writes();
+        service
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakService {
+        WeakService(Arc::downgrade(&self.0))
     }
 
     /// Sets the result of `/readyz`.
@@ -190,6 +208,10 @@ impl ApiService {
 
     pub(crate) fn aggregator(&self) -> &Aggregator {
         &self.0.aggregator
+    }
+
+    pub(crate) fn admission(&self) -> &Configurations {
+        &self.0.admission
     }
 
     pub(crate) fn webhooks(&self) -> &Webhooks {

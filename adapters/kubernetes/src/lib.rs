@@ -24,6 +24,7 @@
 
 #![warn(missing_docs)]
 
+pub mod admission;
 pub mod apply;
 mod canonical;
 pub mod check;

@@ -1,6 +1,7 @@
 //! The API through its in-process service, on the in-memory store and with a manual clock.
 
 mod access;
+mod admission;
 mod aggregation;
 mod apply;
 mod bodies;

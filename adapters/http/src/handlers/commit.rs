@@ -15,12 +15,14 @@ use steersman_domain::dynamic::builtin::{API_SERVICE, CERTIFICATE_SIGNING_REQUES
 use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::{Key, Object, Revision, Stored, names};
 use steersman_driver::api::{FieldTracker, TrackedUpdate};
+use steersman_kubernetes::admission;
 use steersman_kubernetes::custom::validate_definition;
 
 /// The written object as the client sees it, or the error of the write.
 pub(crate) type Committed = Result<Result<Arc<Stored>, ApiError>, Failure>;
 
-const MODIFIED: &str = "the object has been modified; please apply your changes to the latest version and try again";
+pub(super) const MODIFIED: &str =
+    "the object has been modified; please apply your changes to the latest version and try again";
 
 /// Leaves managed fields as they are.
 struct Tracked;
@@ -47,7 +49,7 @@ impl Call<'_> {
     }
 
     /// Creates an object that has its managed fields.
-    pub(crate) async fn commit_create(
+    pub(crate) async fn create_admitted(
         &self,
         address: &Address,
         mut object: Object,
@@ -64,7 +66,7 @@ impl Call<'_> {
     }
 
     /// Replaces the part of an object that the address names.
-    pub(crate) async fn commit_update(
+    pub(crate) async fn update_admitted(
         &self,
         address: &Address,
         object: Object,
@@ -132,6 +134,8 @@ impl Call<'_> {
             validate_definition(&content(&object), old.map(content).as_ref())
         } else if address.wire.is(&CERTIFICATE_SIGNING_REQUEST) {
             return self.admit_signing_request(address, &object, old).await;
+        } else if address.wire.group == admission::GROUP && address.part() == Part::Main {
+            admission::validate(&content(&object))
         } else {
             Vec::new()
         };

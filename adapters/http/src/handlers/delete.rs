@@ -1,6 +1,6 @@
 //! Deletes an object or a collection, with options from the body or the query.
 
-use crate::routing::route::Address;
+use crate::routing::route::{Address, address};
 use crate::service::Call;
 use crate::wire::REQUEST;
 use crate::wire::body::Body;
@@ -13,10 +13,10 @@ use steersman_domain::{Kind, Revision, Stored, Uid};
 
 impl Call<'_> {
     /// Deletes an object, or starts its graceful deletion.
-    pub(crate) async fn delete(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+    pub(crate) async fn delete(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
-        let stored = self.api().delete_as(&key, &options, &write_options).await?;
+        let stored = self.commit_delete(address, &key, &options, &write_options).await??;
         let stored = self.service.present(&address.wire, stored).await?;
         Ok(self.delete_response(address, &stored))
     }
@@ -34,7 +34,7 @@ impl Call<'_> {
     }
 
     /// Deletes all selected objects and returns them as a list.
-    pub(crate) async fn delete_collection(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+    pub(crate) async fn delete_collection(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         if address.wire.namespaced && address.namespace.is_none() {
             return Err(Failure::method_not_allowed());
         }
@@ -43,14 +43,14 @@ impl Call<'_> {
         }
         let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
         let selection = self.selection(address)?;
-        let mut deleted = self.api().delete_selected(&selection, &options, &write_options).await?;
+        let mut deleted = self.commit_delete_all(address, &selection, &options, &write_options).await?;
         self.service.present_all(&address.wire, &mut deleted).await?;
         let revision = self.api().head().await?.revision;
         Ok(self.renderer(address).list(deleted, revision, None, None))
     }
 
     /// Evicts a pod: deletes it with the delete options of the eviction.
-    pub(crate) async fn evict(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+    pub(crate) async fn evict(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let bytes = body.read().await?;
         let (eviction, _) = parse(media_type(self.headers), &bytes)?;
@@ -62,8 +62,9 @@ impl Call<'_> {
         if eviction["metadata"]["name"].as_str().is_some_and(|name| !name.is_empty() && name != key.name) {
             return Err(Failure::bad_request("name in URL does not match name in Eviction object"));
         }
-        let mut options = parse_options(&eviction["deleteOptions"])?;
-        options.dry_run |= self.query.dry_run()?;
+        let dry_run = parse_options(&eviction["deleteOptions"])?.dry_run || self.query.dry_run()?;
+        let eviction = self.admit_posted(address, eviction, &WriteOptions { dry_run, ..self.write_options()? }).await?;
+        let options = DeleteOptions { dry_run, ..parse_options(&eviction["deleteOptions"])? };
         self.api().evict_as(&key, &options, &self.write_options()?).await?;
         Ok(json_response(StatusCode::CREATED, &success(None)))
     }
@@ -74,7 +75,7 @@ impl Call<'_> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let bytes = body.read().await?;
         let (binding, _) = parse(media_type(self.headers), &bytes)?;
-        self.perform_binding(key, &binding, &options).await
+        self.perform_binding(key, binding, &options).await
     }
 
     /// Binds the pod that the body names.
@@ -84,15 +85,20 @@ impl Call<'_> {
         let (binding, _) = parse(media_type(self.headers), &bytes)?;
         let name = binding["metadata"]["name"].as_str().unwrap_or_default();
         let key = steersman_domain::Key::new(Kind::Pod, namespace, name);
-        self.perform_binding(key, &binding, &options).await
+        self.perform_binding(key, binding, &options).await
     }
 
     async fn perform_binding(
-        self,
+        mut self,
         key: steersman_domain::Key,
-        binding: &Value,
+        binding: Value,
         options: &WriteOptions,
     ) -> Result<Response<Body>, Failure> {
+        // Rules for `pods/binding` also cover the older path `bindings`.
+        let binding = match address(&["api", "v1", "namespaces", &key.namespace, "pods", &key.name, "binding"]) {
+            Some(address) => self.admit_posted(&address, binding, options).await?,
+            None => binding,
+        };
         let target = &binding["target"];
         let node = target["name"].as_str().unwrap_or_default();
         if node.is_empty() {

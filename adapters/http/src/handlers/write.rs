@@ -100,7 +100,7 @@ impl Call<'_> {
 
     /// Creates an object whose fields the client owns.
     async fn create_tracked(
-        &self,
+        &mut self,
         address: &Address,
         mut object: Object,
         options: &WriteOptions,

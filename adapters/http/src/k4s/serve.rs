@@ -67,7 +67,8 @@ impl Call<'_> {
                     (&Method::DELETE, [name]) => {
                         let stored = self.api().get(&key(kind, &namespace, name)).await?;
                         document_with_status(&stored).ok_or(ApiError::NotFound(stored.key.clone()))?;
-                        self.api().delete(&stored.key, &DeleteOptions::default()).await?;
+                        let options = WriteOptions { request: None, ..self.write_options()? };
+                        self.admitted_client().delete_as(&stored.key, &DeleteOptions::default(), &options).await?;
                         Ok(json_response(StatusCode::OK, &success(None)))
                     }
                     _ => Err(Failure::method_not_allowed()),
@@ -136,7 +137,7 @@ impl Call<'_> {
                 Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", format!("Container {name:?}: {reason}"))
             })?;
         }
-        let applied = apply(&**self.api(), namespace, document, options, self.api().clock().now()).await?;
+        let applied = apply(&self.admitted_client(), namespace, document, options, self.api().clock().now()).await?;
         Ok((applied.change.word(), applied.runs))
     }
 }

@@ -3,7 +3,7 @@
 pub(crate) mod autoscaling;
 pub(crate) mod body;
 pub(crate) mod continuation;
-mod convert;
+pub(crate) mod convert;
 pub(crate) mod decode;
 pub(crate) mod encode;
 pub(crate) mod error;

@@ -21,6 +21,7 @@ pub(crate) mod write;
 
 pub use crate::api::read::page::{Page, PageQuery};
 pub use crate::api::write::address::{InvalidCidr, ServiceCidr};
+pub use crate::api::write::admission_hook::AdmissionHook;
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;
 pub use crate::api::write::evict::EVICTION_REFUSED;
 pub use crate::api::write::field_tracker::{FieldTracker, TrackedUpdate};
@@ -84,6 +85,7 @@ pub struct Api {
     explainer: RwLock<Option<Arc<dyn Explainer>>>,
     field_tracker: OnceLock<Box<dyn FieldTracker>>,
     token_signer: OnceLock<Arc<dyn TokenSigner>>,
+    admission_hook: OnceLock<Arc<dyn AdmissionHook>>,
     /// Serializes retries of writes that conflicted on a ledger, so that none starves.
     retry_lock: tokio::sync::Mutex<()>,
     /// Metrics reported by hosts, functions and tools.
@@ -138,6 +140,7 @@ impl Api {
             explainer: RwLock::new(None),
             field_tracker: OnceLock::new(),
             token_signer: OnceLock::new(),
+            admission_hook: OnceLock::new(),
             retry_lock: tokio::sync::Mutex::new(()),
             reported: Arc::default(),
             used: Arc::default(),
@@ -251,6 +254,16 @@ impl Api {
         }
         first_error.map_or(Ok(deleted), Err)
     }
+
+    async fn perform_writes(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
+        match options.atomic {
+            true => crate::api::write::atomic_write::perform(self, writes, options).await,
+            false if writes.iter().any(crate::api::write::atomic_write::needs_own_transaction) => {
+                Box::pin(crate::api::write::atomic_write::perform_independent(self, writes, options)).await
+            }
+            false => crate::api::write::perform::perform(self, writes, options).await,
+        }
+    }
 }
 
 #[async_trait::async_trait]
@@ -291,12 +304,9 @@ impl Client for Api {
                 }
             }
         }
-        match options.atomic {
-            true => crate::api::write::atomic_write::perform(self, writes, options).await,
-            false if writes.iter().any(crate::api::write::atomic_write::needs_own_transaction) => {
-                Box::pin(crate::api::write::atomic_write::perform_independent(self, writes, options)).await
-            }
-            false => crate::api::write::perform::perform(self, writes, options).await,
+        match self.admission_hook.get().filter(|hook| hook.applies_to(options)) {
+            Some(hook) => Box::pin(self.write_admitted(&**hook, writes, options)).await,
+            None => self.perform_writes(writes, options).await,
         }
     }
 

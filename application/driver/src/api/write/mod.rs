@@ -1,6 +1,7 @@
 //! Writes: validated, admitted and committed as transactions.
 
 pub(crate) mod address;
+pub(crate) mod admission_hook;
 pub(crate) mod atomic_write;
 pub(crate) mod batch;
 pub(crate) mod bind;

@@ -1,0 +1,42 @@
+//! The hook by which writes from inside the process pass admission webhooks and policies. Those
+//! work on the wire format, so an adapter implements it.
+
+use crate::api::Api;
+use crate::api::write::batch::WriteResult;
+use std::sync::Arc;
+use steersman_application::client::{ApiError, Write, WriteOptions};
+
+/// Changes or rejects writes before they are planned. No lock is held while it runs.
+#[async_trait::async_trait]
+pub trait AdmissionHook: Send + Sync {
+    /// Returns whether writes with these options pass the hook.
+    fn applies_to(&self, options: &WriteOptions) -> bool;
+
+    /// Returns each write as it is to be performed, or its rejection, in the same order.
+    async fn admit(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Write, ApiError>>;
+}
+
+impl Api {
+    /// Sets the hook of all writes but those of [`Api::update_tracked`]. Later calls have no effect.
+    pub fn set_admission_hook(&self, hook: Arc<dyn AdmissionHook>) {
+        self.admission_hook.get_or_init(|| hook);
+    }
+
+    /// Performs the writes that a hook admits. One rejection stops all writes of a transaction.
+    pub(crate) async fn write_admitted(
+        &self,
+        hook: &dyn AdmissionHook,
+        writes: Vec<Write>,
+        options: &WriteOptions,
+    ) -> Vec<WriteResult> {
+        let reviewed = hook.admit(writes, options).await;
+        if let Some(Err(error)) = reviewed.iter().find(|write| options.atomic && write.is_err()) {
+            return reviewed.iter().map(|_| Err(error.clone())).collect();
+        }
+        let mut admitted = Vec::with_capacity(reviewed.len());
+        let rejections: Vec<_> = reviewed.into_iter().map(|write| write.map(|write| admitted.push(write))).collect();
+        let mut results = self.perform_writes(admitted, options).await.into_iter();
+        let missing = || Err(ApiError::Unavailable("no response from the store".into()));
+        rejections.into_iter().map(|verdict| verdict.and_then(|()| results.next().unwrap_or_else(missing))).collect()
+    }
+}
