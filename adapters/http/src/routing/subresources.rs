@@ -10,6 +10,7 @@ use crate::service::{Call, ResponseFuture};
 use crate::wire::body::Body;
 use crate::wire::error::Failure;
 use http::{Method, Response};
+use steersman_application::client::ApiError;
 use steersman_domain::Kind;
 
 /// A subresource: a row of [`SUBRESOURCES`].
@@ -178,6 +179,7 @@ pub(crate) fn find(address: &Address, method: &Method) -> Result<&'static Subres
     match row {
         Some(row) if has_method(row.methods, method) => Ok(row),
         _ if is_listed(address) => Err(Failure::method_not_allowed()),
+        _ if address.wire.custom().is_some() => Err(ApiError::NotFound(address.partial_key()).into()),
         _ => Err(missing(address)),
     }
 }

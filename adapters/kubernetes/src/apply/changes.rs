@@ -21,10 +21,14 @@ impl Changes {
             return Changes::default();
         }
         let mut changes = Changes { written: FieldSet::leaf(old.is_none()), removed: FieldSet::leaf(new.is_none()) };
-        let layout = layout.deduce(&[old, new]);
         match layout {
             Layout::Quantity if amount(old).is_some_and(|old| Some(old) == amount(new)) => {}
-            Layout::Atomic | Layout::Quantity | Layout::Unknown => changes.written.is_member = new.is_some(),
+            Layout::Atomic | Layout::Quantity => changes.written.is_member = new.is_some(),
+            // An object can replace another type, and the other way round.
+            Layout::Unknown => {
+                changes.written.is_member |= new.is_some() && matches!(layout.deduce(&[old, new]), Layout::Atomic);
+                changes.compare_members(layout.deduce(&[]), old, new);
+            }
             Layout::Struct(_) | Layout::Map(_) => changes.compare_members(layout, old, new),
             Layout::List(_) => changes.compare_items(layout, old, new),
         }
