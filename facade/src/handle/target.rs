@@ -9,7 +9,7 @@ use steersman_domain::{Key, Kind, Object, Stored, Time};
 use steersman_kubernetes::custom::{Definition, Version, validate_definition};
 use steersman_kubernetes::schema::kind_of;
 use steersman_kubernetes::{
-    Gvk, apply_defaults, apply_defaults_over, check_fields, merge_patch, strategic_merge, unsupported_values,
+    Gvk, admission, apply_defaults, apply_defaults_over, check_fields, merge_patch, strategic_merge, unsupported_values,
 };
 
 /// The kind of a manifest.
@@ -120,6 +120,9 @@ impl Target {
             match stored {
                 Some(stored) => apply_defaults_over(gvk, stored, &mut value),
                 None => apply_defaults(gvk, &mut value),
+            }
+            if gvk.group == admission::GROUP {
+                refuse(admission::validate(&value))?;
             }
             return Ok(value);
         };

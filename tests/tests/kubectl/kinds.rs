@@ -22,6 +22,10 @@ fn apply_prunes_with_its_default_list_of_kinds() {
         k.ok(&["scale", "rc/a", "--replicas=1"]);
         k.wait_for(TIMEOUT, "rc/a", "{.status.readyReplicas}", "1");
         has(&k.ok(&["get", "rc", "--field-selector=status.replicas=1", "--output=wide"]), "a=b");
+        // The lists of older versions have beta kinds that Kubernetes has removed.
+        if k.minor() < 25 {
+            return;
+        }
         let pruned = k.ok_with(&args, ROLE);
         has(&pruned, "replicationcontroller/a pruned");
         has(&pruned, "ingress.networking.k8s.io/a pruned");

@@ -221,6 +221,9 @@ fn check_quota_usage(step: &Step<'_>) {
         for kind in Kind::ALL.iter().filter(|kind| is_counted(**kind, namespace)) {
             step.state.0.objects_in(*kind, namespace).for_each(|object| sum.enter(&charge(object)));
         }
+        for kind in step.state.0.dynamic_kinds() {
+            step.state.0.dynamic_in(&kind, namespace).for_each(|object| sum.enter(&charge(object)));
+        }
         assert_eq!((&ledger.pods, &ledger.others), (&sum.pods, &sum.others), "revision {at}: quotas of {namespace}");
         for quota in step.state.0.in_namespace::<ResourceQuota>(namespace) {
             assert_eq!(quota.status, sum.status(quota), "revision {at}: {}", quota.metadata.name);

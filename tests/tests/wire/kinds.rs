@@ -60,3 +60,16 @@ async fn invalid_changes_are_refused_at_their_fields() {
         assert_eq!(refused["details"]["causes"][0]["field"], field, "{refused}");
     }
 }
+
+#[tokio::test]
+async fn an_ingress_without_a_class_gets_the_default_one() {
+    let (env, group) = (TestEnv::new().await, "/apis/networking.k8s.io/v1");
+    let metadata = json!({"name": "main", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}});
+    let class = json!({"metadata": metadata, "spec": {"controller": "example.com/main"}});
+    env.post(&format!("{group}/ingressclasses"), &class).await.expect(201);
+    for (given, expected) in [(None, "main"), (Some("other"), "other")] {
+        let ingress = json!({"metadata": {"name": expected}, "spec": {"ingressClassName": given, "rules": [{}]}});
+        let created = env.post(&format!("{group}/namespaces/default/ingresses"), &ingress).await.expect(201);
+        assert_eq!(created["spec"]["ingressClassName"], expected);
+    }
+}

@@ -11,7 +11,9 @@ use crate::wire::managed_fields;
 use serde_json::Value;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
-use steersman_domain::dynamic::builtin::{API_SERVICE, CERTIFICATE_SIGNING_REQUEST, CUSTOM_RESOURCE_DEFINITION};
+use steersman_domain::dynamic::builtin::{
+    API_SERVICE, CERTIFICATE_SIGNING_REQUEST, CUSTOM_RESOURCE_DEFINITION, INGRESS,
+};
 use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::{Key, Object, Revision, Stored, names};
 use steersman_driver::api::{FieldTracker, TrackedUpdate};
@@ -116,7 +118,7 @@ impl Call<'_> {
         Ok(self.api().update_tracked(new, part, options, &Tracked).await)
     }
 
-    /// Completes and validates a definition, a custom object or a certificate request.
+    /// Completes and validates a dynamic object, as far as that needs more than the object itself.
     async fn prepare(&self, address: &Address, mut object: Object, old: Option<&Object>) -> Result<Object, Failure> {
         let errors = if let Some(version) = address.wire.custom_version() {
             let mut value = content(&object);
@@ -132,6 +134,8 @@ impl Call<'_> {
                 object = Dynamic::of(&object).map(|dynamic| dynamic.with_status(&status)).unwrap_or(object);
             }
             validate_definition(&content(&object), old.map(content).as_ref())
+        } else if address.wire.is(&INGRESS) && old.is_none() {
+            return self.with_default_class(object).await;
         } else if address.wire.is(&CERTIFICATE_SIGNING_REQUEST) {
             return self.admit_signing_request(address, &object, old).await;
         } else if address.wire.group == admission::GROUP && address.part() == Part::Main {

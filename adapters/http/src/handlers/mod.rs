@@ -16,6 +16,7 @@ pub(crate) mod exposition;
 pub(crate) mod forward;
 pub(crate) mod health;
 pub(crate) mod history;
+mod ingress;
 pub(crate) mod join;
 pub(crate) mod log;
 pub(crate) mod members;
