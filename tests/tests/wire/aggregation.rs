@@ -61,3 +61,13 @@ async fn a_missing_service_makes_the_group_unavailable() {
     assert_eq!(discovered(&env).await["freshness"], "Stale");
     assert!(env.get(FLOWERS).await.failure(503, "ServiceUnavailable").ends_with(r#"service "hook" not found"#));
 }
+
+#[tokio::test]
+async fn a_builtin_group_is_not_replaced() {
+    let env = TestEnv::new().await;
+    let spec = json!({"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 1,
+        "service": {"namespace": "default", "name": "hook"}, "insecureSkipTLSVerify": true});
+    let created = env.post(API_SERVICES, &json!({"metadata": {"name": "v1beta1.metrics.k8s.io"}, "spec": spec})).await;
+    assert!(created.warnings()[0].contains("Steersman serves metrics.k8s.io/v1beta1 itself"));
+    env.get("/apis/metrics.k8s.io/v1beta1/nodes").await.expect(200);
+}

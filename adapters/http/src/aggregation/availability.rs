@@ -70,8 +70,12 @@ impl ApiService {
     /// Checks a server and writes the result to its status.
     async fn check(&self, name: &str, api: &RemoteApi) -> Result<(), ApiError> {
         let timed_out = |_| Err(format!("no response within {} s", CHECK_TIMEOUT.as_secs()));
-        let found = tokio::time::timeout(CHECK_TIMEOUT, self.discover(api)).await.unwrap_or_else(timed_out);
+        let found = match api.is_builtin {
+            true => Ok(Value::Null),
+            false => tokio::time::timeout(CHECK_TIMEOUT, self.discover(api)).await.unwrap_or_else(timed_out),
+        };
         let (reason, message) = match &found {
+            Ok(_) if api.is_builtin => ("Local", "Local APIServices are always available"),
             Ok(_) => ("Passed", "all checks passed"),
             Err(error) if error.starts_with("no endpoints") => ("MissingEndpoints", error.as_str()),
             Err(error) if error.starts_with("service ") => ("ServiceNotFound", error.as_str()),

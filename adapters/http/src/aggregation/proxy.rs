@@ -32,7 +32,7 @@ impl Call<'_> {
         let apis = self.service.remote_apis().await?;
         let api = apis
             .values()
-            .find(|api| api.group == *group && api.version == *version)
+            .find(|api| api.group == *group && api.version == *version && !api.is_builtin)
             .ok_or_else(Failure::no_such_path)?;
         self.authorize_remote(group, rest).await?;
         self.send_on(api, body).await

@@ -2,6 +2,7 @@
 
 use crate::auth::pki::{Authority, Identity};
 use crate::informer::Informer;
+use crate::routing::resource::is_builtin;
 use crate::webhook::ClientConfig;
 use serde_json::Value;
 use std::sync::atomic::AtomicBool;
@@ -23,6 +24,8 @@ pub(crate) struct RemoteApi {
     pub(super) resources: Mutex<Option<Arc<Value>>>,
     /// The condition `Available`.
     pub(super) is_available: bool,
+    /// True if this server responds in its place.
+    pub(super) is_builtin: bool,
 }
 
 impl RemoteApi {
@@ -31,8 +34,9 @@ impl RemoteApi {
         let (spec, is_available) = (&object["spec"], object["status"]["conditions"][0]["status"] == "True");
         let mut config = ClientConfig::parse(spec).ok()?;
         config.trusted.take_if(|_| spec["insecureSkipTLSVerify"] == true);
-        let (group, version) = (spec["group"].as_str()?.into(), spec["version"].as_str()?.into());
-        Some(RemoteApi { group, version, config, resources: Mutex::default(), is_available })
+        let (group, version): (Str, Str) = (spec["group"].as_str()?.into(), spec["version"].as_str()?.into());
+        let is_builtin = is_builtin(&group, &version);
+        Some(RemoteApi { group, version, config, resources: Mutex::default(), is_available, is_builtin })
     }
 }
 

@@ -41,8 +41,8 @@ impl Call<'_> {
 
     async fn committed(&self, address: &Address, result: Result<Arc<Stored>, ApiError>) -> Committed {
         if address.wire.is(&API_SERVICE) {
-            // The first one starts the checks.
-            self.service.remote_apis().await?;
+            // The first one starts the checks. After an error, the next discovery does.
+            drop(self.service.remote_apis().await);
         }
         match result {
             Ok(stored) => self.service.present(&address.wire, stored).await.map(Ok),

@@ -40,6 +40,14 @@ pub(crate) static BUILTIN: LazyLock<Vec<Arc<Resource>>> = LazyLock::new(|| {
     with_path.map(|(index, wire)| Arc::new(Resource::of_builtin(index, wire))).collect()
 });
 
+/// Returns whether the server itself has a version of a group. That includes the APIs for metrics.
+pub(crate) fn is_builtin(group: &str, version: &str) -> bool {
+    matches!(
+        (group, version),
+        ("metrics.k8s.io" | "external.metrics.k8s.io", "v1beta1") | ("custom.metrics.k8s.io", "v1beta1" | "v1beta2")
+    ) || KINDS.iter().any(|wire| wire.group == group && wire.version == version)
+}
+
 impl Resource {
     fn of_builtin(index: usize, wire: &'static WireKind) -> Resource {
         let typed = if wire.group == "events.k8s.io" { Some(Kind::Event) } else { Kind::find(wire.group, wire.kind) };

@@ -1,6 +1,7 @@
 //! Decodes request bodies to objects: JSON, YAML and protobuf, field validation, defaults, and
 //! warnings about fields that have no effect here.
 
+use crate::routing::resource::is_builtin;
 use crate::routing::route::{Address, Representation};
 use crate::service::Call;
 use crate::wire::body::Body;
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_application::client::Client as _;
-use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
+use steersman_domain::dynamic::builtin::{API_SERVICE, CUSTOM_RESOURCE_DEFINITION};
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_domain::{Kind, Object, Stored};
 use steersman_kubernetes::check::{ProblemKind, unite_problems};
@@ -145,6 +146,11 @@ impl Call<'_> {
         if address.subresource.is_empty() {
             let found = self.api().warnings(new, old.map(|old| &old.object));
             self.warnings.extend(found.into_iter().take(MAX_WARNINGS));
+        }
+        let (version, group) = new.meta().name.split_once('.').unwrap_or_default();
+        if old.is_none() && address.wire.is(&API_SERVICE) && is_builtin(group, version) {
+            self.warnings
+                .push(format!("Steersman serves {group}/{version} itself, so this APIService gets no requests"));
         }
     }
 
