@@ -20,5 +20,6 @@ mod pods;
 mod responses;
 mod revisions;
 mod stored;
+mod support;
 mod tls_server;
 mod watches;

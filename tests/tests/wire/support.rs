@@ -1,0 +1,79 @@
+//! Generates the table of kinds in `docs/support.md` from what the server does.
+
+use crate::fixture::TestEnv;
+use http::{Method, header};
+use serde_json::Value;
+use steersman_tests::tree::root;
+
+const START: &str = "support_page -->\n";
+const END: &str = "\n<!-- end of the generated part -->";
+
+fn items<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> {
+    value[field].as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Tries the verbs of a resource on a missing object, and returns its cell.
+async fn describe(env: &TestEnv, base: &str, resource: &Value) -> String {
+    let namespace = if resource["scope"] == "Namespaced" { "/namespaces/default" } else { "" };
+    let collection = format!("{base}{namespace}/{}", text(&resource["resource"]));
+    let verbs: Vec<&str> = items(resource, "verbs").map(text).collect();
+    for verb in &verbs {
+        let (method, path, expected) = match *verb {
+            "list" => (Method::GET, "", 200),
+            "watch" => (Method::GET, "?watch=true", 200),
+            "deletecollection" => (Method::DELETE, "?labelSelector=missing", 200),
+            "get" => (Method::GET, "/missing", 404),
+            "delete" => (Method::DELETE, "/missing", 404),
+            "patch" => (Method::PATCH, "/missing", 404),
+            // The empty body is rejected.
+            "update" => (Method::PUT, "/missing", 400),
+            _ => (Method::POST, "", 400),
+        };
+        let mut request = env.request(method, &format!("{collection}{path}"));
+        if *verb == "patch" {
+            request = request.body("application/merge-patch+json", "{}");
+        }
+        assert_eq!(request.open().await.status(), expected, "{verb} {collection}");
+    }
+    let mut notes: Vec<String> =
+        items(resource, "subresources").map(|s| format!("`/{}`", text(&s["subresource"]))).collect();
+    match verbs.len() {
+        8 => {}
+        7 if !verbs.contains(&"deletecollection") => notes.insert(0, "no deletecollection".into()),
+        _ => notes.insert(0, verbs.join(", ")),
+    }
+    let kind = text(&resource["responseKind"]["kind"]);
+    if notes.is_empty() { kind.into() } else { format!("{kind} ({})", notes.join(", ")) }
+}
+
+#[tokio::test]
+async fn the_support_page_lists_the_served_kinds() {
+    let (env, mut table) = (
+        TestEnv::new().await,
+        String::from("\n| API version | Kinds, with their verbs and subresources |\n|---|---|\n"),
+    );
+    let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+    for prefix in ["/api", "/apis"] {
+        let groups = env.request(Method::GET, prefix).header(header::ACCEPT, accept).send().await.expect(200);
+        for (group, version) in items(&groups, "items").flat_map(|g| items(g, "versions").map(move |v| (g, v))) {
+            let name = format!("{}/{}", text(&group["metadata"]["name"]), text(&version["version"]));
+            let (name, mut cells) = (name.trim_start_matches('/'), Vec::new());
+            for resource in items(version, "resources") {
+                cells.push(describe(&env, &format!("{prefix}/{name}"), resource).await);
+            }
+            cells.sort();
+            table.extend((!cells.is_empty()).then(|| format!("| `{name}` | {} |\n", cells.join(", "))));
+        }
+    }
+    let path = root().join("docs/support.md");
+    let page = std::fs::read_to_string(&path).expect("the page exists");
+    let range = page.find(START).expect("a start mark") + START.len()..page.find(END).expect("an end mark");
+    if std::env::var_os("REWRITE").is_some() {
+        return std::fs::write(path, [&page[..range.start], &table, &page[range.end..]].concat()).expect("writable");
+    }
+    assert_eq!(page[range], table, "run this test with REWRITE=1");
+}
