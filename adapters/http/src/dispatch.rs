@@ -167,7 +167,7 @@ impl Call<'_> {
     }
 
     /// Handles a request for an object, a collection or a subresource.
-    async fn object_or_subresource(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+    async fn object_or_subresource(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let verb = verb(self.method, address.name.is_some(), self.query.flag("watch")?);
         self.authorize(verb, address).await?;
         self.warnings.extend(address.wire.deprecation());
@@ -178,16 +178,17 @@ impl Call<'_> {
             return self.object_or_collection(address, body).await;
         }
         let subresource = subresources::find(address, self.method)?;
-        self.admit_connect(address).await?;
         (subresource.handler)(self, address, body).await
     }
 
     /// Handles a request that reaches into a pod.
-    async fn connect(self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
+    async fn connect(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         // A WebSocket starts with GET, but allows as much as a POST.
         let verb = if address.subresource == "proxy" { verb(self.method, true, false) } else { "create" };
         self.authorize(verb, address).await?;
-        (subresources::find(address, self.method)?.handler)(self, address, body).await
+        let subresource = subresources::find(address, self.method)?;
+        self.admit_connect(address).await?;
+        (subresource.handler)(self, address, body).await
     }
 
     /// Handles a request for an object or a collection, without a subresource.

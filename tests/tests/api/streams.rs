@@ -273,6 +273,26 @@ async fn viewers_nodes_and_forwarding_sites_reach_into_no_pod() {
 }
 
 #[tokio::test]
+async fn admission_sees_the_command_and_the_path() {
+    let served = with_pod().await;
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CONNECT"], "resources": ["pods/exec", "pods/proxy"]});
+    let expression = "request.subResource == 'exec' ? object.command[0] != 'sh' : object.path != '/admin'";
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": expression}]});
+    let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
+    for (plural, spec) in [("validatingadmissionpolicies", policy), ("validatingadmissionpolicybindings", binding)] {
+        let path = format!("/apis/admissionregistration.k8s.io/v1/{plural}");
+        let created = served.env.request("POST", &path, json!({"metadata": {"name": "p"}, "spec": spec})).await;
+        assert_eq!(created.code, 201, "{created:?}");
+    }
+    for (path, is_denied) in
+        [("exec?command=sh", true), ("exec?command=ls", false), ("proxy/%61dmin", true), ("proxy/other", false)]
+    {
+        let response = served.env.request("GET", &format!("{POD}/{path}"), Value::Null).await;
+        assert_eq!(response.json()["message"].to_string().contains("denied request"), is_denied, "{response:?}");
+    }
+}
+
+#[tokio::test]
 async fn the_proxy_keeps_credentials_from_the_pod() {
     let served = with_pod().await;
     connect_agent(&served, FakeAgent::default()).await;

@@ -4,10 +4,12 @@ use crate::admission::local::{AdmittedClient, outcome};
 use crate::admission::review::{Request, Review, without_empty};
 use crate::admission::versions::encode;
 use crate::handlers::commit::{Committed, MODIFIED};
+use crate::handlers::proxy::path_below_proxy;
 use crate::handlers::scale::{rescaled, scale_of};
 use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::error::Failure;
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Selection, WriteOptions};
@@ -216,12 +218,9 @@ impl Call<'_> {
         self.admit_payload(review, object).await
     }
 
-    /// Admits a request that opens a stream. Others pass.
+    /// Admits a request that reaches into a pod.
     pub(crate) async fn admit_connect(&mut self, address: &Address) -> Result<(), Failure> {
-        let (subresource, path) = address.subresource.split_once('/').unwrap_or((&address.subresource, ""));
-        if !matches!(subresource, "exec" | "attach" | "portforward" | "proxy") {
-            return Ok(());
-        }
+        let path = percent_decode_str(path_below_proxy(self.uri).unwrap_or_default()).decode_utf8_lossy();
         let options = WriteOptions { user: (*self.user.name).into(), ..WriteOptions::default() };
         let review = self.start_review(self.request(address, Operation::Connect, &options)).await?;
         let all = |name: &'static str| {
@@ -230,7 +229,7 @@ impl Call<'_> {
         };
         let flag = |name| self.query.flag(name).ok().filter(|is_set| *is_set);
         let ports: Vec<u16> = all("ports").collect::<Vec<_>>().join(",").split(',').flat_map(str::parse).collect();
-        let object = match subresource {
+        let object = match address.subresource.as_str() {
             "proxy" => json!({"path": format!("/{path}")}),
             "portforward" => json!({"ports": ports}),
             _ => json!({"stdin": flag("stdin"), "stdout": flag("stdout"), "stderr": flag("stderr"), "tty": flag("tty"),

@@ -43,6 +43,11 @@ impl<'a> Target<'a> {
     }
 }
 
+/// Returns what follows `/proxy/` in a path, as the client has encoded it.
+pub(super) fn path_below_proxy(uri: &Uri) -> Option<&str> {
+    uri.path().trim_start_matches('/').splitn(PREFIX_SEGMENTS + 1, '/').nth(PREFIX_SEGMENTS)
+}
+
 fn unavailable(message: String) -> Failure {
     Failure::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
 }
@@ -77,7 +82,7 @@ impl Call<'_> {
         };
         let ip: IpAddr = pod.status.pod_ip.parse().map_err(|_| Failure::bad_request("address not allowed"))?;
         let path = self.uri.path();
-        let rest = path.trim_start_matches('/').splitn(PREFIX_SEGMENTS + 1, '/').nth(PREFIX_SEGMENTS);
+        let rest = path_below_proxy(self.uri);
         let prefix = path[..path.len() - rest.map_or(0, str::len)].trim_end_matches('/');
         let query = self.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         let is_page = matches!(*self.method, Method::GET | Method::HEAD) && !self.headers.contains_key(header::UPGRADE);
