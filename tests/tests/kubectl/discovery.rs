@@ -26,7 +26,6 @@ fn api_versions_name_every_served_group() {
             "events.k8s.io/v1",
             "node.k8s.io/v1",
             "policy/v1",
-            "policy/v1beta1",
         ] {
             assert!(versions.lines().any(|line| line == version), "no {version} in:\n{versions}");
         }

@@ -89,6 +89,18 @@ async fn aggregated_discovery_is_served() {
     }
 }
 
+/// With an empty version in a group, `helm install --wait` never watches the kinds of the others.
+#[tokio::test]
+async fn aggregated_discovery_omits_the_version_for_old_evictions() {
+    let env = TestEnv::new().await;
+    let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+    let list = env.request(Method::GET, "/apis").header(header::ACCEPT, accept).send().await.expect(200);
+    let policy = list["items"].as_array().into_iter().flatten().find(|group| group["metadata"]["name"] == "policy");
+    let versions = policy.expect("the group")["versions"].as_array().into_iter().flatten();
+    assert_eq!(versions.map(|version| &version["version"]).collect::<Vec<_>>(), ["v1"]);
+    assert_eq!(env.get("/apis/policy").await.expect(200)["versions"][1]["version"], "v1beta1");
+}
+
 #[tokio::test]
 async fn schemas_are_given_in_the_forms_that_clients_ask_for() {
     let env = TestEnv::new().await;

@@ -127,9 +127,13 @@ impl Group {
         json!({"name": self.name, "preferredVersion": versions.first(), "versions": versions})
     }
 
-    /// Returns an `APIGroupDiscovery`.
+    /// Returns an `APIGroupDiscovery`. It omits an empty version beside others, such as the
+    /// `policy/v1beta1` that kubectl 1.20 needs: controller-runtime would reject the whole group.
     pub(super) fn aggregated(&self) -> Value {
-        let versions = self.versions.iter().map(|(name, resources)| {
+        let has_resources = self.versions.iter().any(|(_, resources)| !resources.is_empty());
+        let is_listed =
+            |name: &Str, resources: &[Listed]| !has_resources || !resources.is_empty() || self.stale.contains(name);
+        let versions = self.versions.iter().filter(|(name, resources)| is_listed(name, resources)).map(|(name, resources)| {
             json!({"version": name, "freshness": if self.stale.contains(name) { "Stale" } else { "Current" }, "resources": resources.iter().map(Listed::aggregated).collect::<Value>()})
         });
         json!({"metadata": {"name": self.name, "creationTimestamp": null}, "versions": versions.collect::<Value>()})
