@@ -1,7 +1,6 @@
 //! Subresources of pods.
 
 use crate::fixture::{PODS, TestEnv, node, pod};
-use http::Method;
 use serde_json::json;
 
 async fn bound() -> TestEnv {
