@@ -16,7 +16,7 @@ fn addresses(state: &State, name: &str) -> usize {
 }
 
 fn reason(state: &State, name: &str) -> Value {
-    state.json(&key(Kind::Service, name))["status"]["conditions"][0]["reason"].take()
+    state.json(&key(Kind::Service, name))["status"]["conditions"][0]["reason"].clone()
 }
 
 #[test]
