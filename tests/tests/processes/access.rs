@@ -38,10 +38,14 @@ fn with_robot(up: &SteerUp) -> Kubectl {
 fn kubectl_in_a_pod_has_the_roles_of_its_account_on_local_and_joined_nodes() {
     let up = SteerUp::start_with(Options::with(&["--default-runtime", "process", "--node-name", "near"]));
     let (k, _far) = (with_robot(&up), Agent::join(&up, "far"));
-    let script = "$KUBECTL get serviceaccount robot -o name; $KUBECTL auth can-i list secrets";
+    // Without credentials, kubectl would try a default address.
+    let script = format!(
+        "test -s {CREDENTIALS}/token -o -s \"$KUBECONFIG\" || exit; \
+         $KUBECTL get serviceaccount robot -o name; $KUBECTL auth can-i list secrets"
+    );
     for node in ["near", "far"] {
         let more = json!({"nodeSelector": {"kubernetes.io/hostname": node}});
-        assert_eq!(run(&k, node, script, &more), "serviceaccount/robot\nno");
+        assert_eq!(run(&k, node, &script, &more), "serviceaccount/robot\nno");
     }
     let script = format!("test -s {CREDENTIALS}/token || echo none$KUBECONFIG");
     assert_eq!(run(&k, "without", &script, &json!({"automountServiceAccountToken": false})), "none");

@@ -10,6 +10,7 @@ use crate::process::identity;
 use crate::process::layout;
 use crate::process::record::VolumeFile;
 use crate::process::wire::{Launch, MountPoint};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::Ordering;
 use steersman_domain::ports::{
@@ -157,9 +158,7 @@ fn mounts(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<MountPoi
         let is_credentials = mount.volume == CREDENTIALS_VOLUME;
         if inner.privileges.can_mount() {
             if is_credentials {
-                // An empty directory on the host. Without it, the shim would replace `/run` in every
-                // container, which would then miss the sockets that the host creates later.
-                let _read_only = std::fs::create_dir_all(&mount.path);
+                create_on_host(&mount.path);
             }
             found.push(MountPoint {
                 source,
@@ -176,6 +175,16 @@ fn mounts(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<MountPoi
         found.extend(resolver_mounts(pod, spec));
     }
     Ok(found)
+}
+
+/// Creates an empty mount point that every user can reach, if the host allows it. Without it, the
+/// shim would replace `/run` in every container, which would then miss the host's later sockets.
+fn create_on_host(path: &Path) {
+    let missing: Vec<&Path> = path.ancestors().take_while(|dir| !dir.exists()).collect();
+    for dir in missing.into_iter().rev() {
+        let open = std::fs::Permissions::from_mode(0o755);
+        let _read_only = std::fs::create_dir(dir).and_then(|()| std::fs::set_permissions(dir, open));
+    }
 }
 
 /// Returns the mounts of the pod's `/etc/hosts` and `/etc/resolv.conf`, unless the pod mounts its

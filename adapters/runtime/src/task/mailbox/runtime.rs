@@ -245,6 +245,10 @@ impl Runtime for MailboxRuntime {
         self.0.inner.handler()
     }
 
+    fn accepts_credentials(&self) -> bool {
+        self.0.inner.accepts_credentials()
+    }
+
     async fn conditions(&self) -> Vec<Condition> {
         self.0.inner.conditions().await
     }
