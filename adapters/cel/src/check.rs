@@ -6,6 +6,7 @@
 mod calls;
 mod loops;
 
+use crate::library::Function;
 use crate::parse::Parsed;
 use crate::pattern::Patterns;
 use crate::text;
@@ -96,11 +97,10 @@ impl<'s> Checker<'_, 's> {
         let typed = match &expression.expr {
             Expr::Literal(value) => Ok(literal(value)),
             Expr::Ident(name) => self.name(name.trim_start_matches('.')).map_or_else(|| undeclared(id, name), Ok),
-            Expr::Select(select) => match self.namespace(expression).and_then(|name| self.name(&name)) {
-                Some(typed) => Ok(typed),
-                None if select.test => self.select(id, &select.operand, &select.field, Access::Presence),
-                None => self.select(id, &select.operand, &select.field, Access::Value),
-            },
+            Expr::Select(select) => {
+                let access = if select.test { Access::Presence } else { Access::Value };
+                self.select(id, &select.operand, &select.field, access)
+            }
             Expr::List(list) => self.list(list),
             Expr::Map(map) => self.map(&map.entries),
             Expr::Struct(object) => match object.type_name.split('.').next() {
@@ -143,6 +143,15 @@ impl<'s> Checker<'_, 's> {
     }
 
     fn select(&mut self, id: u64, operand: &IdedExpr, field: &str, access: Access) -> Typed<'s> {
+        // A declared name with a dot, such as `variables.replicas`, is always present.
+        if let Some((node, found)) = self.namespace(operand).and_then(|prefix| self.name(&format!("{prefix}.{field}")))
+        {
+            return Ok(match (access, Function::named("optional.of")) {
+                (Access::Presence, _) => (Node::Bool(true), Type::BOOL),
+                (Access::Optional, Some(wrap)) => (Node::Call(wrap, vec![node]), found.optional()),
+                _ => (node, found),
+            });
+        }
         let (operand, container) = self.expression(operand)?;
         let found = container.field(field).or_else(|message| reject(id, message))?;
         let (result, inner) = match (access, &container) {

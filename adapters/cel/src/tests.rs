@@ -1,5 +1,6 @@
 //! Tests of the language and of rules, through the public interface.
 
+mod admission;
 mod language;
 mod limits;
 mod rules;

@@ -31,7 +31,7 @@ async fn a_violation_is_denied_with_its_message() {
             {"name": "unused", "expression": "object.missing"},
             {"name": "excess", "expression": "variables.replicas - 2"}],
         "matchConditions": [{"name": "writes", "expression": "request.operation != 'DELETE'"}],
-        "validations": [{"expression": "variables.excess <= 0 && (true || variables.unused)",
+        "validations": [{"expression": "has(variables.excess) && variables.excess <= 0 && (true || variables.unused)",
             "messageExpression": "'%d too many in %s'.format([variables.excess, namespaceObject.metadata.name])"}]});
     bind(&env, VALIDATING, "deployments", policy, deny()).await;
     let expected = "deployments.apps \"web\" is forbidden: ValidatingAdmissionPolicy 'p' with binding 'b' denied request: \
