@@ -7,6 +7,9 @@ use crate::schema::{Base, Field, Shape, TypeId, schema};
 use serde_json::{Map, Value};
 use steersman_domain::Quantity;
 
+/// Active fields that the domain types keep as raw JSON.
+const UNTYPED_FIELDS: [&str; 5] = ["ephemeralContainers", "externalName", "stdin", "stdinOnce", "tty"];
+
 /// Converts an object of a type to its canonical form. Values of the wrong type stay unchanged.
 /// `is_typed` is true if a domain type reads the object, and drops the zeros of active fields.
 pub(crate) fn canonicalize(id: TypeId, value: &mut Value, is_typed: bool) {
@@ -45,7 +48,8 @@ fn is_omittable(field: &Field, value: &Value, is_typed: bool) -> bool {
     if !is_typed && (value.is_null() || value.as_array().is_some_and(Vec::is_empty)) {
         return true;
     }
-    if field.acted && is_typed || field.required || field.pointer || field.default.is_some() {
+    let is_dropped_later = field.acted && is_typed && !UNTYPED_FIELDS.contains(&field.name);
+    if is_dropped_later || field.required || field.pointer || field.default.is_some() {
         return false;
     }
     match value {
