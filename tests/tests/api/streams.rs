@@ -187,6 +187,9 @@ async fn exec_speaks_the_channel_protocols() {
     let mut text = Socket::open(&served, exec, &["v4.base64.channel.k8s.io"]).await;
     text.send(b"0aGk=").await;
     assert_eq!([text.message().await, text.message().await], [Message::text("1"), Message::text("1aGk=")]);
+
+    served.env.service.stop();
+    assert_eq!(v4.status().await["status"], "Failure", "an interrupted command must not look successful");
 }
 
 #[tokio::test]

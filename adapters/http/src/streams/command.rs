@@ -146,6 +146,8 @@ impl Command {
         tokio::select! {
             () = to_pod => None,
             outcome = from_pod => Some(outcome),
+            // Without a result, a SPDY client would report success.
+            () = dialer.server_stops() => Some(Err("the server is stopping".to_owned())),
         }
     }
 }

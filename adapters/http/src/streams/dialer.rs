@@ -37,6 +37,11 @@ impl Dialer {
         &self.key.name
     }
 
+    /// Returns when the server begins to stop.
+    pub(crate) async fn server_stops(&self) {
+        let _stopped = self.service.stopping().wait_for(|stop| *stop).await.is_ok();
+    }
+
     pub(crate) async fn open(&self, target: StreamTarget) -> Result<PodStream, ApiError> {
         let request = StreamRequest { pod: self.uid.clone(), target };
         let (unavailable, peers) =

@@ -32,6 +32,8 @@ const READ_BYTES: usize = 32 * 1024;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time in which a session may deliver the last input of a client that has left.
 const LAST_INPUT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time in which a session may report that the server stops.
+const STOP_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Timeout for a client to read the last output and close. Closing first could discard that output.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -113,9 +115,13 @@ impl<'a> Upgrade<'a> {
             let _permit = permit;
             let Ok(connection) = connection.await else { return };
             let (reader, writer) = split(TokioIo::new(connection), transport, protocol.contains("base64")).await;
+            let stopped = async {
+                let _stopped = stopping.wait_for(|stop| *stop).await.is_ok();
+                tokio::time::sleep(STOP_GRACE_PERIOD).await;
+            };
             tokio::select! {
                 () = Box::pin(run(reader, writer, session)) => {}
-                _ = stopping.wait_for(|stop| *stop) => {}
+                () = stopped => {}
             }
         });
         let mut response = Response::new(Body::empty());
