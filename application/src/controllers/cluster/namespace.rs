@@ -163,6 +163,7 @@ fn conditions(content: &Content, now: Time) -> [Condition; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::DeleteOptions;
     use crate::controllers::garbage::cluster::{Cluster, running_pod};
     use steersman_domain::meta::condition;
     use steersman_domain::{ConfigMap, Pod, Secret};
