@@ -12,17 +12,20 @@ use steersman_domain::{Revision, Stored, Str};
 use steersman_driver::api::{Api, PageQuery};
 use tokio::sync::Mutex;
 
+/// Namespace and name of an object.
+pub(crate) type Name = (Str, Str);
+
 /// Parsed objects by namespace and name.
-pub(crate) type Objects<T> = BTreeMap<(Str, Str), Arc<T>>;
+pub(crate) type Objects<T> = BTreeMap<Name, Arc<T>>;
 
 /// A collection of parsed objects that is updated one object at a time.
 pub(crate) trait Index<T>: Clone + Default {
     /// Replaces or removes the object with a namespace and name.
-    fn set(&mut self, name: (Str, Str), object: Option<Arc<T>>);
+    fn set(&mut self, name: Name, object: Option<Arc<T>>);
 }
 
 impl<T> Index<T> for Objects<T> {
-    fn set(&mut self, name: (Str, Str), object: Option<Arc<T>>) {
+    fn set(&mut self, name: Name, object: Option<Arc<T>>) {
         match object {
             Some(object) => self.insert(name, object),
             None => self.remove(&name),
@@ -90,7 +93,7 @@ impl<T, I: Index<T>> Informer<T, I> {
     }
 }
 
-fn name_of(stored: &Stored) -> (Str, Str) {
+fn name_of(stored: &Stored) -> Name {
     let meta = stored.object.meta();
     (meta.namespace.clone(), meta.name.clone())
 }

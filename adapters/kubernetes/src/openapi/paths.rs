@@ -274,7 +274,9 @@ fn operation_id(operation: &Operation<'_>, path: &str) -> String {
     let parts = path.split('/').filter(|p| !p.is_empty() && !p.starts_with('{') && *p != "apis");
     let parts = parts.map(|p| p.replace(['.', '-'], "_")).collect::<Vec<_>>().join("_");
     let suffix = if path.ends_with("{name}") || path.contains("{name}/") { "_one" } else { "" };
-    format!("{}_{parts}{suffix}", operation.action)
+    // A connection is opened with several methods.
+    let method = if operation.action == "connect" { format!("_{}", operation.method) } else { String::new() };
+    format!("{}{method}_{parts}{suffix}", operation.action)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! of its groups, and a change of a binding updates only the entries of its subjects.
 
 use super::rule::nullable;
-use crate::informer::{Index, Objects};
+use crate::informer::{Index, Name, Objects};
 use serde::Deserialize;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ impl Bindings {
 }
 
 impl Index<Binding> for Bindings {
-    fn set(&mut self, name: (Str, Str), binding: Option<Arc<Binding>>) {
+    fn set(&mut self, name: Name, binding: Option<Arc<Binding>>) {
         if let Some(old) = self.all.remove(&name) {
             for (kind, subject) in old.subjects(&name.0) {
                 let subjects = &mut self.by_subject[kind as usize];
