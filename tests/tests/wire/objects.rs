@@ -106,6 +106,14 @@ async fn a_dry_run_stores_nothing() {
 }
 
 #[tokio::test]
+async fn only_a_dry_run_creates_a_copy_with_its_resource_version() {
+    let env = TestEnv::new().await;
+    let copy = json!({"metadata": {"name": "copy", "resourceVersion": "5"}});
+    env.post(&format!("{CONFIG_MAPS}?dryRun=All"), &copy).await.expect(201);
+    env.post(CONFIG_MAPS, &copy).await.failure(400, "BadRequest");
+}
+
+#[tokio::test]
 async fn a_collection_is_deleted_by_selector() {
     let env = TestEnv::new().await;
     for (name, app) in [("a", "x"), ("b", "y"), ("c", "x")] {

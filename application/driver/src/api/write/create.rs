@@ -108,7 +108,8 @@ impl WriteBatch<'_> {
         let kind = key.kind_names().kind;
         let (api, now) = (self.api, self.now);
         let meta = object.meta_mut();
-        if meta.resource_version.0 != 0 {
+        // In Kubernetes the store makes this check, and a dry run does not reach it.
+        if meta.resource_version.0 != 0 && !self.dry_run {
             return Err(ApiError::BadRequest("resourceVersion should not be set on objects to be created".into()));
         }
         let namespaced = match key.is_dynamic() {
