@@ -22,8 +22,10 @@ pub(crate) struct TlsServer {
     task: JoinHandle<()>,
 }
 
+type RespondFn = dyn Fn(&Parts, Value) -> Value + Send + Sync;
+
 #[derive(Clone)]
-struct Respond(Arc<dyn Fn(&Parts, Value) -> Value + Send + Sync>);
+struct Respond(Arc<RespondFn>);
 
 impl Handler for Respond {
     type Body = Body;
