@@ -12,7 +12,7 @@ pub const USER_PREFIX: &str = "system:serviceaccount:";
 /// Lifetime of a token whose request names none.
 pub const DEFAULT_LIFETIME: Duration = Duration::from_secs(3600);
 /// Requested lifetime of the token that every pod gets. As in Kubernetes, such a token is valid for
-/// [`EXTENDED_LIFETIME`], since some programs read the file only once. It still ends with its pod.
+/// a year, since some programs read the file only once. It still ends with its pod.
 pub const POD_LIFETIME: Duration = Duration::from_secs(3607);
 const EXTENDED_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
