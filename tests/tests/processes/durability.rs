@@ -130,7 +130,11 @@ pub(crate) async fn check_durability(backend: Backend, within: &Path, crashes: u
             |writer| write(client_now.clone(), format!("c{number}-{writer}"), results.clone(), ended.subscribe());
         let writers: Vec<_> = (0..WRITERS).map(|writer| tokio::spawn(write(writer))).collect();
         let count = || results.load(Ordering::Relaxed);
-        until(TIMEOUT, "there are enough answers", || count() >= ACKS_PER_CRASH, || count().to_string());
+        // The deadline is for progress: the rate depends on the load of the machine.
+        while count() < ACKS_PER_CRASH {
+            let before = count();
+            until(TIMEOUT, "writes are acknowledged", || count() > before, || before.to_string());
+        }
         let data = up.data();
         end(&mut up);
         ended.send_replace(true);
