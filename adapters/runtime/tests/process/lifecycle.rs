@@ -204,8 +204,9 @@ async fn commands_run_beside_a_container() {
     assert!(text.contains("blue\n") && text.contains("oh\n"), "{text}");
     let much = exec("head -c 100000 /dev/zero", TIMEOUT).await.unwrap();
     assert_eq!((much.exit_code, much.output.len()), (0, 10 * 1024));
-    let late = exec("echo $$ > late.pid; sleep 300", Duration::from_millis(100)).await;
-    assert!(matches!(&late, Err(RuntimeError::Unavailable(m)) if m.contains("100 ms")), "{late:?}");
+    // Long enough for the shell to start in an emulated machine.
+    let late = exec("echo $$ > late.pid; sleep 300", Duration::from_secs(2)).await;
+    assert!(matches!(&late, Err(RuntimeError::Unavailable(m)) if m.contains("2000 ms")), "{late:?}");
     let pid = exec("cat late.pid", TIMEOUT).await.unwrap().output;
     let pid: u32 = String::from_utf8(pid).unwrap().trim().parse().unwrap();
     until("the end of a late command", || async { if is_running(pid) { Err(pid.to_string()) } else { Ok(()) } }).await;
