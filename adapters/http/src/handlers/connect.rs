@@ -24,7 +24,7 @@ use steersman_driver::api::streams::container_of;
 pub struct WithoutStreams;
 
 impl Call<'_> {
-    /// Returns an error if the request may not reach into pods, whoever its user is.
+    /// Returns an error if the request may not reach into pods, regardless of its user.
     pub(super) fn check_streams_allowed(&self) -> Result<(), Failure> {
         match self.extensions.get::<WithoutStreams>() {
             Some(_) => Err(Failure::forbidden("this site opens no connections to pods: use the API server's address")),
