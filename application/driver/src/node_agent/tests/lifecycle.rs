@@ -81,6 +81,27 @@ async fn terminating_pod_is_still_probed_for_readiness() {
 }
 
 #[tokio::test]
+async fn each_container_is_stopped_with_its_own_grace() {
+    let life = SimulatedLife {
+        ends_in: Duration::from_secs(1000),
+        unwell_after: Some(Duration::from_secs(1)),
+        ..SimulatedLife::default()
+    };
+    let fixture = AgentFixture::new(move |_| life);
+    let container = |name: &str, period: u32, grace: u32| {
+        let probe = format!(r#""periodSeconds":{period},"failureThreshold":1,"terminationGracePeriodSeconds":{grace}"#);
+        format!(r#"{{"name":"{name}","livenessProbe":{{"exec":{{"command":["x"]}},{probe}}}}}"#)
+    };
+    fixture.create_pod("p", &format!(r#"{{"containers":[{},{}]}}"#, container("a", 1, 100), container("b", 5, 50)));
+    fixture.until("p", |p| p.is_ready()).await;
+    for _ in 0..12 {
+        fixture.advance(Duration::from_secs(1)).await;
+    }
+    let stops: Vec<_> = fixture.journal.lines().into_iter().filter(|line| line.starts_with("stop ")).collect();
+    assert_eq!(stops, ["stop a 100s", "stop b 50s"]);
+}
+
+#[tokio::test]
 async fn a_second_delete_shortens_the_grace() {
     let fixture =
         AgentFixture::new(|_| SimulatedLife { ends_in: Duration::from_secs(1000), ..SimulatedLife::default() });

@@ -44,8 +44,8 @@ pub(super) struct Worker {
     effects: BTreeMap<Effect, SpawnHandle>,
     /// State of the credentials for the API, if the pod can have any.
     credentials: Option<CredentialsReady>,
-    /// Time at which stopping containers are killed.
-    deadline: watch::Sender<Time>,
+    /// Time at which each stopping container is killed.
+    kill_times: BTreeMap<Str, watch::Sender<Time>>,
     /// The newest status, written or queued.
     status: PodStatus,
     /// True if the pod was removed from the proxies because a process died.
@@ -68,7 +68,6 @@ const OVERWRITE_INTERVAL: Duration = Duration::from_secs(5);
 impl Worker {
     pub(super) fn new(shared: Arc<Shared>, inbox: Arc<Inbox>, pod: Arc<Pod>, state: PodRuntimeState) -> Self {
         let status = pod.status.clone();
-        let deadline = watch::Sender::new(Time::default());
         let clocks = (shared.clock.now(), shared.clock.monotonic());
         Worker {
             shared,
@@ -77,7 +76,7 @@ impl Worker {
             state,
             effects: BTreeMap::new(),
             credentials: None,
-            deadline,
+            kill_times: BTreeMap::new(),
             status,
             endpoint_down: false,
             overwrite_at: None,
@@ -118,7 +117,9 @@ impl Worker {
         let jump = now.micros().saturating_sub(before.after(monotonic.saturating_sub(since)).micros());
         if jump.saturating_abs() > CLOCK_CHANGE_THRESHOLD_MICROS {
             self.state.shift(jump);
-            self.set_deadline();
+            for time in self.kill_times.values() {
+                time.send_modify(|time| *time = Time::from_micros(time.micros().saturating_add(jump)));
+            }
         }
         self.clocks = (now, monotonic);
         now
@@ -168,7 +169,7 @@ impl Worker {
         if shorter && self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Deleted) {
             let now = self.shared.clock.now();
             self.state.shorten(now.after(grace), now);
-            self.set_deadline();
+            self.limit_kill_times();
         }
     }
 
@@ -187,7 +188,7 @@ impl Worker {
         }
         let before = subject.as_ref().and_then(|name| self.state.run(name)).cloned();
         self.state.observe(&self.pod, observation, now);
-        self.set_deadline();
+        self.limit_kill_times();
         if let Some(name) = &subject {
             self.stop_probes(name, &ProbeKind::ALL);
             self.effects.remove(&Effect::Ports(name.clone()));
@@ -205,9 +206,11 @@ impl Worker {
         }
     }
 
-    fn set_deadline(&self) {
-        if let Some(kill) = self.state.kill_at() {
-            self.deadline.send_if_modified(|deadline| std::mem::replace(deadline, kill) != kill);
+    /// Ends the grace period of every stopping container no later than that of the pod.
+    fn limit_kill_times(&self) {
+        let Some(limit) = self.state.kill_at() else { return };
+        for time in self.kill_times.values().filter(|time| *time.borrow() > limit) {
+            time.send_replace(limit);
         }
     }
 

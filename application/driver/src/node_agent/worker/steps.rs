@@ -53,7 +53,7 @@ impl Worker {
                     };
                     self.shared.record_event(&self.pod, event);
                 }
-                self.set_deadline();
+                self.limit_kill_times();
                 self.effects
                     .retain(|effect, _| !matches!(effect, Effect::Probe(_, kind) if RESTART_PROBES.contains(kind)));
                 // Publishes the pod as not ready first, so that endpoints are removed while
@@ -76,10 +76,11 @@ impl Worker {
                 // Readiness of a terminating pod is probed until it is gone.
                 let probes = if self.state.termination.is_some() { RESTART_PROBES } else { &ProbeKind::ALL };
                 self.stop_probes(&container, probes);
-                self.deadline.send_replace(deadline);
+                let (sender, kill_time) = watch::channel(deadline);
+                self.kill_times.insert(container.clone(), sender);
                 let reason = self.stop_reason(&container);
                 let target = effects::ContainerTarget { runtime, ip, container: spec, attempt };
-                let task = effects::stop(self.context(), target, reason, self.deadline.subscribe());
+                let task = effects::stop(self.context(), target, reason, kill_time);
                 self.spawn(Effect::Stop(container), Box::pin(task));
             }
             Step::RemoveSandbox { handler } => match self.shared.runtimes.get(handler).cloned() {
