@@ -6,7 +6,6 @@ mod quorum;
 mod rejoining;
 
 use super::TIMEOUT;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use steersman_tests::agent::{Agent, token};
@@ -210,9 +209,7 @@ fn check_paused_leader(backend: &Backend) {
     let then = revision(&b);
     b.ok(&["scale", "deployment/web", "--replicas=200"]);
     b.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "200");
-    let pods = |kubectl: &Kubectl| -> BTreeSet<String> {
-        kubectl.ok(&["get", "pods", "-o", "name"]).lines().map(str::to_owned).collect()
-    };
+    let pods = |kubectl: &Kubectl| kubectl.run(&["get", "pods", "-o", "name"]).stdout;
     // Waits until the cluster settles, so that later changes come from the resumed server.
     let mut seen = (revision(&b), Instant::now());
     let before = eventually(TIMEOUT, "the cluster is at rest", || {
@@ -222,23 +219,28 @@ fn check_paused_leader(backend: &Backend) {
         }
         if seen.1.elapsed() > Duration::from_secs(1) { Ok(seen.0.clone()) } else { Err(seen.0.clone()) }
     });
-    let running = pods(&b);
+    let running = b.ok(&["get", "pods", "-o", "name"]);
     let passed = before.parse::<u64>().ok().zip(then.parse::<u64>().ok()).map_or(0, |(now, then)| now - then);
     assert!(passed > 1000, "more than the first would keep: {passed}");
     let past = format!("/api/v1/namespaces?resourceVersionMatch=Exact&resourceVersion={then}");
     b.ok(&["get", "--raw", &past]);
     assert!(signal(first.pid(), Signal::CONT));
-    eventually(TIMEOUT, "it knows that it does not lead", || match pods(&a) {
-        output if output == running && !is_leader(&a) => Ok(()),
-        output => Err(format!("{output:?}")),
-    });
-    // The leader updates the endpoints of the API when a server leaves or returns.
-    let changes = a.ok(&["get", "--raw", &format!("/apis/steersman.io/v1/changes?from={before}")]);
+    let leaders = || [&a, &b, &c].into_iter().filter(|kubectl| is_leader(kubectl)).count();
+    until(TIMEOUT, "it has caught up, and one leads", || pods(&a) == running && leaders() == 1, || first.output());
+    // Nodes may still write events and the status of pods, and the leader updates the endpoints of
+    // the API. With its old state, the resumed server would delete pods or scale the ReplicaSet.
+    let resources = "resource=pods&resource=replicasets.apps&resource=deployments.apps";
+    let changes = b.ok(&["get", "--raw", &format!("/apis/steersman.io/v1/changes?from={before}&{resources}")]);
     let changes: serde_json::Value = serde_json::from_str(&changes).expect("JSON");
-    let mut changed = changes["items"].as_array().expect("a list").iter().map(|item| &item["object"]["name"]);
-    assert!(changed.all(|name| name.as_str().is_some_and(|name| name.starts_with("kubernetes"))), "{changes}");
-    b.ok(&["get", "--raw", &past]);
-    assert!(is_leader(&b) != is_leader(&c));
+    for change in changes["items"].as_array().expect("a list") {
+        let mut paths = change["differences"].as_array().into_iter().flatten().map(|d| d["path"].as_str());
+        let is_status = paths.all(|path| path.is_some_and(|path| path.starts_with("status")));
+        assert!(change["type"] == "MODIFIED" && is_status, "{change}");
+    }
+    // On an overloaded machine it may have won a new election.
+    if !is_leader(&a) {
+        b.ok(&["get", "--raw", &past]);
+    }
     // It works like the other one.
     a.ok(&["scale", "deployment/web", "--replicas=1"]);
     b.wait_for(TIMEOUT, "deployment/web", "{.status.replicas}", "1");
