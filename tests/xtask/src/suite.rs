@@ -115,6 +115,10 @@ fn verdict(tally: &Tally, filter: Option<&str>, ci: bool) -> Result<()> {
         println!("{:>7.1} {name}", time.as_secs_f64());
     }
     println!();
+    // Repeated, since viewers of a long log show its end.
+    for line in &tally.reports {
+        println!("{line}");
+    }
     for name in &tally.failures {
         println!("failed: {name}");
     }

@@ -15,6 +15,10 @@ pub(crate) struct Tally {
     pub(crate) failed: u64,
     /// Names of failed tests in the form of libtest, in order.
     pub(crate) failures: Vec<String>,
+    /// Output of the failed tests.
+    pub(crate) reports: Vec<String>,
+    /// True while the lines are the output of a failed test.
+    pub(crate) is_in_report: bool,
     /// Ignored tests with their reasons, in order.
     pub(crate) ignored: Vec<String>,
     /// Duration of each suite, in order.
@@ -26,6 +30,14 @@ pub(crate) struct Tally {
 impl Tally {
     /// Processes a line of standard output.
     pub(crate) fn read(&mut self, line: &str) {
+        if line.starts_with("---- ") && line.ends_with(" stdout ----") {
+            self.is_in_report = true;
+        } else if line == "failures:" || line == "stack backtrace:" {
+            self.is_in_report = false;
+        }
+        if self.is_in_report {
+            return self.reports.push(line.to_owned());
+        }
         if let Some(rest) = line.strip_prefix("test result: ") {
             for part in rest.split([';', '.']) {
                 let mut words = part.split_whitespace();
@@ -56,7 +68,7 @@ impl Tally {
             self.failed += 1;
             self.failures.push(format!("{suite}: it did not build, or died (see above)"));
         }
-        self.failed_before = self.failed;
+        (self.failed_before, self.is_in_report) = (self.failed, false);
         self.times.push((suite.to_owned(), time));
     }
 
@@ -109,6 +121,13 @@ mod tests {
             assert_eq!(tally.summary(), summary);
         }
         assert_eq!(tally.times.len(), 4);
+    }
+
+    #[test]
+    fn the_output_of_failed_tests_is_kept() {
+        let tally =
+            read("failures:\n\n---- a stdout ----\nwhy\nfailures:\n    a\ntest result: FAILED. 0 passed; 1 failed");
+        assert_eq!((tally.failed, tally.reports.join("\n").as_str()), (1, "---- a stdout ----\nwhy"));
     }
 
     #[test]
