@@ -5,6 +5,7 @@
 #![warn(missing_docs)]
 
 pub mod amounts;
+mod auto_traits;
 pub mod cron;
 pub mod dynamic;
 mod entity;
@@ -22,6 +23,8 @@ pub mod meter;
 pub mod names;
 pub mod object;
 pub mod ports;
+#[cfg(test)]
+mod properties;
 pub mod quantity;
 pub mod quota;
 pub mod recovery;

@@ -3,6 +3,8 @@
 
 mod list;
 mod operations;
+#[cfg(test)]
+mod properties;
 mod strategic;
 
 pub use list::pair_elements;
