@@ -5,6 +5,7 @@
 mod backoff;
 mod counts;
 mod failure;
+mod ownership;
 mod pods;
 mod status;
 #[cfg(test)]
@@ -49,10 +50,14 @@ impl Reconciler for Jobs {
         "job-controller"
     }
 
-    fn triggers(&self, change: &Change, _: &Snapshot) -> Vec<Key> {
+    fn triggers(&self, change: &Change, snapshot: &Snapshot) -> Vec<Key> {
         match change.key().kind {
             Kind::Job => vec![change.key().clone()],
-            Kind::Pod => pod_versions(change).filter_map(|pod| owner(pod)).collect(),
+            Kind::Pod => {
+                let mut keys: Vec<Key> = pod_versions(change).filter_map(|pod| owner(pod)).collect();
+                keys.extend(pod_versions(change).last().into_iter().flat_map(|pod| ownership::adopters(pod, snapshot)));
+                keys
+            }
             _ => Vec::new(),
         }
     }
@@ -84,7 +89,7 @@ impl Reconciler for Jobs {
         if let Some(end) = job.finished() {
             return sync_finished(job, end.last_transition_time, snapshot, now);
         }
-        JobPass { job, key, snapshot, now }.sync(states)
+        ownership::plan(job, snapshot).unwrap_or_else(|| JobPass { job, key, snapshot, now }.sync(states))
     }
 
     fn answered(&mut self, key: &Key, error: Option<&ApiError>) {
