@@ -4,10 +4,12 @@
 use super::env::Environment;
 use super::error::ConfigError;
 use super::expand::expand;
+use super::files::confined_path;
 use crate::pod::roles::{Role, init_role};
+use std::cell::Cell;
 use std::path::PathBuf;
 use steersman_domain::ports::{ContainerSpec, Identity, Limits, Mount, StartOptions, TerminationMessage};
-use steersman_domain::{Container, Pod, Quantity};
+use steersman_domain::{Container, Pod, Quantity, VolumeMount};
 
 /// Returns the specification of one attempt. Commands and arguments are expanded with the
 /// environment.
@@ -30,7 +32,7 @@ pub fn container_spec(
         working_dir: (!container.working_dir.is_empty()).then(|| PathBuf::from(container.working_dir.as_str())),
         identity: identity(pod, container)?,
         limits: limits(container, pids_limit),
-        mounts: mounts(pod, container),
+        mounts: mounts(pod, container, &environment)?,
         env: environment.variables,
     })
 }
@@ -89,17 +91,40 @@ fn limits(container: &Container, pids_limit: i64) -> Limits {
     }
 }
 
-fn mounts(pod: &Pod, container: &Container) -> Vec<Mount> {
+/// Returns the path in the volume: `subPath`, or `subPathExpr` with its variables expanded.
+fn sub_path(mount: &VolumeMount, environment: &Environment) -> Result<PathBuf, ConfigError> {
+    let expression = mount.extra.get("subPathExpr").and_then(|raw| serde_json::from_str::<String>(raw).ok());
+    let Some(expression) = expression.filter(|expression| !expression.is_empty()) else {
+        return Ok(PathBuf::from(mount.sub_path.as_str()));
+    };
+    // Otherwise pods whose paths differ only by that variable would share a directory.
+    let missing = Cell::new(None);
+    let path = expand(&expression, |name| {
+        let value = environment.get(name).filter(|value| !value.is_empty());
+        if value.is_none() {
+            missing.set(Some(name.to_owned()));
+        }
+        value
+    });
+    match missing.take() {
+        Some(name) => Err(ConfigError(format!("subPathExpr {expression:?}: missing value for {name}"))),
+        None => confined_path(&path.into()),
+    }
+}
+
+fn mounts(pod: &Pod, container: &Container, environment: &Environment) -> Result<Vec<Mount>, ConfigError> {
     // A claim can be read-only for the whole pod.
     let is_read_only_claim = |name: &str| {
         let volume = pod.spec.volumes.iter().find(|volume| volume.name == name);
         volume.and_then(|volume| volume.persistent_volume_claim.as_ref()).is_some_and(|claim| claim.read_only)
     };
-    let mount = |m: &steersman_domain::VolumeMount| Mount {
-        volume: m.name.clone(),
-        path: PathBuf::from(m.mount_path.as_str()),
-        sub_path: PathBuf::from(m.sub_path.as_str()),
-        read_only: m.read_only || is_read_only_claim(&m.name),
+    let mount = |m: &VolumeMount| {
+        Ok(Mount {
+            volume: m.name.clone(),
+            path: PathBuf::from(m.mount_path.as_str()),
+            sub_path: sub_path(m, environment)?,
+            read_only: m.read_only || is_read_only_claim(&m.name),
+        })
     };
     container.volume_mounts.iter().map(mount).collect()
 }
@@ -108,6 +133,18 @@ fn mounts(pod: &Pod, container: &Container) -> Vec<Mount> {
 mod tests {
     use super::*;
     use steersman_domain::{PodSecurityContext, SecurityContext, Shared};
+
+    #[test]
+    fn an_expanded_sub_path_stays_in_its_volume() {
+        let mount: VolumeMount = serde_json::from_str(r#"{"subPathExpr": "$(POD)/logs"}"#).unwrap();
+        let with = |value: &str| {
+            let environment = Environment { variables: vec![("POD".into(), value.into())], skipped: Vec::new() };
+            sub_path(&mount, &environment).map_err(|error| error.0)
+        };
+        assert_eq!(with("web"), Ok("web/logs".into()));
+        assert!(with("").unwrap_err().contains("missing value for POD"));
+        assert!(["..", "/etc"].iter().all(|value| with(value).unwrap_err().contains("outside of its volume")));
+    }
 
     #[test]
     fn the_container_overrides_the_pod() {
