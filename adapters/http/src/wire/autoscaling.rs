@@ -56,7 +56,13 @@ pub(crate) fn to_v1(mut value: Value) -> Value {
 pub(crate) fn to_v2(mut value: Value) -> Value {
     for (annotation, part, field) in ANNOTATED_FIELDS {
         let text = value["metadata"]["annotations"][annotation].as_str();
-        let Some(content) = text.and_then(|text| serde_json::from_str::<Value>(text).ok()) else { continue };
+        let Some(mut content) = text.and_then(|text| serde_json::from_str::<Value>(text).ok()) else { continue };
+        match field {
+            "metrics" => upgrade_metrics(&mut content, "target"),
+            "currentMetrics" => upgrade_metrics(&mut content, "current"),
+            "behavior" => lower_initials(&mut content),
+            _ => {}
+        }
         value[part][field] = content;
         if let Some(annotations) = value["metadata"]["annotations"].as_object_mut() {
             annotations.remove(annotation);
@@ -78,6 +84,54 @@ pub(crate) fn to_v2(mut value: Value) -> Value {
     remove_nulls(&mut value);
     value["apiVersion"] = json!("autoscaling/v2");
     value
+}
+
+/// Converts metrics with the flat fields of version 1, which Kubernetes writes into the annotations.
+/// `part` is `target` or `current`.
+fn upgrade_metrics(metrics: &mut Value, part: &str) {
+    let metrics = metrics.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut);
+    for source in metrics.flat_map(|metric| metric.values_mut()).filter_map(Value::as_object_mut) {
+        if let Some(name) = source.remove("metricName") {
+            let selector = source.remove("selector").or_else(|| source.remove("metricSelector"));
+            let metric = [("name".to_owned(), name)].into_iter().chain(selector.map(|s| ("selector".to_owned(), s)));
+            source.insert("metric".into(), Value::Object(metric.collect()));
+            if let Some(object) = source.remove("target") {
+                source.insert("describedObject".into(), object);
+            }
+        }
+        let mut amounts = Map::new();
+        // The last field that is set decides the type.
+        for (old, new, kind) in [
+            (format!("{part}Value"), "value", "Value"),
+            (format!("{part}AverageValue"), "averageValue", "AverageValue"),
+            ("averageValue".to_owned(), "averageValue", "AverageValue"),
+            (format!("{part}AverageUtilization"), "averageUtilization", "Utilization"),
+        ] {
+            let Some(amount) = source.remove(&old) else { continue };
+            if part == "target" {
+                amounts = Map::from_iter([("type".to_owned(), kind.into())]);
+            }
+            amounts.insert(new.into(), amount);
+        }
+        if !amounts.is_empty() {
+            source.insert(part.into(), amounts.into());
+        }
+    }
+}
+
+/// Converts the keys of a behavior, which Kubernetes writes with capitals, and drops its nulls.
+fn lower_initials(value: &mut Value) {
+    match value {
+        Value::Array(list) => list.iter_mut().for_each(lower_initials),
+        Value::Object(map) => {
+            for (mut key, mut member) in std::mem::take(map).into_iter().filter(|(_, member)| !member.is_null()) {
+                key.get_mut(..1).into_iter().for_each(str::make_ascii_lowercase);
+                lower_initials(&mut member);
+                map.insert(key, member);
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Sets the percentage of the CPU metric, and adds the metric if it is missing.
@@ -145,6 +199,21 @@ mod tests {
         assert_eq!(old["status"]["currentCPUUtilizationPercentage"], 40);
         assert!(old["metadata"]["annotations"].to_string().contains("200m"), "{old}");
         assert_eq!(to_v2(old), whole);
+    }
+
+    #[test]
+    fn annotations_of_kubernetes_are_read() {
+        let web = json!({"kind": "Service", "name": "web"});
+        let metrics = json!([{"type": "Resource", "resource": {"name": "cpu", "targetAverageUtilization": 50}},
+            {"type": "Object", "object": {"target": web, "metricName": "hits", "targetValue": "0", "averageValue": "9"}}]);
+        let behavior = json!({"ScaleUp": {"Policies": [{"Type": "Pods"}], "Tolerance": null}});
+        let annotations =
+            json!({ANNOTATED_FIELDS[0].0: metrics.to_string(), ANNOTATED_FIELDS[1].0: behavior.to_string()});
+        let object = json!({"describedObject": web, "metric": {"name": "hits"}, "target": {"type": "AverageValue", "averageValue": "9"}});
+        assert_eq!(
+            to_v2(json!({"metadata": {"annotations": annotations}}))["spec"],
+            json!({"metrics": [cpu(50), {"type": "Object", "object": object}], "behavior": {"scaleUp": {"policies": [{"type": "Pods"}]}}})
+        );
     }
 
     #[test]
