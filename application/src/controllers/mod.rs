@@ -31,6 +31,7 @@ pub mod workloads;
 use crate::healing::NodeFinder;
 use cluster::api_access::{ApiBoard, ApiService, RootCertificates};
 use cluster::definitions::DefinitionReconciler;
+use cluster::service_cidr::DefaultServiceCidr;
 use cluster::{housekeeping::Housekeeping, namespace::NamespaceReconciler, tokens::JoinTokens};
 pub use hash::fnv64;
 use load_balancer::LoadBalancers;
@@ -52,7 +53,12 @@ pub fn all(settings: &Settings) -> Vec<Box<dyn Reconciler>> {
 
 /// Returns the controllers whose work kube-apiserver does itself, for a test cluster without others.
 pub fn of_api_server(api: &Arc<ApiBoard>) -> Vec<Box<dyn Reconciler>> {
-    vec![Box::new(ApiService::new(api.clone())), Box::new(DefinitionReconciler), Box::new(Housekeeping::default())]
+    vec![
+        Box::new(ApiService::new(api.clone())),
+        Box::new(DefaultServiceCidr(api.clone())),
+        Box::new(DefinitionReconciler),
+        Box::new(Housekeeping::default()),
+    ]
 }
 
 /// Returns all controllers of a cluster, in the order in which they process a change. The live
@@ -89,6 +95,8 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(DefinitionReconciler),
         Box::new(cluster::role_aggregation::RoleAggregation),
         Box::new(cluster::token_secrets::TokenSecrets(api.clone())),
+        Box::new(DefaultServiceCidr(api.clone())),
+        Box::new(cluster::quota_status::QuotaStatus),
         Box::new(JoinTokens),
         Box::new(Housekeeping::default()),
     ]

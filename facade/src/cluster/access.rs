@@ -44,6 +44,7 @@ impl EndpointPublisher {
         let local_url = advertised_url(endpoint.listener.address, endpoint.host).into();
         let cluster_ip = core.config.service_cidr.of_api();
         let access = EndpointPublisher { certificate: authority.certificate().into(), local_url, cluster_ip };
+        core.api_access.set_service_cidr(core.config.service_cidr.to_string());
         core.api_access.put(access.endpoints(&[]));
         access
     }

@@ -18,17 +18,22 @@ pub(super) struct ApiServerSettings {
     pub(super) is_alone: bool,
     pub(super) tls: Option<ServingTls>,
     pub(super) service_cidr: Option<ServiceCidr>,
+    pub(super) simulated_handlers: Vec<&'static str>,
     ignores_service_accounts: bool,
+    adds_token_volumes: bool,
 }
 
 impl ApiServerSettings {
-    /// Turns off the admission steps that these settings exclude.
+    /// Turns admission steps on or off.
     pub(super) fn configure(&self, api: &Api) {
         if self.is_alone {
             api.disable_node_admission();
         }
         if self.ignores_service_accounts {
             api.disable_service_account_admission();
+        }
+        if self.adds_token_volumes {
+            api.enable_token_volumes();
         }
     }
 }
@@ -47,6 +52,23 @@ impl ClusterBuilder {
     #[must_use]
     pub fn without_service_account_admission(mut self) -> Self {
         self.api_server.ignores_service_accounts = true;
+        self
+    }
+
+    /// Shows the volume with the token of a service account in the spec of each pod, as Kubernetes
+    /// does. For clusters whose pods are simulated or do not run.
+    #[must_use]
+    pub fn token_volumes_in_specs(mut self) -> Self {
+        self.api_server.adds_token_volumes = true;
+        self
+    }
+
+    /// Lets simulated nodes also take the pods of a RuntimeClass with this handler.
+    #[must_use]
+    pub fn simulated_handler(mut self, handler: &'static str) -> Self {
+        if handler != "simulated" && !self.api_server.simulated_handlers.contains(&handler) {
+            self.api_server.simulated_handlers.push(handler);
+        }
         self
     }
 

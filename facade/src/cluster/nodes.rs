@@ -178,7 +178,11 @@ pub(super) async fn start_nodes(
     for index in 0..options.simulated_nodes {
         let name = format!("{prefix}simulated-{:04}", index + 1);
         let (address, stop) = (host.to_string().into(), cluster.stop_nodes.subscribe());
-        cluster.nodes.push(ports.simulated_node(&name, simulated_size(), address, stop));
+        // The nodes divide 10.0.0.0/10 for their pods.
+        let offset = (1 << 22) / u32::from(options.simulated_nodes) * u32::from(index);
+        let first_address = std::net::Ipv4Addr::from(0x0a00_0001 + offset);
+        let handlers = &options.api_server.simulated_handlers;
+        cluster.nodes.push(ports.simulated_node(&name, simulated_size(), address, first_address, handlers, stop));
     }
     if let Some((_, provisioner)) = &options.provisioned {
         cluster.provisioned = start_provisioned(cluster, core, options, provisioner).await?;

@@ -260,22 +260,26 @@ impl NodePorts {
     }
 
     /// Starts a simulated node. Pods of the runtime `simulated` start there and stay, without
-    /// running anything.
+    /// running anything. Their addresses count up from `first_address`. `handlers` are further
+    /// names of that runtime.
     pub(crate) fn simulated_node(
         &self,
         name: &str,
         capacity: Resources,
         address: Str,
+        first_address: Ipv4Addr,
+        handlers: &[&'static str],
         stop: watch::Receiver<Stop>,
     ) -> RunningNode {
         let mut agent = self.config(name, capacity, Resources::default());
         agent.addresses = vec![node_address("InternalIP", address.clone()), node_address("Hostname", name.into())];
         agent.host_ips = vec![address];
         agent.node_info = machine::system_info(env!("CARGO_PKG_VERSION"));
-        let runtime =
-            SimulatedRuntime::new(SimulatedConfig::default(), self.clock.clone(), Arc::new(self.spawner.clone()));
-        let (runtimes, traffic): (Vec<Arc<dyn Runtime>>, _) = (vec![Arc::new(runtime)], Arc::new(NoTraffic));
-        let node = NodeRuntimes { runtimes, traffic, directories: Some(simulated_directories()) };
+        let config = SimulatedConfig { first_address, ..SimulatedConfig::default() };
+        let runtime = SimulatedRuntime::new(config, self.clock.clone(), Arc::new(self.spawner.clone()));
+        let handlers = std::iter::once(runtime.handler()).chain(handlers.iter().copied());
+        let runtimes = handlers.map(|handler| Arc::new(runtime.with_handler(handler)) as Arc<dyn Runtime>).collect();
+        let node = NodeRuntimes { runtimes, traffic: Arc::new(NoTraffic), directories: Some(simulated_directories()) };
         self.start(agent, node, stop)
     }
 

@@ -32,6 +32,15 @@ async fn controllers_take_the_fields_that_they_change() {
 }
 
 #[tokio::test]
+async fn a_duplicate_key_in_yaml_is_reported_with_its_line() {
+    let env = TestEnv::new().await;
+    let yaml = "apiVersion: v1\nkind: ConfigMap\ndata:\n  a: b\n  a: c\n";
+    let path = format!("{CONFIG_MAPS}/a?fieldManager=test&fieldValidation=Strict");
+    let message = env.request(Method::PATCH, &path).body(MEDIA_TYPE, yaml).send().await.failure(400, "BadRequest");
+    assert!(message.ends_with(r#"line 5: key "a" already set in map"#), "{message}");
+}
+
+#[tokio::test]
 async fn yaml_as_editors_save_it_is_applied() {
     let env = TestEnv::new().await;
     let path = format!("{CONFIG_MAPS}/a");

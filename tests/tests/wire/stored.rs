@@ -169,8 +169,6 @@ async fn mistakes_cause_errors_or_warnings() {
     };
     for (wrong, message) in [
         (with("restartPolicy", json!("never")), r#"spec.restartPolicy: Unsupported value: "never": supported values"#),
-        (with("runtimeClassName", json!("gone")), r#"spec.runtimeClassName: Not found: "gone""#),
-        (with("serviceAccountName", json!("gone")), r#"spec.serviceAccountName: Not found: "gone""#),
         (
             with("containers", json!([{"name": "c", "ports": [{"containerPort": 80, "protocol": "tcp"}]}])),
             r#"spec.containers[0].ports[0].protocol: Unsupported value: "tcp": supported values: "SCTP", "TCP", "UDP""#,
@@ -178,6 +176,10 @@ async fn mistakes_cause_errors_or_warnings() {
     ] {
         let refusal = env.post(PODS, &wrong).await.failure(422, "Invalid");
         assert!(refusal.contains(message), "{refusal}");
+    }
+    for field in ["runtimeClassName", "serviceAccountName"] {
+        let refusal = env.post(PODS, &with(field, json!("gone"))).await.failure(403, "Forbidden");
+        assert!(refusal.contains(&format!(r#"spec.{field}: Not found: "gone""#)), "{refusal}");
     }
     let limits = json!([{"name": "c", "image": "none", "resources": {"limits": {"memory": "512m"}}}]);
     let response = env.post(PODS, &with("containers", limits)).await;

@@ -6,7 +6,7 @@ use crate::handlers::write::MAX_ATTEMPTS;
 use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::decode::{media_type, parse};
+use crate::wire::decode::{media_type, parse, parse_yaml};
 use crate::wire::error::Failure;
 use crate::wire::managed_fields::{self, ApplyTracker, MAX_OBJECT_BYTES};
 use http::{Method, Response, StatusCode};
@@ -77,8 +77,10 @@ impl Call<'_> {
     async fn apply_body(&mut self, address: &Address, body: Body) -> Result<Value, Failure> {
         let bytes = body.read().await?;
         // Most clients send JSON, whose parser is faster.
-        let (mut config, duplicates) =
-            parse("application/json", &bytes).or_else(|_| parse("application/yaml", &bytes))?;
+        let (mut config, duplicates, yaml_duplicates) = match parse("application/json", &bytes) {
+            Ok((config, duplicates)) => (config, duplicates, Vec::new()),
+            Err(_) => parse_yaml(&bytes).map(|(config, duplicates)| (config, Vec::new(), duplicates))?,
+        };
         let gvk = if address.subresource == "scale" { SCALE } else { address.gvk() };
         if Gvk::of(&config) != gvk {
             let (found, version, kind) = (describe(Gvk::of(&config)), gvk.api_version(), gvk.kind);
@@ -98,6 +100,9 @@ impl Call<'_> {
             return Err(failure(address, ApplyError::Malformed(fault)));
         }
         self.enforce_field_validation(gvk, Vec::new(), duplicates)?;
+        let messages =
+            yaml_duplicates.iter().map(|key| format!("line {}: key {:?} already set in map", key.again, key.key));
+        self.report_fields(gvk, messages.collect())?;
         if let Some(Value::Object(metadata)) = config.get_mut("metadata") {
             // Exported manifests carry the time of another object.
             metadata.remove("creationTimestamp");

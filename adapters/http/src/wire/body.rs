@@ -7,6 +7,8 @@ use flate2::write::GzEncoder;
 use futures_util::Stream;
 use http_body_util::BodyExt as _;
 use hyper::body::{Frame, Incoming, SizeHint};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -81,10 +83,18 @@ pub(crate) fn stored_gvk(object: &Object) -> Gvk<'_> {
     }
 }
 
+/// Removes `apiVersion` and `kind` from the JSON of an object.
+fn without_type(json: &[u8]) -> Option<Vec<u8>> {
+    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_slice(json).ok()?;
+    fields.retain(|name, _| name != "apiVersion" && name != "kind");
+    serde_json::to_vec(&fields).ok()
+}
+
 /// Items of a list, with the JSON text before and after them.
 struct Objects {
     head: Option<Bytes>,
     items: std::vec::IntoIter<Arc<Stored>>,
+    bare: bool,
     first: bool,
     ended: bool,
 }
@@ -117,9 +127,10 @@ impl Body {
         Body(Inner::Stream(Box::pin(stream)))
     }
 
-    /// Returns a body of `head`, the stored bytes of the objects joined by commas, and `]}`.
-    pub(crate) fn objects(head: String, items: Vec<Arc<Stored>>) -> Self {
-        let objects = Objects { head: Some(head.into()), items: items.into_iter(), first: true, ended: false };
+    /// Returns a body of `head`, the stored bytes of the objects joined by commas, and `]}`. With
+    /// `bare`, the objects have no `apiVersion` and `kind`.
+    pub(crate) fn objects(head: String, items: Vec<Arc<Stored>>, bare: bool) -> Self {
+        let objects = Objects { head: Some(head.into()), items: items.into_iter(), bare, first: true, ended: false };
         Body(Inner::Objects(Box::new(objects)))
     }
 
@@ -223,7 +234,8 @@ impl Objects {
             if !std::mem::take(&mut self.first) {
                 chunk.extend_from_slice(b",");
             }
-            chunk.extend_from_slice(&wire_json(&stored));
+            let json = wire_json(&stored);
+            chunk.extend_from_slice(self.bare.then(|| without_type(&json)).flatten().as_deref().unwrap_or(&json));
         }
         Some(chunk.freeze())
     }

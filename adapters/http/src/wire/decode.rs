@@ -18,8 +18,8 @@ use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_domain::{Kind, Object, Stored};
 use steersman_kubernetes::check::{ProblemKind, unite_problems};
 use steersman_kubernetes::{
-    FieldProblem, Gvk, apply_defaults, apply_defaults_over, carried_fields, check_fields, duplicate_fields, protobuf,
-    unsupported_values, yaml_documents_and_doubled_keys,
+    DoubledKey, FieldProblem, Gvk, apply_defaults, apply_defaults_over, carried_fields, check_fields, duplicate_fields,
+    protobuf, unsupported_values, yaml_documents_and_doubled_keys,
 };
 
 /// Maximum warnings in a response, since the size of headers is limited.
@@ -54,17 +54,8 @@ pub(crate) fn parse(media_type: &str, bytes: &Bytes) -> Result<(Value, Vec<Strin
             Ok((value, duplicate_fields(bytes).unwrap_or_default()))
         }
         "application/yaml" | "application/x-yaml" | "text/yaml" => {
-            let text = std::str::from_utf8(bytes)
-                .map_err(|e| Failure::bad_request(format!("the request body is not UTF-8: {e}")))?;
-            let (mut documents, duplicate) = yaml_documents_and_doubled_keys(text)
-                .map_err(|e| Failure::bad_request(format!("the request body is not valid YAML: {e}")))?;
-            match (documents.pop(), documents.is_empty()) {
-                (Some(value), true) => Ok((value, duplicate.into_iter().map(|duplicate| duplicate.key).collect())),
-                (None, _) => Err(Failure::bad_request("the request body is empty")),
-                (Some(_), false) => Err(Failure::bad_request(
-                    "the request body holds several YAML documents: send one object per request",
-                )),
-            }
+            let (value, duplicates) = parse_yaml(bytes)?;
+            Ok((value, duplicates.into_iter().map(|duplicate| duplicate.key).collect()))
         }
         protobuf::MEDIA_TYPE => Err(Failure::bad_request("the request body is not Kubernetes protobuf")),
         other => Err(Failure::unsupported_media_type(format!(
@@ -72,6 +63,21 @@ pub(crate) fn parse(media_type: &str, bytes: &Bytes) -> Result<(Value, Vec<Strin
              application/yaml, {}; got {other}",
             protobuf::MEDIA_TYPE
         ))),
+    }
+}
+
+/// Parses a body with one YAML document, and returns its duplicate keys.
+pub(crate) fn parse_yaml(bytes: &Bytes) -> Result<(Value, Vec<DoubledKey>), Failure> {
+    let text =
+        std::str::from_utf8(bytes).map_err(|e| Failure::bad_request(format!("the request body is not UTF-8: {e}")))?;
+    let (mut documents, duplicates) = yaml_documents_and_doubled_keys(text)
+        .map_err(|e| Failure::bad_request(format!("the request body is not valid YAML: {e}")))?;
+    match (documents.pop(), documents.is_empty()) {
+        (Some(value), true) => Ok((value, duplicates)),
+        (None, _) => Err(Failure::bad_request("the request body is empty")),
+        (Some(_), false) => {
+            Err(Failure::bad_request("the request body holds several YAML documents: send one object per request"))
+        }
     }
 }
 
@@ -180,6 +186,11 @@ impl Call<'_> {
                 ProblemKind::Unknown => messages.push(problem.message),
             }
         }
+        self.report_fields(gvk, messages)
+    }
+
+    /// Rejects the request or adds warnings for unknown and duplicate fields.
+    pub(crate) fn report_fields(&mut self, gvk: Gvk<'_>, messages: Vec<String>) -> Result<(), Failure> {
         match self.validation()? {
             _ if messages.is_empty() => Ok(()),
             Validation::Strict => {

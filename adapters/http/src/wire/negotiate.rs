@@ -36,6 +36,11 @@ pub(crate) fn prefers_yaml(headers: &HeaderMap) -> bool {
     media_ranges(headers).find(|range| parse_range(range).is_some()).is_some_and(|range| range.starts_with(YAML))
 }
 
+/// Returns whether the client prefers protobuf, as the typed clients of Go do.
+pub(crate) fn prefers_protobuf(headers: &HeaderMap) -> bool {
+    media_ranges(headers).next() == Some("application/vnd.kubernetes.protobuf")
+}
+
 /// Returns whether the client accepts gzip.
 pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
     let values = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|v| v.to_str().ok());

@@ -8,7 +8,7 @@ use crate::wire::body::{Body, wire_json};
 use crate::wire::continuation::Continuation;
 use crate::wire::convert::wire_value;
 use crate::wire::error::{bytes_response, json_response};
-use crate::wire::negotiate::Format;
+use crate::wire::negotiate::{Format, prefers_protobuf};
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Value, json};
@@ -27,6 +27,10 @@ pub(crate) struct Renderer {
     pub(crate) now: i64,
     /// True if a stream has already sent the column definitions of its table.
     columns_sent: bool,
+    /// True if the items of a list have no `apiVersion` and `kind`. Kubernetes omits them for
+    /// built-in kinds, and typed Go clients compare such items with objects that have none. Other
+    /// clients get them, as from earlier releases.
+    bare_items: bool,
 }
 
 impl Call<'_> {
@@ -38,6 +42,7 @@ impl Call<'_> {
             representation: address.representation(),
             now: self.api().now().secs(),
             columns_sent: false,
+            bare_items: prefers_protobuf(self.headers) && address.wire.builtin().is_some(),
         }
     }
 }
@@ -132,12 +137,15 @@ impl Renderer {
                 let head = format!(
                     "{{\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\",\"metadata\":{metadata},\"items\":["
                 );
-                let mut response = Response::new(Body::objects(head, items));
+                let mut response = Response::new(Body::objects(head, items, self.bare_items));
                 response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
                 response
             }
             Format::Json | Format::Aggregated(_) => {
-                let items: Vec<Value> = items.iter().map(|s| self.value(s)).collect();
+                let mut items: Vec<Value> = items.iter().map(|s| self.value(s)).collect();
+                for item in items.iter_mut().filter(|_| self.bare_items).filter_map(Value::as_object_mut) {
+                    item.retain(|name, _| name != "apiVersion" && name != "kind");
+                }
                 let list = json!({"kind": kind, "apiVersion": api_version, "metadata": metadata, "items": items});
                 json_response(StatusCode::OK, &list)
             }

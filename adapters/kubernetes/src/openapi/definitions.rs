@@ -8,7 +8,7 @@ const QUANTITY: &str = "io.k8s.apimachinery.pkg.api.resource.Quantity";
 const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
 const TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Time";
 const MICRO_TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime";
-pub(super) const API_VERSION: &str = "The versioned schema of this representation of an object.";
+pub(super) const API_VERSION: &str = "APIVersion defines the versioned schema of this representation of an object.";
 pub(super) const KIND: &str = "The REST resource that this object represents, in CamelCase.";
 const LIST_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta";
 

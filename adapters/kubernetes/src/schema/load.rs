@@ -215,7 +215,7 @@ fn flatten(types: &mut [TypeBuilder]) {
 
 /// Adds `apiVersion` and `kind` to top-level types. In protobuf they are in the envelope.
 fn add_type_meta(types: &mut [TypeBuilder]) {
-    const API_VERSION: &str = "The versioned schema of this representation of an object.";
+    const API_VERSION: &str = "APIVersion defines the versioned schema of this representation of an object.";
     const KIND: &str = "The REST resource that this object represents, in CamelCase.";
     for parsed in types.iter_mut() {
         let is_top_level = KINDS.iter().any(|k| k.type_name == parsed.name)

@@ -98,7 +98,7 @@ pub struct Api {
     tolerations: [[Shared<Toleration>; 2]; 2],
     /// Default toleration of nodes that are not ready, if it differs from that of unreachable ones.
     not_ready_toleration: OnceLock<Shared<Toleration>>,
-    disabled: admission::switches::DisabledAdmission,
+    switches: admission::switches::AdmissionSwitches,
 }
 
 impl std::fmt::Debug for Api {
@@ -146,7 +146,7 @@ impl Api {
             used: Arc::default(),
             imageless_runtime: OnceLock::new(),
             not_ready_toleration: OnceLock::new(),
-            disabled: admission::switches::DisabledAdmission::default(),
+            switches: admission::switches::AdmissionSwitches::default(),
         }
     }
 

@@ -49,6 +49,7 @@ pub struct ApiAccess {
 pub struct ApiBoard {
     access: Mutex<Arc<ApiAccess>>,
     signer: OnceLock<Arc<dyn TokenSigner>>,
+    service_cidr: OnceLock<String>,
 }
 
 impl ApiBoard {
@@ -64,6 +65,15 @@ impl ApiBoard {
 
     pub(super) fn signer(&self) -> Option<&Arc<dyn TokenSigner>> {
         self.signer.get()
+    }
+
+    /// Sets the range of cluster IPs. Later calls have no effect.
+    pub fn set_service_cidr(&self, range: String) {
+        self.service_cidr.get_or_init(|| range);
+    }
+
+    pub(super) fn service_cidr(&self) -> Option<&str> {
+        self.service_cidr.get().map(String::as_str)
     }
 
     /// Returns the current data.

@@ -5,6 +5,8 @@ mod cleanup;
 pub mod definitions;
 pub mod housekeeping;
 pub mod namespace;
+pub(super) mod quota_status;
 pub mod role_aggregation;
+pub(super) mod service_cidr;
 pub mod token_secrets;
 pub mod tokens;

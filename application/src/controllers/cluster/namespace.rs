@@ -129,7 +129,7 @@ fn terminate(snapshot: &Snapshot, namespace: &Arc<Namespace>, now: Time) -> Outc
     outcome
 }
 
-fn conditions(content: &Content, now: Time) -> [Condition; 2] {
+fn conditions(content: &Content, now: Time) -> [Condition; 5] {
     let list = |parts: Vec<String>| parts.join(", ");
     let remaining = if content.kinds.is_empty() {
         Condition::new(
@@ -157,7 +157,23 @@ fn conditions(content: &Content, now: Time) -> [Condition; 2] {
         let message = format!("Some content in the namespace has finalizers remaining: {}", list(names));
         Condition::new("NamespaceFinalizersRemaining", true, "SomeFinalizersRemain", message, now.truncated())
     };
-    [remaining, finalizers]
+    // Kubernetes' controller reports its steps that can fail. These cannot fail here.
+    let passed = |kind, reason, message: &str| Condition::new(kind, false, reason, message, now.truncated());
+    [
+        passed("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
+        passed(
+            "NamespaceDeletionGroupVersionParsingFailure",
+            "ParsedGroupVersions",
+            "All legacy kube types successfully parsed",
+        ),
+        passed(
+            "NamespaceDeletionContentFailure",
+            "ContentDeleted",
+            "All content successfully deleted, may be waiting on finalization",
+        ),
+        remaining,
+        finalizers,
+    ]
 }
 
 #[cfg(test)]
@@ -220,6 +236,7 @@ mod tests {
         let pod = cluster.get::<Pod>("ns", "p");
         assert_eq!(pod.metadata.deletion_grace_period_seconds, Some(30));
         assert!(!cluster.get::<Secret>("ns", "s").metadata.is_deleting(), "a terminating pod may need it");
+        assert_eq!(condition_of(&cluster, "NamespaceDeletionContentFailure").0, "False");
         let (status, message) = condition_of(&cluster, "NamespaceContentRemaining");
         assert_eq!(status, "True");
         assert_eq!(

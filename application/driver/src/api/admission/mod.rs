@@ -4,3 +4,4 @@ pub(crate) mod pod;
 pub(crate) mod runtime;
 pub(crate) mod storage;
 pub(crate) mod switches;
+pub(crate) mod token_volume;

@@ -35,7 +35,7 @@ impl WriteBatch<'_> {
         let (class, account) = (&pod.spec.runtime_class_name, &pod.spec.service_account_name);
         let missing = |path: &str, name: &str, plural: &str| {
             let detail = format!("create it before the pod, or use one of `kubectl get {plural}`");
-            FieldError::new(FieldErrorKind::NotFound, path, detail).value(name)
+            FieldError::new(FieldErrorKind::NotFound, path, detail).value(name).to_string()
         };
         let mut errors = Vec::new();
         if !class.is_empty() && !self.is_runtime(class).await? {
@@ -52,7 +52,7 @@ impl WriteBatch<'_> {
         if errors.is_empty() {
             return Ok(());
         }
-        Err(ApiError::Invalid { key: pod.key(), errors })
+        Err(ApiError::Forbidden { key: pod.key(), message: errors.join(", ") })
     }
 
     /// Returns whether a RuntimeClass has this name, or a node offers a runtime of this name.

@@ -36,7 +36,6 @@ impl WriteBatch<'_> {
             false => None,
         };
         set_condition(&mut bound.status.conditions, scheduled_condition(self.now.truncated()));
-        bound.metadata.generation += 1;
         Ok(Plan::replace(&old, Pod::into_object(Arc::new(bound)), [ledger, None, None], Vec::new()))
     }
 

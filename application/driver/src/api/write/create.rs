@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_application::client::ApiError;
+use steersman_application::client::{ApiError, Part};
 use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_domain::dynamic::{builtin, definition};
 use steersman_domain::healing::HealingRule;
@@ -74,6 +74,7 @@ impl WriteBatch<'_> {
         admit(self.api, &mut object)?;
         self.admit_storage(&mut object).await?;
         if let Object::Pod(pod) = &mut object {
+            self.add_token_volume(pod).await?;
             self.admit_classes(pod, old.and_then(Stored::typed::<Pod>).map(|old| &**old)).await?;
         }
         let errors = validate_create(&object);
@@ -98,7 +99,7 @@ impl WriteBatch<'_> {
             return Err(ApiError::Conflict { key: key_of(&object), message: pod.status.message.to_string() });
         }
         self.record_quota_usage(quota, before, Some(&object));
-        self.set_quota_status(quota, &mut object);
+        self.set_quota_status(quota, &mut object, Part::Main);
         Ok(Plan::Change { op: Op::Put(key_of(&object), object), preconditions, ledgers: [ledger, quota, None] })
     }
 

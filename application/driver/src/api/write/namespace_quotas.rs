@@ -71,7 +71,7 @@ impl NamespaceQuotas {
                     Op::Put(..) | Op::Delete(_) => None,
                 });
                 if let Some(written) = written.next() {
-                    Arc::make_mut(written).status = status;
+                    Arc::make_mut(written).status.used = status.used;
                 }
             } else if status != quota.status {
                 let key = quota.key();

@@ -10,7 +10,7 @@ use crate::api::write::batch::{MAX_ATTEMPTS, MODIFIED, WriteBatch};
 use crate::api::write::keys::{key_of, unchanged};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use steersman_application::client::ApiError;
+use steersman_application::client::{ApiError, Part};
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::ports::{ListQuery, Op, Precondition, Scope, Txn};
 use steersman_domain::quota::{charge, is_counted, same};
@@ -82,11 +82,16 @@ impl WriteBatch<'_> {
         }
     }
 
-    /// Sets the status of a quota from the usage recorded so far.
-    pub(crate) fn set_quota_status(&mut self, ledger: Option<usize>, object: &mut Object) {
+    /// Sets the status of a quota from the usage recorded so far. A write of the status keeps its
+    /// `hard`.
+    pub(crate) fn set_quota_status(&mut self, ledger: Option<usize>, object: &mut Object, part: Part) {
         let quotas = ledger.and_then(|index| self.ledger_mut(index)).and_then(OpenLedger::quotas);
         if let (Some(quotas), Object::ResourceQuota(quota)) = (quotas, object) {
-            Arc::make_mut(quota).status = quotas.ledger.status(quota);
+            let mut status = quotas.ledger.status(quota);
+            if part == Part::Status {
+                status.hard = quota.status.hard.clone();
+            }
+            Arc::make_mut(quota).status = status;
         }
     }
 

@@ -11,7 +11,7 @@ use crate::api::write::keys::{key_of, set_revision};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part};
 use steersman_domain::validate::{FieldError, FieldErrorKind, validate_ephemeral_update, validate_update};
-use steersman_domain::{Job, Object, ObjectMeta, Pod, Stored, Time};
+use steersman_domain::{Job, Object, ObjectMeta, Pod, ResourceQuotaStatus, Stored, Time};
 
 impl WriteBatch<'_> {
     /// Replaces a part of an object. An update without changes creates no revision. An update that
@@ -33,9 +33,10 @@ impl WriteBatch<'_> {
                 errors.extend(preserve_cluster_ip(new, old));
                 node_port::preserve(new, old);
             }
-            // The server computes the status and overwrites changes by clients.
+            // The server computes the usage. Clients may change `hard`, which a controller restores.
             (Object::ResourceQuota(new), Object::ResourceQuota(old)) if new.status != old.status => {
-                Arc::make_mut(new).status = old.status.clone();
+                let status = &mut Arc::make_mut(new).status;
+                *status = ResourceQuotaStatus { hard: std::mem::take(&mut status.hard), ..old.status.clone() };
             }
             (Object::Lease(new), Object::Lease(_)) => set_lease_duration(self.api, Arc::make_mut(new)),
             (Object::Secret(new), Object::Secret(_)) if !new.string_data.is_empty() => {
@@ -78,7 +79,7 @@ impl WriteBatch<'_> {
             _ => None,
         };
         self.record_quota_usage(quota, Some(&old.object), Some(&new));
-        self.set_quota_status(quota, &mut new);
+        self.set_quota_status(quota, &mut new, part);
         Ok(Plan::replace(&old, new, [ledger, quota, None], preconditions))
     }
 }

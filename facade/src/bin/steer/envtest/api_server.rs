@@ -4,6 +4,7 @@ use super::assets::KUBERNETES_VERSION;
 use super::flags::Flags;
 use crate::out;
 use crate::server::parent::Parent;
+use crate::server::test_cluster::like_kubernetes;
 use crate::server::{stop, token_file};
 use anyhow::{Context as _, bail};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -12,7 +13,7 @@ use std::time::Duration;
 use steersman::application::api::ServiceCidr;
 use steersman::http::AuditOptions;
 use steersman::http::pki::{Authority, Identity, ServingTls, write_private};
-use steersman::{Cluster, ClusterBuilder, Healing};
+use steersman::{ClusterBuilder, Healing};
 
 /// The variable that turns on controllers, the scheduler and a simulated node.
 const CONTROLLERS: &str = "STEERSMAN_CONTROLLERS";
@@ -90,8 +91,8 @@ pub(super) fn run(mut flags: Flags) -> anyhow::Result<()> {
     }
     let parent = Parent::current();
     let builder = match std::env::var(CONTROLLERS).unwrap_or_default().as_str() {
-        "1" | "true" => Cluster::builder().nodes(0).simulated_nodes(1),
-        "" | "0" | "false" => Cluster::builder().api_server_only(),
+        "1" | "true" => like_kubernetes().nodes(0).simulated_nodes(1),
+        "" | "0" | "false" => like_kubernetes().api_server_only(),
         other => bail!("invalid value {other:?} for {CONTROLLERS}: write 1 or 0"),
     };
     let builder = network(builder, &mut flags)?;

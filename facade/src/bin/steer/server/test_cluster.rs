@@ -14,7 +14,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 use steersman::domain::{Node, Service, ServiceAccount};
-use steersman::{Cluster, Snapshot};
+use steersman::{Cluster, ClusterBuilder, Retention, Snapshot};
 
 /// Maximum wait for the initial objects. Only an overloaded machine needs more than milliseconds.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,6 +25,9 @@ pub(crate) struct TestCluster {
     /// Number of simulated nodes, whose pods become ready without running anything
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(..=1000))]
     nodes: u16,
+    /// Also simulate the pods of RuntimeClasses with this handler. Repeatable
+    #[arg(long, value_name = "NAME", conflicts_with = "api_only")]
+    runtime_handler: Vec<String>,
     /// Run only the API server, as envtest does: no nodes, controllers or garbage collection
     #[arg(long, conflicts_with = "nodes")]
     api_only: bool,
@@ -34,15 +37,28 @@ pub(crate) struct TestCluster {
     command: Vec<OsString>,
 }
 
+/// Returns a builder with the settings in which a test cluster follows Kubernetes more closely than
+/// other clusters do.
+pub(crate) fn like_kubernetes() -> ClusterBuilder {
+    // The interval at which kube-apiserver compacts its history.
+    let retention = Retention { time: Duration::from_secs(300), ..Retention::default() };
+    Cluster::builder().token_volumes_in_specs().retention(retention)
+}
+
 impl TestCluster {
     /// Starts the cluster, and waits for the objects that tests expect.
     async fn start(&self) -> anyhow::Result<Cluster> {
-        let builder = Cluster::builder().listen((Ipv4Addr::LOCALHOST, 0).into());
+        let builder = like_kubernetes().listen((Ipv4Addr::LOCALHOST, 0).into());
         let builder = match self.api_only {
             true => builder.api_server_only().without_service_account_admission(),
             false => builder.nodes(0).simulated_nodes(self.nodes).default_runtime("simulated"),
         };
-        let cluster = builder.start().await?;
+        let handlers = self.runtime_handler.iter().map(|name| &*name.clone().leak());
+        let cluster = handlers.fold(builder, ClusterBuilder::simulated_handler).start().await?;
+        if !self.api_only {
+            // Simulated nodes provide its volumes without a data directory.
+            cluster.api().ensure_storage_class().await?;
+        }
         let is_ready = |snapshot: &Snapshot| {
             let has_nodes = snapshot.all::<Node>().filter(|node| node.is_ready()).count() >= usize::from(self.nodes);
             let has_account = snapshot.get::<ServiceAccount>("default", "default").is_some();
