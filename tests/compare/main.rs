@@ -15,16 +15,15 @@
 // The report is the output of this program.
 #![allow(clippy::print_stdout)]
 
-mod control_plane;
 mod difference;
 mod exceptions;
 mod report;
 
-use control_plane::ControlPlane;
 use report::Report;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use steersman_tests::control_plane::ControlPlane;
 use steersman_tests::kubectl::{Kubectl, Output};
 use steersman_tests::steer::{Options, SteerUp};
 use steersman_tests::tree;

@@ -4,7 +4,9 @@
 //!   crates, documents and files as functions over data
 //! - [`steer`]: starts the real binary with a new data directory
 //! - [`kubectl`]: drives it like users do
+//! - [`control_plane`]: starts a real kube-apiserver
 //! - [`exchanges`]: requests with the recorded responses of Kubernetes
+//! - [`support_page`]: the tables that tests generate
 //! - [`load`]: sends requests and counts lost ones
 //! - [`process`]: finds and signals processes
 //! - [`search`]: finds texts on disk
@@ -19,6 +21,7 @@
 //! an error.
 
 pub mod agent;
+pub mod control_plane;
 pub mod cycles;
 pub mod dependencies;
 pub mod disk;
@@ -37,6 +40,7 @@ pub mod register;
 pub mod search;
 pub mod steer;
 pub mod style;
+pub mod support_page;
 pub mod tree;
 pub mod unpacked;
 pub mod wait;

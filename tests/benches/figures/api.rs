@@ -5,7 +5,7 @@ use crate::client::Target;
 use crate::steer;
 use std::time::Instant;
 
-const CLIENTS: usize = 32;
+pub(crate) const CLIENTS: usize = 32;
 const CREATES: usize = 1_000;
 const GETS: usize = 3_000;
 
@@ -37,10 +37,10 @@ fn measure(store: &str, args: &[&str]) {
 }
 
 /// Total requests per second of all clients.
-async fn request_rate(
+pub(crate) async fn request_rate(
     target: &Target,
     per_client: usize,
-    request: fn(usize, usize) -> (&'static str, String, String, u16),
+    request: impl Fn(usize, usize) -> (&'static str, String, String, u16) + Copy + Send + 'static,
 ) -> f64 {
     let mut connections = Vec::new();
     for _ in 0..CLIENTS {

@@ -1,8 +1,9 @@
 //! Cluster benchmarks: start, idle usage, scheduling, healing.
 
 use crate::client::Target;
-use crate::{median, steer};
+use crate::{binary, median, steer};
 use std::fs;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use steersman_tests::process::{self, Signal};
 use steersman_tests::steer::SteerUp;
@@ -26,6 +27,20 @@ pub(crate) fn start() {
         "start: /readyz answered {:.0} ms after the program's start (median of {times:.0?})",
         median(times.clone())
     );
+}
+
+/// Time from the start of `steer test-cluster` to the end of the kubeconfig that it prints.
+pub(crate) fn test_cluster() {
+    let once = |_| {
+        let begin = Instant::now();
+        let mut child = Command::new(binary()).arg("test-cluster").stdout(Stdio::piped()).spawn().expect("it starts");
+        let kubeconfig = std::io::read_to_string(child.stdout.take().expect("a pipe")).expect("text");
+        let took = begin.elapsed().as_secs_f64() * 1000.0;
+        assert!(kubeconfig.contains("server") && process::signal(child.id(), Signal::TERM), "{kubeconfig}");
+        child.wait().expect("it ends");
+        took
+    };
+    println!("test-cluster: ready after {:.0} ms (median of 15)", median((0..15).map(once).collect()));
 }
 
 /// CPU time of a process in clock ticks, 100 per second.

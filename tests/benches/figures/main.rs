@@ -2,15 +2,14 @@
 //! empty data directory, with clients over HTTPS. Server and clients share the cores of the
 //! machine.
 //!
-//! `cargo bench -p steersman-tests --bench figures [--
-//! start|idle|api|schedule|heal|services|watches|unready|scrape|watchers|list|bind|servers]`; runs
-//! all parts by default.
+//! `cargo bench -p steersman-tests --bench figures [-- PART…]` runs the named [`PARTS`], or all.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod api;
 mod client;
 mod cluster;
+mod custom;
 mod health;
 mod scale;
 mod scrape;
@@ -18,6 +17,7 @@ mod servers;
 mod services;
 mod watches;
 
+use std::path::PathBuf;
 use std::process::Command;
 use steersman_tests::steer::{Options, SteerUp};
 
@@ -36,8 +36,9 @@ fn main() {
 }
 
 /// Each part prints its own lines.
-const PARTS: [(&str, fn()); 13] = [
+const PARTS: [(&str, fn()); 16] = [
     ("start", cluster::start),
+    ("test-cluster", cluster::test_cluster),
     ("idle", cluster::idle),
     ("api", api::throughput),
     ("schedule", cluster::schedule),
@@ -50,6 +51,8 @@ const PARTS: [(&str, fn()); 13] = [
     ("list", scale::list),
     ("bind", scale::bind),
     ("servers", servers::shared_database),
+    ("custom", custom::objects),
+    ("definitions", custom::definitions),
 ];
 
 /// Starts a new cluster with the `dist` build.
@@ -58,11 +61,12 @@ fn steer(args: &[&str]) -> SteerUp {
 }
 
 fn start(options: Options) -> SteerUp {
-    if std::env::var_os("STEERSMAN_BIN").is_none() {
-        let binary = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/dist/steer");
-        return SteerUp::start_binary(binary.as_ref(), options);
-    }
-    SteerUp::start_with(options)
+    SteerUp::start_binary(&binary(), options)
+}
+
+fn binary() -> PathBuf {
+    let dist = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/dist/steer");
+    std::env::var_os("STEERSMAN_BIN").unwrap_or_else(|| dist.into()).into()
 }
 
 /// Returns the median.

@@ -5,6 +5,7 @@ mod envtest;
 mod helm;
 mod kustomize;
 mod operators;
+mod support;
 mod test_cluster;
 
 use std::path::PathBuf;

@@ -56,6 +56,47 @@ fn clusters_are_isolated_and_their_pods_become_ready() {
 }
 
 #[test]
+fn pods_have_their_own_addresses_and_the_token_volume() {
+    let cluster = TestCluster::start(&["--nodes", "2"]);
+    let kubectl = cluster.kubectl();
+    kubectl.ok(&["create", "deployment", "web", "--image=nginx", "--replicas=4"]);
+    kubectl.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "4");
+    let get = |path: &str| kubectl.ok(&["get", "pods", "-o", &format!("jsonpath={{.items[*].{path}}}")]);
+    assert_eq!(get("status.podIP").split(' ').collect::<std::collections::BTreeSet<_>>().len(), 4);
+    assert_eq!(get("spec.volumes[0].projected.sources[0].serviceAccountToken.path"), "token token token token");
+    let overrides = r#"--overrides={"apiVersion": "v1", "spec": {"automountServiceAccountToken": false}}"#;
+    assert_eq!(kubectl.ok(&["run", "p", "--image=nginx", overrides, "-o", "jsonpath={.spec.volumes}"]), "");
+}
+
+#[test]
+fn the_default_service_cidr_and_the_status_of_a_quota_are_restored() {
+    let cluster = TestCluster::start(&[]);
+    let kubectl = cluster.kubectl();
+    let state = "{.spec.cidrs[0]} {.status.conditions[0].status}";
+    for _ in 0..2 {
+        kubectl.wait_for(TIMEOUT, "servicecidr/kubernetes", state, "10.96.0.0/12 True");
+        kubectl.ok(&["delete", "servicecidr/kubernetes", "--wait=false"]);
+    }
+    kubectl.ok(&["create", "quota", "q", "--hard=pods=5"]);
+    let patch = r#"--patch={"status": {"hard": {"pods": "9"}}}"#;
+    assert_eq!(
+        kubectl.ok(&["patch", "quota/q", "--subresource=status", patch, "-o", "jsonpath={.status.hard.pods}"]),
+        "9"
+    );
+    kubectl.wait_for(TIMEOUT, "quota/q", "{.status.hard.pods}", "5");
+}
+
+#[test]
+fn pods_of_another_runtime_are_simulated_on_request() {
+    let cluster = TestCluster::start(&["--runtime-handler", "runsc"]);
+    let kubectl = cluster.kubectl();
+    let class = "apiVersion: node.k8s.io/v1\nkind: RuntimeClass\nmetadata: {name: sandbox}\nhandler: runsc";
+    kubectl.ok_with(&["create", "-f", "-"], class);
+    kubectl.ok(&["run", "p", "--image=nginx", r#"--overrides={"spec": {"runtimeClassName": "sandbox"}}"#]);
+    kubectl.wait_for(TIMEOUT, "pod/p", "{.status.phase} {.metadata.generation}", "Running 1");
+}
+
+#[test]
 fn api_only_has_no_nodes_and_no_default_account() {
     let cluster = TestCluster::start(&["--api-only"]);
     assert_eq!(cluster.kubectl().ok(&["get", "nodes,serviceaccounts,services", "-o", "name"]), "service/kubernetes\n");

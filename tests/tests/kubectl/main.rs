@@ -4,6 +4,7 @@
 
 mod auth;
 mod autoscale;
+mod commands;
 mod compat;
 mod custom;
 mod delete;

@@ -3,10 +3,7 @@
 use crate::fixture::TestEnv;
 use http::{Method, header};
 use serde_json::Value;
-use steersman_tests::tree::root;
-
-const START: &str = "support_page -->\n";
-const END: &str = "\n<!-- end of the generated part -->";
+use steersman_tests::support_page::check_table;
 
 fn items<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> {
     value[field].as_array().into_iter().flatten()
@@ -52,10 +49,8 @@ async fn describe(env: &TestEnv, base: &str, resource: &Value) -> String {
 
 #[tokio::test]
 async fn the_support_page_lists_the_served_kinds() {
-    let (env, mut table) = (
-        TestEnv::new().await,
-        String::from("\n| API version | Kinds, with their verbs and subresources |\n|---|---|\n"),
-    );
+    let (env, mut table) =
+        (TestEnv::new().await, String::from("| API version | Kinds, with their verbs and subresources |\n|---|---|\n"));
     let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
     for prefix in ["/api", "/apis"] {
         let groups = env.request(Method::GET, prefix).header(header::ACCEPT, accept).send().await.expect(200);
@@ -69,11 +64,5 @@ async fn the_support_page_lists_the_served_kinds() {
             table.extend((!cells.is_empty()).then(|| format!("| `{name}` | {} |\n", cells.join(", "))));
         }
     }
-    let path = root().join("docs/support.md");
-    let page = std::fs::read_to_string(&path).expect("the page exists");
-    let range = page.find(START).expect("a start mark") + START.len()..page.find(END).expect("an end mark");
-    if std::env::var_os("REWRITE").is_some() {
-        return std::fs::write(path, [&page[..range.start], &table, &page[range.end..]].concat()).expect("writable");
-    }
-    assert_eq!(page[range], table, "run this test with REWRITE=1");
+    check_table("kinds", &table);
 }

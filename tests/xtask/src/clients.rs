@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 const EXAMPLES: &str = "docs/examples/operators";
 
 /// A program, and the conda-forge packages that provide it.
-struct Tool {
+pub(crate) struct Tool {
     program: &'static str,
     /// Arguments that print its version, and the prefix of the versions that are good enough.
     version: (&'static [&'static str], &'static str),
@@ -26,12 +26,12 @@ const HELM: Tool =
     Tool { program: "helm", version: (&["version", "--short"], "v4."), packages: &["kubernetes-helm=4.2.0"] };
 const KUSTOMIZE: Tool = Tool { program: "kustomize", version: (&["version"], "v5."), packages: &["kustomize=5.8.1"] };
 const OPENSSL: Tool = Tool { program: "openssl", version: (&["version"], "OpenSSL 3."), packages: &["openssl=3"] };
-const GO: Tool = Tool { program: "go", version: (&["version"], "go version"), packages: &["go-nocgo=1.26"] };
+pub(crate) const GO: Tool = Tool { program: "go", version: (&["version"], "go version"), packages: &["go-nocgo=1.26"] };
 const MAVEN: Tool = Tool { program: "mvn", version: (&["--version"], ""), packages: &["maven=3.9", "openjdk=17"] };
 
 impl Tool {
     /// Returns the directory of the program: that on `PATH` if its version fits, else a download.
-    fn dir(&self) -> Result<PathBuf> {
+    pub(crate) fn dir(&self) -> Result<PathBuf> {
         let (args, prefix) = self.version;
         let fits = |program: &PathBuf| capture(Command::new(program).args(args)).is_ok_and(|v| v.starts_with(prefix));
         let installed = on_path(self.program, std::env::var_os("PATH").as_deref()).filter(fits);

@@ -9,15 +9,22 @@ use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::Command;
 
+/// Returns the directory with kube-apiserver, etcd and kubectl, which it downloads once.
+///
+/// # Errors
+/// When they are not available.
+pub(crate) fn kubernetes() -> Result<PathBuf> {
+    conda::programs("control-plane", &["kubernetes-server=1.34", "kubernetes-client", "etcd", "openssl", "curl"])
+        .context("Kubernetes is not available; install micromamba, which fetches it from conda-forge")
+}
+
 /// Downloads Kubernetes, builds both sides and compares them with these files, or with those of the
 /// tree by default.
 ///
 /// # Errors
 /// When Kubernetes is not available, a build fails, or there are unexpected differences.
 pub(crate) fn compare(files: &[&str]) -> Result<()> {
-    let programs =
-        conda::programs("control-plane", &["kubernetes-server=1.34", "kubernetes-client", "etcd", "openssl", "curl"])
-            .context("Kubernetes is not available; install micromamba, which fetches it from conda-forge")?;
+    let programs = kubernetes()?;
     run(&mut cargo(
         &[&["build", "--quiet", "--tests", "--bin", "steer", "--bin", "compare"][..], &SELECTED].concat(),
     )?)?;

@@ -1,5 +1,5 @@
-//! Steersman's tasks: `cargo xtask verify | fix | test | clients | simulate | compare | vm |
-//! released | semver | schema | dist`.
+//! Steersman's tasks: `cargo xtask verify | fix | test | clients | simulate | compare |
+//! conformance | vm | released | semver | schema | dist`.
 //!
 //! - `verify` checks the tree without changing it.
 //! - `fix` applies automatic corrections.
@@ -7,6 +7,7 @@
 //! - `clients` runs the example operators in Go and Java.
 //! - `simulate` runs clusters of several servers with any number of seeds.
 //! - `compare` compares with a real Kubernetes.
+//! - `conformance` runs Kubernetes' conformance tests.
 //! - `vm` runs some of the tests in an emulated machine.
 //! - `released` runs an earlier release beside this tree, `semver` compares their public API.
 //! - `schema` generates the field tables.
@@ -23,6 +24,7 @@ mod binaries;
 mod clients;
 mod compare;
 mod conda;
+mod conformance;
 mod dist;
 mod kubectl;
 mod npm;
@@ -53,6 +55,8 @@ usage: cargo xtask TASK
   simulate [--seeds N] [--seed FIRST] [--trace]
                     run clusters of several servers in virtual time while network, disks, clocks and power fail
   compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the responses differ
+  conformance [--filter TEXT]
+                    build Kubernetes' conformance tests, and run those that need no image against `steer test-cluster`
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
   released [--filter NAME]
                     run servers and agents of commit 790b5b7 beside those of this tree, in one cluster
@@ -73,6 +77,8 @@ fn main() -> ExitCode {
         ["clients"] => clients::clients(),
         ["simulate", options @ ..] => simulate::simulate(options),
         ["compare", files @ ..] => compare::compare(files),
+        ["conformance"] => conformance::conformance(""),
+        ["conformance", "--filter", text] => conformance::conformance(text),
         ["vm"] => vm::vm(),
         ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),

@@ -1,31 +1,35 @@
 //! A kube-apiserver on loopback with its own etcd, without controllers or nodes.
 
+use crate::exchanges::{self, Normalizer, Request};
+use crate::kubectl::Kubectl;
+use crate::steer::free_port;
+use crate::wait::eventually;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use steersman_tests::exchanges::{self, Normalizer, Request};
-use steersman_tests::kubectl::Kubectl;
-use steersman_tests::steer::free_port;
-use steersman_tests::wait::eventually;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-const TOKEN: &str = "comparison";
+
+/// The bearer token of the administrator.
+pub const TOKEN: &str = "comparison";
 
 /// The running servers. Dropping it stops them.
 #[derive(Debug)]
-pub(crate) struct ControlPlane {
-    pub(crate) kubeconfig: PathBuf,
+pub struct ControlPlane {
+    /// The administrator's kubeconfig.
+    pub kubeconfig: PathBuf,
     curl: PathBuf,
     kubectl: Kubectl,
     port: u16,
     servers: Vec<Child>,
-    _data: tempfile::TempDir,
+    data: tempfile::TempDir,
 }
 
 impl ControlPlane {
     /// Starts the programs in `bin` and waits until the API serves.
-    pub(crate) fn start(bin: &Path) -> Self {
+    #[must_use]
+    pub fn start(bin: &Path) -> Self {
         let data = tempfile::tempdir().expect("a temporary folder");
         let (clients, peers, port) = (free_port(), free_port(), free_port());
         let etcd = format!("http://127.0.0.1:{clients}");
@@ -67,7 +71,7 @@ impl ControlPlane {
         let kubeconfig = data.path().join("kubeconfig");
         std::fs::write(&kubeconfig, kubeconfig_yaml(port)).expect("written");
         let kubectl = Kubectl::new(&bin.join("kubectl"), &kubeconfig);
-        let started = Self { kubeconfig, curl: bin.join("curl"), kubectl, port, servers, _data: data };
+        let started = Self { kubeconfig, curl: bin.join("curl"), kubectl, port, servers, data };
         eventually(START_TIMEOUT, "kube-apiserver has the namespace default", || {
             let output = started.kubectl.run(&["get", "namespace", "default"]);
             if output.status == Some(0) { Ok(()) } else { Err(output.to_string()) }
@@ -75,8 +79,25 @@ impl ControlPlane {
         started
     }
 
+    /// Returns the address of the API, and the file with its certificate and that of its CA.
+    #[must_use]
+    pub fn endpoint(&self) -> (String, PathBuf) {
+        (format!("127.0.0.1:{}", self.port), self.data.path().join("certificates/apiserver.crt"))
+    }
+
+    /// Returns the file that defines [`TOKEN`], in the format of `--token-auth-file`.
+    #[must_use]
+    pub fn token_file(&self) -> PathBuf {
+        self.data.path().join("tokens.csv")
+    }
+
+    /// Returns the process IDs of etcd and kube-apiserver.
+    pub fn pids(&self) -> impl Iterator<Item = u32> {
+        self.servers.iter().map(Child::id)
+    }
+
     /// Sends the requests of a script, and writes the responses beside it.
-    pub(crate) fn record(&self, script: &Path) {
+    pub fn record(&self, script: &Path) {
         let (mut normalizer, mut lines) = (Normalizer::default(), String::new());
         for request in exchanges::parse(&std::fs::read_to_string(script).expect("the script is readable")) {
             let (code, body) = self.send(&request);

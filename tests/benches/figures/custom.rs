@@ -1,0 +1,191 @@
+//! Custom resources, compared with kube-apiserver and etcd. Both sides store on the same disk, and
+//! get the same requests with a bearer token over HTTP/1.1, one side after the other.
+
+use crate::api::{CLIENTS, request_rate};
+use crate::client::Target;
+use crate::cluster::resident;
+use crate::{median, steer};
+use serde_json::{Map, Value, json};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use steersman_tests::control_plane::{ControlPlane, TOKEN};
+use steersman_tests::steer::SteerUp;
+
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+/// kube-apiserver slows the creation of objects for five seconds after that of their definition.
+const CREATE_DELAY: Duration = Duration::from_secs(6);
+const ROUNDS: usize = 3;
+/// Objects of one client in one round.
+const OBJECTS: usize = 50;
+const WATCHERS: usize = 100;
+const OPERATIONS: [&str; 5] = ["creates", "gets", "listed objects", "applies", "watch events"];
+
+/// Both servers.
+struct Servers {
+    steer: SteerUp,
+    kubernetes: ControlPlane,
+    /// Clients of Steersman and of Kubernetes.
+    targets: [Target; 2],
+    runtime: tokio::runtime::Runtime,
+}
+
+impl Servers {
+    fn start() -> Self {
+        let programs = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tools/control-plane/bin"));
+        let programs = std::env::var_os("STEERSMAN_KUBERNETES").map_or(programs, PathBuf::from);
+        assert!(programs.is_dir(), "kube-apiserver is missing: `cargo xtask compare` downloads it");
+        let kubernetes = ControlPlane::start(&programs);
+        let steer = steer(&["--token-auth-file", &kubernetes.token_file().to_string_lossy()]);
+        let (address, authorities) = kubernetes.endpoint();
+        let targets = [
+            Target::with_token(steer.url().trim_start_matches("https://"), &steer.data().path().join("ca.crt"), TOKEN),
+            Target::with_token(&address, &authorities, TOKEN),
+        ];
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        Servers { steer, kubernetes, targets, runtime: runtime.expect("a runtime") }
+    }
+}
+
+/// Prints the rates of both servers for each operation, and their ratio.
+pub(crate) fn objects() {
+    let servers = Servers::start();
+    let rounds: Vec<[[f64; 5]; 2]> = (0..ROUNDS)
+        .map(|round| servers.targets.each_ref().map(|target| servers.runtime.block_on(rates(target, round))))
+        .collect();
+    for (at, operation) in OPERATIONS.iter().enumerate() {
+        let [ours, theirs] = [0, 1].map(|side| median(rounds.iter().map(|round| round[side][at]).collect()));
+        let ratios: Vec<f64> = rounds.iter().map(|round| round[0][at] / round[1][at]).collect();
+        let ratio = median(ratios.clone());
+        println!("custom: {ours:.0} {operation}/s, kube-apiserver {theirs:.0}/s, {ratio:.1} times ({ratios:.1?})");
+    }
+}
+
+/// Measures the [`OPERATIONS`] on a new kind.
+async fn rates(target: &Target, round: usize) -> [f64; 5] {
+    define(target, round, 0).await;
+    define(target, round + ROUNDS, 0).await;
+    tokio::time::sleep(CREATE_DELAY).await;
+    let create = move |client, n| ("POST", collection(round), object(round, &format!("c{client}-{n}"), 1), 201);
+    let creates = request_rate(target, OBJECTS, create).await;
+    let get = move |client, n| ("GET", format!("{}/c{client}-{}", collection(round), n % OBJECTS), String::new(), 200);
+    let gets = request_rate(target, 5 * OBJECTS, get).await;
+    let lists = request_rate(target, 1, move |_, _| ("GET", collection(round), String::new(), 200)).await;
+    let apply = move |client, n| {
+        let name = format!("c{client}-{n}");
+        (
+            "PATCH",
+            format!("{}/{name}?fieldManager=operator&force=true", collection(round)),
+            object(round, &name, 2),
+            200,
+        )
+    };
+    let applies = request_rate(target, OBJECTS, apply).await;
+    [creates, gets, lists * (CLIENTS * OBJECTS) as f64, applies, event_rate(target, round + ROUNDS).await]
+}
+
+/// Returns the events per second that all watchers of a kind receive while clients create
+/// objects.
+async fn event_rate(target: &Target, kind: usize) -> f64 {
+    const EACH: usize = OBJECTS / 2;
+    let mut watchers = Vec::new();
+    for _ in 0..WATCHERS {
+        let mut connection = target.connect().await;
+        connection.start_request(&format!("{}?watch=true&resourceVersion=0", collection(kind))).await;
+        connection.read_until("HTTP/1.1 200").await;
+        let target = target.clone();
+        watchers.push(tokio::spawn(async move {
+            connection.follow_until(&target, &collection(kind), r#""name":"last""#).await
+        }));
+    }
+    let start = Instant::now();
+    let create = move |client, n| ("POST", collection(kind), object(kind, &format!("c{client}-{n}"), 1), 201);
+    request_rate(target, EACH, create).await;
+    assert_eq!(target.connect().await.request("POST", &collection(kind), &object(kind, "last", 1)).await, 201);
+    for watcher in watchers {
+        watcher.await.expect("a watcher receives the last event");
+    }
+    (WATCHERS * CLIENTS * EACH) as f64 / start.elapsed().as_secs_f64()
+}
+
+/// Prints the memory of both servers with 100 definitions that have one object each, and the time
+/// to create a definition of 1 MB.
+pub(crate) fn definitions() {
+    let servers = Servers::start();
+    for target in &servers.targets {
+        for kind in 0..100 {
+            servers.runtime.block_on(define(target, kind, 100));
+        }
+        std::thread::sleep(CREATE_DELAY);
+        for kind in 0..100 {
+            let body = object(kind, "one", 1);
+            let create = async { target.connect().await.request("POST", &collection(kind), &body).await };
+            assert_eq!(servers.runtime.block_on(create), 201);
+        }
+    }
+    std::thread::sleep(Duration::from_secs(20));
+    let (ours, theirs) = (resident(servers.steer.pid()), servers.kubernetes.pids().map(resident).sum::<f64>());
+    let size = definition(0, 100).len() / 1000;
+    println!("definitions: {ours:.1} MiB with 100 of {size} kB, kube-apiserver and etcd {theirs:.0} MiB");
+
+    let [ours, theirs] = servers.targets.each_ref().map(|target| {
+        median(
+            (100..105).map(|kind| servers.runtime.block_on(define(target, kind, 4200)).as_secs_f64() * 1e3).collect(),
+        )
+    });
+    let size = definition(0, 4200).len() / 1000;
+    println!("definitions: one of {size} kB is served after {ours:.0} ms, by kube-apiserver after {theirs:.0} ms");
+}
+
+/// Creates a definition, and returns the time until its objects can be listed.
+async fn define(target: &Target, kind: usize, extra_fields: usize) -> Duration {
+    let (body, mut connection) = (definition(kind, extra_fields), target.connect().await);
+    let start = Instant::now();
+    assert_eq!(connection.request("POST", DEFINITIONS, &body).await, 201);
+    while connection.request("GET", &collection(kind), "").await != 200 {
+        assert!(start.elapsed() < Duration::from_secs(60), "the definition is not established");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    start.elapsed()
+}
+
+fn collection(kind: usize) -> String {
+    format!("/apis/example.com/v1/namespaces/default/widget{kind}s")
+}
+
+/// Returns a definition with defaults, a pattern, a keyed list and a CEL rule. Each extra field
+/// adds 240 bytes.
+fn definition(kind: usize, extra_fields: usize) -> String {
+    let text = json!({"type": "string"});
+    let port = json!({"type": "object", "required": ["name"], "properties": {
+        "name": text, "port": {"type": "integer", "minimum": 1, "maximum": 65535},
+        "protocol": {"type": "string", "enum": ["TCP", "UDP"], "default": "TCP"}}});
+    let mut fields = Map::from_iter([
+        ("replicas".into(), json!({"type": "integer", "minimum": 0})),
+        ("maxReplicas".into(), json!({"type": "integer", "default": 10})),
+        ("image".into(), json!({"type": "string", "pattern": "^[a-z0-9./:-]+$"})),
+        ("settings".into(), json!({"type": "object", "additionalProperties": text})),
+        (
+            "ports".into(),
+            json!({"type": "array", "items": port, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]}),
+        ),
+    ]);
+    let extra = |n| (format!("field{n}"), json!({"type": "string", "description": format!("{kind:097} {n:097}")}));
+    fields.extend((0..extra_fields).map(extra));
+    let rules = json!([{"rule": "self.replicas <= self.maxReplicas"}]);
+    let spec =
+        json!({"type": "object", "required": ["replicas"], "properties": fields, "x-kubernetes-validations": rules});
+    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
+    let spec: Value = json!({"group": "example.com", "scope": "Namespaced",
+        "names": {"kind": format!("Widget{kind}"), "plural": format!("widget{kind}s")},
+        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}]});
+    json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("widget{kind}s.example.com")}, "spec": spec})
+    .to_string()
+}
+
+/// Returns an object that has about 1 kB with its managed fields.
+fn object(kind: usize, name: &str, replicas: u32) -> String {
+    format!(
+        r#"{{"apiVersion":"example.com/v1","kind":"Widget{kind}","metadata":{{"name":"{name}","labels":{{"app":"shop"}}}},"spec":{{"replicas":{replicas},"image":"example.com/shop:1.2","settings":{{"mode":"fast","key":"{replicas:0100}"}},"ports":[{{"name":"http","port":80}},{{"name":"dns","port":53,"protocol":"UDP"}}]}}}}"#
+    )
+}

@@ -1,0 +1,2 @@
+global: {registry: example.com}
+cache: {enabled: true, size: 100Mi}
