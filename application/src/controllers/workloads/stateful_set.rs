@@ -199,12 +199,28 @@ impl StatefulSetPass<'_> {
                 }
                 continue;
             }
+            if let Some(first) = self.awaited_predecessor(pod) {
+                let (first, name) = (&first.metadata.name, &pod.metadata.name);
+                outcome.why.push(format!("pod {first} is not ready: pod {name} stays for now"));
+                return true;
+            }
             self.delete(pod, outcome);
             if self.in_order() || outcome.writes.len() >= MAX_CHANGES_PER_PASS {
                 return true;
             }
         }
         !surplus.is_empty() && self.in_order()
+    }
+
+    /// Returns the pod that must become ready before a surplus pod is deleted. Of several unready
+    /// pods only the lowest may go, since the others may hold data that it needs to recover.
+    fn awaited_predecessor(&self, surplus: &Pod) -> Option<&Pod> {
+        let may_recover = |pod: &Pod| !pod.is_ready() && !pod.is_terminal() && !self.is_abandoned(pod);
+        if !self.in_order() || !may_recover(surplus) {
+            return None;
+        }
+        let first = self.pods.values().find(|pod| may_recover(pod))?;
+        (first.metadata.name != surplus.metadata.name).then_some(first)
     }
 
     /// Replaces pods with other templates, highest ordinal first, down to the partition.

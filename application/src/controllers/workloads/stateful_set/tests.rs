@@ -111,6 +111,23 @@ fn reasons(cluster: &Cluster) -> String {
 }
 
 #[test]
+fn scaling_down_halts_while_several_pods_are_unready() {
+    let mut cluster = cluster_with(set(3, "Retain", "Retain"));
+    converge(&mut cluster);
+    let healthy = cluster.get::<Pod>("d", "db-0").status.conditions.clone();
+    for name in ["db-1", "db-2"] {
+        cluster.edit::<Pod>("d", name, |pod| pod.status.conditions.clear());
+    }
+    scale(&mut cluster, 0);
+    converge(&mut cluster);
+    assert_eq!(cluster.names(Kind::Pod, "d").len(), 3);
+    assert!(reasons(&cluster).contains("pod db-1 is not ready: pod db-2 stays"), "{}", reasons(&cluster));
+    cluster.edit::<Pod>("d", "db-1", |pod| pod.status.conditions = healthy);
+    converge(&mut cluster);
+    assert_eq!(cluster.names(Kind::Pod, "d").len(), 0);
+}
+
+#[test]
 fn claims_are_created_before_their_pod() {
     let mut cluster = cluster_with(set(1, "Retain", "Retain"));
     let first = StatefulSets.reconcile(&cluster.snapshot, &key(), cluster.now);
