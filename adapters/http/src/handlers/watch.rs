@@ -37,6 +37,9 @@ const CHUNK_CAPACITY: usize = 16 * 1024;
 /// Batching window. A change is sent immediately if nothing was sent for this long. Otherwise it is
 /// batched with the changes that follow, since sending costs more than encoding.
 const BATCH_WINDOW: Duration = Duration::from_millis(3);
+/// The window after a batch of at least [`BUSY_CHANGES`]: the server is under load then.
+const BUSY_BATCH_WINDOW: Duration = Duration::from_millis(10);
+const BUSY_CHANGES: usize = 8;
 /// Page size for existing objects: large enough that a page costs little compared to its sending,
 /// small enough that a slow watcher keeps few old revisions alive.
 const PAGE_SIZE: usize = 1000;
@@ -124,7 +127,7 @@ impl Call<'_> {
             next_bookmark: bookmarks.then_some(now + BOOKMARK_INTERVAL),
             skip_until,
             sent: start.from,
-            last_sent_at: None,
+            batch_until: None,
             finished: false,
         };
         let mut response = Response::new(Body::stream(stream::unfold(watcher, Watcher::next_chunk)));
@@ -208,9 +211,9 @@ struct Watcher {
     skip_until: Revision,
     /// Last revision that was sent to the client.
     sent: Revision,
-    /// When changes were last sent. Real time, like other connection timeouts, not the cluster's
+    /// End of the batching window. Real time, like other connection timeouts, not the cluster's
     /// clock.
-    last_sent_at: Option<Instant>,
+    batch_until: Option<Instant>,
     finished: bool,
 }
 
@@ -234,8 +237,8 @@ impl Watcher {
         }
         let mut stopping = self.service.stopping();
         let clock = self.service.api().clock().clone();
-        if let Some(last_sent_at) = self.last_sent_at.filter(|last_sent_at| last_sent_at.elapsed() < BATCH_WINDOW) {
-            tokio::time::sleep_until(last_sent_at + BATCH_WINDOW).await;
+        if let Some(end) = self.batch_until.filter(|end| Instant::now() < *end) {
+            tokio::time::sleep_until(end).await;
         }
         loop {
             let wake = self.next_bookmark.map_or(self.deadline, |b| b.min(self.deadline));
@@ -308,7 +311,8 @@ impl Watcher {
         if before == 0 {
             return None;
         }
-        (self.renderer.now, self.last_sent_at) = (self.service.api().now().secs(), Some(Instant::now()));
+        let window = if before >= BUSY_CHANGES { BUSY_BATCH_WINDOW } else { BATCH_WINDOW };
+        (self.renderer.now, self.batch_until) = (self.service.api().now().secs(), Some(Instant::now() + window));
         let mut chunk = BytesMut::with_capacity(CHUNK_CAPACITY.min(before * 1024));
         while chunk.len() < CHUNK_BYTES {
             let Some(change) = self.changes.next() else { break };

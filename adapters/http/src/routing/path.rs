@@ -16,6 +16,11 @@ pub(crate) struct PathParams(Vec<(&'static str, String)>);
 impl PathParams {
     /// Parses the segments of a path. Returns `None` if they do not match the pattern.
     pub(crate) fn parse(pattern: &'static str, segments: &[&str]) -> Option<Self> {
+        // Every request for a custom object fails on all patterns, so this must be cheap.
+        let path = segments.iter().flat_map(|segment| [b'/'].into_iter().chain(segment.bytes()));
+        if pattern.bytes().take_while(|byte| *byte != b'{').zip(path).any(|(expected, found)| expected != found) {
+            return None;
+        }
         let (mut params, mut segments) = (Vec::new(), segments.iter());
         for expected in pattern.trim_start_matches('/').split('/') {
             let Some(name) = parameter(expected) else {

@@ -42,6 +42,28 @@ pub(crate) fn media_type(headers: &HeaderMap) -> &str {
     }
 }
 
+fn count_keys(value: &Value) -> usize {
+    match value {
+        Value::Object(fields) => fields.len() + fields.values().map(count_keys).sum::<usize>(),
+        Value::Array(items) => items.iter().map(count_keys).sum(),
+        _ => 0,
+    }
+}
+
+/// Returns the number of keys in valid JSON, which is that of its colons outside of strings.
+fn count_written_keys(json: &[u8]) -> usize {
+    let (mut bytes, mut is_in_string, mut count) = (json.iter(), false, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            b':' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
 /// Parses a body to JSON and returns the paths of duplicate keys.
 pub(crate) fn parse(media_type: &str, bytes: &Bytes) -> Result<(Value, Vec<String>), Failure> {
     match media_type {
@@ -51,7 +73,8 @@ pub(crate) fn parse(media_type: &str, bytes: &Bytes) -> Result<(Value, Vec<Strin
         "application/json" => {
             let value = serde_json::from_slice(bytes)
                 .map_err(|e| Failure::bad_request(format!("the request body is not valid JSON: {e}")))?;
-            Ok((value, duplicate_fields(bytes).unwrap_or_default()))
+            let has_all_keys = count_keys(&value) == count_written_keys(bytes);
+            Ok((value, if has_all_keys { Vec::new() } else { duplicate_fields(bytes).unwrap_or_default() }))
         }
         "application/yaml" | "application/x-yaml" | "text/yaml" => {
             let (value, duplicates) = parse_yaml(bytes)?;
@@ -321,4 +344,16 @@ fn ensure_type_meta(value: &mut Value, gvk: Gvk<'_>) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn colons_and_quotes_in_strings_hide_no_duplicate() {
+        let duplicates = |json: &'static str| parse("application/json", &json.into()).ok().map(|(_, paths)| paths);
+        assert_eq!(duplicates(r#"{"a:": "\":", "b": [{"c": "\\"}, {"c": ":"}]}"#), Some(Vec::new()));
+        assert_eq!(duplicates(r#"{"a": "\"", "b": [{"c": "\\", "c": 1}]}"#), Some(vec!["b[0].c".into()]));
+    }
 }
