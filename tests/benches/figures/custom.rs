@@ -17,7 +17,7 @@ const CREATE_DELAY: Duration = Duration::from_secs(6);
 const ROUNDS: usize = 3;
 /// Objects of one client in one round.
 const OBJECTS: usize = 50;
-const WATCHERS: usize = 100;
+const WATCHERS: usize = 20;
 const OPERATIONS: [&str; 5] = ["creates", "gets", "listed objects", "applies", "watch events"];
 
 /// Both servers.
@@ -97,14 +97,16 @@ async fn event_rate(target: &Target, kind: usize) -> f64 {
             connection.follow_until(&target, &collection(kind), r#""name":"last""#).await
         }));
     }
-    let start = Instant::now();
+    // As for the other operations, the time of TLS handshakes does not count.
+    let mut connection = target.connect().await;
     let create = move |client, n| ("POST", collection(kind), object(kind, &format!("c{client}-{n}"), 1), 201);
-    request_rate(target, EACH, create).await;
-    assert_eq!(target.connect().await.request("POST", &collection(kind), &object(kind, "last", 1)).await, 201);
+    let creating = (CLIENTS * EACH) as f64 / request_rate(target, EACH, create).await;
+    let start = Instant::now();
+    assert_eq!(connection.request("POST", &collection(kind), &object(kind, "last", 1)).await, 201);
     for watcher in watchers {
         watcher.await.expect("a watcher receives the last event");
     }
-    (WATCHERS * CLIENTS * EACH) as f64 / start.elapsed().as_secs_f64()
+    (WATCHERS * CLIENTS * EACH) as f64 / (creating + start.elapsed().as_secs_f64())
 }
 
 /// Prints the memory of both servers with 100 definitions that have one object each, and the time
