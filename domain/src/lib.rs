@@ -6,11 +6,14 @@
 
 pub mod amounts;
 mod auto_traits;
+pub mod container_network;
 pub mod cron;
+mod docker_config;
 pub mod dynamic;
 mod entity;
 pub mod fencing;
 pub mod healing;
+mod image_reference;
 pub mod indexes;
 mod key;
 mod kind;
@@ -39,7 +42,11 @@ pub mod time;
 pub mod usage;
 pub mod validate;
 
+pub use docker_config::DockerConfig;
 pub use entity::Extra;
+pub use image_reference::{
+    DEFAULT_REGISTRY, DEFAULT_TAG, ImageReference, InvalidImageName, canonical_registry, is_digest,
+};
 pub use key::{Key, KindNames, Revision};
 pub use kind::{Kind, KindInfo};
 pub use kinds::*;

@@ -8,7 +8,23 @@ use serde_json::{Map, Value};
 use steersman_domain::Quantity;
 
 /// Active fields that the domain types keep as raw JSON.
-const UNTYPED_FIELDS: [&str; 5] = ["ephemeralContainers", "externalName", "stdin", "stdinOnce", "tty"];
+const UNTYPED_FIELDS: [&str; 12] = [
+    "ephemeralContainers",
+    "externalName",
+    "hostIPC",
+    "hostNetwork",
+    "hostPID",
+    "imagePullPolicy",
+    "imagePullSecrets",
+    "seccompProfile",
+    "sysctls",
+    "stdin",
+    "stdinOnce",
+    "tty",
+];
+
+/// Those of them whose inner fields no domain type reads either.
+const UNTYPED_OBJECTS: [&str; 3] = ["imagePullSecrets", "seccompProfile", "sysctls"];
 
 /// Converts an object of a type to its canonical form. Values of the wrong type stay unchanged.
 /// `is_typed` is true if a domain type reads the object, and drops the zeros of active fields.
@@ -19,7 +35,7 @@ pub(crate) fn canonicalize(id: TypeId, value: &mut Value, is_typed: bool) {
     for (name, value) in map {
         let Some(field) = ty.field(name) else { continue };
         let convert = |value: &mut Value| match field.base {
-            Base::Object(id) => canonicalize(id, value, is_typed),
+            Base::Object(id) => canonicalize(id, value, is_typed && !UNTYPED_OBJECTS.contains(&field.name)),
             Base::Quantity => canonicalize_quantity(value),
             _ => {}
         };

@@ -78,9 +78,9 @@ pub fn missing_fields(gvk: Gvk<'_>, object: &Value) -> Vec<String> {
     missing
 }
 
-/// Enum fields that the domain types cannot read with an unknown value. For other active fields,
-/// the domain types validate the values.
-const ENUM_FIELDS: [&str; 2] = ["protocol", "restartPolicy"];
+/// Enum fields that the domain types keep as raw JSON, or cannot read with an unknown value. For
+/// other active fields, the domain types validate the values.
+const ENUM_FIELDS: [&str; 3] = ["imagePullPolicy", "protocol", "restartPolicy"];
 
 /// Returns strings that are not among the allowed values of their field, such as `protocol: tcp`,
 /// outside `status`.
@@ -89,7 +89,8 @@ pub fn unsupported_values(gvk: Gvk<'_>, object: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let Some(id) = schema().of_kind(gvk) else { return errors };
     visit(id, object, VisitScope::All, &mut Path::default(), &mut |id, map, path| {
-        let domain_checks = |field: &&Field| field.acted && !ENUM_FIELDS.contains(&field.name);
+        let is_typed = schema().get(id).name != "core.v1.SeccompProfile";
+        let domain_checks = |field: &&Field| is_typed && field.acted && !ENUM_FIELDS.contains(&field.name);
         for field in schema().get(id).fields.iter().filter(|field| !field.values.is_empty() && !domain_checks(field)) {
             let value = map.get(field.name).and_then(Value::as_str).unwrap_or_default();
             if !value.is_empty() && !field.values.iter().any(|v| v == value) && errors.len() < MAX_PROBLEMS {
@@ -397,13 +398,13 @@ mod tests {
         let object = json!({
             "metadata": {"name": "a"},
             "spec": {
-                "dnsPolicy": "ClusterFirst", "hostNetwork": false, "hostPID": true, "shareProcessNamespace": true,
+                "dnsPolicy": "ClusterFirst", "hostNetwork": false, "hostPID": true, "hostUsers": false,
                 "containers": [{"name": "c", "tty": true, "stdin": false, "terminationMessagePolicy": "File"}],
                 "volumes": [{"name": "v", "nfs": {"path": "/x", "server": "s"}}, {"name": "w", "emptyDir": {}}],
             },
             "status": {"phase": "Running"},
         });
-        assert_eq!(carried_fields(POD, &object), ["spec.hostPID", "spec.shareProcessNamespace", "spec.volumes[0].nfs"]);
+        assert_eq!(carried_fields(POD, &object), ["spec.hostUsers", "spec.volumes[0].nfs"]);
     }
 
     #[test]
@@ -424,6 +425,7 @@ mod tests {
         let port = json!({"containerPort": 80, "protocol": "tcp"});
         let object = json!({"spec": {
             "restartPolicy": "Never", "containers": [{"name": "c", "imagePullPolicy": "always", "ports": [port]}],
+            "securityContext": {"seccompProfile": {"type": "None"}},
         }});
         let errors: Vec<String> = unsupported_values(POD, &object).iter().map(ToString::to_string).collect();
         assert_eq!(
@@ -431,6 +433,7 @@ mod tests {
             [
                 r#"spec.containers[0].imagePullPolicy: Unsupported value: "always": supported values: "Always", "IfNotPresent", "Never""#,
                 r#"spec.containers[0].ports[0].protocol: Unsupported value: "tcp": supported values: "SCTP", "TCP", "UDP""#,
+                r#"spec.securityContext.seccompProfile.type: Unsupported value: "None": supported values: "Localhost", "RuntimeDefault", "Unconfined""#,
             ]
         );
     }

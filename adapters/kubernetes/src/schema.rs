@@ -300,7 +300,7 @@ mod tests {
         assert!(field("apps.v1.DeploymentSpec", "replicas").pointer);
         assert!(!field("core.v1.PodSpec", "hostNetwork").pointer);
         assert!(field("core.v1.PodSpec", "nodeName").acted);
-        assert!(!field("core.v1.PodSpec", "shareProcessNamespace").acted);
+        assert!(!field("core.v1.PodSpec", "hostUsers").acted);
         assert!(field("core.v1.Pod", "apiVersion").acted);
     }
 

@@ -50,6 +50,7 @@ impl Pod {
         for container in self.spec.init_containers.iter().chain(&self.spec.containers).chain(&ephemeral) {
             keys.extend(container.env_references(namespace));
         }
+        keys.extend(self.spec.image_pull_secrets().iter().map(|name| Key::new(Kind::Secret, namespace, name)));
         if !self.spec.service_account_name.is_empty() {
             keys.push(Key::new(Kind::ServiceAccount, namespace, &self.spec.service_account_name));
         }

@@ -3,10 +3,11 @@
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
-use super::{ContainerStdio, HealthMonitor, MetricsSource, PodStream, StreamRequest};
+use super::{ContainerStdio, HealthMonitor, Image, ImageStore, MetricsSource, PodStream, StreamRequest};
 use crate::{Condition, Map, Str, Time, Uid};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A pod as seen by a runtime: the sandbox of its containers.
@@ -38,6 +39,35 @@ pub struct SandboxSpec {
     /// DNS settings of the containers.
     #[serde(default)]
     pub lookup: DnsSettings,
+}
+
+/// Namespaces of a pod, for runtimes with images. By default, the pod shares none with the host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct SandboxOptions {
+    /// The address of the node, if the pod shares its network.
+    pub host_network: Option<Ipv4Addr>,
+    /// If true, the pod shares the IPC namespace and `/dev/shm` of the host.
+    pub host_ipc: bool,
+    /// The processes that a container sees.
+    pub pid_namespace: PidNamespace,
+    /// Names and values of kernel settings in the namespaces of the pod.
+    pub sysctls: Vec<(Str, Str)>,
+    /// Files on the host that are created empty if they are missing.
+    pub host_files: Vec<PathBuf>,
+}
+
+/// The owner of a container's PID namespace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum PidNamespace {
+    /// Each container has its own.
+    #[default]
+    Container,
+    /// The containers of the pod share one.
+    Pod,
+    /// The containers see all processes of the host.
+    Host,
 }
 
 /// DNS settings of containers, for runtimes that can give them their own files.
@@ -205,6 +235,16 @@ pub struct StartOptions {
     pub termination_message: TerminationMessage,
     /// Standard input and terminal of the main process.
     pub stdio: ContainerStdio,
+    /// The image from [`Runtime::images`]. The following options apply only in such a runtime.
+    pub image: Option<Image>,
+    /// If true, the command of the container is only the arguments of the image's entrypoint.
+    pub keeps_entrypoint: bool,
+    /// If true, set-user-ID programs gain no privileges.
+    pub no_new_privileges: bool,
+    /// If true, the container has no seccomp filter.
+    pub is_unconfined: bool,
+    /// The running container whose PID namespace it joins; empty if there is none.
+    pub target_container: Str,
 }
 
 /// Source of a container's termination message.
@@ -396,6 +436,23 @@ pub trait Runtime: HealthMonitor + MetricsSource {
 
     /// Creates the sandbox of a pod with its address, directories and limits. Returns the address.
     async fn run_sandbox(&self, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError>;
+
+    /// Creates the sandbox of a pod with additional options. The default implementation ignores them.
+    async fn run_sandbox_with(&self, spec: &SandboxSpec, _options: &SandboxOptions) -> Result<Ipv4Addr, RuntimeError> {
+        self.run_sandbox(spec).await
+    }
+
+    /// Returns the store of images, if containers run in them. The agent then provides the image of
+    /// each container in [`StartOptions::image`]. The default is `None`.
+    fn images(&self) -> Option<Arc<dyn ImageStore>> {
+        None
+    }
+
+    /// Returns whether the node offers this runtime to new pods. If not, its conditions say why. The
+    /// default is true.
+    async fn is_available(&self) -> bool {
+        true
+    }
 
     /// Returns all sandboxes, including ended ones.
     async fn sandboxes(&self) -> Result<Vec<SandboxRecord>, RuntimeError>;

@@ -6,6 +6,7 @@ pub mod consensus;
 mod differential;
 pub mod directories;
 pub mod health;
+pub mod images;
 pub mod messenger;
 pub mod meter;
 pub mod metrics;

@@ -1,0 +1,67 @@
+//! Addresses of pods that have a network namespace.
+//!
+//! The host has no route to them. They are reached through their shims, and by Services.
+
+use std::net::Ipv4Addr;
+
+/// The name by which containers reach the loopback address of their host.
+pub const HOST_ALIAS_NAME: &str = "host.steersman.internal";
+/// The address of [`HOST_ALIAS_NAME`].
+pub const HOST_ALIAS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
+
+/// A Service port that the proxy lacks the privilege to bind is served this much higher.
+pub const LOW_PORT_OFFSET: u16 = 10_000;
+
+/// Distance of the second octets of 10.216.0.0/13 and 127.72.0.0/13, the range of processes.
+const RANGE_DISTANCE: u8 = 216 - 72;
+
+/// Returns whether an address is in 10.216.0.0/13, the range of containers.
+pub fn is_container_address(ip: Ipv4Addr) -> bool {
+    matches!(ip.octets(), [10, 216..=223, ..])
+}
+
+/// Returns the range of a node's containers, from that of its processes.
+pub fn container_subnet(process_subnet: Ipv4Addr) -> Ipv4Addr {
+    let [_, second, third, _] = process_subnet.octets();
+    Ipv4Addr::new(10, second.wrapping_add(RANGE_DISTANCE), third, 0)
+}
+
+/// Returns the range of processes on the node of a container; `None` for other addresses.
+pub fn process_subnet(container: Ipv4Addr) -> Option<Ipv4Addr> {
+    let [_, second, third, _] = container.octets();
+    is_container_address(container).then(|| Ipv4Addr::new(127, second - RANGE_DISTANCE, third, 0))
+}
+
+/// Returns the address by which a container reaches one of its host. Within the container,
+/// 127.0.0.0/24 is its own, so that of the host appears as 169.254.1.0/24.
+pub fn seen_from_container(on_host: Ipv4Addr) -> Ipv4Addr {
+    match on_host.octets() {
+        [127, 0, 0, last] => Ipv4Addr::new(169, 254, 1, last),
+        _ => on_host,
+    }
+}
+
+/// Reverses [`seen_from_container`].
+pub fn seen_from_host(in_container: Ipv4Addr) -> Ipv4Addr {
+    match in_container.octets() {
+        [169, 254, 1, last] => Ipv4Addr::new(127, 0, 0, last),
+        _ => in_container,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn translations_are_reversible() {
+        for subnet in [Ipv4Addr::new(127, 72, 0, 0), Ipv4Addr::new(127, 79, 255, 0)] {
+            assert_eq!(process_subnet(container_subnet(subnet)), Some(subnet));
+        }
+        assert_eq!(process_subnet(Ipv4Addr::new(10, 0, 0, 1)), None);
+        assert_eq!(seen_from_container(Ipv4Addr::LOCALHOST), HOST_ALIAS);
+        for ip in [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 64, 0, 10), Ipv4Addr::new(192, 0, 2, 1)] {
+            assert_eq!(seen_from_host(seen_from_container(ip)), ip);
+        }
+    }
+}
