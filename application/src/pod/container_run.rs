@@ -2,6 +2,7 @@
 
 use super::backoff;
 use super::observation::Block;
+use super::pull::concerns_image;
 use super::step::Progress;
 use steersman_domain::{Container, ContainerStateTerminated, ProbeKind, Str, Time};
 
@@ -113,6 +114,10 @@ pub struct ContainerRun {
     pub(super) last: Option<ContainerStateTerminated>,
     /// Consecutive exits without ten minutes of running in between.
     pub(super) crashes: u32,
+    /// The `imageID` of the latest attempt; empty in runtimes without images.
+    pub(super) image_id: Str,
+    /// The state to show while a starting container lacks its image.
+    pub(super) missing_image: Option<Block>,
 }
 
 impl ContainerRun {
@@ -124,6 +129,8 @@ impl ContainerRun {
             phase: ContainerPhase::Waiting { blocked: None },
             last: None,
             crashes: 0,
+            image_id: Str::default(),
+            missing_image: None,
         }
     }
 
@@ -170,6 +177,11 @@ impl ContainerRun {
         if let ContainerPhase::Exited(end) = &self.phase {
             self.last = Some(end.clone());
         }
+        // Otherwise the status would change twice with every lookup of the image.
+        self.missing_image = match &self.phase {
+            ContainerPhase::Waiting { blocked } => blocked.clone().filter(concerns_image),
+            ContainerPhase::Starting | ContainerPhase::Running(_) | ContainerPhase::Exited(_) => None,
+        };
         self.attempt = attempt;
         self.attempt_started = false;
         self.phase = ContainerPhase::Starting;

@@ -50,6 +50,9 @@
 //!                           └─ Start, after the back-off ──────────────────┘
 //! ```
 //!
+//! In a runtime with images, `Start` begins with the pull, whose decisions are in `pull.rs`. A
+//! missing image is one of the reasons for `Blocked`.
+//!
 //! Containers also go back to `Waiting` when they were stopped for a new image, when init
 //! containers must run again in a new sandbox, and when a restarted agent finds them interrupted.
 //!
@@ -87,6 +90,7 @@ mod merge;
 mod next;
 mod observation;
 mod outcome;
+mod pull;
 mod roles;
 mod state;
 mod status;
@@ -101,6 +105,7 @@ pub(crate) use exits::{INTERRUPTED, STATUS_UNKNOWN};
 pub use merge::{merge, update_transition_times, was_overwritten};
 pub use next::{deletion_grace, grace, next};
 pub use observation::{Block, Observation, StartFailure};
+pub use pull::{ImageStep, PULL_PROGRESS, PullFailures, image_reference, image_step};
 pub use roles::{has_containers, tcp_ports};
 pub use state::{PodRuntimeState, SandboxState, Termination};
 pub use status::{back_off_event, closed_port_message, status};

@@ -53,6 +53,20 @@ pub enum Observation {
     Volumes(Result<(), Block>),
     /// A ConfigMap, Secret or other object that the pod refers to was created or changed.
     SourcesChanged,
+    /// The image of a starting container is being pulled.
+    Pulling {
+        /// Name of the container.
+        container: Str,
+        /// The progress.
+        message: Str,
+    },
+    /// The image of a starting container is on the node.
+    ImageReady {
+        /// Name of the container.
+        container: Str,
+        /// Its `imageID`.
+        id: Str,
+    },
     /// A container was started.
     Started {
         /// The container as the runtime knows it.
@@ -155,6 +169,8 @@ impl Observation {
             | Observation::SandboxLost { .. }
             | Observation::Volumes(_)
             | Observation::SourcesChanged
+            | Observation::Pulling { .. }
+            | Observation::ImageReady { .. }
             | Observation::Started { .. }
             | Observation::StartFailed { .. }
             | Observation::HookDone { .. }

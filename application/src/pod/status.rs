@@ -163,7 +163,7 @@ fn container_status(
         ready: AlwaysBool(ready),
         restart_count: AlwaysI32(i32::try_from(run.restarts()).unwrap_or(i32::MAX)),
         image: AlwaysStr(image.clone()),
-        image_id: AlwaysStr(Str::default()),
+        image_id: AlwaysStr(run.image_id.clone()),
         container_id: id,
         started: Some(started),
         ..ContainerStatus::default()
@@ -202,9 +202,11 @@ fn states(
             }
         }
         ContainerPhase::Waiting { blocked: Some(block) } => (waiting(&block.reason, &block.message), last),
-        ContainerPhase::Waiting { blocked: None } | ContainerPhase::Starting => {
-            (initial_waiting_state(pod, observed), last)
-        }
+        ContainerPhase::Starting => match &run.missing_image {
+            Some(block) => (waiting(&block.reason, &block.message), last),
+            None => (initial_waiting_state(pod, observed), last),
+        },
+        ContainerPhase::Waiting { blocked: None } => (initial_waiting_state(pod, observed), last),
     }
 }
 

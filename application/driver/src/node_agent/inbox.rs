@@ -1,13 +1,13 @@
 //! Inbox of a pod worker. Its size is bounded: only the newest version of the object is kept, and
 //! each observation is the result of a step or concerns the only running attempt of a container. It
-//! also stores the last configuration of each container.
+//! also stores the last configuration of each container, and the failed pulls of each image.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use steersman_application::pod::Observation;
 use steersman_application::pod::config::Sources;
-use steersman_domain::{Pod, Str, Uid};
-use tokio::sync::Notify;
+use steersman_application::pod::{Observation, PullFailures};
+use steersman_domain::{ImageReference, Pod, Str, Uid};
+use tokio::sync::{Notify, watch};
 
 /// Messages since the last read.
 #[derive(Debug, Default)]
@@ -24,11 +24,41 @@ pub(super) struct Inbox {
     notify: Notify,
     /// Last start configuration by container.
     cached_sources: Mutex<BTreeMap<Str, Sources>>,
+    pull_failures: Mutex<BTreeMap<ImageReference, PullFailures>>,
+    is_terminating: watch::Sender<bool>,
 }
 
 impl Inbox {
     pub(super) fn new(uid: Uid) -> Self {
-        Inbox { uid, messages: Mutex::default(), notify: Notify::new(), cached_sources: Mutex::default() }
+        Inbox {
+            uid,
+            messages: Mutex::default(),
+            notify: Notify::new(),
+            cached_sources: Mutex::default(),
+            pull_failures: Mutex::default(),
+            is_terminating: watch::Sender::new(false),
+        }
+    }
+
+    pub(super) fn pull_failures(&self, image: &ImageReference) -> PullFailures {
+        self.pull_failures.lock().unwrap_or_else(PoisonError::into_inner).get(image).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn set_pull_failures(&self, image: &ImageReference, failures: Option<PullFailures>) {
+        let mut all = self.pull_failures.lock().unwrap_or_else(PoisonError::into_inner);
+        all.remove(image);
+        all.extend(failures.map(|failures| (image.clone(), failures)));
+    }
+
+    /// Ends the pulls of the pod, which would delay its termination.
+    pub(super) fn begin_termination(&self) {
+        self.is_terminating.send_replace(true);
+    }
+
+    /// Returns once the pod terminates.
+    pub(super) async fn terminating(&self) {
+        // The sender outlives the wait, which therefore cannot fail.
+        _ = self.is_terminating.subscribe().wait_for(|is_terminating| *is_terminating).await;
     }
 
     pub(super) fn uid(&self) -> &Uid {

@@ -5,7 +5,7 @@
 //! The agent uses the regular API and stores nothing on disk. After a restart or crash it recovers
 //! from the objects and from the containers that the runtimes still run. It runs the probes of
 //! containers. Without a readiness probe, the declared ports must accept connections, with a time
-//! limit. It does not pull images.
+//! limit. If a runtime has images, the agent pulls them and has unused ones collected.
 
 mod claim_directories;
 mod config;
@@ -15,6 +15,7 @@ mod events;
 mod evictions;
 mod health_action;
 mod hooks;
+mod image_collection;
 mod inbox;
 mod lease_fence;
 mod logs;
@@ -41,6 +42,7 @@ pub use crate::node_agent::simulated::behavior::{
     CPU, EXIT_CODE, MEMORY, READY_AFTER, RUN_FOR, STOP_AFTER, SimulatedLife, UNWELL_AFTER,
 };
 pub use crate::node_agent::simulated::directories::SimulatedDirectories;
+pub use crate::node_agent::simulated::images::{PublishedImage, SimulatedImages};
 pub use crate::node_agent::simulated::runtime::{Script, SimulatedConfig, SimulatedRuntime};
 use crate::spawner::Spawner;
 use claim_directories::ClaimDirectories;
@@ -186,6 +188,10 @@ impl Agent {
         let directories = shared.directories.clone().map(|directories| {
             shared.spawner.spawn("agent-directories", Box::pin(directories.run(shared.registry.clone())))
         });
+        let collect =
+            |store| shared.spawner.spawn("agent-images", Box::pin(image_collection::run(shared.clone(), store)));
+        let _collections: Vec<_> =
+            shared.runtimes.values().filter_map(|runtime| runtime.images()).map(collect).collect();
         let request = tokio::select! {
             biased;
             request = stop_requested(&mut stop) => request,

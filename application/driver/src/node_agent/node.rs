@@ -228,9 +228,10 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
         Err(error) => return Err(error),
     };
     let (existing, revision) = existing.unzip();
-    let mut conditions = Vec::new();
-    for runtime in shared.runtimes.values() {
+    let (mut conditions, mut handlers) = (Vec::new(), Vec::new());
+    for (handler, runtime) in &shared.runtimes {
         conditions.extend(runtime.conditions().await);
+        handlers.extend(runtime.is_available().await.then_some(*handler));
     }
     let elapsed = shared.clock.monotonic();
     let due = state.status_at.is_none_or(|at| elapsed.saturating_sub(at) >= shared.config.status_interval);
@@ -240,7 +241,6 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
     {
         return Ok(Arc::clone(node));
     }
-    let handlers: Vec<&'static str> = shared.runtimes.keys().copied().collect();
     let now = shared.clock.now();
     let directories = shared.directories.as_ref().map(|directories| directories.root());
     let mut node = desired_node(&shared.config, &handlers, &conditions, directories, existing.as_deref(), now);

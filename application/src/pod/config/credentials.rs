@@ -17,9 +17,9 @@ use steersman_domain::{Pod, ServiceAccount, Str, Volume};
 const AUTOMOUNT: &str = "automountServiceAccountToken";
 pub(super) const PROJECTION: &str = "serviceAccountToken";
 /// The directory in which clients look for the credentials.
-const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+pub const CREDENTIALS_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// The same directory on hosts where `/var/run` is a link.
-const RESOLVED_MOUNT_PATH: &str = "/run/secrets/kubernetes.io/serviceaccount";
+const RESOLVED_PATH: &str = "/run/secrets/kubernetes.io/serviceaccount";
 
 /// Returns whether a pod wants credentials, or `None` if its service account decides.
 pub fn pod_automounts(pod: &Pod) -> Option<bool> {
@@ -55,13 +55,13 @@ pub fn credential_files(pod: &Pod, token: Option<&Token>, host: &str, port: u16)
 /// prevents the creation of its directory.
 pub fn credential_mount(own: &[Mount]) -> Option<Mount> {
     let conflicts = |mount: &Mount| {
-        [MOUNT_PATH, RESOLVED_MOUNT_PATH]
+        [CREDENTIALS_PATH, RESOLVED_PATH]
             .map(Path::new)
             .iter()
             .any(|path| mount.path.starts_with(path) || mount.read_only && path.starts_with(&mount.path))
     };
     let volume = Str::new_static(CREDENTIALS_VOLUME);
-    let mount = Mount { volume, path: MOUNT_PATH.into(), sub_path: PathBuf::new(), read_only: true };
+    let mount = Mount { volume, path: CREDENTIALS_PATH.into(), sub_path: PathBuf::new(), read_only: true };
     (!own.iter().any(conflicts)).then_some(mount)
 }
 
@@ -108,7 +108,7 @@ mod tests {
             ("/var/run", false, true),
             ("/var/run/secrets/tokens", true, true),
             ("/run", true, false),
-            (MOUNT_PATH, false, false),
+            (CREDENTIALS_PATH, false, false),
             ("/var/run/secrets/kubernetes.io/serviceaccount/token", true, false),
         ] {
             let own = Mount { volume: "v".into(), path: path.into(), sub_path: PathBuf::new(), read_only };

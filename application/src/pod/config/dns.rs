@@ -10,6 +10,11 @@ pub fn uses_cluster_dns(pod: &Pod) -> bool {
     !matches!(pod.spec.dns_policy.as_str(), "Default" | "None")
 }
 
+/// Returns whether a pod in containers uses the cluster DNS. On the host's network, it must say so.
+pub fn containers_use_cluster_dns(pod: &Pod) -> bool {
+    uses_cluster_dns(pod) && (!pod.spec.is_enabled("hostNetwork") || pod.spec.dns_policy == "ClusterFirstWithHostNet")
+}
+
 /// Returns the resolver configuration of a pod. `dns`: address of the cluster DNS, if there is one.
 pub fn dns_settings(pod: &Pod, dns: Option<&str>) -> DnsSettings {
     let namespace = &pod.metadata.namespace;

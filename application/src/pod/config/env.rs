@@ -32,6 +32,8 @@ pub struct EnvInput<'a> {
     pub allocatable: &'a Resources,
     /// The objects that the container refers to.
     pub sources: &'a Sources,
+    /// True if the container runs in an image, which brings its own defaults.
+    pub has_image: bool,
 }
 
 /// The environment of a container.
@@ -78,12 +80,11 @@ pub fn environment(input: EnvInput<'_>) -> Result<Environment, ConfigError> {
     Ok(Environment { variables, skipped })
 }
 
-/// Returns the variables that the node adds.
-fn node_defaults(input: EnvInput<'_>) -> BTreeMap<String, String> {
+/// Returns the variables that tell a process where it runs. They would override those of an image.
+fn process_defaults(input: EnvInput<'_>) -> BTreeMap<String, String> {
     let meta = &input.pod.metadata;
     let home_dir = if input.container.working_dir.is_empty() { "/" } else { &input.container.working_dir };
     let mut env: BTreeMap<String, String> = [
-        ("HOSTNAME", host_name(input.pod).unwrap_or_else(|_| input.pod.hostname()).to_string()),
         ("HOME", home_dir.to_owned()),
         ("POD_IP", input.pod_ip.to_string()),
         ("POD_NAME", meta.name.to_string()),
@@ -99,6 +100,13 @@ fn node_defaults(input: EnvInput<'_>) -> BTreeMap<String, String> {
     for port in input.container.ports.iter().filter(|p| !p.name.is_empty()) {
         env.insert(format!("PORT_{}", variable_part(&port.name)), port.container_port.to_string());
     }
+    env
+}
+
+/// Returns the variables that the node adds.
+fn node_defaults(input: EnvInput<'_>) -> BTreeMap<String, String> {
+    let mut env = if input.has_image { BTreeMap::new() } else { process_defaults(input) };
+    env.insert("HOSTNAME".into(), host_name(input.pod).unwrap_or_else(|_| input.pod.hostname()).to_string());
     if let Some((host, port)) = input.api_server {
         env.insert("KUBERNETES_SERVICE_HOST".into(), host.to_owned());
         env.insert("KUBERNETES_SERVICE_PORT".into(), port.to_string());

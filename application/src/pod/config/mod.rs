@@ -10,16 +10,20 @@ mod env;
 mod error;
 mod expand;
 mod files;
+mod isolation;
 mod service_env;
 mod sources;
 mod volumes;
 
 pub use container::{container_spec, start_options};
-pub use credentials::{TokenFile, account_automounts, credential_files, credential_mount, pod_automounts, token_files};
-pub use dns::{dns_settings, host_name, uses_cluster_dns};
+pub use credentials::{
+    CREDENTIALS_PATH, TokenFile, account_automounts, credential_files, credential_mount, pod_automounts, token_files,
+};
+pub use dns::{containers_use_cluster_dns, dns_settings, host_name, uses_cluster_dns};
 pub use downward::has_downward_files;
 pub use env::{EnvInput, Environment, environment};
 pub use error::ConfigError;
 pub use expand::expand;
-pub use sources::Sources;
+pub use isolation::{host_seen_from, image_start_options, sandbox_options};
+pub use sources::{Sources, pull_credentials};
 pub use volumes::{NodeContext, local_volume, volume_content};

@@ -5,7 +5,8 @@ use super::error::ConfigError;
 use base64::Engine as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use steersman_domain::{ConfigMap, Key, Kind, Resource, Secret, Service, Stored, Str};
+use steersman_domain::ports::RegistryCredential;
+use steersman_domain::{ConfigMap, DockerConfig, ImageReference, Key, Kind, Resource, Secret, Service, Stored, Str};
 
 /// The objects for one start of a container, read at its beginning.
 #[derive(Clone, Debug, Default)]
@@ -61,6 +62,16 @@ pub(super) fn decode_base64(kind_name: &str, name: &str, key: &str, text: &str) 
     base64::engine::general_purpose::STANDARD
         .decode(text)
         .map_err(|e| ConfigError(format!("key {key} of {kind_name} {name} is not valid base64: {e}")))
+}
+
+/// Returns the accounts that an image pull secret has for an image.
+pub fn pull_credentials(secret: &Secret, image: &ImageReference) -> Result<Vec<RegistryCredential>, ConfigError> {
+    let entry = [".dockerconfigjson", ".dockercfg"].into_iter().find_map(|key| Some((key, secret.data.get(key)?)));
+    let (key, text) = entry.ok_or_else(|| {
+        ConfigError("it has no key .dockerconfigjson: create it with `kubectl create secret docker-registry`".into())
+    })?;
+    let config = DockerConfig::parse(&decode_base64("Secret", &secret.metadata.name, key, text)?);
+    Ok(config.map_err(ConfigError)?.credentials(image))
 }
 
 /// Returns the text values of a ConfigMap by key.

@@ -165,13 +165,16 @@ fn projected(
     Ok(VolumeContent::Files { files, secret: has_secret })
 }
 
-/// Only directories are supported. The type determines whether a missing one is created.
+/// The type determines whether a missing directory is created. A missing file is created with the
+/// sandbox.
 fn host_path(path: &str, kind: &str) -> Result<VolumeContent, ConfigError> {
     match kind {
-        "" | "Directory" => Ok(VolumeContent::Host { path: path.into(), create: false }),
+        "" | "Directory" | "File" | "FileOrCreate" | "Socket" | "CharDevice" | "BlockDevice" => {
+            Ok(VolumeContent::Host { path: path.into(), create: false })
+        }
         "DirectoryOrCreate" => Ok(VolumeContent::Host { path: path.into(), create: true }),
         other => Err(ConfigError(format!(
-            "hostPath {path} has the unsupported type {other:?}: use Directory or DirectoryOrCreate"
+            "hostPath {path} has the unsupported type {other:?}: use one of Kubernetes, such as Directory or File"
         ))),
     }
 }

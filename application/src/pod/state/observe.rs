@@ -81,6 +81,8 @@ impl PodRuntimeState {
             Observation::SandboxLost { message } => self.lose_sandbox(&message, now),
             Observation::Volumes(outcome) => self.volumes_prepared(outcome, now),
             Observation::SourcesChanged => self.sources_changed(now),
+            Observation::Pulling { container, message } => self.pulling(&container, message),
+            Observation::ImageReady { container, id } => self.image_ready(&container, id),
             Observation::Started { record, image, hook } => self.started(pod, &record, image, hook),
             Observation::StartFailed { container, attempt, failure } => {
                 self.start_failed(&container, attempt, failure, now);
@@ -131,16 +133,14 @@ impl PodRuntimeState {
             }
             Observation::Evicted { message } => self.evicted = self.evicted.take().or(Some(message)),
             Observation::Gone => self.begin_termination(TerminationCause::Gone, now),
-            Observation::StopRequested { grace } => {
-                let deadline = now.after(grace);
-                match &self.termination {
-                    None => self.begin_termination(TerminationCause::AgentStop, deadline),
-                    Some(end) if end.cause == TerminationCause::DeadlineExceeded => {
-                        self.begin_termination(TerminationCause::AgentStop, deadline);
-                    }
-                    Some(_) => self.shorten(deadline, now),
-                }
-            }
+            Observation::StopRequested { grace } => self.stop_requested(now.after(grace), now),
+        }
+    }
+
+    fn stop_requested(&mut self, deadline: Time, now: Time) {
+        match &self.termination {
+            Some(end) if end.cause != TerminationCause::DeadlineExceeded => self.shorten(deadline, now),
+            Some(_) | None => self.begin_termination(TerminationCause::AgentStop, deadline),
         }
     }
 
@@ -209,6 +209,18 @@ impl PodRuntimeState {
         self.deadlines.bring_forward(&Deadline::VolumesRetry, now);
         for name in self.containers.keys() {
             self.deadlines.bring_forward(&Deadline::StartRetry(name.clone()), now);
+        }
+    }
+
+    fn pulling(&mut self, container: &str, message: Str) {
+        if let Some(run) = self.containers.get_mut(container) {
+            run.missing_image = Some(Block::new("ContainerCreating", message, Duration::ZERO));
+        }
+    }
+
+    fn image_ready(&mut self, container: &str, id: Str) {
+        if let Some(run) = self.containers.get_mut(container) {
+            run.image_id = id;
         }
     }
 

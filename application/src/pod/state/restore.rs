@@ -33,11 +33,12 @@ impl PodRuntimeState {
         for (role, container) in all_containers(pod).chain(ephemeral.iter().map(|c| (Role::Ephemeral, &**c))) {
             let status = pod.status.container(&container.name);
             let record = sandbox.and_then(|(h, s)| Some((h, s.containers.iter().find(|c| c.name == container.name)?)));
-            let run = match (record, status.as_ref()) {
+            let mut run = match (record, status.as_ref()) {
                 (Some((handler, record)), status) => adopt(handler, record, container, status),
                 (None, Some(status)) => from_status(pod, role, status, now),
                 (None, None) => ContainerRun::new(),
             };
+            run.image_id = status.map(|status| status.image_id.0.clone()).unwrap_or_default();
             if let ContainerPhase::Exited(end) = &run.phase {
                 state.deadlines.after_exit(&container.name, backoff::due_at(end, run.crashes));
             }
@@ -75,7 +76,7 @@ fn adopt(
         Some(exit) => ContainerPhase::Exited(terminated(handler, record, exit)),
     };
     let crashes = u32::from(record.exit.is_some());
-    ContainerRun { attempt: record.attempt, attempt_started: true, phase, last, crashes }
+    ContainerRun { attempt: record.attempt, attempt_started: true, phase, last, crashes, ..ContainerRun::new() }
 }
 
 /// Recovers a container without a record in the runtime from its status.
@@ -86,7 +87,7 @@ fn from_status(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> Co
         attempt_started: true,
         phase: ContainerPhase::Exited(end),
         last: status.last_state.terminated.clone(),
-        crashes: 0,
+        ..ContainerRun::new()
     };
     let may_restart = !pod.is_terminal() && role != Role::Ephemeral;
     if let Some(running) = &status.state.running {

@@ -39,6 +39,7 @@ fn build(container: &str) -> Result<Environment, ConfigError> {
     let allocatable = Resources { cpu_milli: 4000, memory_bytes: 1 << 30, ..Resources::default() };
     let host_ips = ["127.0.0.1".into()];
     environment(EnvInput {
+        has_image: false,
         pod: &pod,
         container: &container,
         pod_ip: Ipv4Addr::new(127, 72, 0, 5),

@@ -1,6 +1,7 @@
 //! Admission of objects: defaults and checks that need other objects.
 
 pub(crate) mod pod;
+mod pull_secrets;
 pub(crate) mod runtime;
 pub(crate) mod storage;
 pub(crate) mod switches;

@@ -1,15 +1,16 @@
 //! The default runtime of pods, and warnings about it.
 //!
-//! A cluster may have a default runtime for images but no node that offers it. A program on the
-//! host must never run in place of an image by accident. Therefore only pods without an image can
-//! get another runtime (see [`Api::set_imageless_runtime`]).
+//! A program on the host must never run in place of an image by accident. Therefore only pods
+//! without an image can get another runtime than the default (see [`Api::set_imageless_runtime`]).
 
 use crate::api::Api;
 use steersman_domain::validate::{advice, tolerated};
-use steersman_domain::{Object, PodSpec, Str};
+use steersman_domain::{Container, Object, PodSpec, Shared, Str};
 
-/// Image name of containers that run a program on the host.
-const NO_IMAGE: &str = "none";
+/// The runtime of images.
+const CONTAINER: &str = "container";
+/// The runtimes whose pods run on the host.
+const HOST_RUNTIMES: [&str; 2] = ["process", "task"];
 
 impl Api {
     /// Sets the runtime of pods that specify neither a runtime nor an image. All others use the
@@ -21,7 +22,7 @@ impl Api {
     /// Returns the runtime class of a new pod without `runtimeClassName`.
     pub(crate) fn runtime_of(&self, spec: &PodSpec) -> Str {
         match self.imageless_runtime.get() {
-            Some(handler) if first_image(spec).is_none() => handler.clone(),
+            Some(handler) if !containers(spec).any(|container| container.has_image()) => handler.clone(),
             _ => self.config.default_runtime.clone(),
         }
     }
@@ -46,27 +47,35 @@ impl Api {
 
     fn lint(&self, object: &Object) -> Vec<String> {
         let mut warnings = advice(object);
-        if let Some(handler) = self.imageless_runtime.get()
-            && let Some((path, spec)) = object.pod_spec()
-            && (spec.runtime_class_name.is_empty() || spec.runtime_class_name == self.config.default_runtime)
-            && let Some((container, image)) = first_image(spec)
-        {
-            warnings.push(format!(
-                "{path}.{container}.image: {image:?} cannot run: no node runs images yet, so the pod stays Pending. To \
-                    run the command on the host instead, set runtimeClassName: {handler}, or start the server \
-                    with --default-runtime {handler}"
-            ));
+        if let Some((path, spec)) = object.pod_spec() {
+            let class = &spec.runtime_class_name;
+            let runtime = if class.is_empty() { self.runtime_of(spec) } else { class.clone() };
+            let fields = ignored_fields(spec, &runtime).into_iter();
+            warnings.extend(
+                fields.map(|field| format!("{path}.{field} is stored but has no effect in the runtime {runtime}")),
+            );
         }
         warnings
     }
 }
 
-/// Returns the first image of a pod, and its position.
-fn first_image(spec: &PodSpec) -> Option<(String, &Str)> {
-    let lists = [("initContainers", &spec.init_containers), ("containers", &spec.containers)];
-    lists.into_iter().find_map(|(list, containers)| {
-        let is_image = |image: &Str| !image.is_empty() && image != NO_IMAGE;
-        let at = containers.iter().position(|container| is_image(&container.image))?;
-        Some((format!("{list}[{at}]"), &containers[at].image))
-    })
+fn containers(spec: &PodSpec) -> impl Iterator<Item = &Shared<Container>> {
+    spec.init_containers.iter().chain(&spec.containers)
+}
+
+/// Returns the fields of a pod that only other runtimes act on.
+fn ignored_fields(spec: &PodSpec, runtime: &str) -> Vec<String> {
+    let mut fields = Vec::new();
+    if HOST_RUNTIMES.contains(&runtime) {
+        let namespaces = ["hostNetwork", "hostPID", "hostIPC", "shareProcessNamespace"].into_iter();
+        fields.extend(namespaces.filter(|field| spec.is_enabled(field)).map(str::to_owned));
+        fields.extend((!spec.sysctls().is_empty()).then(|| "securityContext.sysctls".to_owned()));
+    }
+    if runtime == CONTAINER && !spec.is_enabled("hostNetwork") {
+        for (index, container) in spec.containers.iter().enumerate() {
+            let ports = container.ports.iter().enumerate().filter(|(_, port)| port.host_port != 0);
+            fields.extend(ports.map(|(port, _)| format!("containers[{index}].ports[{port}].hostPort")));
+        }
+    }
+    fields
 }

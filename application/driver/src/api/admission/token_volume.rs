@@ -5,11 +5,10 @@ use crate::api::write::batch::WriteBatch;
 use serde_json::json;
 use std::sync::Arc;
 use steersman_application::client::ApiError;
-use steersman_application::pod::config::{account_automounts, pod_automounts};
+use steersman_application::pod::config::{CREDENTIALS_PATH, account_automounts, pod_automounts};
 use steersman_domain::{Container, Key, Kind, Pod, ServiceAccount, Shared, Volume, VolumeMount};
 
 const VOLUME: &str = "kube-api-access-token";
-const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 impl WriteBatch<'_> {
     /// Mounts the volume in all containers that have nothing else at its path, unless the pod or its
@@ -38,9 +37,9 @@ impl WriteBatch<'_> {
 
 /// Adds the mount to a container, and returns whether its path was free.
 fn mount(container: &mut Shared<Container>) -> bool {
-    let is_free = container.volume_mounts.iter().all(|mount| mount.mount_path != MOUNT_PATH);
+    let is_free = container.volume_mounts.iter().all(|mount| mount.mount_path != CREDENTIALS_PATH);
     if is_free {
-        let (name, mount_path) = (VOLUME.into(), MOUNT_PATH.into());
+        let (name, mount_path) = (VOLUME.into(), CREDENTIALS_PATH.into());
         let mut changed = Container::clone(container);
         changed.volume_mounts.push(VolumeMount { name, mount_path, read_only: true, ..VolumeMount::default() });
         *container = changed.into();

@@ -6,7 +6,7 @@ use crate::node_agent::events::EventRecord;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_application::pod::config::{account_automounts, credential_files, pod_automounts};
+use steersman_application::pod::config::{account_automounts, credential_files, host_seen_from, pod_automounts};
 use steersman_application::service_account::{POD_LIFETIME, Token, TokenRequest, account_of};
 use steersman_domain::ServiceAccount;
 use steersman_domain::ports::{CREDENTIALS_VOLUME, Runtime};
@@ -33,6 +33,7 @@ pub(in crate::node_agent) async fn keep_credentials(
 ) {
     let (shared, pod) = (&context.shared, &context.pod);
     let Some((host, port)) = &shared.config.api_server else { return };
+    let host = &host_seen_from(pod, runtime.images().is_some(), host);
     let (mut polls, mut retry_interval) = (0..MAX_ACCOUNT_POLLS, DEPENDENCY_RETRY_INTERVAL);
     loop {
         let is_written = *ready.borrow();

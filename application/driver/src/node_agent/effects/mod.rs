@@ -2,6 +2,7 @@
 //! worker's inbox.
 
 mod credentials;
+mod image;
 mod sandbox;
 mod start;
 mod stop;

@@ -6,9 +6,11 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_application::pod::config::{dns_settings, host_name, uses_cluster_dns};
+use steersman_application::pod::config::{
+    containers_use_cluster_dns, dns_settings, host_name, sandbox_options, uses_cluster_dns,
+};
 use steersman_application::pod::{Block, Observation};
-use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxSpec};
+use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxOptions, SandboxSpec};
 use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Pod, RuntimeClass, Service, Str};
 
 /// Creates the sandbox in the runtime of the pod's class.
@@ -43,7 +45,13 @@ async fn try_sandbox(context: &Context) -> Result<(&'static str, Ipv4Addr), Bloc
     };
     let hostname =
         host_name(pod).map_err(|message| context.block("ContainerCreating", message, REJECTED_RETRY_INTERVAL))?;
-    let dns = if uses_cluster_dns(pod) { cluster_dns(context).await? } else { None };
+    let (options, uses_dns) = match runtime.images() {
+        Some(_) => (sandbox_options(pod, &shared.config.host_ips), containers_use_cluster_dns(pod)),
+        None => (Ok(SandboxOptions::default()), uses_cluster_dns(pod)),
+    };
+    let options =
+        options.map_err(|error| context.block("CreateContainerConfigError", error.0, REJECTED_RETRY_INTERVAL))?;
+    let dns = if uses_dns { cluster_dns(context).await? } else { None };
     let spec = SandboxSpec {
         uid: pod.metadata.uid.clone(),
         namespace: pod.metadata.namespace.clone(),
@@ -57,7 +65,7 @@ async fn try_sandbox(context: &Context) -> Result<(&'static str, Ipv4Addr), Bloc
         main_container: main_container(pod),
         lookup: dns_settings(pod, dns.as_deref()),
     };
-    match runtime.run_sandbox(&spec).await {
+    match runtime.run_sandbox_with(&spec, &options).await {
         Ok(ip) => Ok((runtime.handler(), ip)),
         Err(RuntimeError::Refused(message)) => {
             Err(context.block("CreateContainerConfigError", message, REJECTED_RETRY_INTERVAL))

@@ -2,6 +2,7 @@
 
 use super::ContainerTarget;
 use super::credentials::CredentialsReady;
+use super::image;
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
 use crate::node_agent::hooks::{HookTarget, run_hook};
@@ -9,10 +10,11 @@ use crate::node_agent::source_watches;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
-    ConfigError, EnvInput, container_spec, credential_mount, environment, start_options,
+    ConfigError, EnvInput, container_spec, credential_mount, environment, host_seen_from, image_start_options,
+    start_options,
 };
 use steersman_application::pod::{Block, Observation, StartFailure, grace};
-use steersman_domain::ports::{ContainerSpec, RuntimeError};
+use steersman_domain::ports::{ContainerSpec, Image, RuntimeError, StartOptions};
 
 /// Timeout of postStart hooks. The API defines none, and a hook that hangs must not block its
 /// container.
@@ -25,14 +27,21 @@ pub(in crate::node_agent) async fn start(
     credentials: Option<CredentialsReady>,
 ) {
     let ContainerTarget { runtime, container, attempt, .. } = &start;
+    let failed = |failure| Observation::StartFailed { container: container.name.clone(), attempt: *attempt, failure };
+    let image = match runtime.images() {
+        Some(store) => match image::provide(&context, &*store, container).await {
+            Ok(image) => Some(image),
+            Err(block) => return context.inbox.push(failed(StartFailure::Blocked(block))),
+        },
+        None => None,
+    };
     let has_credentials = match credentials {
         Some(mut ready) => ready.wait_for(|ready| *ready).await.is_ok(),
         None => false,
     };
     context.shared.fence.wait_until_admitted(&context.pod, &*context.shared.client, &**runtime).await;
-    let failed = |failure| Observation::StartFailed { container: container.name.clone(), attempt: *attempt, failure };
-    let mut spec = match prepare(&context, &start).await {
-        Ok(spec) => spec,
+    let (mut spec, options) = match prepare(&context, &start, image).await {
+        Ok(prepared) => prepared,
         Err(block) => {
             context.record_event(EventRecord::warning("Failed", &container.name, format!("Error: {}", block.message)));
             return context.inbox.push(failed(StartFailure::Blocked(block)));
@@ -41,7 +50,7 @@ pub(in crate::node_agent) async fn start(
     if has_credentials {
         spec.mounts.extend(credential_mount(&spec.mounts));
     }
-    let record = match runtime.start_container_with(&spec, &start_options(container)).await {
+    let record = match runtime.start_container_with(&spec, &options).await {
         Ok(record) => record,
         Err(RuntimeError::NotFound(message)) => {
             return context.inbox.push(Observation::SandboxLost { message });
@@ -91,7 +100,11 @@ fn start_failure(context: &Context, error: RuntimeError) -> StartFailure {
 }
 
 /// Builds the container specification with all references resolved.
-async fn prepare(context: &Context, start: &ContainerTarget) -> Result<ContainerSpec, Block> {
+async fn prepare(
+    context: &Context,
+    start: &ContainerTarget,
+    image: Option<Image>,
+) -> Result<(ContainerSpec, StartOptions), Block> {
     const REASON: &str = "CreateContainerConfigError";
     let (shared, pod, container) = (&context.shared, &context.pod, &*start.container);
     let keys = container.env_references(&pod.metadata.namespace);
@@ -108,12 +121,16 @@ async fn prepare(context: &Context, start: &ContainerTarget) -> Result<Container
         Err(error) => return Err(context.unreachable(REASON, &error)),
     };
     let allocatable = shared.config.allocatable();
+    let has_image = image.is_some();
+    let api_server =
+        shared.config.api_server.as_ref().map(|(host, port)| (host_seen_from(pod, has_image, host), *port));
     let input = EnvInput {
+        has_image,
         pod,
         container,
         pod_ip: start.ip,
         host_ips: &shared.config.host_ips,
-        api_server: shared.config.api_server.as_ref().map(|(host, port)| (host.as_str(), *port)),
+        api_server: api_server.as_ref().map(|(host, port)| (host.as_str(), *port)),
         allocatable: &allocatable,
         sources: &sources,
     };
@@ -128,5 +145,9 @@ async fn prepare(context: &Context, start: &ContainerTarget) -> Result<Container
     for skipped in &environment.skipped {
         context.record_event(EventRecord::warning("InvalidEnvironmentVariableNames", &container.name, skipped.clone()));
     }
-    container_spec(pod, container, start.attempt, environment, shared.config.pids_limit).map_err(wait_for_sources)
+    let options =
+        image.map_or_else(|| Ok(start_options(container)), |image| image_start_options(pod, container, image));
+    let options = options.map_err(|error| context.block(REASON, error.0, REJECTED_RETRY_INTERVAL))?;
+    let spec = container_spec(pod, container, start.attempt, environment, shared.config.pids_limit);
+    Ok((spec.map_err(wait_for_sources)?, options))
 }

@@ -2,4 +2,5 @@
 
 pub(crate) mod behavior;
 pub(crate) mod directories;
+pub(crate) mod images;
 pub(crate) mod runtime;

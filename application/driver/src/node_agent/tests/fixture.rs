@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use steersman_application::client::{DeleteOptions, Write};
 use steersman_domain::ports::{
-    Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor, LogQuery,
-    LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvents, SandboxRecord, SandboxSpec, Unhealthy,
-    VolumeContent,
+    Clock, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor,
+    ImageStore, LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvents, SandboxRecord,
+    SandboxSpec, Unhealthy, VolumeContent,
 };
 use steersman_domain::testing::{ManualClock, SeededEntropy};
 use steersman_domain::{Condition, Key, Kind, Object, Pod, Uid};
@@ -58,6 +58,7 @@ pub(super) struct ScriptedRuntime {
     /// Specifications of all starts.
     pub(super) starts: Mutex<Vec<ContainerSpec>>,
     pub(super) accepts_credentials: AtomicBool,
+    pub(super) images: Mutex<Option<Arc<dyn ImageStore>>>,
 }
 
 #[async_trait::async_trait]
@@ -85,6 +86,10 @@ impl Runtime for ScriptedRuntime {
 
     fn accepts_credentials(&self) -> bool {
         self.accepts_credentials.load(Ordering::Relaxed)
+    }
+
+    fn images(&self) -> Option<Arc<dyn ImageStore>> {
+        self.images.lock().unwrap().clone()
     }
 
     async fn conditions(&self) -> Vec<Condition> {
@@ -200,6 +205,7 @@ impl AgentFixture {
             journal: journal.clone(),
             refusals: Mutex::default(),
             starts: Mutex::default(),
+            images: Mutex::default(),
             accepts_credentials: AtomicBool::new(false),
         });
         let api = Arc::new(MemoryApi::default());

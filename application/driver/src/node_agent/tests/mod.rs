@@ -8,6 +8,7 @@ mod clocks;
 mod conformance;
 mod crash;
 mod fixture;
+mod images;
 mod lifecycle;
 mod scale;
 mod takeover;

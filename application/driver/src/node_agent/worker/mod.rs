@@ -90,6 +90,9 @@ impl Worker {
         loop {
             let now = self.now();
             self.keep_credentials();
+            if self.state.termination.is_some() {
+                self.inbox.begin_termination();
+            }
             match next(&self.pod, &self.state, now) {
                 Step::Wait { until } => {
                     self.publish().await;

@@ -1,0 +1,23 @@
+//! The `imagePullSecrets` of a service account, which its pods inherit.
+
+use crate::api::write::batch::WriteBatch;
+use serde_json::value::RawValue;
+use std::sync::Arc;
+use steersman_application::client::ApiError;
+use steersman_application::service_account::account_of;
+use steersman_domain::{IMAGE_PULL_SECRETS, Pod, ServiceAccount};
+
+impl WriteBatch<'_> {
+    /// Copies the references into a pod that has none of its own. Its node may then read the Secrets.
+    pub(crate) async fn inherit_pull_secrets(&mut self, pod: &mut Arc<Pod>) -> Result<(), ApiError> {
+        if !self.api.admits_service_accounts() || !pod.spec.image_pull_secrets().is_empty() {
+            return Ok(());
+        }
+        let account = self.get_cached(&account_of(pod)).await?;
+        let json = account.as_ref().and_then(|stored| stored.typed::<ServiceAccount>()?.extra.get(IMAGE_PULL_SECRETS));
+        if let Some(references) = json.and_then(|json| RawValue::from_string(json.to_owned()).ok()) {
+            Arc::make_mut(pod).spec.extra.insert(IMAGE_PULL_SECRETS, references);
+        }
+        Ok(())
+    }
+}

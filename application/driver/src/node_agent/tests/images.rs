@@ -1,0 +1,113 @@
+//! Pulls of images, in virtual time.
+
+use super::fixture::{AgentFixture, waiting_reason, yield_to_tasks};
+use crate::node_agent::{PublishedImage, SimulatedImages, SimulatedLife};
+use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::ports::RegistryCredential;
+use steersman_domain::testing::ManualClock;
+use steersman_domain::{Kind, Object, Pod};
+
+const POD: &str = r#"{"containers":[{"name":"a","image":"app:1"}]}"#;
+
+fn fixture() -> (AgentFixture, Arc<SimulatedImages>) {
+    let fixture = AgentFixture::new(|_| SimulatedLife::default());
+    let images = Arc::new(SimulatedImages::new(fixture.clock.clone()));
+    *fixture.runtime.images.lock().unwrap() = Some(images.clone());
+    (fixture, images)
+}
+
+fn message(pod: &Pod) -> String {
+    let waiting = pod.status.container_statuses.first().and_then(|status| status.state.waiting.as_ref());
+    waiting.map(|waiting| waiting.message.to_string()).unwrap_or_default()
+}
+
+async fn advance(fixture: &AgentFixture, seconds: u64) {
+    for _ in 0..seconds {
+        yield_to_tasks().await;
+        fixture.advance(Duration::from_secs(1)).await;
+    }
+}
+
+#[tokio::test]
+async fn the_simulated_store_conforms() {
+    let images = SimulatedImages::new(Arc::new(ManualClock::default()));
+    let (present, missing) = ("app:1".parse().unwrap(), "app:2".parse().unwrap());
+    images.publish(Clone::clone(&present), PublishedImage::default());
+    steersman_domain::testing::images::conformance(&images, &present, &missing).await;
+}
+
+#[tokio::test]
+async fn failed_pulls_back_off_until_the_image_is_loaded() {
+    let (fixture, images) = fixture();
+    fixture.create_pod("p", POD);
+    let pod = fixture.until("p", |p| waiting_reason(p, "a") == "ErrImagePull").await;
+    assert_eq!(message(&pod), "failed to pull image \"docker.io/library/app:1\": manifest unknown");
+    advance(&fixture, 80).await;
+    fixture.until("p", |p| waiting_reason(p, "a") == "ImagePullBackOff").await;
+    assert_eq!(images.pulls(), 4, "after 0, 10, 30 and 70 seconds");
+    images.load(&"app:1".parse().unwrap());
+    advance(&fixture, 6).await;
+    let pod = fixture.until("p", |p| p.is_ready()).await;
+    assert!(pod.status.container_statuses[0].image_id.0.starts_with("docker.io/library/app@sha256:"));
+    assert_eq!((images.pulls(), pod.status.container_statuses[0].restart_count.0), (4, 0));
+}
+
+#[tokio::test]
+async fn the_policy_decides_whether_a_present_image_is_pulled() {
+    let (fixture, images) = fixture();
+    for (index, (image, policy, pulls)) in [
+        ("app:1", "", 1),
+        ("app:1", "", 1),
+        ("app:1", "Always", 2),
+        ("app:1", "Never", 2),
+        ("app", "", 3),
+        ("app", "", 4),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        images.publish(image.parse().unwrap(), PublishedImage::default());
+        let name = format!("p{index}");
+        fixture.create_pod(
+            &name,
+            &json!({"containers": [{"name": "a", "image": image, "imagePullPolicy": policy}]}).to_string(),
+        );
+        fixture.until(&name, |p| p.is_ready()).await;
+        assert_eq!(images.pulls(), pulls, "{image} {policy}");
+        fixture.delete_pod(&name, Some(0));
+        fixture.until_gone(&name).await;
+    }
+}
+
+#[tokio::test]
+async fn a_slow_pull_reports_its_progress_and_does_not_delay_a_deletion() {
+    let (fixture, images) = fixture();
+    images.publish("app:1".parse().unwrap(), PublishedImage { pull_seconds: 100, ..PublishedImage::default() });
+    fixture.create_pod("p", POD);
+    advance(&fixture, 3).await;
+    fixture.until("p", |p| message(p) == "pulling image \"app:1\": 20.0 of 1000.0 MB").await;
+    fixture.delete_pod("p", Some(30));
+    fixture.until_gone("p").await;
+}
+
+#[tokio::test]
+async fn the_secrets_of_a_pod_open_the_registry() {
+    let (fixture, images) = fixture();
+    let credential = Some(RegistryCredential { username: "a".into(), password: "b".into() });
+    images.publish("app:1".parse().unwrap(), PublishedImage { credential, ..PublishedImage::default() });
+    // {"auths":{"docker.io":{"auth":"YTpi"}}}
+    let data = json!({".dockerconfigjson": "eyJhdXRocyI6eyJkb2NrZXIuaW8iOnsiYXV0aCI6IllUcGkifX19"});
+    fixture.create(
+        Object::from_value(Kind::Secret, json!({"metadata": {"name": "s", "namespace": "default"}, "data": data}))
+            .unwrap(),
+    );
+    fixture.create_pod("denied", POD);
+    fixture.until("denied", |p| message(p).ends_with("authentication required")).await;
+    fixture.create_pod(
+        "p",
+        r#"{"imagePullSecrets":[{"name":"gone"},{"name":"s"}],"containers":[{"name":"a","image":"app:1"}]}"#,
+    );
+    fixture.until("p", |p| p.is_ready()).await;
+}

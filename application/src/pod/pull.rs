@@ -1,0 +1,145 @@
+//! Decisions about the image of a container: when to pull it, and what its status says while it is
+//! missing. Reasons, messages and delays are the kubelet's.
+
+use super::observation::Block;
+use std::time::Duration;
+use steersman_domain::ports::{Image, ImageError};
+use steersman_domain::{Container, ImageReference, PullPolicy};
+
+const INITIAL_DELAY: Duration = Duration::from_secs(10);
+const MAX_DELAY: Duration = Duration::from_secs(300);
+/// Maximum effect of a registry's `Retry-After`, so that a wrong value does not block a pod for good.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(6 * 3600);
+/// Interval at which a waiting container looks for an image that was loaded in the meantime.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The start of the waiting message of a container whose image is being pulled.
+pub const PULL_PROGRESS: &str = "pulling image";
+
+const PULL_FAILED: &str = "ErrImagePull";
+const BACK_OFF: &str = "ImagePullBackOff";
+const NEVER_PULL: &str = "ErrImageNeverPull";
+const INVALID_NAME: &str = "InvalidImageName";
+
+/// The next action for the image of a container that is due to start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ImageStep {
+    /// Start the container with this image.
+    Use(Image),
+    /// Pull the image.
+    Pull,
+    /// Try again later.
+    Wait(Block),
+}
+
+/// The consecutive failed pulls of one image for one pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PullFailures {
+    count: u32,
+    /// Time of the next pull, by the monotonic clock.
+    retry_at: Duration,
+    message: String,
+}
+
+impl PullFailures {
+    /// Records a failure, and returns the state of the container. `is_present`: the node has the
+    /// image, which the pull policy does not accept.
+    pub fn record(&mut self, image: &ImageReference, error: &ImageError, is_present: bool, now: Duration) -> Block {
+        let demanded = match error {
+            ImageError::Throttled { retry_after, .. } => MAX_RETRY_AFTER.min(*retry_after),
+            _ => Duration::ZERO,
+        };
+        let delay = INITIAL_DELAY.saturating_mul(1 << self.count.min(8)).min(MAX_DELAY).max(demanded);
+        (self.count, self.retry_at) = (self.count.saturating_add(1), now + delay);
+        self.message = format!("failed to pull image \"{image}\": {error}");
+        if is_present {
+            self.message.push_str(
+                ". The node has this image, but imagePullPolicy is Always, the default for the tag latest: set \
+                    imagePullPolicy: IfNotPresent, or use another tag",
+            );
+        }
+        Block::new(PULL_FAILED, self.message.as_str(), LOOKUP_INTERVAL)
+    }
+}
+
+/// Returns the name of a container's image, or the state of a container without a valid one.
+pub fn image_reference(container: &Container) -> Result<ImageReference, Block> {
+    let parsed = match container.has_image() {
+        true => container.image.parse().map_err(|error| format!("{error}")),
+        false => Err("the container has no image, but its pod runs in containers: name an image".to_owned()),
+    };
+    // A change of the image may come at any time.
+    parsed.map_err(|message| Block::new(INVALID_NAME, message, LOOKUP_INTERVAL))
+}
+
+/// Returns the next action. `present` is the image on the node, and `now` the monotonic time.
+pub fn image_step(
+    image: &ImageReference,
+    policy: PullPolicy,
+    present: Option<Image>,
+    failures: &PullFailures,
+    now: Duration,
+) -> ImageStep {
+    match (policy, present) {
+        (PullPolicy::IfNotPresent | PullPolicy::Never, Some(present)) => ImageStep::Use(present),
+        (PullPolicy::Never, None) => {
+            let message = format!(
+                "Container image \"{image}\" is not present with pull policy of Never: load it with `steer image load`"
+            );
+            ImageStep::Wait(Block::new(NEVER_PULL, message, LOOKUP_INTERVAL))
+        }
+        (PullPolicy::Always | PullPolicy::IfNotPresent, _) if now < failures.retry_at => {
+            let message = format!("Back-off pulling image \"{image}\": {PULL_FAILED}: {}", failures.message);
+            ImageStep::Wait(Block::new(BACK_OFF, message, LOOKUP_INTERVAL.min(failures.retry_at - now)))
+        }
+        (PullPolicy::Always | PullPolicy::IfNotPresent, _) => ImageStep::Pull,
+    }
+}
+
+/// Returns whether a container waits for its image.
+pub(super) fn concerns_image(block: &Block) -> bool {
+    [PULL_FAILED, BACK_OFF, NEVER_PULL, INVALID_NAME].contains(&block.reason.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn image() -> ImageReference {
+        "app".parse().unwrap()
+    }
+
+    /// Returns the seconds until the next pull.
+    fn delay(failures: &PullFailures) -> Option<u64> {
+        let is_due = |seconds: &u64| {
+            image_step(&image(), PullPolicy::Always, None, failures, Duration::from_secs(*seconds)) == ImageStep::Pull
+        };
+        (0..1000).find(is_due)
+    }
+
+    #[test]
+    fn the_delay_doubles_up_to_five_minutes() {
+        let mut failures = PullFailures::default();
+        let mut next = || {
+            let before = delay(&failures);
+            failures.record(&image(), &ImageError::NotFound("unknown".into()), false, Duration::ZERO);
+            before
+        };
+        assert_eq!([(); 8].map(|()| next().unwrap()), [0, 10, 20, 40, 80, 160, 300, 300]);
+    }
+
+    #[test]
+    fn the_registry_can_demand_a_longer_delay() {
+        let mut failures = PullFailures::default();
+        let error = ImageError::Throttled { message: "slow down".into(), retry_after: Duration::from_secs(700) };
+        failures.record(&image(), &error, false, Duration::ZERO);
+        assert_eq!(delay(&failures), Some(700));
+    }
+
+    #[test]
+    fn a_present_image_that_the_policy_rejects_is_explained() {
+        let error = ImageError::Denied("denied".into());
+        let message = |is_present| PullFailures::default().record(&image(), &error, is_present, Duration::ZERO).message;
+        assert!(message(true).contains("imagePullPolicy: IfNotPresent") && !message(false).contains("imagePullPolicy"));
+    }
+}
