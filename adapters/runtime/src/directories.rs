@@ -1,5 +1,8 @@
 //! Directories of volume claims on a node's disk.
 
+use crate::image::LocalImages;
+use crate::process::helper::Helper;
+use crate::tree_removal::remove_tree;
 use async_trait::async_trait;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -18,6 +21,7 @@ pub fn disk_size(directory: &Path) -> Option<u64> {
 #[derive(Clone, Debug)]
 pub struct Directories {
     root: PathBuf,
+    helper: Option<Helper>,
 }
 
 impl Directories {
@@ -27,7 +31,14 @@ impl Directories {
     /// When the root cannot be created.
     pub fn open(root: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(root)?;
-        Ok(Directories { root: root.canonicalize()? })
+        Ok(Directories { root: root.canonicalize()?, helper: None })
+    }
+
+    /// Allows the removal of files that containers have written. Without root, they belong to other
+    /// users.
+    #[must_use]
+    pub fn for_containers(self, images: &LocalImages) -> Self {
+        Directories { helper: Some(images.helper().clone()), ..self }
     }
 
     async fn run_blocking(
@@ -67,10 +78,9 @@ impl VolumeDirectories for Directories {
 
     async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
         // Symbolic links are removed, never followed.
-        let remove = |path: &Path| match fs::remove_dir_all(path) {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(error),
+        let helper = self.helper.clone();
+        let remove = move |path: &Path| {
+            helper.map_or_else(|| remove_tree(path), |helper| helper.remove_tree(path)).map(|()| true)
         };
         self.run_blocking(name, remove).await.map(drop)
     }

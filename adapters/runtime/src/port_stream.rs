@@ -1,10 +1,12 @@
-//! Streams to the TCP ports of pods that have a loopback address.
+//! Streams to the TCP ports of pods.
 
+use crate::pod_sockets::connect_within;
 use async_trait::async_trait;
 use bytes::BytesMut;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::time::Duration;
+use steersman_domain::container_network::is_container_address;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -55,12 +57,25 @@ fn has_wildcard_listener(port: u16) -> bool {
 
 /// Connects to a port at the address of a pod.
 pub(crate) async fn connect(ip: Ipv4Addr, port: u16) -> Result<PodStream, RuntimeError> {
-    let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((ip, port))).await;
+    let connected = tokio::time::timeout(CONNECT_TIMEOUT, dial(ip, port)).await;
     let stream = connected.unwrap_or_else(|elapsed| Err(elapsed.into()));
     let stream = stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream));
     let stream = stream.map_err(|error| RuntimeError::Refused(format!("cannot connect to {ip}:{port}: {error}")))?;
     let (output, input) = stream.into_split();
     Ok(PodStream { input: Box::new(Input(input)), output: Box::new(Output(output)) })
+}
+
+/// Port forwarding reaches the `localhost` of a pod that has its own, as in Kubernetes.
+async fn dial(ip: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
+    if !is_container_address(ip) {
+        return TcpStream::connect((ip, port)).await;
+    }
+    for local in [(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()] {
+        if let Ok(stream) = connect_within(ip, local).await {
+            return Ok(stream);
+        }
+    }
+    connect_within(ip, (ip, port).into()).await
 }
 
 struct Input(OwnedWriteHalf);

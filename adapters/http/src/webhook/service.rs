@@ -1,6 +1,7 @@
 //! The addresses at which this server reaches a Service.
 
 use steersman_application::client::Selection;
+use steersman_domain::container_network::{LOW_PORT_OFFSET, is_container_address};
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::Selector;
 use steersman_domain::{EndpointSlice, Key, Kind, Service};
@@ -8,9 +9,12 @@ use steersman_driver::api::{Api, PageQuery};
 
 /// Endpoints to try for one request.
 const MAX_ENDPOINTS: usize = 3;
+/// A proxy without root may serve lower ports of a Service at another number.
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// Returns hosts and ports in the order in which to try them. Ready endpoints come first, since a
-/// server without nodes may have no service proxy. The cluster IP then reaches pods on other hosts.
+/// server without nodes may have no service proxy. The cluster IP then reaches containers, and pods
+/// on other hosts.
 pub(super) async fn addresses(api: &Api, namespace: &str, name: &str, port: u16) -> Result<Vec<(String, u16)>, String> {
     let stored = api.get_local(&Key::new(Kind::Service, namespace, name)).await.ok();
     let service = stored.as_ref().and_then(|stored| stored.typed::<Service>());
@@ -39,8 +43,14 @@ pub(super) async fn addresses(api: &Api, namespace: &str, name: &str, port: u16)
     }
     let first = api.entropy().random() as usize % found.len();
     found.rotate_left(first);
+    let endpoints = found.len();
+    found.retain(|(host, _)| !host.parse().is_ok_and(is_container_address));
+    let has_containers = found.len() < endpoints;
     found.truncate(MAX_ENDPOINTS);
     // Only addresses of the loopback range are served by the proxy.
-    found.extend(spec.cluster_ip.starts_with("127.").then(|| (spec.cluster_ip.to_string(), port)));
+    if spec.cluster_ip.starts_with("127.") {
+        let remapped = (has_containers && port < FIRST_UNPRIVILEGED_PORT).then(|| port + LOW_PORT_OFFSET);
+        found.extend([port].into_iter().chain(remapped).map(|port| (spec.cluster_ip.to_string(), port)));
+    }
     Ok(found)
 }

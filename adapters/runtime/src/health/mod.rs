@@ -69,7 +69,7 @@ async fn connect(ip: Ipv4Addr, host: &str, port: u16) -> Result<TcpStream, Strin
     }
     let mut last = format!("{host} has no IP address");
     for address in addresses {
-        match TcpStream::connect(address).await {
+        match crate::pod_sockets::connect(address).await {
             Ok(stream) => return Ok(stream),
             Err(error) => last = format!("cannot connect to {address}: {error}"),
         }

@@ -27,13 +27,13 @@ impl AddressPool {
         }
     }
 
-    /// Assigns the next free address after the last one, except those in `foreign`, which other
+    /// Assigns the next free address after the last one, except those that other
     /// clusters use. Returns `None` if all 254 are in use.
-    pub(super) fn allocate(&mut self, foreign: &[Ipv4Addr]) -> Option<Ipv4Addr> {
+    pub(super) fn allocate(&mut self, is_foreign: impl Fn(Ipv4Addr) -> bool) -> Option<Ipv4Addr> {
         let [a, b, c] = self.network;
         let after = (self.last..=253).map(|octet| octet + 1);
         let before = 1..=self.last;
-        let is_free = |octet: &u8| !self.used.contains(octet) && !foreign.contains(&Ipv4Addr::new(a, b, c, *octet));
+        let is_free = |octet: &u8| !self.used.contains(octet) && !is_foreign(Ipv4Addr::new(a, b, c, *octet));
         let octet = after.chain(before).find(is_free)?;
         self.used.insert(octet);
         self.last = octet;
@@ -61,13 +61,13 @@ mod tests {
     #[test]
     fn a_freed_address_is_reused_last() {
         let mut pool = AddressPool::new(Ipv4Addr::new(127, 72, 3, 0), 0);
-        let first = pool.allocate(&[]).unwrap();
+        let first = pool.allocate(|_| false).unwrap();
         assert_eq!(first, Ipv4Addr::new(127, 72, 3, 1));
         pool.free(first);
-        let rest: Vec<_> = (0..253).map(|_| pool.allocate(&[]).unwrap().octets()[3]).collect();
+        let rest: Vec<_> = (0..253).map(|_| pool.allocate(|_| false).unwrap().octets()[3]).collect();
         assert_eq!(rest, (2..=254).collect::<Vec<_>>());
-        assert_eq!(pool.allocate(&[]), Some(first));
-        assert_eq!(pool.allocate(&[]), None, "0 and 255 are never given out");
+        assert_eq!(pool.allocate(|_| false), Some(first));
+        assert_eq!(pool.allocate(|_| false), None, "0 and 255 are never given out");
     }
 
     #[test]
@@ -75,10 +75,10 @@ mod tests {
         let mut pool = AddressPool::new(Ipv4Addr::new(127, 72, 3, 9), 254);
         pool.reserve(Ipv4Addr::new(127, 72, 3, 1));
         pool.reserve(Ipv4Addr::new(127, 99, 3, 2));
-        assert_eq!(pool.allocate(&[]), Some(Ipv4Addr::new(127, 72, 3, 2)));
+        assert_eq!(pool.allocate(|_| false), Some(Ipv4Addr::new(127, 72, 3, 2)));
         let foreign = [Ipv4Addr::new(127, 72, 3, 3)];
-        assert_eq!(pool.allocate(&foreign), Some(Ipv4Addr::new(127, 72, 3, 4)));
+        assert_eq!(pool.allocate(|ip| foreign.contains(&ip)), Some(Ipv4Addr::new(127, 72, 3, 4)));
         pool.last = 2;
-        assert_eq!(pool.allocate(&[]), Some(Ipv4Addr::new(127, 72, 3, 3)), "free again");
+        assert_eq!(pool.allocate(|_| false), Some(Ipv4Addr::new(127, 72, 3, 3)), "free again");
     }
 }

@@ -4,17 +4,15 @@
 //! The kernel frees the name when the shim ends for any reason, so nothing is left over after a
 //! crash. Pods that outlive the program that started them keep their address.
 
+use crate::pod_sockets::{PREFIX, connect_to_shim};
 use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 
-/// Prefix of the socket names. The address follows.
-const PREFIX: &str = "steersman-pod-";
-
-/// Reserves an address until the returned socket is dropped. The socket is never connected: only
-/// its name matters.
+/// Reserves an address until the returned socket is dropped. Only the shims of pods with a network
+/// namespace accept connections on it.
 pub(super) fn claim(ip: Ipv4Addr) -> io::Result<UnixListener> {
     let name = SocketAddr::from_abstract_name(format!("{PREFIX}{ip}"))?;
     UnixListener::bind_addr(&name).map_err(|error| match error.kind() {
@@ -26,7 +24,13 @@ pub(super) fn claim(ip: Ipv4Addr) -> io::Result<UnixListener> {
     })
 }
 
-/// Returns the addresses of all pods that run as processes on this host, of any cluster and user,
+/// Returns whether a shim holds an address. The cost does not grow with the number of pods.
+pub(super) fn is_claimed(ip: Ipv4Addr) -> bool {
+    // A shim that accepts no connections has a full queue after a while.
+    connect_to_shim(ip).map_or_else(|error| error.kind() == io::ErrorKind::WouldBlock, |_| true)
+}
+
+/// Returns the addresses of all pods that run as processes or containers on this host, of any cluster and user,
 /// in no particular order. Pods in other network namespaces are not included, and cannot conflict.
 ///
 /// # Errors
@@ -52,11 +56,12 @@ mod tests {
         let ip = Ipv4Addr::new(127, 255, high, low);
         let held = claim(ip).unwrap();
         assert!(claimed_addresses().unwrap().contains(&ip));
+        assert!((0..5000).all(|_| is_claimed(ip)), "also with a full queue");
         let error = claim(ip).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         assert!(error.to_string().contains(&ip.to_string()), "{error}");
         drop(held);
-        assert!(!claimed_addresses().unwrap().contains(&ip));
+        assert!(!claimed_addresses().unwrap().contains(&ip) && !is_claimed(ip));
         claim(ip).unwrap();
     }
 

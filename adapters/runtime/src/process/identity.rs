@@ -168,6 +168,48 @@ fn capability_mask(requested: &Identity, privileges: &Privileges) -> Result<u64,
     Ok(mask)
 }
 
+/// The capabilities of containers in Docker and containerd.
+const DEFAULT_CAPABILITIES: [CapabilitySet; 14] = [
+    CapabilitySet::AUDIT_WRITE,
+    CapabilitySet::CHOWN,
+    CapabilitySet::DAC_OVERRIDE,
+    CapabilitySet::FOWNER,
+    CapabilitySet::FSETID,
+    CapabilitySet::KILL,
+    CapabilitySet::MKNOD,
+    CapabilitySet::NET_BIND_SERVICE,
+    CapabilitySet::NET_RAW,
+    CapabilitySet::SETFCAP,
+    CapabilitySet::SETGID,
+    CapabilitySet::SETPCAP,
+    CapabilitySet::SETUID,
+    CapabilitySet::SYS_CHROOT,
+];
+
+/// Returns the capabilities of a container in an image, within those that are `available`. `ALL`
+/// applies before single names, as in containerd.
+pub(super) fn container_capabilities(requested: &Identity, available: u64) -> Result<u64, RuntimeError> {
+    let is_all = |name: &&Str| name.eq_ignore_ascii_case("all");
+    let bits = |names: &[Str]| {
+        names.iter().filter(|name| !is_all(name)).try_fold(0, |bits, name| capability(name).map(|bit| bits | bit))
+    };
+    let (added, dropped) = (bits(&requested.add_capabilities)?, bits(&requested.drop_capabilities)?);
+    if let Some(name) =
+        requested.add_capabilities.iter().find(|name| capability(name).is_ok_and(|bit| available & bit == 0))
+    {
+        return refuse(format!(
+            "cannot add capability {name}: steer itself does not have it; run steer with it, or remove it"
+        ));
+    }
+    let base = match (requested.add_capabilities.iter().find(is_all), requested.drop_capabilities.iter().find(is_all)) {
+        _ if requested.privileged => return Ok(available),
+        (_, Some(_)) => 0,
+        (Some(_), None) => u64::MAX,
+        (None, None) => CapabilitySet::from_iter(DEFAULT_CAPABILITIES).bits(),
+    };
+    Ok((base | added) & !dropped & available)
+}
+
 /// Returns the bit of a capability name, with or without `CAP_`.
 fn capability(name: &Str) -> Result<u64, RuntimeError> {
     let upper = name.to_ascii_uppercase();

@@ -6,7 +6,9 @@
 //! DATA/pods/UID/shim.json                process of the shim
 //! DATA/pods/UID/shim.sock, shim.lock, shim.log
 //! DATA/pods/UID/containers/NAME/ATTEMPT/ container.json, exit.json, 0.log, 1.log …
-//! DATA/pods/UID/hosts, resolv.conf       name resolution of its containers
+//! DATA/pods/UID/containers/NAME/ATTEMPT/root  changes of a running container to its image
+//! DATA/pods/UID/hosts, resolv.conf, hostname  name resolution of its containers
+//! DATA/pods/UID/shm                      mount point of `/dev/shm`, in the namespace of the shim
 //! DATA/pods/UID/volumes/NAME/data        content of the volume; `volume.json` is beside it
 //! DATA/pods/UID/work/NAME                default working directory of a container
 //! DATA/pods/UID/mnt                      empty directory for preparing mounts
@@ -29,6 +31,9 @@ pub(super) const LINKS: &str = "links.json";
 pub(super) const WORK: &str = "work";
 pub(super) const HOSTS: &str = "hosts";
 pub(super) const RESOLV_CONF: &str = "resolv.conf";
+pub(super) const HOSTNAME: &str = "hostname";
+pub(super) const ROOT: &str = "root";
+pub(super) const SHARED_MEMORY: &str = "shm";
 pub(super) const MNT: &str = "mnt";
 
 /// Returns the directory of a container attempt, below that of its pod.

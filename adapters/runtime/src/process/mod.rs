@@ -8,13 +8,19 @@
 //!
 //! `nodes` runs whole nodes as processes: agents that use this runtime.
 //!
-//! The runtime does not pull images, expand variables or restart containers. Its callers do.
+//! A container is such a process with namespaces and the root file system of an image:
+//! [`ProcessRuntime::open_for_containers`]. `shim/isolation` and `shim/network` describe them.
+//!
+//! The runtime does not decide on pulls, expand variables or restart containers. Its callers do.
 
 mod address;
 mod agent;
 mod cgroup;
 mod claim;
 mod config;
+mod fs_group;
+pub(crate) mod helper;
+mod id_map;
 mod identity;
 mod layout;
 mod log_format;

@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
-use steersman_domain::ports::{ContainerRecord, ExitRecord, SandboxSpec};
+use steersman_domain::ports::{ContainerRecord, ExitRecord, SandboxOptions, SandboxSpec};
 use steersman_domain::{Str, Time};
 
 /// `sandbox.json`: the pod, written once before its shim starts.
@@ -24,6 +24,24 @@ pub(super) struct SandboxFile {
     /// The pod has ended, and its address may belong to another one.
     #[serde(default)]
     pub(super) released: bool,
+    /// Set if its containers run in images.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) isolation: Option<Isolation>,
+}
+
+/// The settings of a pod whose containers run in images.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Isolation {
+    pub(super) options: SandboxOptions,
+    /// The Service proxy cannot bind lower ports, and serves them at other numbers.
+    pub(super) lowest_service_port: u16,
+}
+
+impl SandboxFile {
+    /// Returns whether the pod has the address of its node.
+    pub(super) fn is_on_host_network(&self) -> bool {
+        self.isolation.as_ref().is_some_and(|isolation| isolation.options.host_network.is_some())
+    }
 }
 
 /// `shim.json`: identifies a process uniquely, even after a reboot.
@@ -169,6 +187,9 @@ pub(super) enum VolumeFile {
         files: bool,
         #[serde(default)]
         limit_bytes: u64,
+        /// Size of a tmpfs that the shim must mount there, since the agent may not.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pending_memory: Option<u64>,
     },
     /// At another path of the host.
     Host { path: std::path::PathBuf },

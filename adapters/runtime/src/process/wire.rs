@@ -139,6 +139,27 @@ pub(super) struct Launch {
     pub(super) termination: TerminationMessage,
     #[serde(default)]
     pub(super) stdio: ContainerStdio,
+    /// Set if the container runs in an image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) image: Option<ImageRoot>,
+}
+
+/// The image of a container, and its confinement.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ImageRoot {
+    /// Directories, the top one first.
+    pub(super) layers: Vec<PathBuf>,
+    /// Directories that the image declares as volumes, and that no mount covers.
+    pub(super) volumes: Vec<PathBuf>,
+    /// Sources of mounts that need a tmpfs first, with its size.
+    pub(super) memory_volumes: Vec<(PathBuf, u64)>,
+    /// Replaces SIGTERM.
+    pub(super) stop_signal: Option<i32>,
+    pub(super) is_privileged: bool,
+    pub(super) is_unconfined: bool,
+    /// The container whose PID namespace it joins; empty if there is none.
+    pub(super) target_container: Str,
 }
 
 /// A directory or file to mount in the container's mount namespace.

@@ -41,7 +41,7 @@ impl Default for ProxyConfig {
             suspicion_period: Duration::from_secs(1),
             down_hold: Duration::from_secs(10),
             backlog: 4096,
-            low_port_offset: 10_000,
+            low_port_offset: steersman_domain::container_network::LOW_PORT_OFFSET,
             descriptors: None,
             bind_retry_min: Duration::from_millis(250),
             bind_retry_max: Duration::from_secs(5),

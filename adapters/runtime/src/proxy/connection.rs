@@ -11,7 +11,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Maximum number of retries for connects that fail for lack of local resources. Delays start at 10
@@ -99,7 +99,7 @@ async fn dial(port: &Port, from: Ipv4Addr) -> Result<(Lease, Upstream), usize> {
 }
 
 pub(super) async fn connect(address: SocketAddrV4) -> io::Result<TcpStream> {
-    let socket = TcpSocket::new_v4()?;
+    let socket = crate::pod_sockets::tcp_socket(*address.ip()).await?;
     tune_for_loopback(&SockRef::from(&socket));
     let stream = socket.connect(address.into()).await?;
     // As for clients.

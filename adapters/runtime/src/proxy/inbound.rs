@@ -15,7 +15,6 @@ use super::tunnel::{PodStream, Target};
 use super::udp::datagrams;
 use std::fmt;
 use std::io;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpStream, UdpSocket};
@@ -131,10 +130,6 @@ impl Proxy {
 async fn dial(target: &Target) -> io::Result<Socket> {
     match target.protocol {
         Protocol::Tcp => connect(target.address).await.map(Socket::Tcp),
-        Protocol::Udp => {
-            let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-            socket.connect(target.address).await?;
-            Ok(Socket::Udp(socket))
-        }
+        Protocol::Udp => crate::pod_sockets::connect_udp(target.address).await.map(Socket::Udp),
     }
 }

@@ -155,13 +155,16 @@ async fn open(port: &Port, client: Ipv4Addr, tried: &[Arc<Backend>]) -> Option<S
     let permit = port.shared.budget.try_take(2)?;
     // Datagrams are not counted on the pod, since the end of an exchange is unknown.
     let backend = port.pick(client, tried)?.backend.clone();
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.ok()?;
-    let bridge = match &backend.node {
+    let (socket, bridge) = match &backend.node {
         None => {
-            socket.connect(backend.address).await.ok()?;
-            None
+            let connected = timeout(port.shared.config.dial_timeout, crate::pod_sockets::connect_udp(backend.address));
+            (connected.await.ok()?.ok()?, None)
         }
-        Some(node) => Some(bridge(port, node, &backend, &socket).await?),
+        Some(node) => {
+            let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.ok()?;
+            let bridge = bridge(port, node, &backend, &socket).await?;
+            (socket, Some(bridge))
+        }
     };
     let last_seen = Mutex::new(Instant::now());
     Some(Session { backend, socket, _bridge: bridge, last_seen, _permit: permit, _active: port.counters.open() })

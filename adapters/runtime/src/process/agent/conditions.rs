@@ -6,6 +6,9 @@ use steersman_domain::Condition;
 impl Inner {
     /// Returns one condition for each mechanism, with status `True` if it works completely.
     pub(super) async fn conditions(&self) -> Vec<Condition> {
+        if let Some(images) = &self.images {
+            return self.container_conditions(images).await;
+        }
         vec![
             self.rewriting_condition().await,
             self.limits_condition(),
@@ -66,7 +69,7 @@ impl Inner {
     }
 }
 
-fn condition(kind: &str, works: bool, message: String) -> Condition {
+pub(super) fn condition(kind: &str, works: bool, message: String) -> Condition {
     Condition {
         kind: kind.into(),
         status: if works { "True" } else { "False" }.into(),

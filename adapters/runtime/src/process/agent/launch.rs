@@ -10,6 +10,7 @@ use crate::process::identity;
 use crate::process::layout;
 use crate::process::record::VolumeFile;
 use crate::process::wire::{Launch, MountPoint};
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -18,10 +19,51 @@ use steersman_domain::ports::{
 };
 
 /// Search path for programs if the container sets no `PATH`.
-const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(super) const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-fn refuse<T>(message: String) -> Result<T, RuntimeError> {
+pub(super) fn refuse<T>(message: String) -> Result<T, RuntimeError> {
     Err(RuntimeError::Refused(message))
+}
+
+/// Checks what applies to processes and containers alike.
+pub(super) fn check(inner: &Inner, spec: &ContainerSpec) -> Result<(), RuntimeError> {
+    if !layout::is_safe_name(&spec.name) {
+        return refuse(format!("{:?} is not a valid container name", spec.name));
+    }
+    if let Some((name, _)) = spec.env.iter().find(|(name, _)| name.is_empty() || name.contains('=')) {
+        return refuse(format!("container {}: {name:?} is not a valid environment variable name", spec.name));
+    }
+    if !missing_controllers(inner, spec).is_empty() && !inner.warned.swap(true, Ordering::Relaxed) {
+        // Controllers are mostly missing for the same reason. The node's condition lists them all.
+        let missing = &inner.detected.missing;
+        let names: Vec<String> = missing.iter().map(|(controller, _)| controller.to_string()).collect();
+        let reason = missing.first().map_or("", |(_, reason)| reason.as_str());
+        tracing::warn!("limits of {} are not enforced on this node: {reason}", names.join(", "));
+    }
+    Ok(())
+}
+
+/// The last value of a duplicate name wins. Programs differ in which one they would read.
+pub(super) fn distinct_variables<'a>(variables: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(String, String)> {
+    let (mut env, mut positions) = (Vec::new(), BTreeMap::new());
+    for (name, value) in variables {
+        let position = *positions.entry(name).or_insert_with(|| {
+            env.push((name.to_owned(), String::new()));
+            env.len() - 1
+        });
+        value.clone_into(&mut env[position].1);
+    }
+    env
+}
+
+/// Returns the mount of a prepared volume, and the type of the volume.
+pub(super) fn volume_mount(pod: &Pod, mount: &Mount) -> Result<(MountPoint, VolumeFile), RuntimeError> {
+    if mount.sub_path.is_absolute() || mount.sub_path.components().any(|c| c == Component::ParentDir) {
+        return refuse(format!("subPath {} must be relative, without `..`", mount.sub_path.display()));
+    }
+    let (source, kind) = volumes::find(&pod.dir, &mount.volume)?;
+    let (sub_path, target) = (mount.sub_path.clone(), mount.path.clone());
+    Ok((MountPoint { source, sub_path, target, read_only: mount.read_only, placeholder: false }, kind))
 }
 
 /// Resolves everything that can be resolved before the program starts. `rewrite_binds`: whether the
@@ -33,9 +75,6 @@ pub(super) fn prepare(
     options: &StartOptions,
     rewrite_binds: bool,
 ) -> Result<Launch, RuntimeError> {
-    if !layout::is_safe_name(&spec.name) {
-        return refuse(format!("{:?} is not a valid container name", spec.name));
-    }
     if spec.command.first().is_none_or(String::is_empty) {
         return refuse(format!(
             "container {}: a process has no image with a default command: set `command`",
@@ -44,9 +83,6 @@ pub(super) fn prepare(
     }
     if let Some(dir) = spec.working_dir.as_ref().filter(|d| !d.is_absolute()) {
         return refuse(format!("container {}: workingDir {} must be absolute", spec.name, dir.display()));
-    }
-    if let Some((name, _)) = spec.env.iter().find(|(name, _)| name.is_empty() || name.contains('=')) {
-        return refuse(format!("container {}: {name:?} is not a valid environment variable name", spec.name));
     }
     let credentials = identity::resolve(&spec.identity, &inner.privileges, identity::primary_group)?;
     // Without the privilege to trace processes of other users, their binds are not rewritten. The
@@ -65,21 +101,7 @@ pub(super) fn prepare(
             spec.name
         ));
     }
-    if !missing_controllers(inner, spec).is_empty() && !inner.warned.swap(true, Ordering::Relaxed) {
-        // Controllers are mostly missing for the same reason. The node's condition lists them all.
-        let missing = &inner.detected.missing;
-        let names: Vec<String> = missing.iter().map(|(controller, _)| controller.to_string()).collect();
-        let reason = missing.first().map_or("", |(_, reason)| reason.as_str());
-        tracing::warn!("limits of {} are not enforced on this node: {reason}", names.join(", "));
-    }
-    let mut env: Vec<(String, String)> = Vec::with_capacity(spec.env.len() + 1);
-    for (name, value) in &spec.env {
-        // The last value of a duplicate name wins. Programs differ in which one they would read.
-        match env.iter_mut().find(|(known, _)| known == name) {
-            Some(known) => known.1.clone_from(value),
-            None => env.push((name.clone(), value.clone())),
-        }
-    }
+    let mut env = distinct_variables(spec.env.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     if !env.iter().any(|(name, _)| name == "PATH") {
         env.push(("PATH".to_owned(), default_path(inner.config.path_prefix.as_deref())));
     }
@@ -101,6 +123,7 @@ pub(super) fn prepare(
         rewrite_binds,
         termination: termination(inner, spec, &options.termination_message),
         stdio: options.stdio,
+        image: None,
     })
 }
 
@@ -131,7 +154,7 @@ fn default_path(prefix: Option<&Path>) -> String {
     }
 }
 
-fn container_id(pod: &Pod, spec: &ContainerSpec) -> steersman_domain::Str {
+pub(super) fn container_id(pod: &Pod, spec: &ContainerSpec) -> steersman_domain::Str {
     format!("{}.{}.{}", pod.uid(), spec.name, spec.attempt).into()
 }
 
@@ -151,24 +174,15 @@ fn missing_controllers(inner: &Inner, spec: &ContainerSpec) -> Vec<Controller> {
 fn mounts(inner: &Inner, pod: &Pod, spec: &ContainerSpec) -> Result<Vec<MountPoint>, RuntimeError> {
     let mut found = Vec::new();
     for mount in &spec.mounts {
-        if mount.sub_path.is_absolute() || mount.sub_path.components().any(|c| c == Component::ParentDir) {
-            return refuse(format!("subPath {} must be relative, without `..`", mount.sub_path.display()));
-        }
-        let (source, kind) = volumes::find(&pod.dir, &mount.volume)?;
+        let (point, kind) = volume_mount(pod, mount)?;
         let is_credentials = mount.volume == CREDENTIALS_VOLUME;
         if inner.privileges.can_mount() {
             if is_credentials {
                 create_on_host(&mount.path);
             }
-            found.push(MountPoint {
-                source,
-                sub_path: mount.sub_path.clone(),
-                target: mount.path.clone(),
-                read_only: mount.read_only,
-                placeholder: false,
-            });
+            found.push(point);
         } else if !is_credentials {
-            link(pod, spec, mount, &source, &kind)?;
+            link(pod, spec, mount, &point.source, &kind)?;
         }
     }
     if inner.privileges.can_mount() {

@@ -1,30 +1,80 @@
 //! The files for name resolution in a pod's containers.
 
 use crate::process::layout;
+use crate::process::record::SandboxFile;
+use crate::process::wire::MountPoint;
 use std::fmt::Write as _;
 use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use steersman_domain::Str;
-use steersman_domain::ports::{HostDnsSettings, Resolver, SandboxSpec};
+use steersman_domain::container_network::{HOST_ALIAS, HOST_ALIAS_NAME, seen_from_container};
+use steersman_domain::ports::{ContainerSpec, HostDnsSettings, Resolver, SandboxSpec};
 
 /// File names in the pod's directory, and their paths in containers.
 pub(super) const FILES: [(&str, &str); 2] = [(layout::HOSTS, "/etc/hosts"), (layout::RESOLV_CONF, "/etc/resolv.conf")];
 /// Maximum number of name servers that the C library uses.
 const MAX_NAMESERVERS: usize = 3;
 
-/// Writes both files of a new pod.
-pub(super) fn write(dir: &Path, spec: &SandboxSpec, ip: Ipv4Addr) -> io::Result<()> {
+/// The entries that a pod with its own network has in place of the host's.
+const OWN_LOOPBACK: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost\tip6-localhost\tip6-loopback\n";
+
+/// Writes the files of a new pod.
+pub(super) fn write(dir: &Path, sandbox: &SandboxFile) -> io::Result<()> {
     // A missing file on the host counts as empty.
     let host = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    fs::write(dir.join(layout::HOSTS), hosts(spec, ip, &host("/etc/hosts")))?;
-    fs::write(dir.join(layout::RESOLV_CONF), resolv_conf(spec, &host("/etc/resolv.conf")))
+    let write = |name: &str, text: String| {
+        fs::write(dir.join(name), text)
+            .and_then(|()| fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o644)))
+    };
+    let (spec, resolver) = (&sandbox.spec, host("/etc/resolv.conf"));
+    let (others, resolver, hostname) = match (&sandbox.isolation, sandbox.is_on_host_network()) {
+        (None, _) => (host("/etc/hosts"), resolver, None),
+        (Some(_), true) => {
+            let others = format!("127.0.0.1\t{HOST_ALIAS_NAME}\n{}", host("/etc/hosts"));
+            (others, resolver, Some(host("/proc/sys/kernel/hostname")))
+        }
+        (Some(_), false) => {
+            let others = format!("{OWN_LOOPBACK}{HOST_ALIAS}\t{HOST_ALIAS_NAME}\n");
+            (others, reachable_servers(&resolver), Some(format!("{}\n", spec.hostname)))
+        }
+    };
+    write(layout::HOSTS, hosts(spec, sandbox.ip, &others))?;
+    write(layout::RESOLV_CONF, resolv_conf(spec, &resolver))?;
+    hostname.map_or(Ok(()), |hostname| write(layout::HOSTNAME, hostname))
+}
+
+/// Returns the host's `resolv.conf` for a pod with its own network, which has only IPv4 and its own
+/// loopback addresses.
+fn reachable_servers(text: &str) -> String {
+    let translate = |line: &str| match line.trim().strip_prefix("nameserver") {
+        Some(rest) => {
+            Some(format!("nameserver {}\n", seen_from_container(rest.split_whitespace().next()?.parse().ok()?)))
+        }
+        None => Some(format!("{line}\n")),
+    };
+    text.lines().filter_map(translate).collect()
+}
+
+/// Returns the mounts of these files in an image, except those that the container's own mounts cover.
+pub(super) fn container_mounts(dir: &Path, spec: &ContainerSpec) -> Vec<MountPoint> {
+    let files = FILES.into_iter().chain([(layout::HOSTNAME, "/etc/hostname")]);
+    let mount = |(name, path): (&str, &str)| MountPoint {
+        source: dir.join(name),
+        sub_path: Default::default(),
+        target: path.into(),
+        read_only: spec.identity.read_only_root,
+        placeholder: false,
+    };
+    files.map(mount).filter(|file| spec.mounts.iter().all(|mount| mount.path != file.target)).collect()
 }
 
 /// The pod's own names come first, so that they take precedence over the host's.
 fn hosts(spec: &SandboxSpec, ip: Ipv4Addr, host: &str) -> String {
-    let mut text = "# Managed by Steersman: changes affect only the containers of this pod.\n".to_owned();
+    // Scripts look for the kubelet's words.
+    let mut text = "# Kubernetes-managed hosts file. Changes affect only the containers of this pod.\n".to_owned();
     let names = [&spec.lookup.full_name, &spec.hostname];
     let mut names: Vec<&str> = names.into_iter().map(Str::as_str).filter(|name| !name.is_empty()).collect();
     names.dedup();
@@ -123,6 +173,12 @@ mod tests {
         spec.lookup.host = HostDnsSettings::Nothing;
         spec.lookup.first = Resolver::default();
         assert_eq!(resolv_conf(&spec, host), "nameserver 9.9.9.9\nsearch more\noptions edns0 ndots:2\n");
+    }
+
+    #[test]
+    fn a_resolver_on_the_loopback_of_the_host_stays_reachable() {
+        let host = "nameserver 127.0.0.53\nnameserver fe80::1\nnameserver\t10.0.0.1 \nsearch lan";
+        assert_eq!(reachable_servers(host), "nameserver 169.254.1.53\nnameserver 10.0.0.1\nsearch lan\n");
     }
 
     #[test]

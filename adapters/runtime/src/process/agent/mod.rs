@@ -1,8 +1,11 @@
 //! The agent's side of the process runtime: addresses, volumes, limits and the connections to the
 //! shims.
 
+mod accounts;
 mod conditions;
 mod connection;
+mod container_support;
+mod image_launch;
 mod launch;
 mod log_reader;
 mod logs;
@@ -19,6 +22,8 @@ use super::cgroup::{self, Detected};
 use super::config::{OpenError, ProcessConfig};
 use super::identity::Privileges;
 use super::layout;
+use crate::image::LocalImages;
+use crate::tree_removal::remove_tree;
 use parking_lot::Mutex;
 use pod::Pod;
 use std::collections::BTreeMap;
@@ -29,6 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use steersman_domain::Uid;
+use steersman_domain::container_network::is_container_address;
 use steersman_domain::ports::{FullVolume, RuntimeError, RuntimeEvent};
 use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinHandle;
@@ -55,8 +61,10 @@ struct Inner {
     pods: Mutex<BTreeMap<Uid, Arc<Pod>>>,
     addresses: Mutex<AddressPool>,
     subscribers: Mutex<Vec<mpsc::UnboundedSender<RuntimeEvent>>>,
-    /// `Ok` if binds can be rewritten. Probed once.
-    rewriting: OnceCell<Result<(), String>>,
+    /// Set if containers run in images.
+    images: Option<LocalImages>,
+    /// `Ok` if binds can be rewritten or, with images, if containers can run. Probed once.
+    probed: OnceCell<Result<(), String>>,
     /// The running check of volume sizes, which reads directories of any size.
     volume_check: Mutex<Option<JoinHandle<Vec<FullVolume>>>>,
     /// True if the missing enforcement of limits was logged: once per node, not per container.
@@ -72,7 +80,20 @@ impl ProcessRuntime {
     /// When the directory is unusable or the configuration is invalid. A pod with damaged records
     /// is skipped with a warning.
     pub async fn open(config: ProcessConfig) -> Result<Self, OpenError> {
-        check(&config)?;
+        Self::open_with(config, None).await
+    }
+
+    /// Opens the runtime `container`, whose pods run in images. Its `pod_subnet` must be within
+    /// 10.216.0.0/13, and its data directory must not be that of another runtime.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open). A host that cannot run containers is reported by the conditions.
+    pub async fn open_for_containers(config: ProcessConfig, images: LocalImages) -> Result<Self, OpenError> {
+        Self::open_with(config, Some(images)).await
+    }
+
+    async fn open_with(config: ProcessConfig, images: Option<LocalImages>) -> Result<Self, OpenError> {
+        check(&config, images.is_some())?;
         let pods_dir = config.data_dir.join("pods");
         make_private_dir(&config.data_dir)?;
         make_private_dir(&pods_dir)?;
@@ -86,7 +107,8 @@ impl ProcessRuntime {
             privileges: Privileges::current(),
             pods: Mutex::default(),
             subscribers: Mutex::default(),
-            rewriting: OnceCell::new(),
+            images,
+            probed: OnceCell::new(),
             volume_check: Mutex::default(),
             warned: AtomicBool::new(false),
             pods_dir,
@@ -97,9 +119,12 @@ impl ProcessRuntime {
     }
 }
 
-fn check(config: &ProcessConfig) -> Result<(), OpenError> {
+fn check(config: &ProcessConfig, has_images: bool) -> Result<(), OpenError> {
     let invalid = |message: String| Err(OpenError::Invalid(message));
-    if config.pod_subnet.octets()[0] != 127 {
+    if has_images && !is_container_address(config.pod_subnet) {
+        return invalid(format!("addresses of containers must be within 10.216.0.0/13, not {}", config.pod_subnet));
+    }
+    if !has_images && config.pod_subnet.octets()[0] != 127 {
         return invalid(format!("pod addresses must be loopback addresses (127.x.y.0), not {}", config.pod_subnet));
     }
     if config.shim.is_empty() {
@@ -134,7 +159,7 @@ impl Inner {
     /// Returns whether binds can be rewritten on this host, or the reason why not. The first call
     /// probes it.
     async fn rewriting(&self) -> &Result<(), String> {
-        self.rewriting.get_or_init(|| self.try_rewriting()).await
+        self.probed.get_or_init(|| self.try_rewriting()).await
     }
 
     async fn try_rewriting(&self) -> Result<(), String> {
@@ -153,6 +178,11 @@ impl Inner {
         let mut command = tokio::process::Command::new(program);
         command.args(args).env_clear().stdin(std::process::Stdio::null()).kill_on_drop(false);
         Ok(command)
+    }
+
+    /// Removes a directory of a pod. Succeeds if it is missing.
+    fn remove_tree(&self, path: &Path) -> std::io::Result<()> {
+        self.images.as_ref().map_or_else(|| remove_tree(path), |images| images.helper().remove_tree(path))
     }
 
     fn pod_dir(&self, uid: &Uid) -> Result<PathBuf, RuntimeError> {

@@ -2,11 +2,10 @@
 
 use super::Inner;
 use super::pod::Pod;
-use crate::port_stream;
+use crate::{pod_sockets, port_stream};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::ports::{PodStream, RuntimeError};
-use tokio::net::TcpStream;
 
 /// Bounds of the interval between connection attempts. If the shim sees the pod's calls, a
 /// listening pod is noticed at once.
@@ -20,7 +19,7 @@ pub(super) async fn connect(inner: &Inner, pod: &Pod, port: u16) -> Result<PodSt
     }
     // A pod whose binds are not rewritten may itself listen on all addresses.
     let can_trace_pods = inner.privileges.can_trace_others() || !rustix::process::geteuid().is_root();
-    if can_trace_pods && inner.rewriting().await.is_ok() {
+    if inner.images.is_none() && can_trace_pods && inner.rewriting().await.is_ok() {
         port_stream::refuse_host_port(port)?;
     }
     port_stream::connect(pod.sandbox.ip, port).await
@@ -36,7 +35,7 @@ pub(super) async fn ports_open(pod: &Pod, ports: &[u16]) {
             let listening = pod.listening.notified();
             tokio::pin!(listening);
             listening.as_mut().enable();
-            if TcpStream::connect((pod.sandbox.ip, *port)).await.is_ok() {
+            if pod_sockets::connect((pod.sandbox.ip, *port).into()).await.is_ok() {
                 break;
             }
             tokio::select! {

@@ -1,7 +1,7 @@
 //! The implementation of the runtime port.
 
 use super::pod::{Pod, unexpected};
-use super::{ProcessRuntime, launch, logs, network, streams, volumes};
+use super::{ProcessRuntime, image_launch, launch, logs, network, streams, volumes};
 use crate::process::usage;
 use crate::process::wire::{Reply, Request, millis};
 use async_trait::async_trait;
@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, FullVolume, HealthAction, HealthCheck, HealthMonitor,
-    LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream, Runtime, RuntimeError, RuntimeEvent,
-    RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, StreamTarget, Unhealthy, VolumeContent,
+    ImageStore, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream, Runtime, RuntimeError,
+    RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, StreamTarget,
+    Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::sync::mpsc;
@@ -54,7 +55,18 @@ impl Runtime for ProcessRuntime {
     }
 
     fn handler(&self) -> &'static str {
-        "process"
+        if self.inner.images.is_some() { "container" } else { "process" }
+    }
+
+    fn images(&self) -> Option<Arc<dyn ImageStore>> {
+        Some(Arc::new(self.inner.images.clone()?))
+    }
+
+    async fn is_available(&self) -> bool {
+        match &self.inner.images {
+            Some(images) => self.inner.container_support(images).await.is_ok(),
+            None => true,
+        }
     }
 
     async fn conditions(&self) -> Vec<Condition> {
@@ -62,7 +74,11 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn run_sandbox(&self, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError> {
-        self.inner.run_sandbox(spec).await
+        self.run_sandbox_with(spec, &SandboxOptions::default()).await
+    }
+
+    async fn run_sandbox_with(&self, spec: &SandboxSpec, options: &SandboxOptions) -> Result<Ipv4Addr, RuntimeError> {
+        self.inner.run_sandbox(spec, options).await
     }
 
     async fn sandboxes(&self) -> Result<Vec<SandboxRecord>, RuntimeError> {
@@ -93,8 +109,11 @@ impl Runtime for ProcessRuntime {
         if let Some(known) = pod.container(&spec.name).filter(|c| c.attempt == spec.attempt) {
             return Ok(known.to_record());
         }
-        let rewrite = self.inner.rewriting().await.is_ok();
-        let launch = launch::prepare(&self.inner, &pod, spec, options, rewrite)?;
+        launch::check(&self.inner, spec)?;
+        let launch = match &self.inner.images {
+            Some(images) => image_launch::prepare(&self.inner, images, &pod, spec, options).await?,
+            None => launch::prepare(&self.inner, &pod, spec, options, self.inner.rewriting().await.is_ok())?,
+        };
         self.inner.ensure_shim(&pod).await?;
         match pod.request(&self.inner, Request::Start(Box::new(launch))).await? {
             Reply::Started(state) => {

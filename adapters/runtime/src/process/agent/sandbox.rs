@@ -7,18 +7,19 @@ use super::volumes;
 use crate::process::cgroup;
 use crate::process::claim;
 use crate::process::layout;
-use crate::process::record::{self, SandboxFile};
+use crate::process::record::{self, Isolation, SandboxFile};
 use crate::process::wire::Request;
 use std::fs;
-use std::io;
+use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::Uid;
-use steersman_domain::ports::{RuntimeError, SandboxSpec};
+use steersman_domain::ports::{RuntimeError, SandboxOptions, SandboxSpec};
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
 /// Time that a shim and its cgroups have to end before a removal fails with a retryable error.
@@ -34,7 +35,9 @@ impl Inner {
                 // A crash while a pod is created or removed leaves a directory without a record.
                 Ok(None) => {
                     volumes::unmount_all(&dir);
-                    fs::remove_dir_all(&dir)?;
+                    if let Err(error) = self.remove_tree(&dir) {
+                        tracing::warn!(dir = %dir.display(), %error, "cannot remove the files of a deleted pod");
+                    }
                     continue;
                 }
                 Err(error) => {
@@ -68,23 +71,63 @@ impl Inner {
 
     /// Creates a pod, or returns the address of the existing one. A pod whose shim was lost gets a
     /// new one.
-    pub(super) async fn run_sandbox(self: &Arc<Self>, spec: &SandboxSpec) -> Result<Ipv4Addr, RuntimeError> {
+    pub(super) async fn run_sandbox(
+        self: &Arc<Self>,
+        spec: &SandboxSpec,
+        options: &SandboxOptions,
+    ) -> Result<Ipv4Addr, RuntimeError> {
         let dir = self.pod_dir(&spec.uid)?;
         let existing = self.pods.lock().get(&spec.uid).cloned();
-        let pod = match existing {
-            Some(pod) => pod,
-            None => self.make_pod(spec, &dir)?,
+        let pod = match (existing, &self.images) {
+            (Some(pod), _) => pod,
+            (None, Some(images)) => self.make_pod(spec, Some(self.isolation(images, options).await?), dir).await?,
+            (None, None) => self.make_pod(spec, None, dir).await?,
         };
         self.ensure_shim(&pod).await?;
         Ok(pod.sandbox.ip)
     }
 
-    fn make_pod(&self, spec: &SandboxSpec, dir: &Path) -> Result<Arc<Pod>, RuntimeError> {
+    /// Creates a pod and its directory. Waits for the disk without a lock that other pods need.
+    async fn make_pod(
+        self: &Arc<Self>,
+        spec: &SandboxSpec,
+        isolation: Option<Isolation>,
+        dir: PathBuf,
+    ) -> Result<Arc<Pod>, RuntimeError> {
+        let (pod, guard) = match self.register(spec, isolation, dir)? {
+            (pod, Some(guard)) => (pod, guard),
+            (pod, None) => return Ok(pod),
+        };
+        let inner = self.clone();
+        let written = tokio::task::spawn_blocking(move || {
+            let _guard = guard;
+            if let Err(error) = write_pod(&pod.dir, &pod.sandbox) {
+                let _ignored = fs::remove_dir_all(&pod.dir);
+                pod.removing.store(true, Ordering::Release);
+                inner.pods.lock().remove(pod.uid());
+                inner.addresses.lock().free(pod.sandbox.ip);
+                return Err(RuntimeError::Unavailable(format!("pod directory {}: {error}", pod.dir.display())));
+            }
+            Ok(pod)
+        });
+        written.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?
+    }
+
+    /// Adds a pod to the table, unless it is there. A new pod comes with its `starting` lock.
+    fn register(
+        &self,
+        spec: &SandboxSpec,
+        isolation: Option<Isolation>,
+        dir: PathBuf,
+    ) -> Result<(Arc<Pod>, Option<OwnedMutexGuard<()>>), RuntimeError> {
         let mut pods = self.pods.lock();
         if let Some(pod) = pods.get(&spec.uid) {
-            return Ok(pod.clone());
+            return Ok((pod.clone(), None));
         }
-        let ip = self.allocate()?;
+        let ip = isolation
+            .as_ref()
+            .and_then(|isolation| isolation.options.host_network)
+            .map_or_else(|| self.allocate(), Ok)?;
         let sandbox = SandboxFile {
             spec: spec.clone(),
             ip,
@@ -92,30 +135,28 @@ impl Inner {
             log_max_bytes: self.config.log_max_bytes,
             log_max_files: self.config.log_max_files,
             released: false,
+            isolation,
         };
-        if let Err(error) = write_pod(dir, &sandbox) {
-            let _ignored = fs::remove_dir_all(dir);
-            self.addresses.lock().free(ip);
-            return Err(RuntimeError::Unavailable(format!("pod directory {}: {error}", dir.display())));
-        }
-        let pod = Arc::new(Pod::new(sandbox, dir.to_owned()));
+        let pod = Arc::new(Pod::new(sandbox, dir));
+        let guard = pod.starting.clone().try_lock_owned().ok();
         pods.insert(spec.uid.clone(), pod.clone());
-        Ok(pod)
+        Ok((pod, guard))
     }
 
     fn allocate(&self) -> Result<Ipv4Addr, RuntimeError> {
         let mut addresses = self.addresses.lock();
-        // Pods of a crashed cluster may still use addresses in this range. If the list is
-        // unavailable, the shim reports a conflict later.
-        let foreign = claim::claimed_addresses().unwrap_or_default();
-        let ip = addresses.allocate(&foreign).ok_or_else(|| {
+        // Pods of a crashed cluster may still use addresses in this range.
+        let ip = addresses.allocate(claim::is_claimed).ok_or_else(|| {
             RuntimeError::Unavailable(format!(
                 "all 254 pod addresses of {}/24 are in use: remove pods or add a node",
                 self.config.pod_subnet
             ))
         })?;
-        // Only affects the order of addresses, so a failure is harmless.
-        if let Err(error) = fs::write(self.config.data_dir.join("next-address"), addresses.last().to_string()) {
+        // Only affects the order of addresses, so a failure is harmless. The file is overwritten in
+        // place: ext4 writes a truncated file to the disk when it is closed.
+        let path = self.config.data_dir.join("next-address");
+        let file = fs::File::options().write(true).create(true).truncate(false).open(path);
+        if let Err(error) = file.and_then(|mut file| file.write_all(format!("{:03}", addresses.last()).as_bytes())) {
             tracing::warn!(%error, "cannot store the last pod address");
         }
         Ok(ip)
@@ -156,7 +197,7 @@ impl Inner {
             return Ok(());
         }
         self.stop_pod(&pod, "the pod was removed").await?;
-        let pod_ = pod.clone();
+        let (pod_, inner) = (pod.clone(), self.clone());
         let removed = tokio::task::spawn_blocking(move || {
             let (_guard, _volumes, dir) = (guard, pod_.volumes.lock(), &pod_.dir);
             volumes::remove_links(dir);
@@ -167,10 +208,7 @@ impl Inner {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 Ok(()) | Err(_) => {}
             }
-            match fs::remove_dir_all(dir) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                Ok(()) | Err(_) => Ok(()),
-            }
+            inner.remove_tree(dir)
         });
         let removed = removed.await.map_err(|e| RuntimeError::Unavailable(e.to_string()))?;
         removed.map_err(|e| RuntimeError::Unavailable(format!("pod directory {}: {e}", pod.dir.display())))?;
@@ -213,15 +251,13 @@ impl Inner {
         }
         self.stop_pod(&pod, "the pod has ended").await?;
         let (pod_, sandbox) = (pod.clone(), SandboxFile { released: true, ..pod.sandbox.clone() });
+        let inner = self.clone();
         let released = tokio::task::spawn_blocking(move || {
             let (_guard, _volumes, dir) = (guard, pod_.volumes.lock(), &pod_.dir);
             volumes::remove_links(dir);
             volumes::unmount_all(dir);
             for part in [layout::VOLUMES, layout::WORK] {
-                match fs::remove_dir_all(dir.join(part)) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                    Ok(()) | Err(_) => {}
-                }
+                inner.remove_tree(&dir.join(part))?;
             }
             // Must be durable before another pod can get the address.
             record::write_json(&dir.join(layout::SANDBOX), &sandbox, true)
@@ -254,6 +290,6 @@ fn write_pod(dir: &Path, sandbox: &SandboxFile) -> io::Result<()> {
     for part in ["", layout::CONTAINERS, layout::VOLUMES, layout::WORK, layout::MNT] {
         private.create(dir.join(part))?;
     }
-    lookup::write(dir, &sandbox.spec, sandbox.ip)?;
+    lookup::write(dir, sandbox)?;
     record::write_json(&dir.join(layout::SANDBOX), sandbox, true)
 }

@@ -2,8 +2,11 @@
 
 use super::Inner;
 use super::pod::Pod;
-use crate::process::layout;
+use crate::image::LocalImages;
+use crate::process::helper::HelperTask;
+use crate::process::id_map::IdMap;
 use crate::process::record::{self, VolumeFile};
+use crate::process::{fs_group, layout};
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
@@ -33,20 +36,20 @@ pub(super) fn prepare(inner: &Inner, pod: &Pod, name: &str, content: &VolumeCont
         VolumeContent::Empty { limit_bytes, memory } => {
             let kind = Kind { mode: 0o777, limit_bytes: *limit_bytes, memory: *memory && inner.privileges.can_mount() };
             create_data_dir(&data, &kind)?;
-            if let Some(group) = pod.sandbox.spec.fs_group {
-                set_group(&data, group, WRITABLE_DIR_MODE)?;
-            }
+            set_group(inner, pod, &data, true)?;
             // For memory volumes, the kernel enforces the limit.
-            let limit = if kind.memory { 0 } else { *limit_bytes };
-            VolumeFile::Managed { files: false, limit_bytes: u64::try_from(limit).unwrap_or(0) }
+            let limit = u64::try_from(*limit_bytes).unwrap_or(0);
+            let pending_memory = (*memory && !kind.memory && inner.images.is_some()).then_some(limit);
+            let limit_bytes = if kind.memory { 0 } else { limit };
+            VolumeFile::Managed { files: false, limit_bytes, pending_memory }
         }
         VolumeContent::Files { files, secret } => {
             // The volume's directory has mode 0700. The one inside, which containers see, must be
             // open to any user. Secrets are kept in memory if possible.
             let kind = Kind { mode: 0o755, limit_bytes: 0, memory: *secret && inner.privileges.can_mount() };
             create_data_dir(&data, &kind)?;
-            write_files(&data, files, pod.sandbox.spec.fs_group)?;
-            VolumeFile::Managed { files: true, limit_bytes: 0 }
+            write_files(&data, files, || set_group(inner, pod, &data, false))?;
+            VolumeFile::Managed { files: true, limit_bytes: 0, pending_memory: None }
         }
         VolumeContent::Persistent { path } => {
             if !path.is_dir() {
@@ -55,9 +58,7 @@ pub(super) fn prepare(inner: &Inner, pod: &Pod, name: &str, content: &VolumeCont
                     path.display()
                 )));
             }
-            if let Some(group) = pod.sandbox.spec.fs_group {
-                set_group_recursive(path, group)?;
-            }
+            set_group(inner, pod, path, true)?;
             VolumeFile::Host { path: path.clone() }
         }
         VolumeContent::Host { path, create } => {
@@ -128,56 +129,23 @@ struct Kind {
     memory: bool,
 }
 
-/// Permissions of the pod's group, as in Kubernetes (`pkg/volume/volume_linux.go`): for writable
-/// directories, read-only directories, read-only files and writable files. New files in such
-/// directories belong to the group, too.
-const WRITABLE_DIR_MODE: u32 = 0o2770;
-const READ_ONLY_DIR_MODE: u32 = 0o2550;
-const READ_ONLY_FILE_MODE: u32 = 0o440;
-const WRITABLE_FILE_MODE: u32 = 0o660;
-
-/// Assigns a file or directory to the pod's group, and adds these permissions.
-fn set_group(path: &Path, group: u32, permissions: u32) -> Result<()> {
-    let result = std::os::unix::fs::chown(path, None, Some(group)).and_then(|()| {
-        let mode = fs::metadata(path)?.permissions().mode();
-        fs::set_permissions(path, Permissions::from_mode(mode & 0o7777 | permissions))
-    });
-    result.map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => RuntimeError::Refused(format!(
-            "fsGroup {group} needs steer to run as root or as a member of that group: run it so, or remove fsGroup"
-        )),
-        _ => unavailable(path, &error),
-    })
-}
-
-/// Assigns a persistent directory and its content to the pod's group. Skipped if the directory
-/// belongs to the group already, since large trees take long.
-fn set_group_recursive(dir: &Path, group: u32) -> Result<()> {
-    let at = |e: io::Error| unavailable(dir, &e);
-    let meta = fs::metadata(dir).map_err(at)?;
-    if meta.gid() == group && meta.permissions().mode() & WRITABLE_DIR_MODE == WRITABLE_DIR_MODE {
-        return Ok(());
-    }
-    for entry in fs::read_dir(dir).map_err(at)?.flatten() {
-        // The target of a symbolic link may belong to another user.
-        match entry.file_type().map_err(at)? {
-            kind if kind.is_symlink() => {}
-            kind if kind.is_dir() => set_group_recursive(&entry.path(), group)?,
-            _ => set_group(&entry.path(), group, WRITABLE_FILE_MODE)?,
+/// Assigns a volume to the pod's group, if it has one.
+fn set_group(inner: &Inner, pod: &Pod, path: &Path, is_writable: bool) -> Result<()> {
+    let Some(group) = pod.sandbox.spec.fs_group else { return Ok(()) };
+    match inner.images.as_ref().map(LocalImages::helper).filter(|helper| *helper.ids() != IdMap::Host) {
+        // All files belong to the only user.
+        Some(helper) if *helper.ids() == IdMap::Single => Ok(()),
+        Some(helper) => {
+            let task = HelperTask::SetGroup { path: path.to_owned(), group, is_writable };
+            helper.run(&task, None).map_err(|error| RuntimeError::Refused(format!("fsGroup {group}: {error}")))
         }
+        None => fs_group::apply(path, group, is_writable).map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => RuntimeError::Refused(format!(
+                "fsGroup {group} needs steer to run as root or as a member of that group: run it so, or remove fsGroup"
+            )),
+            _ => unavailable(path, &error),
+        }),
     }
-    // Changed last, as it marks the content as done.
-    set_group(dir, group, WRITABLE_DIR_MODE)
-}
-
-/// Assigns all content of a file volume to the pod's group.
-fn set_group_of_files(dir: &Path, group: u32) -> Result<()> {
-    set_group(dir, group, READ_ONLY_DIR_MODE)?;
-    for entry in fs::read_dir(dir).map_err(|e| unavailable(dir, &e))?.flatten() {
-        let path = entry.path();
-        if path.is_dir() { set_group_of_files(&path, group)? } else { set_group(&path, group, READ_ONLY_FILE_MODE)? }
-    }
-    Ok(())
 }
 
 /// Creates the directory of a volume. An existing one is kept.
@@ -214,7 +182,7 @@ fn ensure_host_path(path: &Path, create: bool) -> Result<()> {
 
 /// Writes all files to a new directory and then switches the symbolic link, so that readers see
 /// either all old or all new files.
-fn write_files(data: &Path, files: &[(PathBuf, Vec<u8>, u32)], group: Option<u32>) -> Result<()> {
+fn write_files(data: &Path, files: &[(PathBuf, Vec<u8>, u32)], set_group: impl FnOnce() -> Result<()>) -> Result<()> {
     let at = |e: io::Error| unavailable(data, &e);
     for (path, ..) in files {
         let plain = !path.as_os_str().is_empty() && path.components().all(|c| matches!(c, Component::Normal(_)));
@@ -230,17 +198,16 @@ fn write_files(data: &Path, files: &[(PathBuf, Vec<u8>, u32)], group: Option<u32
     for (path, bytes, mode) in files {
         let target = new_dir.join(path);
         if let Some(parent) = target.parent() {
-            fs::create_dir_all(parent).map_err(at)?;
+            for directory in parent.ancestors().take_while(|directory| *directory != new_dir) {
+                make_dir(directory, 0o755)?;
+            }
         }
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&target).map_err(at)?;
         file.write_all(bytes).map_err(at)?;
         // Set afterwards, because the umask applies to the mode at creation.
         file.set_permissions(Permissions::from_mode(mode & 0o7777)).map_err(at)?;
     }
-    if let Some(group) = group {
-        set_group_of_files(&new_dir, group)?;
-        set_group(data, group, READ_ONLY_DIR_MODE)?;
-    }
+    set_group()?;
     let temporary = data.join("..data.tmp");
     let _none = fs::remove_file(&temporary);
     std::os::unix::fs::symlink(&name, &temporary).map_err(at)?;
@@ -344,11 +311,11 @@ mod tests {
     fn files_are_replaced_all_at_once() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path();
-        write_files(data, &[file("a", "1", 0o640), file("sub/b", "2", 0o444)], None).unwrap();
+        write_files(data, &[file("a", "1", 0o640), file("sub/b", "2", 0o444)], || Ok(())).unwrap();
         assert_eq!(fs::read_to_string(data.join("sub/b")).unwrap(), "2");
         assert_eq!(fs::metadata(data.join("a")).unwrap().permissions().mode() & 0o7777, 0o640);
         let held = fs::read_link(data.join(CURRENT)).unwrap();
-        write_files(data, &[file("a", "3", 0o600)], None).unwrap();
+        write_files(data, &[file("a", "3", 0o600)], || Ok(())).unwrap();
         assert_eq!(fs::read_to_string(data.join("a")).unwrap(), "3");
         assert!(fs::symlink_metadata(data.join("sub")).is_err(), "the link to a deleted file is removed");
         assert!(!data.join(held).exists(), "the old files are gone");
@@ -361,8 +328,12 @@ mod tests {
             let dir = pod.path().join(layout::VOLUMES).join(name);
             fs::create_dir_all(dir.join("data/deep")).unwrap();
             fs::write(dir.join("data/deep/file"), vec![1; 50_000]).unwrap();
-            record::write_json(&dir.join(layout::VOLUME), &VolumeFile::Managed { files: false, limit_bytes }, false)
-                .unwrap();
+            record::write_json(
+                &dir.join(layout::VOLUME),
+                &VolumeFile::Managed { files: false, limit_bytes, pending_memory: None },
+                false,
+            )
+            .unwrap();
         }
         let found = over_limit(pod.path());
         assert!(matches!(&found[..], [(name, used)] if name == "full" && *used >= 50_000), "{found:?}");
@@ -372,29 +343,9 @@ mod tests {
     fn files_cannot_leave_their_volume() {
         let dir = tempfile::tempdir().unwrap();
         for bad in ["../x", "/x", "", "..data", "a/../../x"] {
-            let error = write_files(dir.path(), &[file(bad, "", 0o644)], None).unwrap_err();
+            let error = write_files(dir.path(), &[file(bad, "", 0o644)], || Ok(())).unwrap_err();
             assert!(matches!(error, RuntimeError::Refused(_)), "{bad}: {error:?}");
         }
-    }
-
-    #[test]
-    fn persistent_volumes_get_the_fs_group_once() {
-        let dir = tempfile::tempdir().unwrap();
-        let group = fs::metadata(dir.path()).unwrap().gid();
-        fs::create_dir_all(dir.path().join("deep")).unwrap();
-        fs::write(dir.path().join("deep/file"), "x").unwrap();
-        std::os::unix::fs::symlink("/etc/passwd", dir.path().join("away")).unwrap();
-        let passwd = fs::metadata("/etc/passwd").unwrap().permissions().mode();
-        set_group_recursive(dir.path(), group).unwrap();
-        let mode = |path: &str| fs::metadata(dir.path().join(path)).unwrap().permissions().mode() & 0o7777;
-        assert_eq!(
-            (mode("") & WRITABLE_DIR_MODE, mode("deep") & WRITABLE_DIR_MODE, mode("deep/file") & WRITABLE_FILE_MODE),
-            (WRITABLE_DIR_MODE, WRITABLE_DIR_MODE, WRITABLE_FILE_MODE)
-        );
-        assert_eq!(fs::metadata("/etc/passwd").unwrap().permissions().mode(), passwd, "links are left alone");
-        fs::set_permissions(dir.path().join("deep/file"), Permissions::from_mode(0o600)).unwrap();
-        set_group_recursive(dir.path(), group).unwrap();
-        assert_eq!(mode("deep/file"), 0o600, "it has been done");
     }
 
     #[test]

@@ -27,7 +27,8 @@ impl Shim {
         let running =
             container.running.as_ref().ok_or_else(|| Failure::NotFound(format!("running container {name}")))?;
         let failed = |e: std::io::Error| Failure::Unavailable(format!("container {name}: command: {e}"));
-        let has_namespace = !running.launch.mounts.is_empty() || running.launch.read_only_root;
+        let entry = self.entry_beside(container.state.pid)?;
+        let has_namespace = entry.is_none() && (!running.launch.mounts.is_empty() || running.launch.read_only_root);
         let namespace = format!("/proc/{}/ns/mnt", container.state.pid);
         let program = Program {
             launch: &running.launch,
@@ -37,8 +38,9 @@ impl Shim {
             procs_files: running.group.procs_files().map_err(failed)?,
             namespace: has_namespace.then(|| File::open(namespace)).transpose().map_err(failed)?,
             stdio,
+            entry,
         };
-        let mut started = launch::start(&program)?;
+        let mut started = launch::start(program)?;
         if let Some(binds) = started.binds.take() {
             self.add_binds(binds);
         }

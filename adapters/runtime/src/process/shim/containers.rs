@@ -16,7 +16,8 @@ use crate::process::layout;
 use crate::process::log_format::Stream;
 use crate::process::record::{self, ContainerState};
 use crate::process::wire::{Failure, Launch, Reply};
-use rustix::process::{Signal, WaitOptions};
+use crate::tree_removal::remove_tree;
+use rustix::process::WaitOptions;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write};
@@ -55,7 +56,7 @@ impl Shim {
         let dir = layout::attempt_dir(&self.dir, &launch.name, launch.attempt);
         let result = self.start_in(&dir, launch, order);
         if result.is_err() {
-            let _ignored = fs::remove_dir_all(&dir);
+            let _ignored = remove_tree(&dir);
         }
         result
     }
@@ -65,30 +66,28 @@ impl Shim {
         let attempts = layout::attempts(&self.dir, &launch.name);
         let old = attempts.iter().rev().filter(|a| **a != launch.attempt).skip(1);
         for attempt in old {
-            let _ignored = fs::remove_dir_all(layout::attempt_dir(&self.dir, &launch.name, *attempt));
+            let _ignored = remove_tree(&layout::attempt_dir(&self.dir, &launch.name, *attempt));
         }
     }
 
     fn start_in(&mut self, dir: &PathBuf, mut launch: Launch, order: u32) -> Result<ContainerState, Failure> {
         let failed = |step: &str, e: io::Error| Failure::Unavailable(format!("container {}: {step}: {e}", launch.name));
         // Removes leftovers of an earlier start with the same attempt number.
-        let _none = fs::remove_dir_all(dir);
+        let _none = remove_tree(dir);
         fs::create_dir_all(dir).map_err(|e| failed("log directory", e))?;
         let log = LogWriter::create(dir, self.sandbox.log_max_bytes, self.sandbox.log_max_files)
             .map_err(|e| failed("log", e))?;
+        let layers = self.prepare_image(&launch)?;
         let work_dir = self.work_dir(&launch).map_err(|e| failed("working directory", e))?;
         let message = termination::prepare(dir, &launch.termination).map_err(|e| failed("termination message", e))?;
         launch.mounts.extend(message);
         let failed = |step: &str, e: io::Error| Failure::Unavailable(format!("container {}: {step}: {e}", launch.name));
+        let entry = self.entry_of_container(&launch, dir)?;
         let group_name = format!("{}-{}", launch.name, launch.attempt);
         let pod = self.sandbox.spec.uid.as_str();
         let group = Group::create(&self.sandbox.cgroups, pod, &group_name, &launch.limits)
             .map_err(|e| failed("control group", e))?;
-        let request = launch.limits.cpu_request_milli.saturating_add(self.cpu_requests());
-        if let Err(error) = cgroup::set_pod_weight(&self.sandbox.cgroups, pod, request) {
-            // A wrong weight is better than no pod. This goes to the shim's own log.
-            let _full = writeln!(io::stderr(), "cannot set the weight of the pod's cgroup: {error}");
-        }
+        self.raise_weight(launch.limits.cpu_request_milli);
         let program = Program {
             launch: &launch,
             command: &launch.command,
@@ -96,10 +95,11 @@ impl Shim {
             scratch: self.dir.join(layout::MNT),
             procs_files: group.procs_files().map_err(|e| failed("control group", e))?,
             namespace: None,
+            entry,
             stdio: StdioKind { stdin: launch.stdio.stdin, terminal: launch.stdio.tty.then(Default::default) },
         };
         let started_at_micros = record::now_micros();
-        let started = launch::start(&program).inspect_err(|_| {
+        let started = launch::start(program).inspect_err(|_| {
             group.remove();
         })?;
         let state = ContainerState {
@@ -119,6 +119,7 @@ impl Shim {
         let running = Running {
             launch,
             group,
+            _layers: layers,
             dir: dir.clone(),
             log,
             pipes: started.ends.outputs,
@@ -133,6 +134,15 @@ impl Shim {
         Ok(state)
     }
 
+    /// Adds the CPU request of a starting container to the weight of the pod.
+    fn raise_weight(&self, request_milli: i64) {
+        let total = request_milli.saturating_add(self.cpu_requests());
+        if let Err(error) = cgroup::set_pod_weight(&self.sandbox.cgroups, self.sandbox.spec.uid.as_str(), total) {
+            // A wrong weight is better than no pod. This goes to the shim's own log.
+            let _full = writeln!(io::stderr(), "cannot set the weight of the pod's cgroup: {error}");
+        }
+    }
+
     /// Returns the total CPU request of the running containers, in thousandths of a core.
     fn cpu_requests(&self) -> i64 {
         let running = self.containers.values().filter_map(|c| c.running.as_ref());
@@ -142,6 +152,9 @@ impl Shim {
     /// Returns the default working directory of a container. It starts empty, and persists across
     /// restarts.
     fn work_dir(&self, launch: &Launch) -> io::Result<PathBuf> {
+        if launch.image.is_some() {
+            return Ok("/".into());
+        }
         let dir = self.dir.join(layout::WORK).join(launch.name.as_str());
         fs::create_dir_all(&dir)?;
         // The user may change between attempts.
@@ -167,7 +180,7 @@ impl Shim {
         running.waiters.push(waiter);
         let first = running.waiters.len() == 1;
         if first && !grace.is_zero() && running.main_exit.is_none() {
-            tree::signal(pid, Signal::TERM);
+            running.request_stop(pid);
         }
     }
 
@@ -189,6 +202,9 @@ impl Shim {
                     next_check: now,
                     check_interval: MIN_CHECK_INTERVAL,
                 });
+            } else if self.pause_process() == Some(pid) {
+                // Its namespace has ended with it. The next container gets a new one.
+                self.namespaces.iter_mut().for_each(|pod| pod.pause = None);
             } else {
                 self.command_ended(pid, exit_code);
                 self.session_command_ended(pid, exit_code);
@@ -205,6 +221,7 @@ impl Shim {
         }
         self.kill_expired_commands(now);
         self.end_due_sessions(now);
+        self.network.iter_mut().for_each(|network| network.run_due_actions(now));
     }
 
     /// Handles an expired lease: the containers get SIGTERM, and are killed after the grace period.
@@ -213,8 +230,8 @@ impl Shim {
         let deadline = Instant::now() + lease.grace;
         for container in self.containers.values_mut().filter(|container| container.state.exit.is_none()) {
             container.advance_deadline(deadline);
-            if !lease.grace.is_zero() {
-                tree::signal(container.state.pid, Signal::TERM);
+            if let Some(running) = container.running.as_ref().filter(|_| !lease.grace.is_zero()) {
+                running.request_stop(container.state.pid);
             }
         }
     }
@@ -257,7 +274,7 @@ impl Shim {
     /// containers. Their children do not belong to `name`.
     fn first_processes(&self, name: &str) -> BTreeSet<u32> {
         let running = self.containers.values().filter(|c| c.running.is_some() && c.state.name != name);
-        running.map(|c| c.state.pid).collect()
+        running.map(|c| c.state.pid).chain(self.pause_process()).collect()
     }
 
     /// Completes the log, writes the exit record and announces the exit, after all processes have
@@ -293,5 +310,7 @@ impl Shim {
         for waiter in running.waiters {
             self.reply(waiter, Reply::Stopped(exit.clone()));
         }
+        // What is left goes with the attempt or the pod.
+        let _left = remove_tree(&running.dir.join(layout::ROOT));
     }
 }

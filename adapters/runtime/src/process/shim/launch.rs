@@ -1,28 +1,25 @@
 //! Starts one process with the identity, environment and mounts of a container.
 //!
 //! The shim forks. The child sets up the container's process step by step, and reports the first
-//! failure over a socket that exec closes. So the parent knows whether the program is running, or
-//! why not.
+//! failure.
 
+use super::isolation::{self, Entry};
 use super::mounts;
+use super::reports::{self, Report};
 use super::stdio::{self, ChildEnds, ParentEnds, StdioKind};
-use crate::process::sys::{exec, seccomp, signals};
+use crate::process::sys::{exec, namespaces, seccomp, signals};
 use crate::process::wire::{Failure, Launch};
-use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};
-use rustix::process::{Resource, Rlimit, Signal};
+use rustix::process::{Resource, Rlimit, Signal, WaitOptions};
 use rustix::thread::CapabilitySet;
 use std::ffi::{CString, OsStr};
 use std::fs::File;
-use std::io::{self, IoSlice, IoSliceMut, Write};
-use std::mem::MaybeUninit;
+use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-/// Time from fork to exec. A slow start is usually caused by a network file system that does not
-/// respond.
-const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// Hard limit of open files in images. Some programs allocate or close as many descriptors.
+const MAX_OPEN_FILES: u64 = 1 << 20;
 
 /// Soft limit of open files, within the host's hard limit. Containers can raise it themselves.
 const SOFT_OPEN_FILES: u64 = 65_536;
@@ -42,6 +39,8 @@ pub(super) struct Program<'a> {
     /// Existing mount namespace to enter, instead of a new one.
     pub(super) namespace: Option<File>,
     pub(super) stdio: StdioKind,
+    /// Set if the process runs in an image.
+    pub(super) entry: Option<Entry<'a>>,
 }
 
 /// A running process.
@@ -54,84 +53,40 @@ pub(super) struct Process {
 }
 
 /// Forks, and waits until the program is running.
-pub(super) fn start(program: &Program<'_>) -> Result<Process, Failure> {
-    let command = Command::prepare(program)?;
-    let unavailable =
-        |context: &str, e: io::Error| Failure::Unavailable(format!("cannot start a process: {context}: {e}"));
-    let (ours, theirs) =
-        rustix::net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)
-            .map_err(|e| unavailable("socket pair", e.into()))?;
-    let (ends, child_ends) = stdio::create(program.stdio).map_err(|e| unavailable("standard streams", e))?;
-    match exec::fork().map_err(|e| unavailable("fork", e))? {
-        exec::Fork::Child => {
-            drop(ours);
-            let failure = become_program(program, &command, child_ends, &theirs);
-            let text = serde_json::to_vec(&failure).unwrap_or_default();
-            let _parent_gone = rustix::net::send(&theirs, &text, SendFlags::NOSIGNAL);
-            exec::exit_now(127)
-        }
-        exec::Fork::Parent { child } => {
-            drop((theirs, child_ends));
-            match await_exec(&ours) {
-                Ok(binds) => Ok(Process { pid: child, ends, binds }),
-                Err(failure) => {
-                    kill(child);
-                    Err(failure)
-                }
-            }
-        }
-    }
+pub(super) fn start(program: Program<'_>) -> Result<Process, Failure> {
+    let command = Command::prepare(&program)?;
+    // Programs only recognize a terminal that belongs to their own `/dev/pts`.
+    let has_inner_terminal = program.entry.is_some() && program.stdio.terminal.is_some();
+    let created = (!has_inner_terminal).then(|| stdio::create(program.stdio)).transpose();
+    let (ends, child_ends) = step("standard streams", created)?.unzip();
+    let started = reports::fork(|report| match prepare_process(&program, child_ends, report) {
+        Ok(()) => run(&program, &command),
+        Err(failure) => failure,
+    })?;
+    let ends = ends.map(Ok).or_else(|| started.terminal.map(ParentEnds::of_terminal));
+    let ends = step("standard streams", ends.unwrap_or_else(|| Err(io::Error::other("the process ended early"))))?;
+    Ok(Process { pid: started.pid, ends, binds: started.binds })
 }
 
-fn kill(pid: u32) {
-    if let Some(pid) = rustix::process::Pid::from_raw(pid.cast_signed()) {
-        let _gone = rustix::process::kill_process(pid, Signal::KILL);
-    }
-}
-
-/// Reads the child's reports until exec closes the socket: at most one descriptor, or a failure.
-fn await_exec(socket: &OwnedFd) -> Result<Option<OwnedFd>, Failure> {
-    let mut binds = None;
-    let timeout = rustix::event::Timespec { tv_sec: START_TIMEOUT.as_secs().cast_signed(), tv_nsec: 0 };
-    let hung = || {
-        Failure::Unavailable(format!(
-            "the program did not start within {} s: check that its file system responds",
-            START_TIMEOUT.as_secs()
-        ))
+/// Starts a process that only collects orphans, as the first of a PID namespace. Returns its ID and
+/// that namespace.
+pub(super) fn start_pause(program: &Program<'_>) -> Result<(u32, OwnedFd), Failure> {
+    let pause = |report: &OwnedFd| -> Result<std::convert::Infallible, Failure> {
+        let (_, ends) = step("standard streams", stdio::create(StdioKind { stdin: true, terminal: None }))?;
+        let shared_memory = enter_pod(program, report)?;
+        let namespace = step("PID namespace", File::open("/proc/self/ns/pid"))?;
+        step("PID namespace", reports::send(report, &Report::Namespace, Some(namespace.as_fd())))?;
+        drop(namespace);
+        finish_process(program, Some(ends), shared_memory, report)?;
+        step("signals", signals::block_all())?;
+        step("report", rustix::net::shutdown(report, rustix::net::Shutdown::Both))?;
+        loop {
+            signals::next();
+            while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {}
+        }
     };
-    loop {
-        let mut polled = [rustix::event::PollFd::new(socket, rustix::event::PollFlags::IN)];
-        match rustix::event::poll(&mut polled, Some(&timeout)) {
-            Ok(0) => return Err(hung()),
-            Ok(_) | Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(Failure::Unavailable(format!("cannot wait for a started program: {error}"))),
-        }
-        let (fd, text) = receive_report(socket)
-            .map_err(|e| Failure::Unavailable(format!("cannot read the status of a started program: {e}")))?;
-        binds = fd.or(binds);
-        match text.as_slice() {
-            [] => return Ok(binds),
-            [b'L'] => {}
-            text => {
-                return Err(serde_json::from_slice(text)
-                    .unwrap_or_else(|_| Failure::Unavailable("cannot start the program".to_owned())));
-            }
-        }
-    }
-}
-
-/// Receives one message of a child: its text, and an optional descriptor.
-pub(super) fn receive_report(socket: &OwnedFd) -> io::Result<(Option<OwnedFd>, Vec<u8>)> {
-    let mut bytes = [0_u8; 8192];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = rustix::net::RecvAncillaryBuffer::new(&mut space);
-    let received =
-        rustix::net::recvmsg(socket, &mut [IoSliceMut::new(&mut bytes)], &mut control, RecvFlags::CMSG_CLOEXEC)?;
-    let fd = control.drain().find_map(|message| match message {
-        rustix::net::RecvAncillaryMessage::ScmRights(mut fds) => fds.next(),
-        _ => None,
-    });
-    Ok((fd, bytes[..received.bytes].to_vec()))
+    let started = reports::fork(|report| pause(report).map_or_else(|failure| failure, |never| match never {}))?;
+    Ok((started.pid, step("PID namespace", started.namespace.ok_or("the process ended early"))?))
 }
 
 /// Arguments as C strings, allocated before the fork.
@@ -171,45 +126,72 @@ impl Command {
     }
 }
 
-/// Runs in the child. Returns only on failure.
-fn become_program(program: &Program<'_>, command: &Command, ends: ChildEnds, report: &OwnedFd) -> Failure {
-    let result = prepare_process(program, ends, report);
-    match result {
-        Err(failure) => failure,
-        Ok(()) => run(program, command),
-    }
-}
-
 fn step<T, E: std::fmt::Display>(context: &str, result: Result<T, E>) -> Result<T, Failure> {
     result.map_err(|error| Failure::Unavailable(format!("cannot prepare the process: {context}: {error}")))
 }
 
-fn prepare_process(program: &Program<'_>, ends: ChildEnds, report: &OwnedFd) -> Result<(), Failure> {
+/// Runs in the child.
+fn prepare_process(program: &Program<'_>, ends: Option<ChildEnds>, report: &OwnedFd) -> Result<(), Failure> {
+    let shared_memory = enter_pod(program, report)?;
+    finish_process(program, ends, shared_memory, report)
+}
+
+/// Joins the cgroups and, in a pod with images, the namespaces. There it returns in another process,
+/// with the result of [`Entry::enter`].
+fn enter_pod(program: &Program<'_>, report: &OwnedFd) -> Result<Option<OwnedFd>, Failure> {
+    for mut file in &program.procs_files {
+        step("control group", file.write_all(b"0"))?;
+    }
+    let Some(entry) = &program.entry else { return Ok(None) };
+    let shared_memory = step("namespaces", entry.enter())?;
+    let (turn, waiting) = step("fork", rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC).map(|(r, w)| (w, r)))?;
+    if let exec::Fork::Parent { child } = step("fork", namespaces::fork_sibling())? {
+        let _parent_gone = reports::send(report, &Report::Forked(child), None);
+        exec::exit_now(0)
+    }
+    // Waits for the first child to end: its report must come first, and it has the shim's descriptors.
+    drop(turn);
+    step("fork", rustix::io::read(waiting, &mut [0]))?;
+    Ok(shared_memory)
+}
+
+fn finish_process(
+    program: &Program<'_>,
+    ends: Option<ChildEnds>,
+    shared_memory: Option<OwnedFd>,
+    report: &OwnedFd,
+) -> Result<(), Failure> {
     let launch = program.launch;
     let parent = rustix::process::getppid();
     step("session", rustix::process::setsid())?;
     signals::reset();
     // Set before anything is created, since mount points must be open to the container's user.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-    step("standard streams", ends.install(launch.credentials.user))?;
-    for mut file in &program.procs_files {
-        step("control group", file.write_all(b"0"))?;
+    if let Some(entry) = &program.entry {
+        entry.change_root(launch, shared_memory)?;
     }
+    let ends = ends.map_or_else(|| inner_terminal(program, report), Ok);
+    step("standard streams", ends.and_then(|ends| ends.install(launch.credentials.user)))?;
     if let Some(name) = &launch.hostname {
         step("host name", exec::new_host_name(name))?;
     }
     if let Some(namespace) = &program.namespace {
         let kind = Some(rustix::thread::LinkNameSpaceType::Mount);
         step("mount namespace", rustix::thread::move_into_link_name_space(namespace.as_fd(), kind))?;
-    } else if !launch.mounts.is_empty() || launch.read_only_root {
+    } else if program.entry.is_none() && (!launch.mounts.is_empty() || launch.read_only_root) {
         mounts::build(&launch.mounts, launch.read_only_root, &program.scratch)?;
     }
-    set_rlimits()?;
+    set_rlimits(launch.image.is_some())?;
     if launch.credentials.no_new_privs {
         step("no_new_privs", rustix::thread::set_no_new_privs(true))?;
     }
     if launch.rewrite_binds {
         step("bind filter", send_bind_filter(report))?;
+    }
+    if let Some(image) = &launch.image {
+        // Paths of the image could otherwise lead to the host, through `/proc/self/fd`.
+        step("descriptors", namespaces::close_all_but(report.as_fd()))?;
+        step("seccomp", isolation::confine(image, launch.credentials.capabilities))?;
     }
     enter_directory(program)?;
     set_credentials(launch)?;
@@ -225,10 +207,19 @@ fn prepare_process(program: &Program<'_>, ends: ChildEnds, report: &OwnedFd) -> 
     Ok(())
 }
 
+/// Creates a terminal in the container, and sends its master to the shim.
+fn inner_terminal(program: &Program<'_>, report: &OwnedFd) -> io::Result<ChildEnds> {
+    let (master, ends) = stdio::terminal("/dev/pts/ptmx", program.stdio.terminal.unwrap_or_default())?;
+    reports::send(report, &Report::Terminal, Some(master.as_fd())).map(|()| ends)
+}
+
 /// Disables core files by default, and sets a limit of open files that is independent of the host
 /// program's.
-fn set_rlimits() -> Result<(), Failure> {
-    let files = rustix::process::getrlimit(Resource::Nofile);
+fn set_rlimits(is_in_image: bool) -> Result<(), Failure> {
+    let mut files = rustix::process::getrlimit(Resource::Nofile);
+    if is_in_image {
+        files.maximum = Some(files.maximum.unwrap_or(u64::MAX).min(MAX_OPEN_FILES));
+    }
     let soft = files.maximum.map_or(SOFT_OPEN_FILES, |hard| hard.min(SOFT_OPEN_FILES));
     step("open files", rustix::process::setrlimit(Resource::Nofile, Rlimit { current: Some(soft), ..files }))?;
     let core = rustix::process::getrlimit(Resource::Core);
@@ -238,13 +229,7 @@ fn set_rlimits() -> Result<(), Failure> {
 /// Installs the seccomp filter for binds in the calling process, and sends its descriptor to the
 /// shim.
 pub(super) fn send_bind_filter(report: &OwnedFd) -> io::Result<()> {
-    let listener = seccomp::install()?;
-    let fds = [listener.as_fd()];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = rustix::net::SendAncillaryBuffer::new(&mut space);
-    control.push(rustix::net::SendAncillaryMessage::ScmRights(&fds));
-    rustix::net::sendmsg(report, &[IoSlice::new(b"L")], &mut control, SendFlags::NOSIGNAL)?;
-    Ok(())
+    reports::send(report, &Report::Binds, Some(seccomp::install()?.as_fd()))
 }
 
 fn enter_directory(program: &Program<'_>) -> Result<(), Failure> {
@@ -295,10 +280,12 @@ fn set_credentials(launch: &Launch) -> Result<(), Failure> {
         let uid = rustix::process::Uid::from_raw(user);
         step("user", rustix::thread::set_thread_res_uid(uid, uid, uid))?;
     }
-    let sets = rustix::thread::CapabilitySets { effective: caps, permitted: caps, inheritable: caps };
+    // In an image, only root and programs with file capabilities keep them, as in containerd.
+    let inheritable = if launch.image.is_some() { CapabilitySet::empty() } else { caps };
+    let sets = rustix::thread::CapabilitySets { effective: caps, permitted: caps, inheritable };
     step("capabilities", rustix::thread::set_capabilities(None, sets))?;
     // Only ambient capabilities survive an exec as a non-root user.
-    for bit in (0..64_u32).filter(|bit| caps.bits() & (1 << bit) != 0) {
+    for bit in (0..64_u32).filter(|bit| inheritable.bits() & (1 << bit) != 0) {
         let one = CapabilitySet::from_bits_retain(1 << bit);
         step("ambient capabilities", rustix::thread::configure_capability_in_ambient_set(one, true))?;
     }
@@ -336,6 +323,10 @@ fn run(program: &Program<'_>, command: &Command) -> Failure {
         let candidate = candidate.to_string_lossy();
         return cannot(&format!("permission denied: {candidate} is not executable for the container's user"), 126);
     }
-    let location = if name.contains('/') { "on this node" } else { "in the container's PATH" };
+    let location = match (name.contains('/'), &program.launch.image) {
+        (false, _) => "in the container's PATH",
+        (true, Some(_)) => "in the image",
+        (true, None) => "on this node",
+    };
     cannot(&format!("no such file or directory: program not found {location}"), 127)
 }

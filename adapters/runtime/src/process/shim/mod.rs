@@ -7,17 +7,22 @@ mod binds;
 mod commands;
 mod connection;
 mod containers;
+mod entries;
+mod isolation;
 mod launch;
 mod lease;
 mod log_writer;
 mod mounts;
+mod network;
 mod probe;
+mod reports;
 mod running;
 mod server;
 mod session;
 mod state;
 mod stdio;
 mod streams;
+mod tasks;
 mod termination;
 mod tree;
 
@@ -25,6 +30,7 @@ use crate::process::claim;
 use crate::process::layout;
 use crate::process::record::{self, ProcessId};
 use crate::process::sys::exec;
+use rustix::process::{Resource, Rlimit};
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Read, Write};
@@ -46,7 +52,7 @@ pub fn init() {
 }
 
 /// Runs the shim. `args` are the arguments that the runtime adds to [`super::ProcessConfig::shim`]:
-/// `run DIRECTORY` or `probe`.
+/// `run DIRECTORY`, `task JSON` or `probe`.
 ///
 /// The program must have a single thread. Returns in the started process once the shim runs
 /// detached from it.
@@ -54,6 +60,7 @@ pub fn shim_main(args: Vec<OsString>) -> ExitCode {
     let mut args = args.into_iter();
     let result = match (args.next().as_ref().and_then(|a| a.to_str()), args.next()) {
         (Some("run"), Some(dir)) => detach(Path::new(&dir)),
+        (Some("task"), Some(task)) => tasks::run(&task),
         (Some("probe"), None) => probe::run(),
         _ => Err(io::Error::new(io::ErrorKind::InvalidInput, "steer starts the shim itself")),
     };
@@ -70,6 +77,12 @@ pub fn shim_main(args: Vec<OsString>) -> ExitCode {
 fn detach(dir: &Path) -> io::Result<()> {
     exec::close_from_3();
     let dir = fs::canonicalize(dir)?;
+    let sandbox: record::SandboxFile = record::read_json(&dir.join(layout::SANDBOX))?.ok_or_else(|| {
+        io::Error::new(io::ErrorKind::NotFound, format!("{} has no {}", dir.display(), layout::SANDBOX))
+    })?;
+    if sandbox.isolation.is_some() {
+        isolation::restart_read_only()?;
+    }
     let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     match exec::fork()? {
         exec::Fork::Parent { .. } => {
@@ -85,7 +98,7 @@ fn detach(dir: &Path) -> io::Result<()> {
         exec::Fork::Child => {
             drop(reader);
             let mut writer = fs::File::from(writer);
-            let code = match become_shim(&dir) {
+            let code = match become_shim(&dir, sandbox) {
                 Ok(mut shim) => {
                     let written = writer.write_all(b"ready");
                     drop(writer);
@@ -101,7 +114,7 @@ fn detach(dir: &Path) -> io::Result<()> {
     }
 }
 
-fn become_shim(dir: &Path) -> io::Result<state::Shim> {
+fn become_shim(dir: &Path, sandbox: record::SandboxFile) -> io::Result<state::Shim> {
     rustix::process::setsid()?;
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     rustix::process::set_child_subreaper(rustix::process::Pid::from_raw(1))?;
@@ -117,9 +130,6 @@ fn become_shim(dir: &Path) -> io::Result<state::Shim> {
     let lock = fs::OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(layout::LOCK)?;
     rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive)
         .map_err(|_| io::Error::other("this pod already has a shim"))?;
-    let sandbox: record::SandboxFile = record::read_json(Path::new(layout::SANDBOX))?.ok_or_else(|| {
-        io::Error::new(io::ErrorKind::NotFound, format!("{} has no {}", dir.display(), layout::SANDBOX))
-    })?;
     match fs::remove_file(layout::SOCKET) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
@@ -127,8 +137,19 @@ fn become_shim(dir: &Path) -> io::Result<state::Shim> {
     let listener = std::os::unix::net::UnixListener::bind(layout::SOCKET)?;
     fs::set_permissions(layout::SOCKET, fs::Permissions::from_mode(0o600))?;
     listener.set_nonblocking(true)?;
-    let address = claim::claim(sandbox.ip)?;
-    let shim = state::Shim::new(PathBuf::from(dir), sandbox, listener, [lock.into(), address.into()])?;
+    let mut address = (!sandbox.is_on_host_network()).then(|| claim::claim(sandbox.ip)).transpose()?;
+    let (mut namespaces, mut network) = (None, None);
+    if let Some(isolation) = &sandbox.isolation {
+        // Each connection of the pod takes a descriptor.
+        let files = rustix::process::getrlimit(Resource::Nofile);
+        rustix::process::setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
+        namespaces = Some(isolation::PodNamespaces::enter(dir, &sandbox.spec.hostname, &isolation.options)?);
+        network =
+            address.take().map(|listener| network::Network::create(sandbox.ip, isolation, listener)).transpose()?;
+    }
+    let locks = [lock.into()].into_iter().chain(address.map(Into::into)).collect();
+    let mut shim = state::Shim::new(PathBuf::from(dir), sandbox, listener, locks)?;
+    (shim.namespaces, shim.network) = (namespaces, network);
     record::write_json(Path::new(layout::SHIM), &ProcessId::of(std::process::id())?, false)?;
     Ok(shim)
 }

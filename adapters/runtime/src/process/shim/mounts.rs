@@ -33,12 +33,7 @@ pub(super) fn build(mounts: &[MountPoint], read_only_root: bool, scratch: &Path)
     // remount below must not affect them.
     let sources = ordered.iter().map(|m| Source::open(m)).collect::<Result<Vec<_>, _>>()?;
     for (mount, source) in ordered.iter().zip(&sources) {
-        if !is_valid_target(&mount.target) {
-            return Err(Failure::Refused(format!(
-                "mountPath {} must be absolute, without `..`, and not /",
-                mount.target.display()
-            )));
-        }
+        check_target(&mount.target)?;
         let nested = ordered.iter().any(|m| m.target != mount.target && mount.target.starts_with(&m.target));
         let create_placeholder = || mount.placeholder && fs::File::create_new(&mount.target).is_ok();
         if !nested && !mount.target.exists() && !create_placeholder() {
@@ -56,6 +51,12 @@ pub(super) fn build(mounts: &[MountPoint], read_only_root: bool, scratch: &Path)
 
 fn step<T, E: Display>(context: impl Display, result: Result<T, E>) -> Result<T, Failure> {
     result.map_err(|error| Failure::Unavailable(format!("cannot mount: {context}: {error}")))
+}
+
+pub(super) fn check_target(path: &Path) -> Result<(), Failure> {
+    let refused =
+        || Failure::Refused(format!("mountPath {} must be absolute, without `..`, and not /", path.display()));
+    is_valid_target(path).then_some(()).ok_or_else(refused)
 }
 
 fn is_valid_target(path: &Path) -> bool {
@@ -86,7 +87,7 @@ impl Source {
 
 /// Opens the source of a mount. A `subPath` is resolved within the volume, whatever symbolic links
 /// it contains, and created if it is missing.
-fn open_source(mount: &MountPoint) -> Result<OwnedFd, Failure> {
+pub(super) fn open_source(mount: &MountPoint) -> Result<OwnedFd, Failure> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = rustix::fs::open(&mount.source, flags, Mode::empty())
         .map_err(|error| Failure::Unavailable(format!("volume directory {}: {error}", mount.source.display())))?;
@@ -109,18 +110,25 @@ fn open_source(mount: &MountPoint) -> Result<OwnedFd, Failure> {
     }
 }
 
-/// Creates the directories of a relative path one by one, each resolved below the root.
+/// Creates the directories of a relative path one by one, each resolved below the root. They get
+/// its mode, so that the users who can write the volume can write them.
 fn create_dirs_beneath(root: &OwnedFd, sub: &Path) -> rustix::io::Result<()> {
     let beneath = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    let mut parent = PathBuf::from(".");
+    let (mut parent, mode) = (PathBuf::from("."), Mode::from_raw_mode(rustix::fs::fstat(root)?.st_mode));
     for part in sub.components() {
         let Component::Normal(name) = part else { return Err(rustix::io::Errno::INVAL) };
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let dir = rustix::fs::openat2(root, &parent, flags, Mode::empty(), beneath)?;
         match rustix::fs::mkdirat(&dir, name, Mode::from_raw_mode(0o755)) {
-            Ok(()) | Err(rustix::io::Errno::EXIST) => parent.push(name),
+            Ok(()) => {
+                // A container that shares the volume may have put a link there since.
+                let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+                rustix::fs::fchmod(rustix::fs::openat(&dir, name, flags, Mode::empty())?, mode)?;
+            }
+            Err(rustix::io::Errno::EXIST) => {}
             Err(error) => return Err(error),
         }
+        parent.push(name);
     }
     Ok(())
 }

@@ -72,7 +72,7 @@ fn supervise(socket: &OwnedFd) -> io::Result<()> {
             binds::handle(listener, &mut binder)?;
         }
         if ready.first() == Some(&true) {
-            match super::launch::receive_report(socket)? {
+            match super::reports::receive(socket)? {
                 (Some(fd), _) => listener = Some(fd),
                 (None, text) if text == b"ok" => return Ok(()),
                 (None, text) => return Err(io::Error::other(String::from_utf8_lossy(&text).into_owned())),

@@ -6,6 +6,7 @@ use super::session::{Sessions, attached_to};
 use crate::process::cgroup::Group;
 use crate::process::log_format::Stream;
 use crate::process::record::ContainerState;
+use crate::process::sys::signals;
 use crate::process::wire::Launch;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
@@ -27,6 +28,8 @@ pub(super) struct Container {
 pub(super) struct Running {
     pub(super) launch: Launch,
     pub(super) group: Group,
+    /// Locks that keep the layers of its image in the store.
+    pub(super) _layers: Vec<std::fs::File>,
     pub(super) dir: PathBuf,
     pub(super) log: LogWriter,
     pub(super) pipes: [Option<OwnedFd>; 2],
@@ -85,6 +88,11 @@ impl Container {
 }
 
 impl Running {
+    /// Asks the first process to end.
+    pub(super) fn request_stop(&self, pid: u32) {
+        signals::send(pid, self.launch.image.as_ref().and_then(|image| image.stop_signal).unwrap_or(libc::SIGTERM));
+    }
+
     /// Returns whether there may be more.
     pub(super) fn read_output(&mut self, stream: Stream, sessions: &mut Sessions) -> bool {
         let Some(pipe) = &self.pipes[stream as usize] else { return false };

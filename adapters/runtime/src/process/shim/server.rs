@@ -3,6 +3,7 @@
 use super::binds::{self, Outcome};
 use super::connection::{Connection, ResponseTarget};
 use super::lease::Lease;
+use super::network::Network;
 use super::running::Container;
 use super::session::{Session, is_held_up};
 use super::state::Shim;
@@ -37,6 +38,7 @@ enum Source {
     Attachment(u64),
     Binds(u64),
     Lease,
+    Network,
 }
 
 impl Shim {
@@ -104,6 +106,7 @@ impl Shim {
         ];
         sources.extend(self.watch.as_ref().map(|watch| (Source::Watch, watch.as_fd(), PollFlags::IN)));
         sources.extend(self.lease.as_ref().map(|lease| (Source::Lease, lease.timer.as_fd(), PollFlags::IN)));
+        sources.extend(self.network.as_ref().map(|network| (Source::Network, network.events(), PollFlags::IN)));
         for (id, fd) in &self.binds {
             sources.push((Source::Binds(*id), fd.as_fd(), PollFlags::IN));
         }
@@ -144,6 +147,7 @@ impl Shim {
         let commands = self.commands.values().filter_map(|c| c.deadline);
         let commands = commands.chain(self.sessions.values().filter_map(|session| session.attachment()?.deadline));
         let unwatched = self.watch.is_none().then(|| Instant::now() + DIRECTORY_POLL_INTERVAL);
+        let commands = commands.chain(self.network.as_ref().and_then(Network::next_deadline));
         containers.chain(commands).chain(self.idle_since.map(|since| since + IDLE_TIMEOUT)).chain(unwatched).min()
     }
 
@@ -173,6 +177,7 @@ impl Shim {
             }
             Source::Binds(id) => self.handle_bind(*id, flags),
             Source::Lease => self.lease_expired(),
+            Source::Network => self.network.iter_mut().for_each(Network::handle_events),
         }
     }
 

@@ -2,7 +2,9 @@
 
 use super::binds::Binder;
 use super::connection::{Connection, ResponseTarget};
+use super::isolation::PodNamespaces;
 use super::lease::Lease;
+use super::network::Network;
 use super::running::{Container, RunningCommand};
 use super::session::Sessions;
 use crate::process::record::{self, SandboxFile};
@@ -28,7 +30,11 @@ pub(super) struct Shim {
     /// left.
     pub(super) watch: Option<OwnedFd>,
     /// Locks the pod's directory and its address, so that a pod has a single shim.
-    _locks: [OwnedFd; 2],
+    _locks: Vec<OwnedFd>,
+    /// Set if the containers run in images.
+    pub(super) namespaces: Option<PodNamespaces>,
+    /// Set if they also have a network of their own.
+    pub(super) network: Option<Network>,
     last_id: u64,
     pub(super) connections: BTreeMap<u64, Connection>,
     /// The latest attempt of each container.
@@ -50,7 +56,7 @@ impl Shim {
         dir: PathBuf,
         sandbox: SandboxFile,
         listener: UnixListener,
-        locks: [OwnedFd; 2],
+        locks: Vec<OwnedFd>,
     ) -> io::Result<Self> {
         // A user has few inotify instances (128 by default), and a node has many shims. Those
         // without one poll instead.
@@ -65,6 +71,8 @@ impl Shim {
             listener,
             watch,
             _locks: locks,
+            namespaces: None,
+            network: None,
             last_id: 0,
             connections: BTreeMap::new(),
             containers: BTreeMap::new(),

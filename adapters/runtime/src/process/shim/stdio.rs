@@ -1,9 +1,9 @@
 //! The standard streams of a new process: pipes, or a terminal.
 
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
 use rustix::pipe::PipeFlags;
 use rustix::pty::OpenptFlags;
 use rustix::termios::Winsize;
-use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
 use steersman_domain::ports::TerminalSize;
@@ -36,7 +36,8 @@ pub(super) struct ChildEnds {
 /// Creates the streams of a process.
 pub(super) fn create(kind: StdioKind) -> io::Result<(ParentEnds, ChildEnds)> {
     if let Some(size) = kind.terminal {
-        return terminal(size);
+        let (master, child) = terminal("/dev/ptmx", size)?;
+        return Ok((ParentEnds::of_terminal(master)?, child));
     }
     let pipe = || rustix::pipe::pipe_with(PipeFlags::CLOEXEC);
     let ((out, child_out), (err, child_err)) = (pipe()?, pipe()?);
@@ -48,17 +49,33 @@ pub(super) fn create(kind: StdioKind) -> io::Result<(ParentEnds, ChildEnds)> {
     Ok((ParentEnds { input, outputs: [Some(out), Some(err)] }, child))
 }
 
-fn terminal(size: TerminalSize) -> io::Result<(ParentEnds, ChildEnds)> {
+/// Opens a device in a root that a container may have changed. A link through `/proc` could lead to a
+/// descriptor of the shim.
+fn open_device(path: &str, flags: OFlags) -> io::Result<OwnedFd> {
+    match rustix::fs::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_MAGICLINKS) {
+        // Kernels before 5.6 run only processes.
+        Err(rustix::io::Errno::NOSYS) => Ok(rustix::fs::open(path, flags, Mode::empty())?),
+        opened => Ok(opened?),
+    }
+}
+
+/// Creates a terminal with a multiplexer, and returns its master and the process's ends.
+pub(super) fn terminal(multiplexer: &str, size: TerminalSize) -> io::Result<(OwnedFd, ChildEnds)> {
     let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
-    let master = rustix::pty::openpt(flags)?;
+    let master = open_device(multiplexer, flags.into())?;
     rustix::pty::unlockpt(&master)?;
-    let name = rustix::pty::ptsname(&master, Vec::new())?;
-    let slave = rustix::fs::open(name.as_c_str(), flags.into(), rustix::fs::Mode::empty())?;
+    let slave = rustix::pty::ioctl_tiocgptpeer(&master, flags)?;
     let size = Winsize { ws_row: size.height, ws_col: size.width, ws_xpixel: 0, ws_ypixel: 0 };
     rustix::termios::tcsetwinsize(&master, size)?;
     rustix::io::ioctl_fionbio(&master, true)?;
     let child = ChildEnds { input: Some(slave.try_clone()?), outputs: [slave.try_clone()?, slave], is_terminal: true };
-    Ok((ParentEnds { input: Some(master.try_clone()?), outputs: [Some(master), None] }, child))
+    Ok((master, child))
+}
+
+impl ParentEnds {
+    pub(super) fn of_terminal(master: OwnedFd) -> io::Result<Self> {
+        Ok(ParentEnds { input: Some(master.try_clone()?), outputs: [Some(master), None] })
+    }
 }
 
 impl ChildEnds {
@@ -70,13 +87,18 @@ impl ChildEnds {
                 rustix::fs::fchown(end, Some(rustix::process::Uid::from_raw(user)), None)?;
             }
         }
+        // An entrypoint may change to another user first. Only the process's own entries in `/proc`
+        // lead to the pipes.
+        for pipe in self.outputs.iter().filter(|_| !self.is_terminal) {
+            rustix::fs::fchmod(pipe, Mode::from_raw_mode(0o622))?;
+        }
         let [out, err] = self.outputs;
         if self.is_terminal {
             rustix::process::ioctl_tiocsctty(&out)?;
         }
         let input = match self.input {
             Some(input) => input,
-            None => File::open("/dev/null")?.into(),
+            None => open_device("/dev/null", OFlags::RDONLY | OFlags::CLOEXEC)?,
         };
         rustix::stdio::dup2_stdin(&input)?;
         rustix::stdio::dup2_stdout(&out)?;

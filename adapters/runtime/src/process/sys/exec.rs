@@ -3,6 +3,10 @@
 
 use std::ffi::{CStr, CString};
 use std::io;
+use std::time::{Duration, Instant};
+
+/// Time in which a thread that was joined leaves the list of its process.
+const THREAD_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The two sides of a fork.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,8 +17,12 @@ pub(in crate::process) enum Fork {
 
 /// Forks the calling process. Returns an error if it has more than one thread.
 pub(in crate::process) fn fork() -> io::Result<Fork> {
-    if std::fs::read_dir("/proc/self/task").map(Iterator::count).unwrap_or(1) != 1 {
-        return Err(io::Error::other("the shim must have a single thread: call init() first in main"));
+    let deadline = Instant::now() + THREAD_EXIT_TIMEOUT;
+    while std::fs::read_dir("/proc/self/task").map(Iterator::count).unwrap_or(1) != 1 {
+        if Instant::now() > deadline {
+            return Err(io::Error::other("the shim must have a single thread: call init() first in main"));
+        }
+        std::thread::yield_now();
     }
     // SAFETY: there is one thread, checked above, so no other thread can hold a lock of the
     // allocator or the standard library at the fork. The child may do what any process may.

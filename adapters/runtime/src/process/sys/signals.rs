@@ -78,6 +78,14 @@ pub(in crate::process) fn next() -> Option<Signal> {
     Signal::from_named_raw(signal)
 }
 
+/// Sends a signal by its number, which may be that of a real-time signal.
+pub(in crate::process) fn send(pid: u32, signal: i32) {
+    if pid.cast_signed() > 0 {
+        // SAFETY: the call accesses no memory. It fails harmlessly if the process has ended.
+        unsafe { libc::kill(pid.cast_signed(), signal) };
+    }
+}
+
 /// Moves the calling process to its own process group, in the foreground of its terminal if there
 /// is one. All signals must be blocked: a background process that takes the foreground would be
 /// stopped by one.

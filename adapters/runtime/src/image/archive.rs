@@ -1,0 +1,227 @@
+//! Images as tar archives: the OCI image layout, and the format of `docker save`. All operations
+//! block.
+
+use super::collection::sweep;
+use super::compression::{BUFFER_BYTES, decompress, media_suffix};
+use super::digest::{Hashed, digest_of};
+use super::disk::{BLOBS, Disk, Record, file_name};
+use super::manifest::{
+    Descriptor, Document, MANIFEST_TYPE, MAX_INDEX_DEPTH, Manifest, RawDocument, check_digests, parse_json, printable,
+};
+use super::unpack::{check_space, for_each_entry};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Write};
+use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
+use steersman_domain::ImageReference;
+use steersman_domain::ports::{Image, ImageError};
+
+const INDEX: &str = "index.json";
+const DOCKER_MANIFEST: &str = "manifest.json";
+const FULL_NAME: &str = "io.containerd.image.name";
+/// A complete name in some archives, only a tag in others.
+const REFERENCE_NAME: &str = "org.opencontainers.image.ref.name";
+
+/// An image in an archive.
+struct Found {
+    names: Vec<String>,
+    digest: String,
+    manifest: Manifest,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct DockerEntry {
+    config: PathBuf,
+    repo_tags: Option<Vec<String>>,
+    layers: Option<Vec<PathBuf>>,
+}
+
+/// Adds the images of an archive. `name` replaces the names of its only image.
+pub(super) fn load(disk: &Disk, archive: impl Read, name: Option<&ImageReference>) -> Result<Vec<Image>, ImageError> {
+    let loaded = disk.protect().and_then(|_protected| add_images(disk, archive, name));
+    sweep(disk, Duration::ZERO)?;
+    disk.flush().map_err(|error| disk.failed(error))?;
+    loaded
+}
+
+fn add_images(disk: &Disk, archive: impl Read, name: Option<&ImageReference>) -> Result<Vec<Image>, ImageError> {
+    let files = add_blobs(disk, archive).map_err(|error| match error.kind() {
+        io::ErrorKind::StorageFull => disk.failed(error),
+        _ => {
+            ImageError::Invalid(printable(&format!("not a complete tar archive, plain or with gzip or zstd: {error}")))
+        }
+    })?;
+    let document = |path: &str| disk.document(&files.get(Path::new(path))?.digest);
+    let is_named = |found: &Vec<Found>| !found.is_empty() && found.iter().all(|image| !image.names.is_empty());
+    let mut found = match (document(INDEX).map(|index| read_index(disk, &index)), document(DOCKER_MANIFEST)) {
+        (Some(Ok(found)), _) if is_named(&found) => found,
+        (_, Some(manifest)) => read_docker_manifest(&manifest, &files)?,
+        (Some(found), None) => found?,
+        (None, None) => {
+            return Err(ImageError::Invalid(format!(
+                "the archive has neither {INDEX} nor {DOCKER_MANIFEST}: create it with `docker save`, not `docker export`"
+            )));
+        }
+    };
+    match (name, &mut found[..]) {
+        (Some(name), [only]) => only.names = vec![name.to_string()],
+        (_, []) => return Err(ImageError::Invalid("the archive has no image".into())),
+        (Some(_), _) => {
+            return Err(ImageError::Invalid("one name was given, but the archive has several images".into()));
+        }
+        (None, _) => {}
+    }
+    if !is_named(&found) {
+        return Err(ImageError::Invalid(
+            "an image in the archive has no name: save it by its tag, or set --name".into(),
+        ));
+    }
+    let mut records = Vec::new();
+    for Found { names, digest, manifest } in found {
+        disk.unpack_all(&manifest)?;
+        for name in names {
+            let reference = name.parse().map_err(|error| ImageError::Invalid(format!("{error}")))?;
+            records.push(Record::new(&reference, &digest, manifest.clone(), true));
+        }
+    }
+    records.into_iter().map(|record| disk.put_record(&record).map(|()| record.image)).collect()
+}
+
+/// Resolves `.` and `..` in a path within an archive.
+fn normalize(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |mut result, part| {
+        match part {
+            Component::Normal(name) => result.push(name),
+            Component::ParentDir => _ = result.pop(),
+            Component::Prefix(_) | Component::RootDir | Component::CurDir => {}
+        }
+        result
+    })
+}
+
+/// Stores every file as a blob, and returns them by path. The paths never reach the file system.
+fn add_blobs(disk: &Disk, archive: impl Read) -> io::Result<BTreeMap<PathBuf, Descriptor>> {
+    let (mut files, mut links) = (BTreeMap::new(), Vec::new());
+    for_each_entry(decompress(archive)?, |entry| {
+        let (path, kind) = (normalize(&entry.path()?), entry.header().entry_type());
+        if let Some(target) = entry.link_name()? {
+            // Docker links a layer that occurs twice.
+            let target = if kind.is_symlink() { path.with_file_name(&*target) } else { target.into_owned() };
+            links.push((path, normalize(&target)));
+        } else if kind.is_file() {
+            let (scratch, expected) = (disk.scratch(), entry.size());
+            check_space(&disk.root, expected)?;
+            let mut blob = Hashed::new(File::create(&scratch)?);
+            let size = io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, entry), &mut blob)?;
+            if size != expected {
+                return Err(io::Error::other("the archive ends within it"));
+            }
+            fs::rename(scratch, disk.path(BLOBS, &blob.digest()))?;
+            files.insert(path, Descriptor { digest: blob.digest(), size, ..Descriptor::default() });
+        }
+        Ok(())
+    })?;
+    for (path, target) in links {
+        let blob = files.get(&target).cloned();
+        files.extend(blob.map(|blob| (path, blob)));
+    }
+    Ok(files)
+}
+
+fn read_index(disk: &Disk, index: &[u8]) -> Result<Vec<Found>, ImageError> {
+    let read = |entry: Descriptor| {
+        check_digests([&entry.digest])?;
+        let annotations = entry.annotations.unwrap_or_default();
+        let reference = annotations.get(REFERENCE_NAME).filter(|name| name.contains([':', '/']));
+        let names = annotations.get(FULL_NAME).or(reference).cloned().into_iter().collect();
+        Ok(Found { names, manifest: resolve(disk, entry.digest.clone())?, digest: entry.digest })
+    };
+    parse_json::<RawDocument>(INDEX, index)?.manifests.into_iter().flatten().map(read).collect()
+}
+
+fn resolve(disk: &Disk, mut digest: String) -> Result<Manifest, ImageError> {
+    for _ in 0..=MAX_INDEX_DEPTH {
+        let missing = || ImageError::Invalid(format!("the archive lacks the manifest {digest}"));
+        match Document::parse(&disk.document(&digest).ok_or_else(missing)?)? {
+            Document::Index(next) => digest = next,
+            Document::Manifest(manifest) => return Ok(manifest),
+        }
+    }
+    Err(ImageError::Invalid(format!("more than {MAX_INDEX_DEPTH} nested indexes")))
+}
+
+fn read_docker_manifest(bytes: &[u8], files: &BTreeMap<PathBuf, Descriptor>) -> Result<Vec<Found>, ImageError> {
+    let blob = |path: &PathBuf| {
+        files.get(&normalize(path)).cloned().ok_or_else(|| ImageError::Invalid(format!("the archive lacks {path:?}")))
+    };
+    let read = |entry: DockerEntry| {
+        let layers = entry.layers.iter().flatten().map(blob).collect::<Result<_, _>>()?;
+        let manifest = Manifest { config: blob(&entry.config)?, layers };
+        // This format has no manifest whose digest could identify the image.
+        Ok(Found { names: entry.repo_tags.unwrap_or_default(), digest: manifest.config.digest.clone(), manifest })
+    };
+    parse_json::<Vec<DockerEntry>>(DOCKER_MANIFEST, bytes)?.into_iter().map(read).collect()
+}
+
+/// Writes images as an archive that is valid in both formats.
+pub(super) fn save(disk: &Disk, references: &[ImageReference], output: impl Write) -> Result<(), ImageError> {
+    let _protected = disk.protect()?;
+    let find = |reference: &ImageReference| {
+        disk.record(&reference.to_string()).ok_or_else(|| ImageError::NotFound(format!("image {reference} not found")))
+    };
+    let records = references.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+    write(disk, &records, output).map_err(|error| ImageError::Unavailable(format!("cannot write the archive: {error}")))
+}
+
+fn write(disk: &Disk, records: &[Record], output: impl Write) -> io::Result<()> {
+    let path = |digest: &str| format!("blobs/sha256/{}", file_name(digest));
+    let (mut documents, mut blobs) = (BTreeMap::new(), BTreeMap::new());
+    let (mut index, mut docker) = (Vec::new(), Vec::new());
+    for Record { image, manifest } in records {
+        let text = manifest_json(disk, manifest)?.to_string();
+        let (digest, name) = (digest_of(text.as_bytes()), &image.name);
+        let annotations = json!({FULL_NAME: name, REFERENCE_NAME: name});
+        index.push(
+            json!({"mediaType": MANIFEST_TYPE, "digest": digest, "size": text.len(), "annotations": annotations}),
+        );
+        let layers: Vec<String> = manifest.layers.iter().map(|layer| path(&layer.digest)).collect();
+        let tags: Vec<_> = [name].into_iter().filter(|name| !name.contains('@')).collect();
+        docker.push(json!({"Config": path(&image.id), "RepoTags": tags, "Layers": layers}));
+        documents.insert(path(&digest), text);
+        blobs.extend(manifest.layers.iter().chain([&manifest.config]).map(|blob| (path(&blob.digest), &blob.digest)));
+    }
+    documents.insert("oci-layout".into(), json!({"imageLayoutVersion": "1.0.0"}).to_string());
+    documents.insert(INDEX.into(), json!({"schemaVersion": 2, "manifests": index}).to_string());
+    documents.insert(DOCKER_MANIFEST.into(), Value::from(docker).to_string());
+    let mut archive = tar::Builder::new(io::BufWriter::with_capacity(BUFFER_BYTES, output));
+    let mut append = |path: &str, size: u64, content: &mut dyn Read| {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(size);
+        header.set_mode(0o444);
+        archive.append_data(&mut header, path, content)
+    };
+    for (path, text) in documents {
+        append(&path, text.len() as u64, &mut text.as_bytes())?;
+    }
+    for (path, digest) in blobs {
+        let mut blob = File::open(disk.path(BLOBS, digest))?;
+        append(&path, blob.metadata()?.len(), &mut blob)?;
+    }
+    archive.into_inner()?.flush()
+}
+
+fn manifest_json(disk: &Disk, manifest: &Manifest) -> io::Result<Value> {
+    let entry = |kind: String, blob: &Descriptor| json!({"mediaType": format!("application/vnd.oci.image.{kind}"), "digest": blob.digest, "size": blob.size});
+    let mut layers = Vec::new();
+    for layer in &manifest.layers {
+        let mut start = Vec::new();
+        File::open(disk.path(BLOBS, &layer.digest))?.take(4).read_to_end(&mut start)?;
+        layers.push(entry(format!("layer.v1.tar{}", media_suffix(&start)), layer));
+    }
+    let config = entry("config.v1+json".into(), &manifest.config);
+    Ok(json!({"schemaVersion": 2, "mediaType": MANIFEST_TYPE, "config": config, "layers": layers}))
+}

@@ -1,0 +1,267 @@
+//! The files of an image store. All operations block.
+//!
+//! ```text
+//! names/HASH        an image by the hash of its name; the file's time is that of its last use
+//! blobs/DIGEST      configurations and layers as they were transferred, verified
+//! layers/DIFF_ID/fs an unpacked layer; running containers hold a shared lock on it
+//! partial/          downloads to continue, their locks, and layers that are being unpacked or removed
+//! lock              shared while content is added, exclusive while unused content is removed
+//! ```
+//!
+//! A pull does not wait until its layers are on the disk. Instead, a layer is valid only until the
+//! next boot, unless it was marked after a flush. An invalid layer is unpacked again.
+
+use super::digest::digest_of;
+use super::manifest::{Config, MAX_DOCUMENT_BYTES, Manifest, RunConfig};
+use crate::process::helper::{Helper, HelperError, HelperTask};
+use serde::{Deserialize, Serialize};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::SystemTime;
+use steersman_domain::ImageReference;
+use steersman_domain::ports::{Image, ImageError};
+
+pub(super) const NAMES: &str = "names";
+pub(super) const BLOBS: &str = "blobs";
+pub(super) const LAYERS: &str = "layers";
+pub(super) const PARTIAL: &str = "partial";
+pub(super) const LAYER_CONTENT: &str = "fs";
+/// Files beside the content of a layer: the mapping of its owners, and the boot that wrote it.
+const OWNERS: &str = "owners";
+const BOOT: &str = "boot";
+const FLUSHED: &str = "flushed";
+
+/// The file of a name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) image: Image,
+    pub(super) manifest: Manifest,
+}
+
+impl Record {
+    pub(super) fn new(reference: &ImageReference, digest: &str, manifest: Manifest, is_loaded: bool) -> Self {
+        let size_bytes = manifest.layers.iter().fold(0_u64, |sum, layer| sum.saturating_add(layer.size));
+        let (name, id) = (reference.to_string().into(), manifest.config.digest.as_str().into());
+        Record { image: Image { name, id, digest: digest.into(), size_bytes, is_loaded }, manifest }
+    }
+}
+
+/// The parts of an image that a container needs.
+#[derive(Debug)]
+pub(crate) struct Contents {
+    pub(crate) config: RunConfig,
+    /// Distinct directories, the top one first.
+    pub(crate) layers: Vec<PathBuf>,
+}
+
+#[derive(Debug)]
+pub(super) struct Disk {
+    pub(super) root: PathBuf,
+    pub(super) helper: Helper,
+    boot_id: String,
+    last_scratch: AtomicU64,
+}
+
+/// Returns the file name of a digest.
+pub(super) fn file_name(digest: &str) -> &str {
+    digest.trim_start_matches("sha256:")
+}
+
+impl Disk {
+    pub(super) fn open(root: &Path, helper: Helper) -> io::Result<Self> {
+        // Images have set-user-ID programs, which other users of the host must not reach.
+        for part in [NAMES, BLOBS, LAYERS, PARTIAL] {
+            DirBuilder::new().recursive(true).mode(0o700).create(root.join(part))?;
+        }
+        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+        Ok(Disk { root: root.canonicalize()?, helper, boot_id, last_scratch: AtomicU64::new(0) })
+    }
+
+    pub(super) fn failed(&self, error: io::Error) -> ImageError {
+        ImageError::Unavailable(format!("image store {}: {error}", self.root.display()))
+    }
+
+    pub(super) fn path(&self, part: &str, digest: &str) -> PathBuf {
+        self.root.join(part).join(file_name(digest))
+    }
+
+    /// Returns a path that is not in use.
+    pub(super) fn scratch(&self) -> PathBuf {
+        let number = self.last_scratch.fetch_add(1, Ordering::Relaxed);
+        let nanos = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+        self.root.join(PARTIAL).join(format!("scratch-{}-{nanos}-{number}", std::process::id()))
+    }
+
+    pub(super) fn lock_file(&self) -> io::Result<File> {
+        File::options().append(true).create(true).open(self.root.join("lock"))
+    }
+
+    /// Keeps all content until the file is dropped.
+    pub(super) fn protect(&self) -> Result<File, ImageError> {
+        self.lock_file().and_then(|file| file.lock_shared().map(|()| file)).map_err(|error| self.failed(error))
+    }
+
+    fn replace(&self, path: &Path, bytes: &[u8]) -> Result<(), ImageError> {
+        let scratch = self.scratch();
+        fs::write(&scratch, bytes).and_then(|()| fs::rename(&scratch, path)).map_err(|error| self.failed(error))
+    }
+
+    pub(super) fn record_path(&self, name: &str) -> PathBuf {
+        self.path(NAMES, &digest_of(name.as_bytes()))
+    }
+
+    /// Returns the record of a name. One that a crash has damaged counts as absent.
+    pub(super) fn record(&self, name: &str) -> Option<Record> {
+        serde_json::from_slice(&fs::read(self.record_path(name)).ok()?).ok()
+    }
+
+    /// Returns all records with the time of their last use.
+    pub(super) fn records(&self) -> Result<Vec<(SystemTime, Record)>, ImageError> {
+        let mut found = Vec::new();
+        for entry in fs::read_dir(self.root.join(NAMES)).map_err(|error| self.failed(error))? {
+            let read = entry.and_then(|entry| Ok((entry.metadata()?.modified()?, fs::read(entry.path())?)));
+            match read {
+                Ok((used, bytes)) => found.extend(serde_json::from_slice(&bytes).ok().map(|record| (used, record))),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                // An image that is missing from the list would lose its content.
+                Err(error) => return Err(self.failed(error)),
+            }
+        }
+        Ok(found)
+    }
+
+    pub(super) fn put_record(&self, record: &Record) -> Result<(), ImageError> {
+        let bytes = serde_json::to_vec(record).map_err(|error| self.failed(error.into()))?;
+        self.replace(&self.record_path(&record.image.name), &bytes)
+    }
+
+    /// Returns a small blob if it is present and intact.
+    pub(super) fn document(&self, digest: &str) -> Option<Vec<u8>> {
+        let mut bytes = Vec::new();
+        File::open(self.path(BLOBS, digest)).ok()?.take(MAX_DOCUMENT_BYTES as u64).read_to_end(&mut bytes).ok()?;
+        (digest_of(&bytes) == digest).then_some(bytes)
+    }
+
+    pub(super) fn put_document(&self, bytes: &[u8]) -> Result<String, ImageError> {
+        let digest = digest_of(bytes);
+        self.replace(&self.path(BLOBS, &digest), bytes).map(|()| digest)
+    }
+
+    pub(super) fn config(&self, id: &str) -> Result<Config, ImageError> {
+        let bytes = steersman_domain::is_digest(id).then(|| self.document(id)).flatten();
+        Config::parse(&bytes.ok_or_else(|| ImageError::NotFound(format!("the image {id} is no longer on the node")))?)
+    }
+
+    pub(super) fn contents(&self, id: &str) -> Result<Contents, ImageError> {
+        let (config, mut layers) = (self.config(id)?, Vec::new());
+        for diff_id in config.diff_ids().iter().rev() {
+            // overlayfs refuses a directory twice, and the lower occurrence is hidden anyway.
+            let layer = self.path(LAYERS, diff_id).join(LAYER_CONTENT);
+            if !layers.contains(&layer) {
+                layers.push(layer);
+            }
+        }
+        Ok(Contents { config: config.config.unwrap_or_default(), layers })
+    }
+
+    /// Returns a usable image, and records its use.
+    pub(super) fn find(&self, name: &str) -> Result<Option<Record>, ImageError> {
+        let _protected = self.protect()?;
+        let Some(record) = self.record(name) else { return Ok(None) };
+        match self.unpack_all(&record.manifest) {
+            Ok(()) => {}
+            Err(ImageError::Unavailable(message)) => return Err(ImageError::Unavailable(message)),
+            Err(_) => return Ok(None),
+        }
+        let _removed_since = File::open(self.record_path(name)).and_then(|file| file.set_modified(SystemTime::now()));
+        Ok(Some(record))
+    }
+
+    /// Unpacks the missing layers of an image whose blobs are present.
+    pub(super) fn unpack_all(&self, manifest: &Manifest) -> Result<(), ImageError> {
+        let layers = self.config(&manifest.config.digest)?.layers_of(manifest)?;
+        layers.iter().try_for_each(|(layer, diff_id)| self.unpack(&layer.digest, diff_id))
+    }
+
+    fn has_layer(&self, diff_id: &str) -> bool {
+        let directory = self.path(LAYERS, diff_id);
+        let has = |file: &str, text: &str| fs::read_to_string(directory.join(file)).is_ok_and(|found| found == text);
+        has(OWNERS, &self.helper.ids().to_string()) && (directory.join(FLUSHED).exists() || has(BOOT, &self.boot_id))
+    }
+
+    /// Unpacks a blob, unless the layer is present.
+    pub(super) fn unpack(&self, digest: &str, diff_id: &str) -> Result<(), ImageError> {
+        if self.has_layer(diff_id) {
+            return Ok(());
+        }
+        let blob = File::open(self.path(BLOBS, digest)).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => ImageError::NotFound(format!("layer {digest} is missing")),
+            _ => self.failed(error),
+        })?;
+        let scratch = self.scratch();
+        let unpacked = self.unpack_to(&scratch, blob, diff_id).map_err(|error| match error {
+            HelperError::Invalid(reason) => ImageError::Invalid(format!("invalid layer {digest}: {reason}")),
+            HelperError::Failed(reason) => ImageError::Unavailable(format!("cannot unpack layer {digest}: {reason}")),
+        });
+        let installed = unpacked.and_then(|()| self.install(&scratch, diff_id).map_err(|error| self.failed(error)));
+        // The next collection tries again.
+        let _left = self.helper.remove_tree(&scratch);
+        installed
+    }
+
+    fn unpack_to(&self, directory: &Path, blob: File, diff_id: &str) -> Result<(), HelperError> {
+        let into = directory.join(LAYER_CONTENT);
+        fs::create_dir_all(&into)?;
+        fs::set_permissions(&into, fs::Permissions::from_mode(0o755))?;
+        self.helper.run(&HelperTask::Unpack { into, diff_id: diff_id.to_owned() }, Some(blob))?;
+        fs::write(directory.join(OWNERS), self.helper.ids().to_string())?;
+        Ok(fs::write(directory.join(BOOT), &self.boot_id)?)
+    }
+
+    fn install(&self, unpacked: &Path, diff_id: &str) -> io::Result<()> {
+        // Another process may be installing the same layer.
+        let turn = File::open(self.root.join(LAYERS))?;
+        turn.lock()?;
+        let target = self.path(LAYERS, diff_id);
+        if self.has_layer(diff_id) {
+            return Ok(());
+        }
+        if !self.remove_layer(&target)? {
+            return Err(io::Error::other("the subordinate IDs of the user have changed: stop the pods of the image"));
+        }
+        fs::rename(unpacked, target)
+    }
+
+    /// Removes a layer unless a container uses it. Returns whether it is gone.
+    pub(super) fn remove_layer(&self, layer: &Path) -> io::Result<bool> {
+        let content = File::open(layer.join(LAYER_CONTENT));
+        if content.as_ref().is_ok_and(|content| content.try_lock().is_err()) {
+            return Ok(false);
+        }
+        // A crash during the removal must not leave a part of it in place.
+        let scratch = self.scratch();
+        match fs::rename(layer, &scratch) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+            renamed => renamed.and_then(|()| self.helper.remove_tree(&scratch)).map(|()| true),
+        }
+    }
+
+    /// Writes new content to the disk, so that it is still valid after a reboot.
+    pub(super) fn flush(&self) -> io::Result<()> {
+        let layers = fs::read_dir(self.root.join(LAYERS))?.flatten();
+        let new = layers.filter(|layer| {
+            self.has_layer(&layer.file_name().to_string_lossy()) && !layer.path().join(FLUSHED).exists()
+        });
+        // Open directories, since a layer may be replaced during the flush.
+        let new: Vec<File> = new.flat_map(|layer| File::open(layer.path())).collect();
+        rustix::fs::syncfs(File::open(&self.root)?)?;
+        for layer in new {
+            let flags = rustix::fs::OFlags::CREATE | rustix::fs::OFlags::CLOEXEC;
+            let _removed_since = rustix::fs::openat(layer, FLUSHED, flags, rustix::fs::Mode::RUSR);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,135 @@
+//! Downloads one layer and unpacks it. An interrupted download continues where it ended.
+
+use super::compression::BUFFER_BYTES;
+use super::digest::Hashed;
+use super::disk::{BLOBS, Disk, PARTIAL};
+use super::manifest::Descriptor;
+use super::registry::Repository;
+use super::unpack::check_space;
+use bytes::Bytes;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, BufReader, Write as _};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::ports::ImageError;
+
+/// Connections for one layer. Another is made only if the last one brought more of it.
+const MAX_ATTEMPTS: u32 = 8;
+/// Chunks that wait for the disk, each of up to 400 kB.
+const MAX_QUEUED_CHUNKS: usize = 4;
+/// Interval at which a pull checks whether another one still fetches the same layer.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Runs file operations on a thread that may block.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ImageError> + Send + 'static,
+) -> Result<T, ImageError> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| ImageError::Unavailable(error.to_string()))?
+}
+
+/// The exclusive right to fetch a layer. Work on other threads outlives a dropped pull, so it shares
+/// this value.
+struct Turn {
+    disk: Arc<Disk>,
+    layer: Descriptor,
+    partial: PathBuf,
+    _locks: (File, Arc<File>),
+}
+
+/// Makes a layer available. `protected` is the lock of the store; `progress` receives the number of
+/// bytes so far.
+pub(super) async fn fetch_layer(
+    disk: Arc<Disk>,
+    protected: Arc<File>,
+    repository: &Repository,
+    layer: Descriptor,
+    diff_id: String,
+    progress: &(dyn Fn(u64) + Send + Sync),
+) -> Result<(), ImageError> {
+    let (blob, partial) = (disk.path(BLOBS, &layer.digest), disk.path(PARTIAL, &layer.digest).with_extension("blob"));
+    let lock = File::create(partial.with_extension("lock")).map_err(|error| disk.failed(error))?;
+    while let Err(error) = lock.try_lock() {
+        match error {
+            TryLockError::WouldBlock => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
+            TryLockError::Error(error) => return Err(disk.failed(error)),
+        }
+    }
+    let turn = Arc::new(Turn { disk, layer, partial, _locks: (lock, protected) });
+    let unpack = || {
+        let (turn, diff_id) = (turn.clone(), diff_id.clone());
+        blocking(move || turn.disk.unpack(&turn.layer.digest, &diff_id))
+    };
+    if blob.exists() {
+        progress(turn.layer.size);
+        match unpack().await {
+            // A crash of the host may have damaged the blob.
+            Err(ImageError::Invalid(_)) => {}
+            unpacked => return unpacked,
+        }
+    }
+    let length = || fs::metadata(&turn.partial).map_or(0, |meta| meta.len());
+    for attempt in 1.. {
+        let offset = length();
+        match download(&turn, repository, offset, progress).await {
+            Ok(()) => break,
+            // The part from an earlier pull may be the damaged one.
+            Err(ImageError::Invalid(_)) if offset > 0 && attempt == 1 => {}
+            Err(ImageError::Unavailable(_)) if length() > offset && attempt < MAX_ATTEMPTS => {}
+            Err(error) => return Err(error),
+        }
+    }
+    fs::rename(&turn.partial, blob).map_err(|error| turn.disk.failed(error))?;
+    unpack().await
+}
+
+/// Completes the partial file with one connection, and verifies it.
+async fn download(
+    turn: &Arc<Turn>,
+    repository: &Repository,
+    offset: u64,
+    progress: &(dyn Fn(u64) + Send + Sync),
+) -> Result<(), ImageError> {
+    let Turn { disk, layer, partial, .. } = &**turn;
+    check_space(&disk.root, layer.size.saturating_sub(offset)).map_err(|error| disk.failed(error))?;
+    let (mut body, is_continued) = repository.blob(&layer.digest, offset).await?;
+    let (sender, chunks) = tokio::sync::mpsc::channel(MAX_QUEUED_CHUNKS);
+    let writer = turn.clone();
+    let writing = blocking(move || write(&writer, is_continued, chunks).map_err(|error| writer.disk.failed(error)));
+    let receiving = async move {
+        let mut length = if is_continued { offset } else { 0 };
+        // A body that exceeds its size fails the verification.
+        while length <= layer.size {
+            let Some(chunk) = repository.http.chunk(&mut body).await? else { break };
+            length += chunk.len() as u64;
+            if sender.send(chunk).await.is_err() {
+                break;
+            }
+            progress(length.min(layer.size));
+        }
+        Ok(())
+    };
+    let (written, received) = tokio::join!(writing, receiving);
+    let written = written?;
+    let (length, size) = (written.length(), layer.size);
+    let truncated = |reason: String| format!("layer {} ends after {length} of {size} bytes{reason}", layer.digest);
+    match received {
+        _ if written.digest() == layer.digest => Ok(()),
+        Err(error) => Err(ImageError::Unavailable(truncated(format!(": {}", repository.unavailable(&error))))),
+        Ok(()) if length < size => Err(ImageError::Unavailable(truncated(String::new()))),
+        Ok(()) => {
+            fs::remove_file(partial).map_err(|error| disk.failed(error))?;
+            Err(repository.wrong_digest(&layer.digest, &written.digest()))
+        }
+    }
+}
+
+fn write(turn: &Turn, is_continued: bool, mut chunks: tokio::sync::mpsc::Receiver<Bytes>) -> io::Result<Hashed<File>> {
+    let file = File::options().read(true).write(true).create(true).truncate(!is_continued).open(&turn.partial)?;
+    let mut file = Hashed::new(file);
+    io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, &mut file), &mut io::sink())?;
+    while let Some(chunk) = chunks.blocking_recv() {
+        file.write_all(&chunk)?;
+    }
+    Ok(file)
+}

@@ -1,0 +1,29 @@
+//! Container images on a node's disk, and their way there.
+//!
+//! A pull resolves a name at its `registry`, which is reached by `http` with the accounts of `auth`.
+//! `download` fetches the layers in parallel and verifies their digests. A helper process then
+//! `unpack`s each layer once, into a directory that all containers share through overlayfs. The name
+//! is recorded last, so an image is either complete or absent. `archive` loads and saves images
+//! without a registry, and `collection` removes unused ones.
+//!
+//! Several processes may use one store: nodes, and `steer image`. `disk` describes its files and
+//! locks.
+
+mod archive;
+mod auth;
+mod collection;
+mod compression;
+mod digest;
+mod disk;
+mod download;
+mod http;
+pub(crate) mod manifest;
+mod pull;
+mod registry;
+mod settings;
+mod store;
+mod trust;
+pub(crate) mod unpack;
+
+pub use settings::{ImageSettings, RegistryMirror};
+pub use store::LocalImages;

@@ -1,0 +1,165 @@
+//! One pull: tries the servers and accounts in order, and fetches what the store lacks.
+
+use super::auth::host_credentials;
+use super::digest::digest_of;
+use super::disk::{BLOBS, Disk, Record};
+use super::download::{blocking, fetch_layer};
+use super::http::Http;
+use super::manifest::{Config, Descriptor, Document, MAX_INDEX_DEPTH, Manifest};
+use super::registry::{Endpoint, Repository};
+use super::settings::ImageSettings;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::sync::Arc;
+use steersman_domain::ports::{Image, ImageError, ProgressFn, PullProgress, PullRequest, RegistryCredential};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+/// The input of a pull.
+pub(super) struct Pull {
+    pub(super) disk: Arc<Disk>,
+    pub(super) settings: Arc<ImageSettings>,
+    /// Limits the layers in progress across all pulls.
+    pub(super) slots: Arc<Semaphore>,
+    pub(super) request: PullRequest,
+    pub(super) progress: Arc<ProgressFn<'static>>,
+}
+
+/// Returns an error of the same type with a changed message.
+fn reword(error: ImageError, change: impl FnOnce(String) -> String) -> ImageError {
+    match error {
+        ImageError::NotFound(message) => ImageError::NotFound(change(message)),
+        ImageError::Denied(message) => ImageError::Denied(change(message)),
+        ImageError::Invalid(message) => ImageError::Invalid(change(message)),
+        ImageError::Throttled { message, retry_after } => {
+            ImageError::Throttled { message: change(message), retry_after }
+        }
+        other => ImageError::Unavailable(change(other.to_string())),
+    }
+}
+
+impl Pull {
+    pub(super) async fn run(&self) -> Result<Image, ImageError> {
+        let (disk, reference) = (self.disk.clone(), self.request.reference.clone());
+        let registry = self.request.reference.registry();
+        let (protected, present) = blocking(move || Ok((disk.protect()?, disk.find(&reference.to_string())?))).await?;
+        let (protected, present) = (Arc::new(protected), present.map(|record| record.image));
+        let http = Arc::new(Http::new(&self.settings, registry));
+        let mut failure: Option<ImageError> = None;
+        for endpoint in Endpoint::all(&self.settings, registry) {
+            match self.with_any_account(&http, &endpoint, &protected, present.as_ref()).await {
+                Ok(image) => return Ok(image),
+                Err(error) => {
+                    let earlier = failure.take().map(|earlier| format!("{earlier}; ")).unwrap_or_default();
+                    failure = Some(reword(error, |message| earlier + &message));
+                }
+            }
+        }
+        Err(failure.unwrap_or_else(|| ImageError::Invalid(format!("{registry} is not a valid address"))))
+    }
+
+    /// The last attempt is anonymous, so that an expired account does not block public images.
+    async fn with_any_account(
+        &self,
+        http: &Arc<Http>,
+        endpoint: &Endpoint,
+        protected: &Arc<File>,
+        present: Option<&Image>,
+    ) -> Result<Image, ImageError> {
+        let (accounts, problem) = self.accounts(endpoint).await;
+        let mut first_denial = None;
+        for account in accounts.iter().cloned().map(Some).chain([None]) {
+            let repository = Repository::new(http.clone(), endpoint.clone(), self.request.reference.clone(), account);
+            match self.fetch(Arc::new(repository), protected, present).await {
+                Err(ImageError::Denied(message)) => first_denial = first_denial.or(Some(message)),
+                other => return other,
+            }
+        }
+        let advice = match problem {
+            Some(problem) => format!("the accounts of the host are unusable: {problem}"),
+            None if accounts.is_empty() => {
+                "check the name; a private image needs imagePullSecrets or `docker login`".into()
+            }
+            None => "check the name, and the account in imagePullSecrets or ~/.docker/config.json".into(),
+        };
+        Err(ImageError::Denied(format!("{} ({advice})", first_denial.unwrap_or_default())))
+    }
+
+    /// Returns the accounts for a server, and the reason if those of the host cannot be read. A
+    /// mirror does not get the accounts of the registry.
+    async fn accounts(&self, endpoint: &Endpoint) -> (Vec<RegistryCredential>, Option<String>) {
+        let mut accounts = if endpoint.is_mirror { Vec::new() } else { self.request.credentials.clone() };
+        let there = format!("{}/{}", endpoint.host, self.request.reference.repository()).parse();
+        let (Some(file), Ok(there)) = (&self.settings.docker_config, there) else { return (accounts, None) };
+        let problem = host_credentials(file, &there).await.map(|found| accounts.extend(found)).err();
+        (accounts, problem)
+    }
+
+    async fn fetch(
+        &self,
+        repository: Arc<Repository>,
+        protected: &Arc<File>,
+        present: Option<&Image>,
+    ) -> Result<Image, ImageError> {
+        let reference = &self.request.reference;
+        if let Some(present) = present
+            && repository.current_digest(reference.version()).await?.is_some_and(|digest| digest == present.digest)
+        {
+            return Ok(present.clone());
+        }
+        let (digest, manifest) = resolve(&repository, reference.version()).await?;
+        let config = repository.document("blobs", &manifest.config.digest).await?;
+        let layers = Config::parse(&config)?.layers_of(&manifest)?;
+        self.fetch_layers(repository, protected, layers).await?;
+        let (disk, record) = (self.disk.clone(), Record::new(reference, &digest, manifest, false));
+        blocking(move || disk.put_document(&config).and_then(|_| disk.put_record(&record)).map(|()| record.image)).await
+    }
+
+    async fn fetch_layers(
+        &self,
+        repository: Arc<Repository>,
+        protected: &Arc<File>,
+        mut layers: Vec<(Descriptor, String)>,
+    ) -> Result<(), ImageError> {
+        // The largest takes longest, so it starts first.
+        layers.sort_by_key(|(layer, _)| std::cmp::Reverse(layer.size));
+        let missing =
+            layers.iter().map(|(layer, _)| layer).filter(|layer| !self.disk.path(BLOBS, &layer.digest).exists());
+        let sizes: BTreeMap<&String, u64> = missing.map(|layer| (&layer.digest, layer.size)).collect();
+        let total_bytes = sizes.values().fold(0_u64, |sum, size| sum.saturating_add(*size));
+        let done: BTreeMap<String, u64> = sizes.into_keys().map(|digest| (digest.clone(), 0)).collect();
+        let (done, mut tasks) = (Arc::new(Mutex::new(done)), JoinSet::new());
+        for (layer, diff_id) in layers {
+            let (disk, protected, repository) = (self.disk.clone(), protected.clone(), repository.clone());
+            let (slots, progress, done, digest) =
+                (self.slots.clone(), self.progress.clone(), done.clone(), layer.digest.clone());
+            let report = move |bytes| {
+                let mut done = done.lock();
+                done.get_mut(&digest).into_iter().for_each(|of_layer| *of_layer = bytes);
+                progress(PullProgress { done_bytes: done.values().sum(), total_bytes });
+            };
+            tasks.spawn(async move {
+                let _slot = slots.acquire().await;
+                fetch_layer(disk, protected, &repository, layer, diff_id, &report).await
+            });
+        }
+        while let Some(fetched) = tasks.join_next().await {
+            fetched.map_err(|error| ImageError::Unavailable(error.to_string()))??;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the digest of a version, and its manifest for this platform.
+async fn resolve(repository: &Repository, version: &str) -> Result<(String, Manifest), ImageError> {
+    let mut bytes = repository.document("manifests", version).await?;
+    let digest = digest_of(&bytes);
+    for _ in 0..MAX_INDEX_DEPTH {
+        match Document::parse(&bytes)? {
+            Document::Manifest(manifest) => return Ok((digest, manifest)),
+            Document::Index(next) => bytes = repository.document("manifests", &next).await?,
+        }
+    }
+    Err(ImageError::Invalid(format!("more than {MAX_INDEX_DEPTH} nested indexes")))
+}

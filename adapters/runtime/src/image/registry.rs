@@ -1,0 +1,275 @@
+//! One repository at one server, by the OCI distribution protocol.
+
+use super::auth::Challenge;
+use super::digest::digest_of;
+use super::http::{Http, HttpError, Origin, is_loopback};
+use super::manifest::{ACCEPTED_TYPES, MAX_DOCUMENT_BYTES, printable};
+use super::settings::ImageSettings;
+use base64::Engine as _;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
+use hyper::body::Incoming;
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
+use steersman_domain::ports::{IDENTITY_TOKEN_USER, ImageError, RegistryCredential};
+use steersman_domain::{DEFAULT_REGISTRY, ImageReference, canonical_registry, is_digest};
+
+/// Maximum size of a token or an error.
+const MAX_MESSAGE_BYTES: usize = 256 * 1024;
+/// A request waits this long and this often for a registry that throttles it. Longer delays fail
+/// the pull, so that the pod's status shows them.
+const MAX_THROTTLE_DELAY: Duration = Duration::from_secs(3);
+const MAX_THROTTLED_ATTEMPTS: u32 = 3;
+
+/// Servers whose challenges one request responds to: the registry, and one that it redirects to.
+const MAX_CHALLENGERS: usize = 2;
+
+/// A server that may have an image.
+#[derive(Clone, Debug)]
+pub(super) struct Endpoint {
+    /// URL of the API.
+    url: String,
+    /// Host and port, as they appear in names and in `config.json`.
+    pub(super) host: String,
+    pub(super) is_mirror: bool,
+    allows_plain: bool,
+}
+
+impl Endpoint {
+    /// Returns the mirrors of a registry, then the registry.
+    pub(super) fn all(settings: &ImageSettings, registry: &str) -> Vec<Endpoint> {
+        let server = if registry == DEFAULT_REGISTRY { "registry-1.docker.io" } else { registry };
+        let mirrors = settings.mirrors.iter().filter(|mirror| mirror.serves(registry)).map(|m| (m.url.clone(), true));
+        let endpoint = |(url, is_mirror): (String, bool)| {
+            let uri: Uri = url.parse().ok()?;
+            let host = canonical_registry(uri.authority()?.as_str());
+            let is_listed = settings.insecure_registries.iter().any(|listed| {
+                canonical_registry(listed.trim().trim_start_matches("http://").trim_end_matches('/')) == host
+            });
+            Some(Endpoint { allows_plain: is_listed || is_loopback(uri.host()?), url, host, is_mirror })
+        };
+        mirrors.chain([(format!("https://{server}/v2"), false)]).filter_map(endpoint).collect()
+    }
+}
+
+/// A client with one account, or none.
+pub(super) struct Repository {
+    pub(super) http: Arc<Http>,
+    endpoint: Endpoint,
+    image: ImageReference,
+    credential: Option<RegistryCredential>,
+    is_plain: AtomicBool,
+    /// A registry may redirect to another one, which has its own challenge.
+    authorizations: Mutex<BTreeMap<Origin, HeaderValue>>,
+}
+
+impl Repository {
+    pub(super) fn new(
+        http: Arc<Http>,
+        endpoint: Endpoint,
+        image: ImageReference,
+        credential: Option<RegistryCredential>,
+    ) -> Self {
+        let is_plain = AtomicBool::new(endpoint.url.starts_with("http://"));
+        Repository { http, endpoint, image, credential, is_plain, authorizations: Mutex::default() }
+    }
+
+    /// Returns the digest of a tag if the server says it. Docker Hub does not count this as a pull.
+    pub(super) async fn current_digest(&self, tag: &str) -> Result<Option<String>, ImageError> {
+        let response = self.request(Method::HEAD, &format!("manifests/{tag}"), 0).await?;
+        let digest = response.headers().get("docker-content-digest").filter(|_| response.status().is_success());
+        Ok(digest.and_then(|digest| digest.to_str().ok()).map(str::to_owned))
+    }
+
+    /// Returns a small document. `kind` is `manifests` or `blobs`. A `version` that is a digest is
+    /// verified.
+    pub(super) async fn document(&self, kind: &str, version: &str) -> Result<Bytes, ImageError> {
+        let response = self.request(Method::GET, &format!("{kind}/{version}"), 0).await?;
+        let body = self.expect_success(response).await?.into_body();
+        let bytes = self.http.read(body, MAX_DOCUMENT_BYTES).await.map_err(|error| self.unavailable(&error))?;
+        let found = digest_of(&bytes);
+        if is_digest(version) && found != version {
+            return Err(self.wrong_digest(version, &found));
+        }
+        Ok(bytes)
+    }
+
+    /// Returns the body of a blob, and whether it begins at `offset`. If not, it is complete.
+    pub(super) async fn blob(&self, digest: &str, offset: u64) -> Result<(Incoming, bool), ImageError> {
+        let path = format!("blobs/{digest}");
+        if offset > 0 {
+            let response = self.request(Method::GET, &path, offset).await?;
+            let range = response.headers().get(header::CONTENT_RANGE).map_or(&[][..], HeaderValue::as_bytes);
+            let is_continued = range.starts_with(format!("bytes {offset}-").as_bytes());
+            match response.status() {
+                StatusCode::PARTIAL_CONTENT if is_continued => return Ok((response.into_body(), true)),
+                StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE => {}
+                _ => return Ok((self.expect_success(response).await?.into_body(), false)),
+            }
+        }
+        Ok((self.expect_success(self.request(Method::GET, &path, 0).await?).await?.into_body(), false))
+    }
+
+    pub(super) fn unavailable(&self, error: &HttpError) -> ImageError {
+        ImageError::Unavailable(format!("{}: {error}", self.endpoint.host))
+    }
+
+    pub(super) fn wrong_digest(&self, expected: &str, found: &str) -> ImageError {
+        ImageError::Invalid(format!("{} sent content with the digest {found} for {expected}", self.endpoint.host))
+    }
+
+    async fn request(&self, method: Method, path: &str, offset: u64) -> Result<Response<Incoming>, ImageError> {
+        let (mut challengers, mut throttled) = (Vec::new(), 0);
+        loop {
+            let is_plain = self.is_plain.load(Ordering::Relaxed);
+            let mut headers = HeaderMap::new();
+            headers.insert(header::ACCEPT, HeaderValue::from_static(ACCEPTED_TYPES));
+            let range = format!("bytes={offset}-").parse::<HeaderValue>().ok().filter(|_| offset > 0);
+            headers.extend(range.map(|range| (header::RANGE, range)));
+            let (uri, authorizations) = (self.uri(path, is_plain)?, self.authorizations.lock().clone());
+            let response =
+                match self.http.send(method.clone(), uri.clone(), headers, &authorizations, Bytes::new()).await {
+                    // Without a port in the name, plain HTTP is at another one.
+                    Err(error) if self.endpoint.allows_plain && !is_plain && self.may_be_plain(&error) => {
+                        self.is_plain.store(true, Ordering::Relaxed);
+                        continue;
+                    }
+                    sent => sent.map_err(|error| self.unavailable(&error))?,
+                };
+            let delay = retry_after(response.headers()).filter(|delay| *delay <= MAX_THROTTLE_DELAY);
+            let origin = response.extensions().get().cloned().unwrap_or_else(|| Origin::of(&uri));
+            match (response.status(), delay) {
+                (StatusCode::UNAUTHORIZED, _)
+                    if challengers.len() < MAX_CHALLENGERS && !challengers.contains(&origin) =>
+                {
+                    let credential = self.credential.as_ref().filter(|_| origin == Origin::of(&uri));
+                    let Some(authorization) = self.authenticate(response.headers(), credential).await? else {
+                        return Ok(response);
+                    };
+                    self.authorizations.lock().insert(origin.clone(), authorization);
+                    challengers.push(origin);
+                }
+                (StatusCode::TOO_MANY_REQUESTS, Some(delay)) if throttled < MAX_THROTTLED_ATTEMPTS => {
+                    throttled += 1;
+                    tokio::time::sleep(delay).await;
+                }
+                _ => return Ok(response),
+            }
+        }
+    }
+
+    fn may_be_plain(&self, error: &HttpError) -> bool {
+        matches!(error, HttpError::NotTls) || !self.endpoint.host.contains(':')
+    }
+
+    fn uri(&self, path: &str, is_plain: bool) -> Result<Uri, ImageError> {
+        let base =
+            if is_plain { self.endpoint.url.replacen("https://", "http://", 1) } else { self.endpoint.url.clone() };
+        // A mirror of several registries needs to know which one is meant.
+        let query = if self.endpoint.is_mirror { format!("?ns={}", self.image.registry()) } else { String::new() };
+        let url = format!("{base}/{}/{path}{query}", self.image.repository());
+        url.parse().map_err(|error| ImageError::Invalid(format!("{url}: {error}")))
+    }
+
+    /// Returns the response to a challenge, or `None` if there is none to give.
+    async fn authenticate(
+        &self,
+        headers: &HeaderMap,
+        credential: Option<&RegistryCredential>,
+    ) -> Result<Option<HeaderValue>, ImageError> {
+        let mut challenges = headers.get_all(header::WWW_AUTHENTICATE).into_iter();
+        match challenges.find_map(|value| Challenge::parse(value.to_str().ok()?)) {
+            Some(Challenge::Bearer(parameters)) => self.token(&parameters, credential).await.map(Some),
+            Some(Challenge::Basic) => Ok(credential.and_then(basic)),
+            None => Ok(None),
+        }
+    }
+
+    async fn token(
+        &self,
+        challenge: &BTreeMap<String, String>,
+        credential: Option<&RegistryCredential>,
+    ) -> Result<HeaderValue, ImageError> {
+        let invalid = |reason: &str| ImageError::Unavailable(format!("{}: {reason}", self.endpoint.host));
+        let realm = challenge.get("realm").map_or("", String::as_str);
+        if !(realm.starts_with("https://") || realm.starts_with("http://") && self.is_plain.load(Ordering::Relaxed)) {
+            return Err(invalid("its token service has no HTTPS address"));
+        }
+        let scope = format!("repository:{}:pull", self.image.repository());
+        let mut fields = vec![("scope", challenge.get("scope").unwrap_or(&scope).as_str())];
+        fields.extend(challenge.get("service").map(|service| ("service", service.as_str())));
+        let encode =
+            |fields: &[(&str, &str)]| form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+        let (mut headers, mut authorization) = (HeaderMap::new(), None);
+        let (method, url, body) = match credential {
+            Some(RegistryCredential { username, password }) if username == IDENTITY_TOKEN_USER => {
+                fields.extend([
+                    ("grant_type", "refresh_token"),
+                    ("client_id", "steersman"),
+                    ("refresh_token", password),
+                ]);
+                headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+                (Method::POST, realm.to_owned(), encode(&fields).into())
+            }
+            credential => {
+                authorization = credential.and_then(basic);
+                let separator = if realm.contains('?') { '&' } else { '?' };
+                (Method::GET, format!("{realm}{separator}{}", encode(&fields)), Bytes::new())
+            }
+        };
+        let uri = url.parse().map_err(|_| invalid("its token service has an invalid address"))?;
+        let unavailable = |error| invalid(&format!("token service: {error}"));
+        let authorizations = authorization.map(|value| (Origin::of(&uri), value)).into_iter().collect();
+        let response = self.http.send(method, uri, headers, &authorizations, body).await.map_err(unavailable)?;
+        let body = self.http.read(self.expect_success(response).await?.into_body(), MAX_MESSAGE_BYTES).await;
+        let json: Value = serde_json::from_slice(&body.map_err(unavailable)?).unwrap_or_default();
+        let token = ["token", "access_token"].iter().find_map(|field| json[field].as_str().filter(|t| !t.is_empty()));
+        token
+            .and_then(|token| format!("Bearer {token}").parse().ok())
+            .ok_or_else(|| invalid("its token service sent no token"))
+    }
+
+    async fn expect_success(&self, response: Response<Incoming>) -> Result<Response<Incoming>, ImageError> {
+        let (status, retry_after) = (response.status(), retry_after(response.headers()).unwrap_or_default());
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = self.http.read(response.into_body(), MAX_MESSAGE_BYTES).await.unwrap_or_default();
+        let message = format!("{} responded with {status}{}", self.endpoint.host, reason(&body));
+        Err(match status {
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ImageError::Denied(message),
+            StatusCode::NOT_FOUND => ImageError::NotFound(message),
+            StatusCode::TOO_MANY_REQUESTS if retry_after.is_zero() => ImageError::Throttled { message, retry_after },
+            StatusCode::TOO_MANY_REQUESTS => ImageError::Throttled {
+                message: format!("{message} (retry after {} s)", retry_after.as_secs()),
+                retry_after,
+            },
+            _ => ImageError::Unavailable(message),
+        })
+    }
+}
+
+fn basic(credential: &RegistryCredential) -> Option<HeaderValue> {
+    let account = format!("{}:{}", credential.username, credential.password);
+    format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(account)).parse().ok()
+}
+
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
+    let until = || Some(httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).unwrap_or_default());
+    text.parse().ok().map(Duration::from_secs).or_else(until)
+}
+
+/// Returns the registry's own words for an error after a colon, or nothing.
+fn reason(body: &[u8]) -> String {
+    let json: Value = serde_json::from_slice(body).unwrap_or_default();
+    let text = String::from_utf8_lossy(body);
+    let known = [&json["errors"][0]["message"], &json["errors"][0]["code"], &json["details"]];
+    let reason = printable(known.into_iter().find_map(Value::as_str).unwrap_or(&text));
+    // A page of a web server says no more than its status.
+    if reason.is_empty() || reason.starts_with('<') { String::new() } else { format!(": {reason}") }
+}

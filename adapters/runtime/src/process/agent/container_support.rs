@@ -1,0 +1,89 @@
+//! Which parts of containers work on this host, and the settings of a pod that follow from it.
+
+use super::Inner;
+use super::conditions::condition;
+use crate::image::LocalImages;
+use crate::process::helper::HelperTask;
+use crate::process::id_map::IdMap;
+use crate::process::record::Isolation;
+use rustix::thread::CapabilitySet;
+use std::fs::{self, File};
+use steersman_domain::Condition;
+use steersman_domain::ports::{RuntimeError, SandboxOptions};
+
+const TUN_DEVICE: &str = "/dev/net/tun";
+/// Ubuntu's switch that denies user namespaces their capabilities, except by an AppArmor profile.
+const APPARMOR_RESTRICTION: &str = "/proc/sys/kernel/apparmor_restrict_unprivileged_userns";
+
+fn check_network() -> Result<(), String> {
+    File::options().read(true).write(true).open(TUN_DEVICE).map(drop).map_err(|error| {
+        format!("only pods with hostNetwork can run: {TUN_DEVICE}: {error}; load the module tun, and give that file the mode 666")
+    })
+}
+
+impl Inner {
+    /// Returns whether containers can run on this host, or the reason why not. The first call probes it.
+    pub(super) async fn container_support(&self, images: &LocalImages) -> &Result<(), String> {
+        let probe = async || {
+            let images = images.clone();
+            let probed =
+                tokio::task::spawn_blocking(move || images.helper().run(&HelperTask::Probe(images.scratch()), None));
+            let is_restricted =
+                !self.privileges.can_mount() && fs::read(APPARMOR_RESTRICTION).is_ok_and(|on| on.starts_with(b"1"));
+            let advice = if is_restricted {
+                ". AppArmor restricts user namespaces: install the package, which has a profile"
+            } else {
+                ""
+            };
+            probed.await.map_err(|error| error.to_string())?.map_err(|error| format!("{error}{advice}"))
+        };
+        self.probed.get_or_init(probe).await
+    }
+
+    pub(super) async fn container_conditions(&self, images: &LocalImages) -> Vec<Condition> {
+        if let Err(reason) = self.container_support(images).await {
+            return vec![condition("Containers", false, format!("pods with images cannot run: {reason}"))];
+        }
+        let (network, has_users) = (check_network(), *images.helper().ids() != IdMap::Single);
+        let users = match has_users {
+            true => "containers can run as any user of their image",
+            false => {
+                "containers can only run as root, and programs that change the user or the owner of a file fail: \
+                install newuidmap, and give this user a range in /etc/subuid and /etc/subgid"
+            }
+        };
+        vec![
+            condition("Containers", true, "pods with images run in namespaces of their own".into()),
+            condition(
+                "ContainerNetwork",
+                network.is_ok(),
+                network.err().unwrap_or_else(|| "each pod has its own network".into()),
+            ),
+            condition("ContainerUsers", has_users, users.into()),
+        ]
+    }
+
+    /// Returns the isolation of a new pod, and prepares the host for it.
+    pub(super) async fn isolation(
+        &self,
+        images: &LocalImages,
+        options: &SandboxOptions,
+    ) -> Result<Isolation, RuntimeError> {
+        self.container_support(images).await.clone().map_err(RuntimeError::Refused)?;
+        if options.host_network.is_none() {
+            check_network().map_err(RuntimeError::Unavailable)?;
+        }
+        for path in options.host_files.iter().filter(|path| !path.exists()) {
+            let created = File::options().append(true).create(true).open(path);
+            created.map_err(|error| RuntimeError::Unavailable(format!("hostPath {}: {error}", path.display())))?;
+        }
+        let lowest_service_port = match self.privileges.has(CapabilitySet::NET_BIND_SERVICE) {
+            true => 0,
+            false => {
+                let setting = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap_or_default();
+                setting.trim().parse().unwrap_or(u16::MAX).min(1024)
+            }
+        };
+        Ok(Isolation { options: options.clone(), lowest_service_port })
+    }
+}

@@ -1,0 +1,167 @@
+//! Converts the spec of a container and its image to a launch request for the shim.
+
+use super::accounts::{self, Account};
+use super::launch::{DEFAULT_PATH, container_id, distinct_variables, refuse, volume_mount};
+use super::pod::Pod;
+use super::{Inner, lookup};
+use crate::image::LocalImages;
+use crate::image::manifest::RunConfig;
+use crate::process::id_map::IdMap;
+use crate::process::identity::{self, Credentials};
+use crate::process::record::VolumeFile;
+use crate::process::wire::{ImageRoot, Launch, MountPoint};
+use std::path::{Path, PathBuf};
+use steersman_domain::Str;
+use steersman_domain::ports::{ContainerSpec, ImageStore as _, RuntimeError, StartOptions};
+
+/// Names of the signals from 1 on, without `SIG`.
+const SIGNALS: [&str; 31] = [
+    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE", "ALRM", "TERM",
+    "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG", "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO",
+    "PWR", "SYS",
+];
+
+/// Returns the image that the caller has provided, or else the one with the container's name.
+async fn image_id(images: &LocalImages, spec: &ContainerSpec, options: &StartOptions) -> Result<Str, RuntimeError> {
+    if let Some(image) = &options.image {
+        return Ok(image.id.clone());
+    }
+    let reference = spec.image.parse().or_else(|error| refuse(format!("{error}")))?;
+    let found = images.find(&reference).await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
+    found
+        .map(|image| image.id)
+        .ok_or_else(|| RuntimeError::Unavailable(format!("the image {reference} is not on the node")))
+}
+
+pub(super) async fn prepare(
+    inner: &Inner,
+    images: &LocalImages,
+    pod: &Pod,
+    spec: &ContainerSpec,
+    options: &StartOptions,
+) -> Result<Launch, RuntimeError> {
+    let contents = images
+        .contents(&image_id(images, spec, options).await?)
+        .map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
+    let (config, layers) = (&contents.config, &contents.layers);
+    let [passwd, groups] = ["/etc/passwd", "/etc/group"].map(|path| accounts::read_file(layers, path));
+    let account = accounts::account(config.user.as_deref().unwrap_or_default(), &spec.identity, &passwd, &groups);
+    let account = account.map_err(RuntimeError::Refused)?;
+    let (mut mounts, mut memory_volumes) = (Vec::new(), Vec::new());
+    for mount in &spec.mounts {
+        let (mut point, kind) = volume_mount(pod, mount)?;
+        if let VolumeFile::Managed { files, pending_memory, .. } = kind {
+            point.read_only |= files;
+            memory_volumes.extend(pending_memory.map(|bytes| (point.source.clone(), bytes)));
+        }
+        // Kubernetes accepts a relative path, and published charts have them.
+        mounts.push(MountPoint { target: Path::new("/").join(&point.target), ..point });
+    }
+    let is_free = |path: &Path| !mounts.iter().any(|mount| path.starts_with(&mount.target));
+    let volumes =
+        config.volumes.iter().flatten().map(|(path, _)| Path::new("/").join(path)).filter(|p| is_free(p)).collect();
+    let mut termination = options.termination_message.clone();
+    if mounts.iter().any(|mount| mount.target == termination.path) {
+        termination.path.clear();
+    }
+    mounts.extend(lookup::container_mounts(&pod.dir, spec));
+    let directory = spec.working_dir.as_deref().or(config.working_dir.as_deref().map(Path::new));
+    Ok(Launch {
+        name: spec.name.clone(),
+        attempt: spec.attempt,
+        id: container_id(pod, spec),
+        command: command(config, spec, options.keeps_entrypoint)?,
+        env: environment(config, spec, &account.home),
+        working_dir: Some(directory.map_or_else(|| PathBuf::from("/"), |directory| Path::new("/").join(directory))),
+        credentials: credentials(inner, images.helper().ids(), account, spec, options)?,
+        limits: spec.limits,
+        mounts,
+        read_only_root: spec.identity.read_only_root,
+        hostname: None,
+        rewrite_binds: false,
+        termination,
+        stdio: options.stdio,
+        image: Some(ImageRoot {
+            stop_signal: config.stop_signal.as_deref().and_then(signal),
+            layers: contents.layers,
+            volumes,
+            memory_volumes,
+            is_privileged: spec.identity.privileged,
+            is_unconfined: options.is_unconfined,
+            target_container: options.target_container.clone(),
+        }),
+    })
+}
+
+/// `command` replaces the entrypoint and the arguments of the image, `args` only its arguments.
+fn command(config: &RunConfig, spec: &ContainerSpec, keeps_entrypoint: bool) -> Result<Vec<String>, RuntimeError> {
+    let keeps_entrypoint = keeps_entrypoint || spec.command.is_empty();
+    // `ENTRYPOINT [""]` removes that of the base image.
+    let entrypoint =
+        config.entrypoint.as_deref().filter(|words| keeps_entrypoint && *words != [""]).unwrap_or_default();
+    let arguments = if spec.command.is_empty() { config.cmd.as_deref().unwrap_or_default() } else { &spec.command };
+    match [entrypoint, arguments].concat() {
+        words if words.is_empty() => {
+            refuse(format!("the image {} has neither an entrypoint nor a command: set `command`", spec.image))
+        }
+        words => Ok(words),
+    }
+}
+
+fn environment(config: &RunConfig, spec: &ContainerSpec, home: &str) -> Vec<(String, String)> {
+    let of_image = config.env.iter().flatten().filter_map(|variable| variable.split_once('='));
+    let of_pod = spec.env.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    distinct_variables([("PATH", DEFAULT_PATH), ("HOME", home)].into_iter().chain(of_image).chain(of_pod))
+}
+
+fn credentials(
+    inner: &Inner,
+    ids: &IdMap,
+    account: Account,
+    spec: &ContainerSpec,
+    options: &StartOptions,
+) -> Result<Credentials, RuntimeError> {
+    if spec.identity.non_root && account.user == 0 {
+        return refuse("container has runAsNonRoot and image will run as root: set runAsUser to another user".into());
+    }
+    let (last_user, last_group) = ids.highest();
+    // Images put root into many groups, which it does not need.
+    let groups: Vec<u32> =
+        account.groups.into_iter().filter(|group| *group <= last_group || account.user != 0).collect();
+    if account.user > last_user || groups.iter().chain([&account.group]).any(|group| *group > last_group) {
+        return refuse(format!(
+            "user {} with groups {groups:?} does not exist without root, where the highest ID is {last_user}: install \
+                newuidmap and give this user a large enough range in /etc/subuid and /etc/subgid",
+            account.user
+        ));
+    }
+    let available = if *ids == IdMap::Host { inner.privileges.permitted & inner.privileges.bounding } else { u64::MAX };
+    Ok(Credentials {
+        user: Some(account.user),
+        group: Some(account.group),
+        groups: (*ids != IdMap::Single).then_some(groups),
+        capabilities: identity::container_capabilities(&spec.identity, available)?,
+        reduce_bounding_set: true,
+        no_new_privs: options.no_new_privileges,
+    })
+}
+
+/// Returns the number of a signal such as `SIGQUIT`, `3` or `SIGRTMIN+3`.
+fn signal(text: &str) -> Option<i32> {
+    let name = text.to_ascii_uppercase();
+    let name = name.strip_prefix("SIG").unwrap_or(&name);
+    let real_time = || Some(34 + i32::from(name.strip_prefix("RTMIN+")?.parse::<u8>().ok()?));
+    let named = || (1..).zip(SIGNALS).find(|(_, known)| *known == name).map(|(number, _)| number);
+    name.parse().ok().or_else(named).or_else(real_time).filter(|number| (1..=64).contains(number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stop_signals_are_read_in_all_spellings() {
+        let found = ["SIGQUIT", "int", "15", "SIGWINCH", "SIGRTMIN+3", "", "SIGFLY", "0"].map(signal);
+        assert_eq!(found, [Some(3), Some(2), Some(15), Some(28), Some(37), None, None, None]);
+    }
+}

@@ -1,0 +1,80 @@
+//! Helper processes: short runs of the shim's program, for work that needs another root directory or
+//! the user namespace of containers. `shim/tasks.rs` performs it.
+
+use super::id_map::IdMap;
+use crate::tree_removal::remove_tree;
+use serde::{Deserialize, Serialize};
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// The work of a helper process.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum HelperTask {
+    /// Unpacks the layer on standard input.
+    Unpack { into: PathBuf, diff_id: String },
+    /// Removes a directory tree.
+    Remove(PathBuf),
+    /// Gives a volume to a pod's `fsGroup`.
+    SetGroup { path: PathBuf, group: u32, is_writable: bool },
+    /// Tests whether containers can have their mounts, in a directory that does not exist yet.
+    Probe(PathBuf),
+}
+
+/// The reason why a task failed.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum HelperError {
+    /// Its input is at fault.
+    #[error("{0}")]
+    Invalid(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<io::Error> for HelperError {
+    fn from(error: io::Error) -> Self {
+        HelperError::Failed(error.to_string())
+    }
+}
+
+/// Starts helper processes.
+#[derive(Clone, Debug)]
+pub(crate) struct Helper {
+    shim: Vec<OsString>,
+    ids: IdMap,
+}
+
+impl Helper {
+    pub(crate) fn new(shim: Vec<OsString>) -> Self {
+        Helper { shim, ids: IdMap::detect() }
+    }
+
+    pub(crate) fn ids(&self) -> &IdMap {
+        &self.ids
+    }
+
+    /// Runs a task, and blocks until it has ended.
+    pub(crate) fn run(&self, task: &HelperTask, input: Option<File>) -> Result<(), HelperError> {
+        let (program, args) = self.shim.split_first().ok_or_else(|| HelperError::Failed("no shim command".into()))?;
+        let mut command = Command::new(program);
+        command.args(args).arg("task").arg(serde_json::to_string(task).map_err(io::Error::from)?);
+        let output = command.env_clear().stdin(input.map_or_else(Stdio::null, Stdio::from)).output();
+        let output = output.map_err(|error| HelperError::Failed(format!("{}: {error}", program.display())))?;
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {
+            let (status, text) = (output.status, String::from_utf8_lossy(&output.stderr));
+            Err(HelperError::Failed(format!("{} ended with {status}: {}", program.display(), text.trim())))
+        })
+    }
+
+    /// Removes a directory tree that may have files of a container's users. Succeeds if it is missing.
+    pub(crate) fn remove_tree(&self, path: &Path) -> io::Result<()> {
+        match remove_tree(path) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && self.ids != IdMap::Host => {
+                self.run(&HelperTask::Remove(path.to_owned()), None).map_err(io::Error::other)
+            }
+            other => other,
+        }
+    }
+}

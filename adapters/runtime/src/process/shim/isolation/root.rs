@@ -1,0 +1,140 @@
+//! The root file system of a container: the layers of its image, the kernel's interfaces, and its
+//! volumes. It is built by the container's first process, in a mount namespace of its own.
+
+use super::tree::{self, INERT, READ_ONLY, Tree};
+use super::{implied, kernel_mounts};
+use crate::process::id_map::is_in_user_namespace;
+use crate::process::shim::mounts::{check_target, open_source};
+use crate::process::sys::namespaces::{add_mount_attributes, unshare};
+use crate::process::wire::{Failure, ImageRoot, Launch};
+use rustix::fs::{Mode, OFlags};
+use rustix::mount::{MountAttrFlags, MountFlags, MountPropagationFlags, UnmountFlags};
+use rustix::thread::UnshareFlags;
+use std::ffi::CString;
+use std::fmt::Display;
+use std::fs;
+use std::io;
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
+use std::path::{Path, PathBuf};
+
+fn step<T, E: Display>(context: impl Display, result: Result<T, E>) -> Result<T, Failure> {
+    result.map_err(|error| Failure::Unavailable(format!("cannot mount {context}: {error}")))
+}
+
+/// Stops mounts of this namespace from reaching that of the host.
+pub(super) fn stop_propagation() -> io::Result<()> {
+    Ok(rustix::mount::mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?)
+}
+
+/// The input of a root file system.
+pub(super) struct RootPlan<'a> {
+    pub(super) launch: &'a Launch,
+    pub(super) image: &'a ImageRoot,
+    /// A missing directory, for the changes of the container.
+    pub(super) directory: &'a Path,
+    pub(super) shared_memory: &'a OwnedFd,
+    pub(super) has_own_pids: bool,
+}
+
+/// Builds the root, and makes it that of the calling process. The host's mounts are gone then.
+pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
+    let RootPlan { launch, image, .. } = plan;
+    let flags = if image.is_privileged { MountFlags::empty() } else { MountFlags::NODEV };
+    let root = step("the image", stop_propagation().and_then(|()| overlay(&image.layers, plan.directory, flags)))?;
+    for name in ["dev", "proc", "sys"] {
+        // The container could later point such a link at files of its own.
+        if rustix::fs::readlinkat(&root.0, name, Vec::new()).is_ok() {
+            return Err(Failure::Refused(format!("/{name} of the image is a symbolic link, but must be a directory")));
+        }
+    }
+    step("/proc", kernel_mounts::proc(&root, image.is_privileged, plan.has_own_pids))?;
+    step("/sys", kernel_mounts::sys(&root, image.is_privileged))?;
+    step("/dev", kernel_mounts::dev(&root, image.is_privileged, plan.shared_memory))?;
+    for path in image.volumes.iter().filter(|_| launch.read_only_root) {
+        // A mount of its own keeps a volume of the image writable.
+        let kept = root.ensure(path, true).map_err(io::Error::from);
+        step(
+            path.display(),
+            kept.and_then(|dir| tree::attach_to(tree::copy(&dir, "", MountAttrFlags::empty())?, dir)),
+        )?;
+    }
+    let mut read_only = volumes(&root, launch, image.is_privileged)?;
+    if let Some(directory) = &launch.working_dir {
+        // A failure is reported when the process enters it.
+        let _created = root.ensure(directory, true);
+    }
+    if launch.read_only_root {
+        read_only.push(step("the image", root.0.try_clone())?);
+    }
+    // Last, since mount points are created in the mounts above them.
+    for mount in read_only {
+        step("read-only", add_mount_attributes(mount.as_fd(), READ_ONLY, false))?;
+    }
+    step("the new root", pivot(&root.0))
+}
+
+/// Mounts the volumes, and returns those that must become read-only.
+fn volumes(root: &Tree, launch: &Launch, is_privileged: bool) -> Result<Vec<OwnedFd>, Failure> {
+    let attributes = if is_privileged { MountAttrFlags::empty() } else { MountAttrFlags::MOUNT_ATTR_NODEV };
+    let (mut ordered, mut read_only) = (Vec::from_iter(&launch.mounts), Vec::new());
+    ordered.sort_by_key(|mount| mount.target.components().count());
+    for mount in ordered {
+        check_target(&mount.target)?;
+        let target = mount.target.display();
+        let volume = step(&target, tree::copy(open_source(mount)?, "", attributes))?;
+        step(&target, root.attach(&volume, &mount.target))?;
+        read_only.extend(mount.read_only.then_some(volume));
+    }
+    Ok(read_only)
+}
+
+fn overlay(layers: &[PathBuf], directory: &Path, flags: MountFlags) -> io::Result<Tree> {
+    let open = |path: &Path| rustix::fs::open(path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
+    let create = |name| fs::create_dir_all(directory.join(name)).and_then(|()| Ok(open(&directory.join(name))?));
+    let (upper, work, point) = (create("changes")?, create("work")?, create("mount")?);
+    let lower = layers.iter().map(|layer| open(layer)).collect::<Result<Vec<_>, _>>()?;
+    let number = |fd: &OwnedFd| fd.as_raw_fd().to_string();
+    let lower_numbers: Vec<_> = lower.iter().chain(lower.is_empty().then_some(&point)).map(number).collect();
+    // Options end after 4096 bytes, and paths may have commas. So directories are named by descriptor.
+    std::env::set_current_dir("/proc/self/fd")?;
+    // The changes end with the container. Without `volatile`, that would flush the whole file system.
+    let mut options =
+        format!("lowerdir={},upperdir={},workdir={},volatile", lower_numbers.join(":"), number(&upper), number(&work));
+    if is_in_user_namespace() {
+        options.push_str(",userxattr");
+    }
+    let mount = directory.join("mount");
+    rustix::mount::mount("overlay", &mount, "overlay", flags, CString::new(options)?.as_c_str())?;
+    let root = Tree(open(&mount)?);
+    implied::restore(&root, layers, &lower)?;
+    Ok(root)
+}
+
+/// Makes a mount the root, and detaches all others.
+pub(super) fn pivot(root: &OwnedFd) -> io::Result<()> {
+    rustix::process::fchdir(root)?;
+    // The old root ends up on top of the new one.
+    rustix::process::pivot_root(".", ".")?;
+    rustix::mount::unmount(".", UnmountFlags::DETACH)?;
+    // Later mounts of the host would appear in volumes, and allow devices and writes.
+    rustix::mount::mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
+    std::env::set_current_dir("/")
+}
+
+/// Tests the mounts that every container needs, in a mount namespace of the calling process.
+pub(in crate::process::shim) fn probe_mounts(directory: &Path) -> io::Result<()> {
+    let explain = |what: &'static str| move |error: io::Error| io::Error::other(format!("{what}: {error}"));
+    unshare(UnshareFlags::NEWNS)
+        .and_then(|()| stop_propagation())
+        .map_err(explain("cannot create a mount namespace"))?;
+    let mounted = overlay(&[], directory, MountFlags::empty());
+    let mounted = mounted
+        .map_err(explain("cannot mount overlayfs in the data directory, which must not be on an overlay or NFS"));
+    let checked = mounted.and_then(|root| {
+        let changed = add_mount_attributes(root.0.as_fd(), INERT, false);
+        rustix::mount::unmount(directory.join("mount"), UnmountFlags::DETACH)?;
+        changed.map_err(explain("mount_setattr (Linux 5.12) is not available"))
+    });
+    let _collected_later = fs::remove_dir_all(directory);
+    checked
+}

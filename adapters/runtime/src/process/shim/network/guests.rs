@@ -1,0 +1,114 @@
+//! The shim's side of [`crate::pod_sockets`]: hands out sockets of the pod's namespace, and its device.
+
+use super::device::Device;
+use super::namespace::on_thread;
+use super::poller::{Poller, Source};
+use crate::descriptors;
+use crate::pod_sockets::{Wanted, is_same_user};
+use crate::process::id_map::is_in_user_namespace;
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
+use rustix::process::Pid;
+use std::io::{self, Read as _};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::time::{Duration, Instant};
+
+/// TCP sockets that are created at once, since entering the namespace costs more than they do.
+const SOCKET_BATCH: usize = 16;
+/// Time for which a process ID is taken to mean the same process.
+const VERIFIED_PERIOD: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Guests {
+    listener: UnixListener,
+    connections: slab::Slab<UnixStream>,
+    spare_sockets: Vec<OwnedFd>,
+    /// The last process that was found on the host, and when.
+    verified: Option<(Pid, Instant)>,
+}
+
+impl Guests {
+    pub(super) fn new(listener: UnixListener, poller: &Poller) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        poller.add(&listener, Source::Listener)?;
+        Ok(Guests { listener, connections: slab::Slab::new(), spare_sockets: Vec::new(), verified: None })
+    }
+
+    /// Accepts one connection. The next is another event, so that a flood cannot occupy the shim.
+    pub(super) fn accept(&mut self, poller: &Poller) {
+        let Ok((connection, _)) = self.listener.accept() else { return };
+        if !is_same_user(&connection) || !self.is_on_host(&connection) {
+            return;
+        }
+        let entry = self.connections.vacant_entry();
+        let source = Source::Guest(entry.key() as u32);
+        if connection.set_nonblocking(true).and_then(|()| poller.add(&connection, source)).is_ok() {
+            entry.insert(connection);
+        }
+    }
+
+    /// Returns whether a client has the root directory of the host. Containers with `hostNetwork` see
+    /// the abstract socket too, and their root is the same user.
+    fn is_on_host(&mut self, connection: &UnixStream) -> bool {
+        let Ok(peer) = rustix::net::sockopt::socket_peercred(connection) else { return false };
+        if self.verified.is_some_and(|(pid, at)| pid == peer.pid && at.elapsed() < VERIFIED_PERIOD) {
+            return true;
+        }
+        // With `hidepid`, a user namespace does not see the other processes of its user.
+        let is_on_host = root_mount(&peer.pid.as_raw_pid().to_string())
+            .map_or_else(|_| is_in_user_namespace(), |root| root_mount("self").is_ok_and(|own| own == root));
+        self.verified = is_on_host.then(|| (peer.pid, Instant::now()));
+        is_on_host
+    }
+
+    pub(super) fn respond(&mut self, id: u32, namespace: BorrowedFd<'_>, device: &Device) {
+        match self.try_respond(id as usize, namespace, device) {
+            Ok(Wanted::Device) => {}
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Ok(_) | Err(_) => drop(self.connections.try_remove(id as usize)),
+        }
+    }
+
+    fn try_respond(&mut self, id: usize, namespace: BorrowedFd<'_>, device: &Device) -> io::Result<Wanted> {
+        let (connection, mut request) = (self.connections.get_mut(id).ok_or(io::ErrorKind::NotFound)?, [0]);
+        connection.read_exact(&mut request)?;
+        let wanted = Wanted::from_byte(request[0]).ok_or(io::ErrorKind::InvalidData)?;
+        let socket = match wanted {
+            Wanted::Device => None,
+            Wanted::TcpV6 => create_sockets(namespace, AddressFamily::INET6, SocketType::STREAM, 1)?.pop(),
+            Wanted::Udp => create_sockets(namespace, AddressFamily::INET, SocketType::DGRAM, 1)?.pop(),
+            Wanted::Tcp => {
+                if self.spare_sockets.is_empty() {
+                    self.spare_sockets =
+                        create_sockets(namespace, AddressFamily::INET, SocketType::STREAM, SOCKET_BATCH)?;
+                }
+                self.spare_sockets.pop()
+            }
+        };
+        let descriptor = socket.as_ref().map_or(device.as_fd(), OwnedFd::as_fd);
+        descriptors::send(connection.as_fd(), &request, Some(descriptor)).map(|()| wanted)
+    }
+}
+
+fn create_sockets(
+    namespace: BorrowedFd<'_>,
+    family: AddressFamily,
+    kind: SocketType,
+    count: usize,
+) -> io::Result<Vec<OwnedFd>> {
+    on_thread(|| {
+        rustix::thread::move_into_link_name_space(namespace, None)?;
+        (0..count)
+            .map(|_| Ok(rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None)?))
+            .collect()
+    })
+}
+
+/// Returns the device and the directory on it that are the root of a process.
+fn root_mount(process: &str) -> io::Result<Option<[String; 2]>> {
+    let mounts = std::fs::read(format!("/proc/{process}/mountinfo"))?;
+    Ok(String::from_utf8_lossy(&mounts).lines().find_map(|line| match line.splitn(6, ' ').collect::<Vec<_>>()[..] {
+        [_, _, device, directory, "/", _] => Some([device.to_owned(), directory.to_owned()]),
+        _ => None,
+    }))
+}

@@ -1,0 +1,176 @@
+//! The network of a pod with a namespace of its own. It changes nothing on the host, and so works the
+//! same with and without root.
+//!
+//! The pod's `eth0` is a TAP `device` whose other end the shim reads:
+//!
+//! | Destination of a packet | Way |
+//! |---|---|
+//! | a container on this host | written unchanged to the device of that pod (`peers`) |
+//! | any other, by TCP | ends in a TCP stack here, and continues on a socket of the host (`tcp`) |
+//! | any other, by UDP | continues on a socket of the host (`udp`) |
+//!
+//! Services have loopback addresses on the host, so they take the same way as the internet. In the
+//! other direction, the host gets sockets that were created in the namespace (`guests`).
+
+mod device;
+mod guests;
+mod namespace;
+mod peers;
+mod poller;
+mod tcp;
+mod udp;
+
+use crate::process::record::Isolation;
+use device::{Device, Flow, MAX_FRAME_BYTES};
+use guests::Guests;
+use peers::Peers;
+use poller::{Poller, Source};
+use smoltcp::wire::{Icmpv4DstUnreachable, IpProtocol, Ipv4Packet};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::os::unix::net::UnixListener;
+use std::time::Instant;
+use steersman_domain::container_network::{LOW_PORT_OFFSET, is_container_address, seen_from_host};
+use tcp::TcpRelay;
+use udp::UdpRelay;
+
+/// Packets per turn, after which the shim attends to its other work.
+const MAX_PACKETS_PER_TURN: usize = 256;
+
+/// The network of one pod.
+pub(super) struct Network {
+    namespace: OwnedFd,
+    device: Device,
+    poller: Poller,
+    guests: Guests,
+    peers: Peers,
+    tcp: TcpRelay,
+    udp: UdpRelay,
+    lowest_service_port: u16,
+    /// Holds one packet. Its pages take memory only once they are used.
+    buffer: Vec<u8>,
+}
+
+impl std::fmt::Debug for Network {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Network").field("device", &self.device).finish_non_exhaustive()
+    }
+}
+
+impl Network {
+    /// Creates the namespace. `listener` has the name of the pod's address.
+    pub(super) fn create(ip: Ipv4Addr, isolation: &Isolation, listener: UnixListener) -> io::Result<Self> {
+        let (namespace, tap) = namespace::create(ip, &isolation.options.sysctls)?;
+        let (device, poller) = (Device::new(tap, ip), Poller::new()?);
+        poller.add(&device, Source::Device)?;
+        Ok(Network {
+            guests: Guests::new(listener, &poller)?,
+            peers: Peers::default(),
+            tcp: TcpRelay::new(&device),
+            udp: UdpRelay::default(),
+            lowest_service_port: isolation.lowest_service_port,
+            buffer: vec![0; MAX_FRAME_BYTES],
+            namespace,
+            device,
+            poller,
+        })
+    }
+
+    pub(super) fn namespace(&self) -> BorrowedFd<'_> {
+        self.namespace.as_fd()
+    }
+
+    /// Returns a descriptor that is readable when [`handle_events`](Self::handle_events) has work.
+    pub(super) fn events(&self) -> BorrowedFd<'_> {
+        self.poller.as_fd()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.tcp.next_deadline().into_iter().chain(self.udp.next_deadline()).min()
+    }
+
+    pub(super) fn run_due_actions(&mut self, now: Instant) {
+        self.tcp.run_timers(&self.device, now);
+        self.udp.expire(now);
+    }
+
+    pub(super) fn handle_events(&mut self) {
+        for (source, flags) in self.poller.ready() {
+            match source {
+                Source::Device => self.forward_packets(),
+                Source::Listener => self.guests.accept(&self.poller),
+                Source::Guest(id) => self.guests.respond(id, self.namespace.as_fd(), &self.device),
+                Source::Peer(ip) => self.peers.receive(ip, &self.device),
+                Source::Tcp(id) => self.tcp.socket_ready(id, flags, &self.device),
+                Source::Udp(id) => self.udp.socket_ready(id, &self.device, &mut self.buffer),
+            }
+        }
+    }
+
+    fn forward_packets(&mut self) {
+        for _ in 0..MAX_PACKETS_PER_TURN {
+            let Ok(received) = self.device.receive(&mut self.buffer) else { return };
+            let Some(packet) = received else { continue };
+            if is_container_address(packet.dst_addr()) {
+                self.peers.forward(&packet, &self.device, &self.poller);
+                continue;
+            }
+            let destination = |flow: Flow| destination_on_host(flow.remote, self.lowest_service_port);
+            match (packet.next_header(), Flow::of(&packet).filter(|flow| !is_metadata_service(flow.remote))) {
+                (IpProtocol::Tcp, Some(flow)) => {
+                    self.tcp.forward(flow, destination(flow), &packet, &self.device, &self.poller)
+                }
+                (IpProtocol::Udp, Some(flow)) => {
+                    self.udp.forward(flow, destination(flow), &packet, &self.device, &self.poller)
+                }
+                _ if is_error(&packet) => {}
+                _ => self.device.reject(&packet, Icmpv4DstUnreachable::CommProhibited),
+            }
+        }
+    }
+}
+
+/// Returns whether a packet is an ICMP message other than an echo request. Errors get no response.
+fn is_error(packet: &Ipv4Packet<&[u8]>) -> bool {
+    packet.next_header() == IpProtocol::Icmp && packet.payload().first() != Some(&8)
+}
+
+/// Returns whether an address is that of a cloud's metadata service, which has the credentials of the
+/// host. It could not tell the pod from the host. Some clouds have their DNS server there.
+fn is_metadata_service(remote: SocketAddrV4) -> bool {
+    remote.ip().octets() == [169, 254, 169, 254] && remote.port() != 53
+}
+
+/// Returns the address on the host for one that the pod connects to.
+fn destination_on_host(remote: SocketAddrV4, lowest_service_port: u16) -> SocketAddrV4 {
+    // The addresses of Services, and those that stand for pods on other hosts.
+    let is_proxied = matches!(remote.ip().octets(), [127, 64..=71 | 96..=127, ..]);
+    let offset = if is_proxied && remote.port() < lowest_service_port { LOW_PORT_OFFSET } else { 0 };
+    SocketAddrV4::new(seen_from_host(*remote.ip()), remote.port().saturating_add(offset))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_dns_passes_to_the_metadata_address() {
+        let refused = ["169.254.169.254:80", "169.254.169.254:53", "169.254.1.1:80"]
+            .map(|to| is_metadata_service(to.parse().unwrap()));
+        assert_eq!(refused, [true, false, false]);
+    }
+
+    #[test]
+    fn only_low_ports_of_the_proxy_are_moved() {
+        for (inside, lowest, outside) in [
+            ("127.64.0.10:53", 1024, "127.64.0.10:10053"),
+            ("127.64.0.10:53", 0, "127.64.0.10:53"),
+            ("127.64.0.5:8080", 1024, "127.64.0.5:8080"),
+            ("127.72.0.5:80", 1024, "127.72.0.5:80"),
+            ("169.254.1.1:80", 1024, "127.0.0.1:80"),
+        ] {
+            assert_eq!(destination_on_host(inside.parse().unwrap(), lowest).to_string(), outside);
+        }
+    }
+}

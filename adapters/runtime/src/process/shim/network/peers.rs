@@ -1,0 +1,68 @@
+//! Packets to other containers of this host. They are written to the device of their pod, so both
+//! ends see the true addresses, and every protocol works.
+
+use super::device::Device;
+use super::poller::{Poller, Source};
+use crate::descriptors;
+use crate::pod_sockets::{self, Wanted};
+use smoltcp::wire::{Icmpv4DstUnreachable, Ipv4Packet};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+
+/// Bytes that wait for the device of one pod. Later packets are lost.
+const MAX_WAITING_BYTES: usize = 128 * 1024;
+
+#[derive(Debug)]
+struct Peer {
+    /// Closes when the pod ends. Its address may then go to another one.
+    shim: UnixStream,
+    device: Option<Device>,
+    waiting: Vec<Vec<u8>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Peers(BTreeMap<Ipv4Addr, Peer>);
+
+impl Peers {
+    pub(super) fn forward(&mut self, packet: &Ipv4Packet<&[u8]>, own: &Device, poller: &Poller) {
+        let (ip, bytes): (_, &[u8]) = (packet.dst_addr(), packet.as_ref());
+        let peer = match self.0.entry(ip) {
+            Entry::Occupied(peer) => peer.into_mut(),
+            // Two shims may need each other's device at once, so neither waits for the response.
+            Entry::Vacant(entry) => match pod_sockets::request(ip, Wanted::Device) {
+                Ok(shim) if poller.add(&shim, Source::Peer(ip)).is_ok() => {
+                    entry.insert(Peer { shim, device: None, waiting: Vec::new() })
+                }
+                Ok(_) | Err(_) => return own.reject(packet, Icmpv4DstUnreachable::HostUnreachable),
+            },
+        };
+        match &peer.device {
+            Some(device) => device.send(bytes),
+            None if peer.waiting.iter().map(Vec::len).sum::<usize>() < MAX_WAITING_BYTES => {
+                peer.waiting.push(bytes.to_vec())
+            }
+            None => {}
+        }
+    }
+
+    /// Handles the response of a pod's shim, or its end.
+    pub(super) fn receive(&mut self, ip: Ipv4Addr, own: &Device) {
+        let Some(peer) = self.0.get_mut(&ip) else { return };
+        match descriptors::receive(peer.shim.as_fd(), &mut [0]) {
+            Ok((_, Some(tap))) => {
+                let device = peer.device.insert(Device::new(tap, ip));
+                std::mem::take(&mut peer.waiting).iter().for_each(|packet| device.send(packet));
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Ok((_, None)) | Err(_) => {
+                for packet in self.0.remove(&ip).into_iter().flat_map(|peer| peer.waiting) {
+                    own.reject(&Ipv4Packet::new_unchecked(&packet), Icmpv4DstUnreachable::HostUnreachable);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! The work of helper processes.
+
+use super::isolation::probe_mounts;
+use crate::image::unpack::unpack;
+use crate::process::fs_group;
+use crate::process::helper::{HelperError, HelperTask};
+use crate::process::id_map::{IdMap, is_in_user_namespace};
+use crate::tree_removal::remove_tree;
+use std::ffi::OsStr;
+use std::io;
+
+/// Performs a task in JSON, and prints its result in JSON.
+pub(super) fn run(task: &OsStr) -> io::Result<()> {
+    let result = perform(serde_json::from_slice(task.as_encoded_bytes())?);
+    serde_json::to_writer(io::stdout(), &result)?;
+    io::Write::flush(&mut io::stdout())
+}
+
+fn perform(task: HelperTask) -> Result<(), HelperError> {
+    IdMap::detect().enter()?;
+    match task {
+        HelperTask::Unpack { into, diff_id } => {
+            let attribute = if is_in_user_namespace() { "user.overlay.opaque" } else { "trusted.overlay.opaque" };
+            unpack(io::stdin().lock(), &into, &diff_id, attribute).map_err(|error| match error.kind() {
+                io::ErrorKind::StorageFull
+                | io::ErrorKind::QuotaExceeded
+                | io::ErrorKind::ReadOnlyFilesystem
+                | io::ErrorKind::PermissionDenied
+                | io::ErrorKind::Unsupported => error.into(),
+                _ => HelperError::Invalid(error.to_string()),
+            })
+        }
+        HelperTask::Remove(path) => Ok(remove_tree(&path)?),
+        HelperTask::SetGroup { path, group, is_writable } => Ok(fs_group::apply(&path, group, is_writable)?),
+        HelperTask::Probe(directory) => Ok(probe_mounts(&directory)?),
+    }
+}

@@ -1,0 +1,81 @@
+//! Namespaces, mounts and network devices of containers.
+#![allow(unsafe_code)]
+
+use super::exec::Fork;
+use rustix::mount::MountAttrFlags;
+use rustix::thread::UnshareFlags;
+use std::io;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
+
+fn check(result: libc::c_long) -> io::Result<libc::c_long> {
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
+}
+
+/// Moves the calling thread to new namespaces.
+pub(in crate::process) fn unshare(flags: UnshareFlags) -> io::Result<()> {
+    // SAFETY: only unsharing the table of descriptors could invalidate those of other threads.
+    Ok(unsafe { rustix::thread::unshare_unsafe(flags - UnshareFlags::FILES) }?)
+}
+
+/// Forks a process that has the same parent as the caller. Call it only in the child of a
+/// [`fork`](super::exec::fork), which has one thread.
+pub(in crate::process) fn fork_sibling() -> io::Result<Fork> {
+    let flags = libc::c_long::from(libc::CLONE_PARENT | libc::SIGCHLD);
+    // SAFETY: without a stack and shared memory this is a fork, and no other thread holds a lock.
+    // The C library keeps the old thread ID, which only matters for locks between threads.
+    Ok(match check(unsafe { libc::syscall(libc::SYS_clone, flags, 0_usize, 0_usize, 0_usize, 0_usize) })? {
+        0 => Fork::Child,
+        child => Fork::Parent { child: child as u32 },
+    })
+}
+
+/// Closes all descriptors from 3 on but one. The caller must leave the process by exec or
+/// [`exit_now`](super::exec::exit_now), and neither use nor drop their owners before.
+pub(in crate::process) fn close_all_but(kept: BorrowedFd<'_>) -> io::Result<()> {
+    let kept = kept.as_raw_fd().cast_unsigned();
+    for (first, last) in [(3, kept.saturating_sub(1)), (kept + 1, u32::MAX)].into_iter().filter(|(a, b)| a <= b) {
+        // SAFETY: the owners of the descriptors are never used again.
+        check(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0_u32) })?;
+    }
+    Ok(())
+}
+
+/// Adds attributes to a mount, and with `is_recursive` to those below it. Needs Linux 5.12.
+pub(in crate::process) fn add_mount_attributes(
+    mount: BorrowedFd<'_>,
+    attributes: MountAttrFlags,
+    is_recursive: bool,
+) -> io::Result<()> {
+    // `struct mount_attr`: attributes to set and to clear, propagation, and a user namespace.
+    let request: [u64; 4] = [attributes.bits().into(), 0, 0, 0];
+    let flags = libc::AT_EMPTY_PATH | if is_recursive { libc::AT_RECURSIVE } else { 0 };
+    let (fd, size) = (mount.as_raw_fd(), size_of_val(&request));
+    // SAFETY: the kernel only reads the path and the structure, whose size it is given.
+    check(unsafe { libc::syscall(libc::SYS_mount_setattr, fd, c"".as_ptr(), flags, request.as_ptr(), size) }).map(drop)
+}
+
+/// Turns a descriptor of `/dev/net/tun` into a new Ethernet device, which lasts until it is closed.
+pub(in crate::process) fn create_tap(tun: BorrowedFd<'_>, name: &str) -> io::Result<()> {
+    // SAFETY: zeros are a valid `ifreq`, and the name leaves the last of them. The kernel reads and
+    // writes only that structure.
+    unsafe {
+        let mut request: libc::ifreq = std::mem::zeroed();
+        for (to, from) in request.ifr_name[..libc::IFNAMSIZ - 1].iter_mut().zip(name.bytes()) {
+            *to = from as libc::c_char;
+        }
+        request.ifr_ifru.ifru_flags = (libc::IFF_TAP | libc::IFF_NO_PI) as libc::c_short;
+        check(libc::ioctl(tun.as_raw_fd(), libc::TUNSETIFF, &raw mut request).into()).map(drop)
+    }
+}
+
+/// Installs a seccomp filter in the calling process and all its descendants. Needs no_new_privs or
+/// CAP_SYS_ADMIN.
+pub(in crate::process) fn install_filter(program: &mut [libc::sock_filter]) -> io::Result<()> {
+    let length = u16::try_from(program.len()).map_err(io::Error::other)?;
+    let filter = libc::sock_fprog { len: length, filter: program.as_mut_ptr() };
+    // Without the flag, older kernels slow the process down against speculative store bypass.
+    let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+    // SAFETY: the program outlives the call, which copies it.
+    check(unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const filter) })
+        .map(drop)
+}
