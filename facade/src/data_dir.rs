@@ -9,6 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use steersman_domain::container_network::process_subnet;
 use steersman_runtime::AddressRange;
 
 /// Number of clusters per host: the number of address blocks.
@@ -174,7 +175,7 @@ fn reserve(block: u16) -> Option<UnixListener> {
 
 /// Returns the block of a pod address.
 fn block_of(pod: Ipv4Addr) -> Option<u16> {
-    let [net, second, third, _] = pod.octets();
+    let [net, second, third, _] = process_subnet(pod).unwrap_or(pod).octets();
     let node = u16::from_be_bytes([second.checked_sub(72)?, third]);
     (net == 127 && second < 80).then_some(node / MAX_LOCAL_NODES)
 }

@@ -125,12 +125,13 @@ pub use steersman_application::controllers::cluster::housekeeping::Retention;
 pub use steersman_application::healing::RecoveryRules;
 pub use steersman_application::scheduling::Rebalancing;
 pub use steersman_application::snapshot::Snapshot;
+pub use steersman_runtime::{ImageSettings, LocalImages, RegistryMirror};
 #[doc(hidden)]
 pub use steersman_store::write_whole;
 pub use steersman_store::{KeyError, KeyRing, SavedObject, StateFile, StateFileError};
 
 /// Turns this process into a shim if it was started as one. Call it first in `main` of any program
-/// whose clusters run process pods.
+/// whose clusters run processes or containers.
 ///
 /// Pods are supervised by shims: small processes of this same program, which outlive it. In any
 /// other process the call does nothing.

@@ -18,6 +18,7 @@ use steersman_domain::ports::Store;
 #[cfg(feature = "raft")]
 use steersman_http::JoinToken;
 use steersman_http::{AuditLog, TokenTable};
+use steersman_runtime::ImageSettings;
 
 /// Configures and starts a [`Cluster`](super::Cluster).
 #[derive(Clone, Debug)]
@@ -46,6 +47,7 @@ pub struct ClusterBuilder {
     pub(super) autoscaling: Autoscaling,
     pub(super) metrics: Metrics,
     pub(super) runtimes: Option<Vec<Str>>,
+    pub(super) images: ImageSettings,
     pub(super) healing: Healing,
     pub(super) rebalancing: Option<Rebalancing>,
     pub(super) retention: Retention,
@@ -91,6 +93,7 @@ impl ClusterBuilder {
             autoscaling: Autoscaling::default(),
             metrics: Metrics::default(),
             runtimes: None,
+            images: ImageSettings::default(),
             healing: Healing::default(),
             rebalancing: None,
             retention: Retention::default(),
@@ -264,20 +267,26 @@ impl ClusterBuilder {
     }
 
     /// Sets the runtime of pods with neither a `runtimeClassName` nor an image, if it differs from
-    /// the default runtime. Clients that create a pod with an image in the default runtime get a
-    /// warning that images do not run yet.
+    /// the default runtime.
     #[must_use]
     pub fn imageless_runtime(mut self, handler: &str) -> Self {
         self.imageless_runtime = Some(handler.into());
         self
     }
 
-    /// Limits the runtimes of the nodes in this process to these, out of `process` and `task`. By
-    /// default all that the nodes support. Pods of other runtimes stay pending until a node that
+    /// Limits the runtimes of the nodes in this process to these, out of `container`, `process` and
+    /// `task`. By default all that the nodes support. Pods of other runtimes stay pending until a node that
     /// offers them joins.
     #[must_use]
     pub fn runtimes(mut self, handlers: &[&str]) -> Self {
         self.runtimes = Some(handlers.iter().map(|handler| Str::from(*handler)).collect());
+        self
+    }
+
+    /// Sets how the nodes in this process reach registries, and where they keep images.
+    #[must_use]
+    pub fn images(mut self, settings: ImageSettings) -> Self {
+        self.images = settings;
         self
     }
 

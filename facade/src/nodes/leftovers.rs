@@ -2,6 +2,7 @@
 //! has ended.
 
 use crate::data_dir::{DataDir, DataDirError};
+use crate::nodes::local::CONTAINERS_DIR;
 use std::ffi::OsString;
 use std::fs;
 use std::io;
@@ -111,7 +112,12 @@ impl Leftovers {
             agents = Some((local, running));
         }
         let mut pods = Vec::new();
-        for node in nodes.into_iter().filter(|node| node.join("pods").is_dir()) {
+        // Containers are only stopped here, which works as for processes.
+        for node in nodes
+            .into_iter()
+            .flat_map(|node| [node.join(CONTAINERS_DIR), node])
+            .filter(|node| node.join("pods").is_dir())
+        {
             pods.extend(running_pods(node, shim.clone()).await?);
         }
         Ok(Leftovers { pods, agents, _data_dir: locked })

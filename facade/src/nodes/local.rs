@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::Client;
+use steersman_domain::container_network::container_subnet;
 use steersman_domain::ledger::Resources;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Entropy, Messenger, Runtime, VolumeDirectories};
@@ -25,13 +26,16 @@ use steersman_driver::node_agent::{
 use steersman_runtime::AddressRange;
 use steersman_runtime::proxy::Proxy;
 use steersman_runtime::task::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
-use steersman_runtime::{Directories, OpenError, ProcessConfig, ProcessRuntime};
+use steersman_runtime::{Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessRuntime};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 /// Maximum number of processes and threads per container: far more than programs need, and far less
 /// than would stall a machine.
 const MAX_PIDS: i64 = 4096;
+
+/// The directory of a node's containers, within that of its processes.
+pub(super) const CONTAINERS_DIR: &str = "containers";
 
 /// Delay before an agent that panicked is restarted. It doubles each time.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -64,6 +68,7 @@ pub(crate) struct NodePorts {
     pub(crate) metrics: Metrics,
     /// Runtimes that the nodes may offer. `None`: all that they support.
     pub(crate) runtimes: Option<Vec<Str>>,
+    pub(crate) images: ImageSettings,
     /// Maximum number of pods per node. `None`: 110, as in Kubernetes.
     pub(crate) max_pods: Option<u16>,
     /// Name by which pods run this program. `None`: its file name.
@@ -151,7 +156,7 @@ impl RunningNode {
 }
 
 impl NodePorts {
-    /// Starts a node with the process runtime, and with the function runtime if there are
+    /// Starts a node with processes and containers, and with the function runtime if there are
     /// functions.
     pub(crate) async fn process_node(
         &self,
@@ -174,12 +179,15 @@ impl NodePorts {
         }
         let (volumes, scratch) = (config.data_dir.join("volumes"), config.data_dir.join("functions"));
         let mailboxes = config.data_dir.join("mailboxes");
+        let containers = self.containers(data_dir, &config).await?;
         let processes: Option<Arc<dyn Runtime>> = match self.offers("process") {
             true => Some(self.mailboxes.wrap(ProcessRuntime::open(config).await?, mailboxes)),
             false => None,
         };
         let directories = Directories::open(&volumes);
         let directories = directories.map_err(|source| OpenError::Directory { path: volumes, source })?;
+        let directories =
+            containers.iter().fold(directories, |directories, (_, images)| directories.for_containers(images));
         let functions = self.functions(&share.name, addresses.functions(share.index), Some(scratch));
         let others: Vec<_> = functions.into_iter().chain(self.simulated(&share)).collect();
         let mut agent = self.machine_config(share, data_dir);
@@ -188,8 +196,25 @@ impl NodePorts {
             Some((proxy, _)) => Arc::new(ProxyDrain(proxy.clone())),
             None => Arc::new(NoTraffic),
         };
-        let runtimes = processes.into_iter().chain(others).collect();
+        let runtimes = processes.into_iter().chain(containers.map(|(runtime, _)| runtime)).chain(others).collect();
         Ok(self.start(agent, NodeRuntimes { runtimes, traffic, directories: Some(Arc::new(directories)) }, stop))
+    }
+
+    /// Returns the container runtime of a node and its images, if it offers one.
+    async fn containers(
+        &self,
+        data_dir: &Path,
+        processes: &ProcessConfig,
+    ) -> Result<Option<(Arc<dyn Runtime>, LocalImages)>, OpenError> {
+        if !self.offers("container") {
+            return Ok(None);
+        }
+        let images = LocalImages::open(data_dir, self.images.clone(), processes.shim.clone());
+        let path = self.images.directory.as_deref().unwrap_or(data_dir).to_owned();
+        let images = images.map_err(|source| OpenError::Directory { path, source })?;
+        let (data_dir, pod_subnet) = (processes.data_dir.join(CONTAINERS_DIR), container_subnet(processes.pod_subnet));
+        let config = ProcessConfig { data_dir, pod_subnet, ..processes.clone() };
+        Ok(Some((Arc::new(ProcessRuntime::open_for_containers(config, images.clone()).await?), images)))
     }
 
     /// Starts a node that runs only functions. It needs nothing from the machine but threads.

@@ -27,7 +27,7 @@ use steersman_driver::node_agent::Stop;
 use steersman_http::auth::pki::{Identity, PkiError, fingerprint, validity, write_private};
 use steersman_http::tunnel::TunnelKeys;
 use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig, join_cluster, keep_renewed};
-use steersman_runtime::{OpenError, ProcessMetrics};
+use steersman_runtime::{ImageSettings, OpenError, ProcessMetrics};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -78,6 +78,10 @@ pub struct NodeSettings {
     /// Declared resources and labels of the node, which replace those of the machine. Its name is
     /// ignored. The node also runs pods of the runtime `simulated`.
     pub declared: Option<SimulatedNode>,
+    /// Runtimes to offer, out of `container` and `process`. `None`: both.
+    pub runtimes: Option<Vec<String>>,
+    /// Access to registries, and the place of images.
+    pub images: ImageSettings,
 }
 
 /// The reason why a node did not join. Nothing is left running.
@@ -241,7 +245,8 @@ impl JoinedNode {
             default_runtime: "process".into(),
             usage_window: options.usage_window,
             metrics: options.metrics,
-            runtimes: None,
+            runtimes: settings.runtimes.map(|handlers| handlers.into_iter().map(Str::from).collect()),
+            images: settings.images,
             max_pods: settings.max_pods,
             program_name: settings.program_name.map(Str::from),
             api_server: host_and_port(&options.server),

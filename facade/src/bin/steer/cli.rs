@@ -1,7 +1,7 @@
 //! The command line.
 
 use crate::commands::{
-    apply, backup, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, past, port_forward,
+    apply, backup, cluster, delete, describe, events, exec, get, image, kubeconfig, logs, message, past, port_forward,
     rollout, scale, secrets, state, token, top, version, why,
 };
 use crate::envtest::assets;
@@ -84,6 +84,9 @@ pub(crate) enum Command {
     /// Save, list and prune backups, and restore the cluster from one
     #[command(subcommand)]
     Backup(Box<backup::Backup>),
+    /// Pull, list, load, save and remove the container images of this machine
+    #[command(subcommand)]
+    Image(Box<image::ImageCommand>),
     /// Manage the encryption of Secrets
     #[command(subcommand)]
     Secrets(secrets::Secrets),
@@ -287,7 +290,7 @@ mod tests {
                 // The node substitutes variables in the same way before it starts the program.
                 let line: Vec<_> = line.map(|word| word.replace("$(SHOP_API_SERVICE_HOST)", "127.0.0.1")).collect();
                 let line: Vec<_> = line.iter().map(|word| word.replace("$(SHOP_API_SERVICE_PORT)", "8080")).collect();
-                if line[0] == "steer" {
+                if line.first().is_some_and(|program| program == "steer") {
                     workloads += 1;
                     let read = Cli::try_parse_from(&line);
                     assert!(read.is_ok(), "{}: {line:?}: {}", document.origin, read.expect_err("refused"));

@@ -8,6 +8,7 @@ pub(crate) mod describe;
 pub(crate) mod events;
 pub(crate) mod exec;
 pub(crate) mod get;
+pub(crate) mod image;
 pub(crate) mod kubeconfig;
 pub(crate) mod logs;
 pub(crate) mod message;

@@ -24,7 +24,7 @@ mod table;
 use clap::CommandFactory as _;
 use cli::{Cli, Command};
 use commands::{
-    apply, backup, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, past, port_forward,
+    apply, backup, cluster, delete, describe, events, exec, get, image, kubeconfig, logs, message, past, port_forward,
     rollout, scale, secrets, state, token, top, version, why,
 };
 use server::{agent, down, test_cluster, up};
@@ -138,6 +138,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Cluster(args) => run_client(cluster::run(args)),
         Command::State(args) => return run_client(state::run(*args)),
         Command::Backup(args) => run_client(backup::run(*args)),
+        Command::Image(args) => run_client(image::run(*args)),
         Command::Secrets(args) => run_client(secrets::run(args)),
         Command::Demo(demo) => demo::run(demo),
         Command::Kubeconfig(options) => kubeconfig::run(&options),

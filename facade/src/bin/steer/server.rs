@@ -3,6 +3,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod down;
+pub(crate) mod image_flags;
 pub(crate) mod notify;
 pub(crate) mod parent;
 pub(crate) mod settings;

@@ -292,12 +292,20 @@ fn config_argument(args: &[OsString]) -> Option<OsString> {
 /// # Errors
 /// When the file cannot be read.
 pub(crate) fn setting(key: &str) -> anyhow::Result<Option<String>> {
+    Ok(setting_values(key)?.into_iter().next())
+}
+
+/// Returns all values of a setting that may be repeated.
+///
+/// # Errors
+/// As [`setting`].
+pub(crate) fn setting_values(key: &str) -> anyhow::Result<Vec<String>> {
     if let Some(text) = std::env::var(variable(key)).ok().filter(|text| !text.is_empty()) {
-        return Ok(Some(text));
+        return Ok(vec![text]);
     }
     let entries = file::find(std::env::var_os(variable(CONFIG_FLAG)))?.map(|file| file.entries).unwrap_or_default();
     let named = entries.into_iter().find(|entry| !entry.for_agent && entry.key == key);
-    Ok(named.and_then(|entry| entry.values.into_iter().next()))
+    Ok(named.map(|entry| entry.values).unwrap_or_default())
 }
 
 /// Parses the command line, with settings from the environment and the settings file.

@@ -1,6 +1,7 @@
 //! `steer agent`: a node that joins a cluster.
 
 use crate::out;
+use crate::server::image_flags::ImageFlags;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, PROGRAM, metrics, seconds};
 use crate::server::stop::PodShutdown;
 use crate::server::{notify, stop};
@@ -10,7 +11,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman::http::JoinToken;
-use steersman::{JoinedNode, NodeOptions, NodeSettings};
+use steersman::{ImageSettings, JoinedNode, NodeOptions, NodeSettings};
 
 /// The arguments of `agent`.
 #[derive(Args)]
@@ -52,6 +53,13 @@ pub(crate) struct Agent {
     /// Maximum number of pods on this node
     #[arg(long, value_name = "N", default_value_t = MAX_PODS, value_parser = clap::value_parser!(u16).range(1..=254))]
     max_pods: u16,
+    /// Runtimes of this node, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values = ["container", "process"],
+          value_parser = ["container", "process"])]
+    // Not `runtimes`: agents have always ignored the variable of that setting of `up`.
+    node_runtimes: Vec<String>,
+    #[command(flatten)]
+    images: ImageFlags,
 }
 
 impl std::fmt::Debug for Agent {
@@ -85,6 +93,8 @@ pub(crate) struct AgentOptions {
     /// One of [`METRICS_SOURCES`].
     pub(crate) metrics_source: String,
     pub(crate) max_pods: u16,
+    pub(crate) runtimes: Vec<String>,
+    pub(crate) images: ImageSettings,
     /// Fate of the pods when the agent stops.
     pub(crate) pods: PodShutdown,
 }
@@ -143,6 +153,8 @@ impl Agent {
             metrics_source,
             machine_parts,
             max_pods,
+            runtimes: self.node_runtimes,
+            images: self.images.settings()?,
             pods,
         })
     }
@@ -170,6 +182,7 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
     };
     let mut settings = NodeSettings::default();
     settings.max_pods = Some(options.max_pods);
+    (settings.runtimes, settings.images) = (Some(options.runtimes), options.images);
     settings.program_name = Some(PROGRAM.to_owned());
     stop::block_on(async move |mut stop| {
         let joined = tokio::select! {

@@ -51,8 +51,7 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
     /// Runtime of pods without `runtimeClassName`. `process` runs their commands on this host,
-    /// whatever the image. Default: pods without an image run as processes, others need a node that
-    /// runs containers
+    /// whatever the image. Default: pods without an image run as processes, others as containers
     #[arg(long, value_name = "NAME", value_parser = ["task", "process", "container", "simulated"])]
     default_runtime: Option<String>,
     /// Seconds between two evaluations of each autoscaler

@@ -8,6 +8,7 @@ mod state;
 
 use crate::client::{Api, ClientFlags};
 use crate::commands::apply;
+use crate::server::image_flags::{self, ImageFlags};
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, Serve, ServeOptions, metrics};
 use crate::server::stop::PodShutdown;
 use crate::server::{notify, stop};
@@ -18,7 +19,7 @@ use follow::{FollowOptions, Source};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
-use steersman::{Cluster, Leftovers, Provisioner, RecoveryRules};
+use steersman::{Cluster, ImageSettings, Leftovers, Provisioner, RecoveryRules};
 
 /// The arguments of `up`.
 #[derive(Debug, Args)]
@@ -56,8 +57,8 @@ pub(crate) struct Up {
     #[arg(long)]
     detach: bool,
     /// Runtimes of these nodes, separated by commas
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values = ["process", "task"],
-          value_parser = ["process", "task"])]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values = ["container", "process", "task"],
+          value_parser = ["container", "process", "task"])]
     runtimes: Vec<String>,
     /// Source of pod usage metrics
     #[arg(long, value_name = "SOURCE", default_value = "runtimes", value_parser = METRICS_SOURCES)]
@@ -72,6 +73,8 @@ pub(crate) struct Up {
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
     #[command(flatten)]
+    images: ImageFlags,
+    #[command(flatten)]
     serve: Serve,
 }
 
@@ -84,8 +87,9 @@ pub(crate) struct UpOptions {
     /// Number of nodes in this process, and in their own processes; 0 to 32 in total.
     pub(crate) nodes: (u16, u16),
     pub(crate) node_restarts: u32,
-    /// Runtimes of the nodes: `process`, `task` or both.
+    /// Runtimes of the nodes, out of `container`, `process` and `task`.
     pub(crate) runtimes: Vec<String>,
+    pub(crate) images: ImageSettings,
     /// One of [`METRICS_SOURCES`].
     pub(crate) metrics_source: String,
     /// Number of simulated nodes, 0 to 10,000.
@@ -126,8 +130,11 @@ impl Up {
             ..
         } = self;
         let (tunnel_port, max_pods, serve) = (self.tunnel_port, self.max_pods, self.serve.options()?);
-        // Nodes in separate processes only support the `process` runtime.
-        let use_processes = provisioner == "processes" && runtimes.iter().any(|runtime| runtime == "process");
+        // All nodes share one store, so that an image is pulled or loaded once.
+        let mut images = self.images.settings()?;
+        images.directory.get_or_insert_with(|| serve.data_dir.join("images"));
+        // Nodes in separate processes do not run functions.
+        let use_processes = provisioner == "processes" && runtimes.iter().any(|runtime| runtime != "task");
         let in_process = if use_processes { nodes.min(1) } else { nodes };
         let nodes = (in_process, nodes - in_process);
         Ok(UpOptions {
@@ -136,6 +143,7 @@ impl Up {
             nodes,
             node_restarts,
             runtimes,
+            images,
             metrics_source,
             simulated_nodes,
             max_pods,
@@ -170,12 +178,16 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let source = options.metrics_source.as_str();
     let max_pods = options.max_pods.to_string();
-    let flags = ["--metrics-source", source, "--max-pods", &max_pods].map(OsString::from);
+    let runtimes: Vec<&str> = options.runtimes.iter().map(String::as_str).filter(|name| *name != "task").collect();
+    let flags = ["--metrics-source", source, "--max-pods", &max_pods, "--node-runtimes", &runtimes.join(",")]
+        .map(OsString::from);
+    let flags = flags.into_iter().chain(image_flags::to_flags(&options.images));
     let agent = [program.into(), "agent".into()].into_iter().chain(flags).collect::<Vec<OsString>>();
     stop::block_on(async move |mut stop| {
         let (in_process, provisioned) = options.nodes;
         let builder = builder
             .max_pods(options.max_pods)
+            .images(options.images.clone())
             .nodes(in_process)
             .provisioned_nodes(provisioned, Provisioner::Processes(agent));
         let builder = builder.simulated_nodes(options.simulated_nodes);

@@ -6,6 +6,7 @@ use crate::files::Document;
 use crate::out::{self, Colour};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use steersman_application::pod::PULL_PROGRESS;
 
 /// A workload without an owner.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -166,7 +167,10 @@ impl Progress {
             let line = format!("{:width$}  {}", display_name(key), self.status_text(key, state));
             // A wrapped line would make the line count wrong.
             let line: String = out::escaped(&line).chars().take(screen.columns.saturating_sub(1)).collect();
-            let paint = match (state.failed || self.problem_of(key).is_some(), state.waiting_for.is_empty()) {
+            let paint = match (
+                state.failed || self.problem_of(key).is_some_and(|text| !text.starts_with(PULL_PROGRESS)),
+                state.waiting_for.is_empty(),
+            ) {
                 (_, true) => Colour::Green,
                 (true, false) => Colour::Red,
                 (false, false) => Colour::Yellow,

@@ -3,14 +3,16 @@
 use crate::commands::rollout::Progress as Rollout;
 use serde_json::Value;
 use steersman::domain::{Condition, Pod, PodPhase};
+use steersman_application::pod::PULL_PROGRESS;
 
 /// Container states to report immediately, besides `Pending` and `Running`.
-const PROBLEM_REASONS: [&str; 8] = [
+const PROBLEM_REASONS: [&str; 9] = [
     "CrashLoopBackOff",
     "RunContainerError",
     "CreateContainerError",
     "CreateContainerConfigError",
     "ErrImagePull",
+    "ErrImageNeverPull",
     "ImagePullBackOff",
     "InvalidImageName",
     "OOMKilled",
@@ -159,8 +161,13 @@ fn pod(object: &Value) -> State {
     State { desired: 1, updated: 1, ready: i64::from(ready), waiting_for, failed }
 }
 
-/// Returns the problem of a pod: a container that does not start or keeps exiting, or no suitable
-/// node.
+/// Returns whether the waiting state of a container has the progress of a pull.
+fn is_pulling(reason: &str, message: &str) -> bool {
+    reason == "ContainerCreating" && message.starts_with(PULL_PROGRESS)
+}
+
+/// Returns the problem of a pod: a container that waits for its image, does not start or keeps
+/// exiting, or no suitable node.
 pub(super) fn problem(pod: &Value) -> Option<String> {
     let status = &pod["status"];
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
@@ -171,9 +178,12 @@ pub(super) fn problem(pod: &Value) -> Option<String> {
     for list in ["initContainerStatuses", "containerStatuses"] {
         for container in status[list].as_array().into_iter().flatten() {
             for state in [&container["state"]["waiting"], &container["state"]["terminated"]] {
-                let reason = state["reason"].as_str().unwrap_or_default();
+                let [reason, message] = ["reason", "message"].map(|field| state[field].as_str().unwrap_or_default());
                 if PROBLEM_REASONS.contains(&reason) {
-                    return describe(reason, state["message"].as_str().unwrap_or_default());
+                    return describe(reason, message);
+                }
+                if is_pulling(reason, message) {
+                    return Some(message.to_owned());
                 }
             }
         }
@@ -194,13 +204,13 @@ pub(super) fn may_have_problem(pod: &Pod) -> bool {
     let status = &pod.status;
     let mut reasons = status.init_container_statuses.iter().chain(&status.container_statuses).flat_map(|container| {
         let (waiting, terminated) = (&container.state.waiting, &container.state.terminated);
-        let waiting = waiting.iter().map(|waiting| waiting.reason.as_str());
-        waiting.chain(terminated.iter().map(|terminated| terminated.reason.as_str()))
+        let waiting = waiting.iter().map(|waiting| (waiting.reason.as_str(), waiting.message.as_str()));
+        waiting.chain(terminated.iter().map(|terminated| (terminated.reason.as_str(), "")))
     });
     let unscheduled = |condition: &Condition| condition.kind == "PodScheduled" && condition.status == "False";
     status.phase == PodPhase::Failed
         || status.conditions.iter().any(unscheduled)
-        || reasons.any(|reason| PROBLEM_REASONS.contains(&reason))
+        || reasons.any(|(reason, message)| PROBLEM_REASONS.contains(&reason) || is_pulling(reason, message))
 }
 
 #[cfg(test)]

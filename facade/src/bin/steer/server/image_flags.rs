@@ -1,0 +1,80 @@
+//! The settings of images and registries, which nodes and `steer image` share.
+
+use crate::config;
+use anyhow::Context as _;
+use clap::Args;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use steersman::{ImageSettings, RegistryMirror};
+
+/// The flags.
+#[derive(Debug, Args)]
+pub(crate) struct ImageFlags {
+    /// Directory of container images. Default: `images` in the data directory
+    #[arg(long, value_name = "DIR")]
+    image_dir: Option<PathBuf>,
+    /// Server to try before a registry, such as docker.io=https://mirror.example.com; `*` stands for
+    /// all registries. May be repeated
+    #[arg(long, value_name = "REGISTRY=URL", value_delimiter = ',')]
+    registry_mirror: Vec<RegistryMirror>,
+    /// Registry that may serve plain HTTP, as those on localhost always may. May be repeated
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    insecure_registry: Vec<String>,
+    /// PEM file with the authority of a private registry. May be repeated
+    #[arg(long, value_name = "FILE")]
+    registry_ca: Vec<PathBuf>,
+    /// Usage of the disk in percent at which unused images are removed; 100 removes none. Default: 85
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
+    image_gc_high_threshold: Option<u8>,
+}
+
+impl ImageFlags {
+    /// Applies the defaults.
+    ///
+    /// # Errors
+    /// When a file of authorities cannot be read.
+    pub(crate) fn settings(&self) -> anyhow::Result<ImageSettings> {
+        let mut settings = ImageSettings::default();
+        settings.directory = self.image_dir.as_ref().map(std::path::absolute).transpose()?;
+        settings.mirrors.clone_from(&self.registry_mirror);
+        settings.insecure_registries.clone_from(&self.insecure_registry);
+        for file in &self.registry_ca {
+            std::fs::File::open(file).with_context(|| format!("--registry-ca {}", file.display()))?;
+            settings.ca_files.push(std::path::absolute(file)?);
+        }
+        settings.collection_threshold = self.image_gc_high_threshold.unwrap_or(settings.collection_threshold);
+        Ok(settings)
+    }
+
+    /// Fills the flags that are not set from the settings of `steer up`.
+    ///
+    /// # Errors
+    /// When those settings are invalid.
+    pub(crate) fn or_configured(mut self) -> anyhow::Result<Self> {
+        let list = |key: &str| {
+            let values = config::setting_values(key)?;
+            anyhow::Ok(values.iter().flat_map(|value| value.split(',')).map(str::to_owned).collect::<Vec<_>>())
+        };
+        self.image_dir = self.image_dir.or(config::setting("image-dir")?.map(PathBuf::from));
+        if self.registry_mirror.is_empty() {
+            let parsed = list("registry-mirror")?.iter().map(|text| text.parse()).collect::<Result<_, String>>();
+            self.registry_mirror = parsed.map_err(anyhow::Error::msg).context("registry-mirror")?;
+        }
+        self.insecure_registry.extend(list("insecure-registry")?);
+        self.registry_ca.extend(config::setting_values("registry-ca")?.into_iter().map(PathBuf::from));
+        let threshold = config::setting("image-gc-high-threshold")?.map(|text| text.parse()).transpose();
+        self.image_gc_high_threshold = self.image_gc_high_threshold.or(threshold.context("image-gc-high-threshold")?);
+        Ok(self)
+    }
+}
+
+/// Returns the flags that give another process these settings.
+pub(crate) fn to_flags(settings: &ImageSettings) -> Vec<OsString> {
+    let mut flags: Vec<(&str, OsString)> =
+        vec![("--image-gc-high-threshold", settings.collection_threshold.to_string().into())];
+    flags.extend(settings.directory.iter().map(|directory| ("--image-dir", directory.into())));
+    flags.extend(settings.mirrors.iter().map(|mirror| ("--registry-mirror", mirror.to_string().into())));
+    flags.extend(settings.insecure_registries.iter().map(|host| ("--insecure-registry", host.into())));
+    flags.extend(settings.ca_files.iter().map(|file| ("--registry-ca", file.into())));
+    flags.into_iter().flat_map(|(flag, value)| [flag.into(), value]).collect()
+}
