@@ -109,6 +109,7 @@ impl Agent {
             command.args(["--address", &address.to_string()]);
         }
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default()).env("HOME", data.path());
+        command.env("HTTPS_PROXY", crate::steer::NO_INTERNET);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         Agent { child: child.expect("steer starts"), data, name: name.to_owned(), token: token.to_owned() }
     }

@@ -18,6 +18,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a graceful shutdown: the longest grace period of pods in these tests, plus a margin.
 const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 
+/// A proxy that does not exist. It keeps the pulls of public images on this host.
+pub const NO_INTERNET: &str = "http://127.0.0.1:1";
+
 /// Start options of `steer up`.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
@@ -109,6 +112,7 @@ impl SteerUp {
             .env("HOME", data.path())
             .env("XDG_STATE_HOME", data.path())
             .env("RUST_BACKTRACE", "1")
+            .env("HTTPS_PROXY", NO_INTERNET)
             .envs(environment)
             .process_group(0)
             .stdin(Stdio::null())

@@ -65,7 +65,7 @@ async fn field_validation_follows_the_requested_mode() {
     let mut carried = pod("p", 1);
     carried["spec"]["hostNetwork"] = json!(true);
     let response = env.request("POST", PODS, carried).await;
-    assert_eq!(response.warnings(), ["299 - \"spec.hostNetwork is stored but has no effect in Steersman\""]);
+    assert_eq!(response.warnings(), ["299 - \"spec.hostNetwork is stored but has no effect in the runtime process\""]);
     assert_eq!(response.json()["spec"]["hostNetwork"], true);
 }
 

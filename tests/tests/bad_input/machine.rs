@@ -199,8 +199,8 @@ fn a_missing_or_non_executable_program_is_named_in_the_pod_status() {
 #[test]
 fn an_unavailable_runtime_is_reported_with_a_fix() {
     // Without `--default-runtime`, a pod with an image and no runtime class needs containers, which
-    // this node does not support.
-    let up = SteerUp::start_with(Options::default());
+    // this node does not offer.
+    let up = SteerUp::start_with(Options::with(&["--runtimes", "process"]));
     let k = up.kubectl();
     let image = pod_running("waits", "true").replace("{name: main,", "{name: main, image: nginx,");
     k.ok_with(&["apply", "-f", "-"], &image);

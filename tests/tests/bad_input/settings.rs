@@ -50,7 +50,11 @@ fn wrong_settings_are_named_with_their_line() {
         "default-runtime = magic: must be one of task, process, container, simulated",
     );
     check("metrics-source = \"guesses\"", 1, "metrics-source = guesses: must be one of runtimes, control-groups,");
-    check("nodes = 1\nruntimes = [\"task\", \"magic\"]", 2, "runtimes = task, magic: must be one of process, task");
+    check(
+        "nodes = 1\nruntimes = [\"task\", \"magic\"]",
+        2,
+        "runtimes = task, magic: must be one of container, process, task",
+    );
     check("wait = \"soon\"", 1, "wait = soon: must be true or false");
     check("nodes = [1, 2]", 1, "nodes = 1, 2: ");
     check("address = {ip = 1}", 1, "unknown table [address]");

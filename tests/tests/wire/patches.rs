@@ -124,7 +124,7 @@ async fn a_patch_is_validated_only_for_the_fields_it_adds() {
     response.expect(200);
     assert_eq!(
         response.warnings(),
-        ["299 - \"spec.template.spec.hostNetwork is stored but has no effect in Steersman\""]
+        ["299 - \"spec.template.spec.hostNetwork is stored but has no effect in the runtime process\""]
     );
 }
 

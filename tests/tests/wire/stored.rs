@@ -224,23 +224,17 @@ async fn a_host_binary_replaces_an_image_only_on_request() {
     };
     let command = json!(["sh", "-c", "date"]);
     let bare = TestEnv::with_runtime("container", Some("process")).await;
-    for (name, container, class, runtime, warned) in [
-        ("a", json!({"image": "nginx", "command": command}), None, "container", true),
-        ("b", json!({"image": "none", "command": command}), None, "process", false),
-        ("c", json!({"command": command}), None, "process", false),
-        ("d", json!({"image": "nginx", "command": command}), Some("process"), "process", false),
+    for (name, container, class, runtime) in [
+        ("a", json!({"image": "nginx", "command": command}), None, "container"),
+        ("b", json!({"image": "none", "command": command}), None, "process"),
+        ("c", json!({"command": command}), None, "process"),
+        ("d", json!({"image": "nginx", "command": command}), Some("process"), "process"),
     ] {
         let response = bare.post(PODS, &with(name, container, class)).await;
-        let warnings = response.warnings();
+        assert_eq!(response.warnings(), [""; 0], "{name}");
         assert_eq!(response.expect(201)["spec"]["runtimeClassName"], runtime, "{name}");
-        assert_eq!(!warnings.is_empty(), warned, "{warnings:?}");
-        assert!(
-            warnings.iter().all(|w| w.contains("runtimeClassName: process") && w.contains("--default-runtime process"))
-        );
     }
-    let path = "spec.template.spec.containers[0].image";
-    let warnings = bare.post(DEPLOYMENTS, &deployment("web")).await.warnings();
-    assert!(warnings.len() == 1 && warnings[0].contains(path), "{warnings:?}");
+    assert_eq!(bare.post(DEPLOYMENTS, &deployment("web")).await.warnings(), [""; 0]);
     for explicit in ["process", "container"] {
         let env = TestEnv::with_runtime(explicit, None).await;
         for (name, image) in [("a", "nginx"), ("b", "none")] {

@@ -144,6 +144,16 @@ fn verdict(tally: &Tally, filter: Option<&str>, ci: bool) -> Result<()> {
     Ok(())
 }
 
+/// Returns the directories with the programs from which tests build container images.
+fn image_packages(postgres: &std::path::Path) -> Result<OsString> {
+    let python = crate::packages::depends("python3")?.into_iter().filter(|name| name.starts_with("python3."));
+    let python = python.map(|name| format!("{name}-minimal"));
+    let packages = ["busybox-static", "nginx", "redis-tools", "uidmap"].map(str::to_owned).into_iter().chain(python);
+    let mut roots = packages.map(|package| with_libraries(&package)).collect::<Result<Vec<_>>>()?;
+    roots.push(postgres.to_owned());
+    Ok(std::env::join_paths(roots)?)
+}
+
 /// Prepares the test environment: variables for the binary, the kubectl versions, Prometheus,
 /// PostgreSQL, and the tools that change clocks and partition networks.
 fn prepare() -> Result<(Environment, Vec<Binary>)> {
@@ -163,6 +173,7 @@ fn prepare() -> Result<(Environment, Vec<Binary>)> {
         .context("the accessibility checker axe-core is not available; give this machine npm and its registry")?;
     let python = python::modules().context("the tests in Python need python3 with pip")?;
     let clients = clients::environment()?;
+    let images = image_packages(&postgres).context("the programs of the test images are not available")?;
     println!("-- building steer and the tests");
     // Built together, so that both use the same crates; separate builds would compile each crate
     // twice.
@@ -182,6 +193,7 @@ fn prepare() -> Result<(Environment, Vec<Binary>)> {
         ("STEERSMAN_NFTABLES", nftables.into_os_string()),
         ("STEERSMAN_FAKETIME", clock.join("libfaketime.so.1").into_os_string()),
         ("STEERSMAN_CHROMIUM", chromium.into_os_string()),
+        ("STEERSMAN_IMAGE_PACKAGES", images),
         ("STEERSMAN_AXE", axe.join("axe.min.js").into_os_string()),
     ];
     Ok(([environment, clients].concat(), binaries))

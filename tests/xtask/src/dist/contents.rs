@@ -79,6 +79,10 @@ impl Contents {
         let subdir = root.join(prefix.trim_start_matches('/'));
         std::fs::create_dir_all(&subdir).with_context(|| format!("cannot create {}", subdir.display()))?;
         run(Command::new("cp").arg("-a").arg(self.dir.join(".")).arg(&subdir))?;
+        write(
+            &subdir.join("share/steersman/apparmor-profile"),
+            asset("apparmor-profile")?.replace("@PREFIX@", prefix),
+        )?;
         for unit in UNITS {
             write(&subdir.join("lib/systemd/system").join(unit), asset(unit)?.replace("@PREFIX@", prefix))?;
         }

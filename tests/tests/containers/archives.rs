@@ -1,0 +1,94 @@
+//! `steer image`, and pods of loaded images.
+
+use crate::catalog::busybox;
+use crate::image::{Layer, gzip, zstd};
+use crate::{apply, cluster, has, pod, shell, start, wait_until_ready, waiting_message};
+use serde_json::json;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use steersman_tests::steer::binary;
+
+/// Runs `steer image`, and returns its output or its error.
+fn image(data: &Path, args: &[&str], input: &[u8]) -> Result<String, String> {
+    let mut command = Command::new(binary());
+    command.arg("image").args(args).arg("--data-dir").arg(data).env_clear().current_dir(data);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let _refused_early = child.stdin.take().unwrap().write_all(input);
+    let output = child.wait_with_output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+#[test]
+fn images_move_between_hosts_in_archives() {
+    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (first, second) = (first.path(), second.path());
+    let layer = || Layer::new().file("a", "1");
+    let small =
+        crate::image::Image::default().with(layer()).with_packed(Layer::new().file("b", "2"), gzip).with(layer());
+    let archive = small.docker_archive(&["myapp:dev", "example.com/team/app:2"]);
+    let both = "loaded docker.io/library/myapp:dev\nloaded example.com/team/app:2\n";
+    for packed in [archive.clone(), gzip(&archive), zstd(&archive)] {
+        assert_eq!(image(first, &["load"], &packed).as_deref(), Ok(both));
+    }
+    let saved = second.join("saved.tar");
+    let saved = saved.to_str().unwrap();
+    image(first, &["save", "docker.io/library/myapp:dev", "example.com/team/app:2", "-o", saved], b"").unwrap();
+    assert_eq!(image(second, &["load", saved], b"").as_deref(), Ok(both));
+    assert_eq!(image(second, &["list"], b""), image(first, &["list"], b""));
+
+    assert_eq!(image(second, &["remove", "myapp:dev"], b"").as_deref(), Ok("removed docker.io/library/myapp:dev\n"));
+    has(&image(second, &["remove", "myapp:dev"], b"").unwrap_err(), "not found");
+    has(&image(second, &["save", "myapp:dev", "-o", saved], b"").unwrap_err(), "not found");
+    assert_eq!(image(second, &["list", "-o", "name"], b"").as_deref(), Ok("example.com/team/app:2\n"));
+    assert_eq!(image(second, &["load", saved], b"").as_deref(), Ok(both), "the failed save has left the archive");
+}
+
+#[test]
+fn a_bad_archive_adds_nothing() {
+    let data = tempfile::tempdir().unwrap();
+    let small = crate::image::Image::default().with(Layer::new().file("a", vec![1; 9000]));
+    for (archive, expected) in [
+        (vec![], "neither index.json nor manifest.json"),
+        (vec![b'x'; 2000], "not a complete tar archive"),
+        (Layer::new().file("bin/sh", "").tar(), "not `docker export`"),
+        (small.docker_archive(&["a:1"])[..5000].to_vec(), "ends within it"),
+        (small.docker_archive(&[]), "--name"),
+        (small.docker_archive(&["a:1", "Upper:1"]), "lowercase"),
+    ] {
+        has(&image(data.path(), &["load"], &archive).unwrap_err(), expected);
+        for part in ["names", "blobs", "layers", "partial"] {
+            assert_eq!(std::fs::read_dir(data.path().join("images").join(part)).unwrap().count(), 0, "{expected}");
+        }
+    }
+    has(&image(data.path(), &["load", "--name", "a:1"], &small.docker_archive(&[])).unwrap(), "library/a:1");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_loaded_image_runs_without_a_registry() {
+    let (up, k) = cluster();
+    apply(
+        &k,
+        &[
+            pod("early", json!({}), json!({"image": "myapp:dev"})),
+            pod("never", json!({}), json!({"image": "myapp:dev", "imagePullPolicy": "Never"})),
+        ],
+    );
+    has(&waiting_message(&k, "early", "ImagePullBackOff"), "manifest unknown");
+    has(&waiting_message(&k, "never", "ErrImageNeverPull"), "steer image load");
+    image(up.data().path(), &["load"], &busybox().docker_archive(&["myapp:dev", "myapp:latest"])).unwrap();
+    wait_until_ready(&k, "early");
+    wait_until_ready(&k, "never");
+
+    apply(&k, &[pod("latest", json!({}), json!({"image": "myapp"}))]);
+    has(&waiting_message(&k, "latest", "ImagePullBackOff"), "set imagePullPolicy: IfNotPresent");
+    start(
+        &k,
+        &[pod("cured", json!({}), json!({"image": "docker.io/library/myapp", "imagePullPolicy": "IfNotPresent"}))],
+    );
+
+    image(up.data().path(), &["remove", "myapp:dev", "myapp"], b"").unwrap();
+    has(&shell(&k, "early", "cat /etc/group"), "extra");
+}

@@ -1,0 +1,160 @@
+//! The network of pods, from inside and from the host.
+
+use crate::{TIMEOUT, cluster, get_until, has, pod, shell, shell_until, start, try_shell};
+use serde_json::{Value, json};
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use steersman_tests::kubectl::Kubectl;
+use steersman_tests::steer::free_port;
+
+/// Returns a pod that serves its name on port 80, and the client's address at `/cgi-bin/client`.
+pub(crate) fn server(name: &str, user: u32) -> Value {
+    let script = "mkdir -p /tmp/cgi-bin; cd /tmp; hostname > index.html; printf '#!/bin/sh\\necho; echo $REMOTE_ADDR' > \
+        cgi-bin/client; chmod +x cgi-bin/client; exec httpd -f -p 80";
+    let probe = json!({"httpGet": {"port": 80}, "periodSeconds": 1, "timeoutSeconds": 10});
+    let container =
+        json!({"command": ["sh", "-c", script], "readinessProbe": probe, "securityContext": {"runAsUser": user}});
+    pod(name, json!({}), container)
+}
+
+pub(crate) fn service(name: &str, ports: Value) -> Value {
+    json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": {"selector": {"app": name}, "ports": ports}})
+}
+
+fn pod_ip(k: &Kubectl, name: &str) -> Ipv4Addr {
+    k.ok(&["get", "pod", name, "--output", "jsonpath={.status.podIP}"]).parse().unwrap()
+}
+
+/// Checks addresses, Services and DNS. The servers run as `user`.
+pub(crate) fn check_cluster_network(k: &Kubectl, user: u32) {
+    let mut client = pod("client", json!({}), json!({}));
+    let sidecar =
+        json!({"name": "side", "image": "busybox:1", "command": ["httpd", "-f", "-p", "127.0.0.1:9000", "-h", "/etc"]});
+    client["spec"]["containers"].as_array_mut().unwrap().push(sidecar);
+    let ports =
+        json!([{"name": "low", "port": 81, "targetPort": 80}, {"name": "high", "port": 8081, "targetPort": 80}]);
+    start(k, &[server("one", user), server("two", user), client, service("one", ports)]);
+    let (own, other) = (pod_ip(k, "client"), pod_ip(k, "two"));
+    assert!(own.is_private() && other.is_private() && own != other, "{own} {other}");
+    let addresses = shell(k, "client", "ip -o address | awk '{ print $2, $4 }' | xargs");
+    assert_eq!(addresses, format!("lo 127.0.0.1/10 lo ::1/128 eth0 {own}/24"));
+    assert_eq!(shell(k, "one", "wget -qO- 'http://[::1]/'"), "one");
+    shell_until(k, "client", "wget -qO- localhost:9000/hostname", "client");
+    assert_eq!(shell(k, "client", &format!("wget -qO- {other}; ping -c1 {other} > /dev/null")), "two");
+    has(&shell(k, "client", &format!("wget -qO- {other}/cgi-bin/client")), &own.to_string());
+    has(&try_shell(k, "client", &format!("wget -qO- {other}:82")).stderr, "Connection refused");
+    shell_until(k, "client", "wget -qO- one:81", "one");
+    assert_eq!(shell(k, "client", "wget -qO- one.default.svc.cluster.local:8081"), "one");
+    get_until(k.service_address("one", 8081), "one");
+
+    let port = free_port();
+    let forwarding = k.start(&["port-forward", "client", &format!("{port}:9000")]);
+    forwarding.wait_for_output(TIMEOUT, "Forwarding from");
+    get_until((Ipv4Addr::LOCALHOST, port).into(), "404 Not Found");
+
+    k.ok(&["delete", "pod", "two"]);
+    has(&try_shell(k, "client", &format!("wget -qO- {other}")).stderr, "No route to host");
+}
+
+/// Checks connections from the pod `client` to the host.
+pub(crate) fn check_egress(k: &Kubectl) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    // It responds only after the end of the input, and so needs a half-closed connection.
+    let echo = std::thread::spawn(move || {
+        let (mut stream, mut bytes) = (listener.accept().unwrap().0, Vec::new());
+        stream.read_to_end(&mut bytes).unwrap();
+        stream.write_all(&bytes).unwrap();
+    });
+    has(&try_shell(k, "client", &format!("wget -qO- localhost:{port}")).stderr, "Connection refused");
+    shell(
+        k,
+        "client",
+        &format!("head -c 5000000 /dev/urandom > /tmp/a; nc host.steersman.internal {port} < /tmp/a | cmp - /tmp/a"),
+    );
+    echo.join().unwrap();
+    has(&try_shell(k, "client", &format!("nc host.steersman.internal {port}")).stderr, "Connection refused");
+    shell(k, "client", "nc $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT < /dev/null");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn pods_reach_each_other_services_and_the_host() {
+    let (_up, k) = cluster();
+    check_cluster_network(&k, 1001);
+    check_egress(&k);
+    let port = free_port();
+    let serving = json!({"command": ["httpd", "-f", "-p", format!("127.0.0.1:{port}")]});
+    start(&k, &[pod("host", json!({"hostNetwork": true}), serving)]);
+    get_until((Ipv4Addr::LOCALHOST, port).into(), "404 Not Found");
+    let status = k.json(&["get", "pod", "host"])["status"].take();
+    assert_eq!(status["podIP"], status["hostIP"]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn many_connections_and_datagrams_pass() {
+    crate::catalog::publish_applications();
+    let (_up, k) = cluster();
+    let echo = "import socket, threading
+def serve(c):
+    while data := c.recv(65536): c.sendall(data)
+    c.close()
+def datagrams(s):
+    while True: s.sendto(*s.recvfrom(65536))
+udp = socket.socket(type=socket.SOCK_DGRAM); udp.bind(('', 7007))
+threading.Thread(target=datagrams, args=[udp]).start()
+tcp = socket.create_server(('', 7007), backlog=500)
+while True: threading.Thread(target=serve, args=[tcp.accept()[0]]).start()";
+    let container =
+        json!({"image": "python:3", "command": ["python3", "-c", echo], "ports": [{"containerPort": 7007}]});
+    let ports = json!([{"name": "t", "port": 7007}, {"name": "u", "port": 7007, "protocol": "UDP"}]);
+    start(&k, &[pod("echo", json!({}), container), service("echo", ports)]);
+    let (address, closed) =
+        (k.service_address("echo", 7007), UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port());
+    let client = format!(
+        "import socket
+socket.setdefaulttimeout(20)
+to = ('{}', 7007)
+all = [socket.socket() for _ in range(200)]
+for n, c in enumerate(all): c.connect(to); c.sendall(b'%d' % n)
+assert all and [c.recv(9) for c in all] == [b'%d' % n for n in range(200)]
+udp = socket.socket(type=socket.SOCK_DGRAM); udp.connect(to)
+for size in [1, 60000]: udp.send(b'x' * size); assert len(udp.recv(65536)) == size
+udp.connect(('169.254.1.1', {closed})); udp.send(b'x')
+try: udp.recv(1)
+except ConnectionRefusedError: print('done')",
+        address.ip()
+    );
+    shell_until(&k, "echo", &format!("echo ready | nc {} 7007", address.ip()), "ready");
+    assert_eq!(k.ok(&["exec", "echo", "--", "python3", "-c", &client]), "done\n");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_response_before_a_reset_arrives_and_only_the_host_gets_sockets() {
+    crate::catalog::publish_applications();
+    let (_up, k) = cluster();
+    let python = json!({"image": "python:3"});
+    start(&k, &[pod("client", json!({}), python.clone()), pod("host", json!({"hostNetwork": true}), python)]);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    // It closes with unread input, which resets the connection.
+    std::thread::spawn(move || {
+        let mut stream = listener.accept().unwrap().0;
+        stream.read_exact(&mut [0]).and_then(|()| stream.write_all(b"too large")).unwrap();
+    });
+    let upload = format!(
+        "import socket
+s = socket.socket(); s.connect(('169.254.1.1', {port})); s.sendall(b'x' * 9000); print(s.recv(99))"
+    );
+    assert_eq!(k.ok(&["exec", "client", "--", "python3", "-c", &upload]), "b'too large'\n");
+    let request = format!(
+        "import socket
+s = socket.socket(socket.AF_UNIX); s.connect('\\0steersman-pod-{}')
+try: s.send(b'T'); print(len(s.recv(1)))
+except ConnectionError: print(0)",
+        pod_ip(&k, "client")
+    );
+    assert_eq!(k.ok(&["exec", "host", "--", "python3", "-c", &request]), "0\n");
+}

@@ -1,0 +1,97 @@
+//! Containers of an ordinary user. The cluster runs in a mount namespace in which that user exists and
+//! `/dev/net/tun` is open to all, as on common distributions.
+
+use crate::catalog::{packaged, publish_applications};
+use crate::{applications, apply, has, isolation, network, options, pod, pods, waiting_message};
+use serde_json::json;
+use std::os::unix::fs::PermissionsExt as _;
+use steersman_tests::kubectl::Kubectl;
+use steersman_tests::steer::{SteerUp, binary};
+
+/// Starts a cluster after a shell command in its mount namespace.
+fn cluster(setup: &str) -> (SteerUp, Kubectl, tempfile::TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, steer) = (dir.path().display(), binary().display());
+    let programs =
+        ["newuidmap", "newgidmap"].map(|name| packaged(&format!("usr/bin/{name}")).display().to_string()).join(" ");
+    let script = format!(
+        r#"#!/bin/sh
+set -e
+[ -n "$INSIDE" ] || INSIDE=1 exec unshare --mount "$0" "$@"
+mkdir -p {root}/etc {root}/work
+mount -t overlay overlay -o lowerdir=/etc,upperdir={root}/etc,workdir={root}/work /etc
+echo ada:x:4242:4242::/:/bin/sh >> /etc/passwd
+mount -t tmpfs -o mode=755 none /dev/net && mknod -m 666 /dev/net/tun c 10 200
+mount -t tmpfs -o mode=755 none /usr/local/bin && install -m 4755 {programs} /usr/local/bin
+touch /usr/local/bin/steer && mount --bind {steer} /usr/local/bin/steer
+{setup}
+chown 4242:4242 "$HOME"
+cd /
+exec setpriv --reuid 4242 --regid 4242 --clear-groups /usr/local/bin/steer "$@"
+"#
+    );
+    let wrapper = dir.path().join("steer");
+    std::fs::write(&wrapper, script).unwrap();
+    std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let up = SteerUp::start_binary(&wrapper, options(&[]));
+    let kubectl = up.kubectl();
+    (up, kubectl, dir)
+}
+
+const RANGES: &str = "echo ada:700000:65536 | tee /etc/subuid > /etc/subgid";
+
+fn condition(k: &Kubectl, kind: &str) -> String {
+    let path = format!(r#"jsonpath={{.items[0].status.conditions[?(@.type=="{kind}")]}}"#);
+    steersman_tests::wait::eventually(crate::TIMEOUT, kind, || {
+        Some(k.run(&["get", "nodes", "--output", &path]).stdout).filter(|text| !text.is_empty()).ok_or(String::new())
+    })
+}
+
+#[test]
+#[ignore = "needs root"]
+fn with_subordinate_ids_pods_are_whole() {
+    let (up, k, _dir) = cluster(RANGES);
+    has(&condition(&k, "ContainerUsers"), r#""status":"True""#);
+    isolation::check_defaults(&k);
+    pods::check_layers(&k);
+    pods::check_volumes(&k);
+    pods::check_sharing(&k);
+    k.ok(&["delete", "pods", "--all"]);
+    let node = std::fs::read_dir(up.data().path().join("nodes")).unwrap().next().unwrap().unwrap().path();
+    let is_empty = || std::fs::read_dir(node.join("containers/pods")).unwrap().count() == 0;
+    steersman_tests::wait::until(crate::TIMEOUT, "the files of the pods are removed", is_empty, || up.output());
+}
+
+#[test]
+#[ignore = "needs root"]
+fn with_subordinate_ids_applications_are_served() {
+    publish_applications();
+    let (_up, k, _dir) = cluster(RANGES);
+    network::check_cluster_network(&k, 1001);
+    network::check_egress(&k);
+    applications::check_postgres(&k);
+    crate::start(&k, &[pod("host", json!({"hostNetwork": true, "hostPID": true, "hostIPC": true}), json!({}))]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn with_one_id_containers_run_as_root_only() {
+    let (_up, k, _dir) = cluster("");
+    has(&condition(&k, "ContainerUsers"), "/etc/subuid");
+    network::check_cluster_network(&k, 0);
+    apply(&k, &[pod("user", json!({}), json!({"securityContext": {"runAsUser": 1001}}))]);
+    has(&waiting_message(&k, "user", "CreateContainerConfigError"), "newuidmap");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_node_says_what_the_host_lacks() {
+    let (_up, k, _dir) = cluster("chmod 600 /dev/net/tun");
+    has(&condition(&k, "ContainerNetwork"), "only pods with hostNetwork");
+    let (_up, k, _dir) = cluster(&format!(
+        "{RANGES}; for name in u g; do cp /bin/false /usr/local/bin/new${{name}}idmap; [ ! -e /usr/bin/newuidmap ] || mount --bind /bin/false /usr/bin/new${{name}}idmap; done"
+    ));
+    has(&condition(&k, "Containers"), "cannot create a user namespace");
+    apply(&k, &[pod("p", json!({}), json!({}))]);
+    crate::wait_for_status(&k, "p", |status| status.to_string().contains("condition Containers"));
+}
