@@ -13,8 +13,8 @@ pub(crate) struct ImageFlags {
     /// Directory of container images. Default: `images` in the data directory
     #[arg(long, value_name = "DIR")]
     image_dir: Option<PathBuf>,
-    /// Server to try before a registry, such as docker.io=https://mirror.example.com; `*` stands for
-    /// all registries. May be repeated
+    /// Server to try before a registry, such as `docker.io=https://mirror.example.com`; `*` stands
+    /// for all registries. May be repeated
     #[arg(long, value_name = "REGISTRY=URL", value_delimiter = ',')]
     registry_mirror: Vec<RegistryMirror>,
     /// Registry that may serve plain HTTP, as those on localhost always may. May be repeated
