@@ -10,8 +10,9 @@ use crate::{
 };
 use serde_json::{Value, json};
 use steersman_tests::kubectl::Kubectl;
-use steersman_tests::process::Signal;
+use steersman_tests::process::{self, Signal};
 use steersman_tests::steer::{Options, SteerUp};
+use steersman_tests::wait::eventually;
 use steersman_tests::wait::until;
 use tar::EntryType;
 
@@ -236,6 +237,35 @@ fn containers_survive_a_crash_of_the_cluster() {
     k.ok(&["delete", "pod", "web"]);
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
     assert!(!mounts.contains(up.data().path().to_str().unwrap()), "{mounts}");
+}
+
+/// Returns the processes from which a cluster forks its shims.
+fn templates(up: &SteerUp) -> Vec<u32> {
+    let mut found = process::using_dir(up.data().path());
+    found.retain(|pid| std::fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"steer-template\n"));
+    found
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_killed_template_is_replaced_and_its_pods_go_on() {
+    let (mut up, k) = cluster();
+    let wait_for_end = |up: &SteerUp| {
+        eventually(TIMEOUT, "the template's end", || templates(up).first().map_or(Ok(()), |pid| Err(pid.to_string())));
+    };
+    assert!(templates(&up).is_empty());
+    start(&k, &[pod("first", json!({}), json!({})), pod("second", json!({}), json!({}))]);
+    shell(&k, "first", "touch /kept");
+    let [template] = templates(&up)[..] else { panic!("{:?}", templates(&up)) };
+    assert!(process::signal(template, Signal::KILL));
+    wait_for_end(&up);
+    start(&k, &[pod("third", json!({}), json!({}))]);
+    shell(&k, "first", "test -e /kept");
+    assert_eq!(templates(&up).len(), 1);
+    up.stop(Signal::KILL);
+    wait_for_end(&up);
+    let up = SteerUp::start_with(Options { data: Some(up.data()), ..options(&[]) });
+    up.kubectl().ok(&["delete", "pods", "--all"]);
 }
 
 #[test]

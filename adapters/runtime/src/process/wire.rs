@@ -22,6 +22,18 @@ pub(super) const VERSION: u32 = 1;
 /// Maximum frame size in bytes. Environments and the output of commands are far smaller.
 const MAX_FRAME: usize = 16 * 1024 * 1024;
 
+/// The report of a new shim whose socket is ready. Any other text is the reason for its failure.
+pub(super) const READY: &str = "ready";
+
+/// Parses the text that a new shim writes to its pipe.
+pub(super) fn parse_start_report(report: &str) -> io::Result<()> {
+    match report {
+        READY => Ok(()),
+        "" => Err(io::Error::other("the shim ended before it was ready")),
+        reason => Err(io::Error::other(reason)),
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Frame<T> {
     pub(super) id: u64,

@@ -15,6 +15,7 @@ mod pod;
 mod runtime;
 mod sandbox;
 mod streams;
+mod template;
 mod volumes;
 
 use super::address::AddressPool;
@@ -36,6 +37,7 @@ use std::sync::atomic::AtomicBool;
 use steersman_domain::Uid;
 use steersman_domain::container_network::is_container_address;
 use steersman_domain::ports::{FullVolume, RuntimeError, RuntimeEvent};
+use template::Template;
 use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinHandle;
 
@@ -63,6 +65,7 @@ struct Inner {
     subscribers: Mutex<Vec<mpsc::UnboundedSender<RuntimeEvent>>>,
     /// Set if containers run in images.
     images: Option<LocalImages>,
+    template: tokio::sync::Mutex<Option<Template>>,
     /// `Ok` if binds can be rewritten or, with images, if containers can run. Probed once.
     probed: OnceCell<Result<(), String>>,
     /// The running check of volume sizes, which reads directories of any size.
@@ -108,6 +111,7 @@ impl ProcessRuntime {
             pods: Mutex::default(),
             subscribers: Mutex::default(),
             images,
+            template: tokio::sync::Mutex::default(),
             probed: OnceCell::new(),
             volume_check: Mutex::default(),
             warned: AtomicBool::new(false),

@@ -176,16 +176,23 @@ impl Inner {
             return pod.connection(self).await.map(|_| ());
         }
         pod.shim_lost(self, "its shim was lost");
-        let mut command = self.shim_command().map_err(RuntimeError::Unavailable)?;
-        let program = self.config.shim[0].to_string_lossy().into_owned();
-        let output = command.arg("run").arg(&pod.dir).output().await;
-        let output = output.map_err(|e| RuntimeError::Unavailable(format!("cannot start the shim {program}: {e}")))?;
-        if !output.status.success() {
-            let text = String::from_utf8_lossy(&output.stderr);
-            return Err(RuntimeError::Unavailable(format!("the shim {program} did not start: {}", text.trim())));
-        }
+        let started = match pod.sandbox.isolation {
+            Some(_) => self.fork_shim(pod.uid()).await,
+            None => self.spawn_shim(&pod.dir).await,
+        };
+        let program = self.config.shim[0].to_string_lossy();
+        started.map_err(|error| RuntimeError::Unavailable(format!("cannot start the shim {program}: {error}")))?;
         pod.connection(self).await?;
         pod.renew_lease(self).await
+    }
+
+    /// Starts a shim as a program, and waits until its socket is ready.
+    async fn spawn_shim(&self, dir: &Path) -> io::Result<()> {
+        let output = self.shim_command().map_err(io::Error::other)?.arg("run").arg(dir).output().await?;
+        match output.status.success() {
+            true => Ok(()),
+            false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim())),
+        }
     }
 
     /// Ends and removes a pod. Idempotent: retry after any failure.

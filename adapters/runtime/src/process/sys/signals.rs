@@ -38,6 +38,12 @@ pub(in crate::process) fn drain(fd: &OwnedFd) {
     while rustix::io::read(fd, &mut buffer).is_ok_and(|n| n > 0) {}
 }
 
+/// Sets whether the kernel reaps the children of the calling process. Forked children inherit it.
+pub(in crate::process) fn set_automatic_reaping(is_on: bool) {
+    // SAFETY: the handlers are constants, so none of our code runs in signal context.
+    unsafe { libc::signal(libc::SIGCHLD, if is_on { libc::SIG_IGN } else { libc::SIG_DFL }) };
+}
+
 /// A saved signal mask.
 pub(in crate::process) struct Mask(libc::sigset_t);
 

@@ -2,7 +2,8 @@
 //!
 //! | Namespace | Owner | Created by |
 //! |---|---|---|
-//! | user (only without root), IPC, UTS | pod | the shim, which enters them itself |
+//! | user (only without root) | node | the `template` |
+//! | IPC, UTS | pod | the shim, which enters them itself |
 //! | network | pod | a thread of the shim, which stays in the host's |
 //! | PID | container, pod or host | the container, or the pod's `pause` process |
 //! | mount, cgroup | container | the container |

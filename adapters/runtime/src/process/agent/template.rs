@@ -1,0 +1,56 @@
+//! The agent's connection to its template, the process that forks the shims of container pods.
+
+use super::Inner;
+use crate::descriptors;
+use crate::process::wire::parse_start_report;
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
+use std::io;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::process::Stdio;
+use steersman_domain::Uid;
+use tokio::io::{AsyncReadExt as _, Interest};
+use tokio::net::UnixStream;
+
+/// A running template. It ends when this is dropped.
+pub(super) struct Template(UnixStream);
+
+impl Template {
+    fn start(mut command: tokio::process::Command) -> io::Result<Self> {
+        let (ours, theirs) =
+            rustix::net::socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+        rustix::io::ioctl_fionbio(&ours, true)?;
+        // In a group of its own, so that Ctrl-C reaches only the agent.
+        command.stdin(theirs).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0).spawn()?;
+        // Tokio has no type for sockets with packets. Only its readiness is used.
+        UnixStream::from_std(ours.into()).map(Template)
+    }
+
+    async fn request(&self, pod: &Uid, report: BorrowedFd<'_>) -> io::Result<()> {
+        let send = || descriptors::send(self.0.as_fd(), pod.as_str().as_bytes(), Some(report));
+        self.0.async_io(Interest::WRITABLE, send).await
+    }
+}
+
+impl Inner {
+    /// Has the template fork the shim of a pod, and waits until its socket is ready.
+    pub(super) async fn fork_shim(&self, pod: &Uid) -> io::Result<()> {
+        let (writer, mut reader) = tokio::net::unix::pipe::pipe()?;
+        self.request_shim(pod, writer.into_blocking_fd()?).await?;
+        let mut report = String::new();
+        reader.read_to_string(&mut report).await?;
+        parse_start_report(&report)
+    }
+
+    /// Starts a template for the first pod, and whenever the last one has ended.
+    async fn request_shim(&self, pod: &Uid, report: OwnedFd) -> io::Result<()> {
+        let mut template = self.template.lock().await;
+        if let Some(running) = &*template
+            && running.request(pod, report.as_fd()).await.is_ok()
+        {
+            return Ok(());
+        }
+        let mut command = self.shim_command().map_err(io::Error::other)?;
+        command.arg("template").arg(&self.pods_dir);
+        template.insert(Template::start(command)?).request(pod, report.as_fd()).await
+    }
+}
