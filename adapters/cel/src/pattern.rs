@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Limit for a compiled pattern. It allows Go's largest repetition, 1,000, of a Unicode class.
-const MAX_COMPILED_BYTES: usize = 4 << 20;
+const MAX_COMPILED_BYTES: usize = 64 << 20;
+/// Limit for a pattern that comes from the data, and is compiled for each request.
+const MAX_RUN_TIME_BYTES: usize = 4 << 20;
 
 /// Patterns that one evaluation or compilation keeps. Rules rarely have more than a few.
 const MAX_CACHED_PATTERNS: usize = 32;
@@ -24,9 +26,13 @@ pub struct InvalidPattern(String);
 ///
 /// # Errors
 ///
-/// Returns an error if the pattern is invalid or compiles to more than 4 MiB.
+/// Returns an error if the pattern is invalid or compiles to more than 64 MiB.
 pub fn compile_pattern(pattern: &str) -> Result<Regex, InvalidPattern> {
-    RegexBuilder::new(&translate(pattern)).octal(true).size_limit(MAX_COMPILED_BYTES).build().map_err(|error| {
+    compile_limited(pattern, MAX_COMPILED_BYTES)
+}
+
+fn compile_limited(pattern: &str, max_bytes: usize) -> Result<Regex, InvalidPattern> {
+    RegexBuilder::new(&translate(pattern)).octal(true).size_limit(max_bytes).build().map_err(|error| {
         let text = error.to_string();
         let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
         InvalidPattern(format!("{reason}: `{pattern}`"))
@@ -126,13 +132,17 @@ pub(crate) struct Patterns(BTreeMap<String, Arc<Regex>>);
 
 impl Patterns {
     pub(crate) fn compile(&mut self, pattern: &str) -> Result<Arc<Regex>, InvalidPattern> {
+        self.get_or_compile(pattern, MAX_COMPILED_BYTES)
+    }
+
+    fn get_or_compile(&mut self, pattern: &str, max_bytes: usize) -> Result<Arc<Regex>, InvalidPattern> {
         if let Some(regex) = self.0.get(pattern) {
             return Ok(regex.clone());
         }
         if self.0.len() >= MAX_CACHED_PATTERNS {
             self.0.clear();
         }
-        let regex = Arc::new(compile_pattern(pattern)?);
+        let regex = Arc::new(compile_limited(pattern, max_bytes)?);
         self.0.insert(pattern.to_owned(), regex.clone());
         Ok(regex)
     }
@@ -140,6 +150,18 @@ impl Patterns {
     /// Compiles a pattern that is only known at run time.
     pub(crate) fn compile_within(&mut self, pattern: &str, budget: &mut Budget) -> Result<Arc<Regex>, Fault> {
         budget.steps(if self.0.contains_key(pattern) { 1 } else { COMPILE_STEPS + 10 * pattern.len() })?;
-        self.compile(pattern).or_else(|error| fail(error.to_string()))
+        self.get_or_compile(pattern, MAX_RUN_TIME_BYTES).or_else(|error| fail(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_written_patterns_may_repeat_a_unicode_class_often() {
+        let tag = r"^[\p{L}\p{Z}\p{N}_.:/=+\-@]{0,256}$";
+        assert!(compile_pattern(tag).expect("within the limit").is_match("größe: 5"));
+        compile_limited(tag, MAX_RUN_TIME_BYTES).expect_err("too large");
     }
 }
