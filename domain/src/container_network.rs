@@ -20,6 +20,11 @@ pub fn is_container_address(ip: Ipv4Addr) -> bool {
     matches!(ip.octets(), [10, 216..=223, ..])
 }
 
+/// Returns whether the proxy serves an address: that of a Service, or of a pod on another host.
+pub fn is_proxied_address(ip: Ipv4Addr) -> bool {
+    matches!(ip.octets(), [127, 64..=71 | 96..=127, ..])
+}
+
 /// Returns the range of a node's containers, from that of its processes.
 pub fn container_subnet(process_subnet: Ipv4Addr) -> Ipv4Addr {
     let [_, second, third, _] = process_subnet.octets();

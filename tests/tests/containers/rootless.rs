@@ -71,6 +71,7 @@ fn with_subordinate_ids_applications_are_served() {
     network::check_egress(&k);
     applications::check_postgres(&k);
     crate::start(&k, &[pod("host", json!({"hostNetwork": true, "hostPID": true, "hostIPC": true}), json!({}))]);
+    crate::shell(&k, "host", "nc $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT -e true");
 }
 
 #[test]

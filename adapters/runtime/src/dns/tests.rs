@@ -36,6 +36,8 @@ fn names_resolve_as_the_schema_specifies() {
     };
     let table: Vec<(&str, QueryType, Option<Vec<RecordData>>)> = vec![
         ("web.default.svc.cluster.local", QueryType::Address, Some(vec![RecordData::Address(web)])),
+        ("127-72-0-1.data.pod.cluster.local", QueryType::Address, Some(vec![pod(1)])),
+        ("web.data.pod.cluster.local", QueryType::Address, None),
         ("web.default.svc.cluster.local", QueryType::Other, Some(vec![])),
         (
             "_http._tcp.web.default.svc.cluster.local",

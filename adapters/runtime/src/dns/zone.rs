@@ -201,6 +201,11 @@ impl Zone {
                 let exists = !found.is_empty();
                 exists.then(|| if matches_type(qtype, QueryType::Address) { found } else { Vec::new() })
             }
+            // Like CoreDNS in a default cluster, it does not check that the pod exists.
+            [address, _, "pod"] => {
+                let address = RecordData::Address(address.replace('-', ".").parse().ok()?);
+                Some(if matches_type(qtype, QueryType::Address) { vec![address] } else { Vec::new() })
+            }
             _ => None,
         }
     }

@@ -155,7 +155,14 @@ impl Layer {
             _ if is_directory => fs::create_dir_all(&path)?,
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => write_file(entry, &path)?,
             EntryType::Symlink => std::os::unix::fs::symlink(target, &path)?,
-            EntryType::Link => return fs::hard_link(absolute(&target)?, &path),
+            EntryType::Link => {
+                return fs::hard_link(absolute(&target)?, &path).map_err(|error| {
+                    io::Error::new(
+                        error.kind(),
+                        format!("hard link to {target:?}, which must be in its layer: {error}"),
+                    )
+                });
+            }
             EntryType::Fifo => rustix::fs::mknodat(CWD, &path, FileType::Fifo, Mode::empty(), 0)?,
             // Many base images have them there, and the container's own `/dev` covers them.
             EntryType::Char | EntryType::Block if path.starts_with("/dev") => return Ok(()),

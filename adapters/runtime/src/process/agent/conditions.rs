@@ -18,7 +18,7 @@ impl Inner {
                 if self.privileges.can_mount() {
                     "each container has the host name of its pod, and resolves Services by DNS".to_owned()
                 } else {
-                    "steer does not run as root: containers see the host's name ($HOSTNAME is the pod's), and find \
+                    "steer does not run as root: process pods see the host's name ($HOSTNAME is the pod's), and find \
                         Services by environment variables instead of DNS"
                         .to_owned()
                 },
@@ -31,7 +31,7 @@ impl Inner {
                         only for memory"
                         .to_owned()
                 } else {
-                    "steer does not run as root: volumes are symbolic links below a container's workingDir, an \
+                    "steer does not run as root: in process pods, volumes are symbolic links below the workingDir, an \
                         emptyDir in memory is an ordinary directory, and size limits of emptyDir are not \
                         enforced"
                         .to_owned()

@@ -2,11 +2,11 @@
 
 use super::Inner;
 use super::conditions::condition;
+use super::low_ports::lowest_service_port;
 use crate::image::LocalImages;
 use crate::process::helper::HelperTask;
 use crate::process::id_map::IdMap;
 use crate::process::record::Isolation;
-use rustix::thread::CapabilitySet;
 use std::fs::{self, File};
 use steersman_domain::Condition;
 use steersman_domain::ports::{RuntimeError, SandboxOptions};
@@ -77,13 +77,6 @@ impl Inner {
             let created = File::options().append(true).create(true).open(path);
             created.map_err(|error| RuntimeError::Unavailable(format!("hostPath {}: {error}", path.display())))?;
         }
-        let lowest_service_port = match self.privileges.has(CapabilitySet::NET_BIND_SERVICE) {
-            true => 0,
-            false => {
-                let setting = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap_or_default();
-                setting.trim().parse().unwrap_or(u16::MAX).min(1024)
-            }
-        };
-        Ok(Isolation { options: options.clone(), lowest_service_port })
+        Ok(Isolation { options: options.clone(), lowest_service_port: lowest_service_port(&self.privileges) })
     }
 }

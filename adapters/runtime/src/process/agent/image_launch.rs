@@ -2,6 +2,7 @@
 
 use super::accounts::{self, Account};
 use super::launch::{DEFAULT_PATH, container_id, distinct_variables, refuse, volume_mount};
+use super::low_ports::remap_api_port;
 use super::pod::Pod;
 use super::{Inner, lookup};
 use crate::image::LocalImages;
@@ -71,7 +72,7 @@ pub(super) async fn prepare(
         attempt: spec.attempt,
         id: container_id(pod, spec),
         command: command(config, spec, options.keeps_entrypoint)?,
-        env: environment(config, spec, &account.home),
+        env: environment(pod, config, spec, &account.home),
         working_dir: Some(directory.map_or_else(|| PathBuf::from("/"), |directory| Path::new("/").join(directory))),
         credentials: credentials(inner, images.helper().ids(), account, spec, options)?,
         limits: spec.limits,
@@ -108,10 +109,16 @@ fn command(config: &RunConfig, spec: &ContainerSpec, keeps_entrypoint: bool) -> 
     }
 }
 
-fn environment(config: &RunConfig, spec: &ContainerSpec, home: &str) -> Vec<(String, String)> {
+fn environment(pod: &Pod, config: &RunConfig, spec: &ContainerSpec, home: &str) -> Vec<(String, String)> {
     let of_image = config.env.iter().flatten().filter_map(|variable| variable.split_once('='));
     let of_pod = spec.env.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    distinct_variables([("PATH", DEFAULT_PATH), ("HOME", home)].into_iter().chain(of_image).chain(of_pod))
+    let mut env =
+        distinct_variables([("PATH", DEFAULT_PATH), ("HOME", home)].into_iter().chain(of_image).chain(of_pod));
+    // In a network of its own, the shim remaps the ports.
+    if let Some(isolation) = pod.sandbox.isolation.as_ref().filter(|_| pod.sandbox.is_on_host_network()) {
+        remap_api_port(&mut env, isolation.lowest_service_port);
+    }
+    env
 }
 
 fn credentials(

@@ -3,6 +3,7 @@
 
 use super::Inner;
 use super::lookup;
+use super::low_ports::{lowest_service_port, remap_api_port};
 use super::pod::Pod;
 use super::volumes;
 use crate::process::cgroup::Controller;
@@ -102,6 +103,7 @@ pub(super) fn prepare(
         ));
     }
     let mut env = distinct_variables(spec.env.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    remap_api_port(&mut env, lowest_service_port(&inner.privileges));
     if !env.iter().any(|(name, _)| name == "PATH") {
         env.push(("PATH".to_owned(), default_path(inner.config.path_prefix.as_deref())));
     }

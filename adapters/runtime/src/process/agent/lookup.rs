@@ -75,8 +75,10 @@ pub(super) fn container_mounts(dir: &Path, spec: &ContainerSpec) -> Vec<MountPoi
 fn hosts(spec: &SandboxSpec, ip: Ipv4Addr, host: &str) -> String {
     // Scripts look for the kubelet's words.
     let mut text = "# Kubernetes-managed hosts file. Changes affect only the containers of this pod.\n".to_owned();
-    let names = [&spec.lookup.full_name, &spec.hostname];
-    let mut names: Vec<&str> = names.into_iter().map(Str::as_str).filter(|name| !name.is_empty()).collect();
+    // With `setHostnameAsFQDN`, the host name is the full name.
+    let is_full = spec.hostname == spec.lookup.full_name;
+    let short = spec.hostname.split_once('.').filter(|_| is_full).map_or(spec.hostname.as_str(), |(short, _)| short);
+    let mut names: Vec<&str> = [&spec.lookup.full_name, short].into_iter().filter(|name| !name.is_empty()).collect();
     names.dedup();
     if !names.is_empty() {
         let _ = writeln!(text, "{ip}\t{}", names.join("\t"));

@@ -10,6 +10,7 @@ mod launch;
 mod log_reader;
 mod logs;
 mod lookup;
+mod low_ports;
 mod network;
 mod pod;
 mod runtime;

@@ -31,7 +31,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::time::Instant;
-use steersman_domain::container_network::{LOW_PORT_OFFSET, is_container_address, seen_from_host};
+use steersman_domain::container_network::{LOW_PORT_OFFSET, is_container_address, is_proxied_address, seen_from_host};
 use tcp::TcpRelay;
 use udp::UdpRelay;
 
@@ -144,8 +144,7 @@ fn is_metadata_service(remote: SocketAddrV4) -> bool {
 
 /// Returns the address on the host for one that the pod connects to.
 fn destination_on_host(remote: SocketAddrV4, lowest_service_port: u16) -> SocketAddrV4 {
-    // The addresses of Services, and those that stand for pods on other hosts.
-    let is_proxied = matches!(remote.ip().octets(), [127, 64..=71 | 96..=127, ..]);
+    let is_proxied = is_proxied_address(*remote.ip());
     let offset = if is_proxied && remote.port() < lowest_service_port { LOW_PORT_OFFSET } else { 0 };
     SocketAddrV4::new(seen_from_host(*remote.ip()), remote.port().saturating_add(offset))
 }
