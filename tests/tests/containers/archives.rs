@@ -43,6 +43,11 @@ fn images_move_between_hosts_in_archives() {
     has(&image(second, &["save", "myapp:dev", "-o", saved], b"").unwrap_err(), "not found");
     assert_eq!(image(second, &["list", "-o", "name"], b"").as_deref(), Ok("example.com/team/app:2\n"));
     assert_eq!(image(second, &["load", saved], b"").as_deref(), Ok(both), "the failed save has left the archive");
+
+    let (link, target) = (second.join("link"), second.join("target"));
+    std::os::unix::fs::symlink(&target, &link).unwrap();
+    image(second, &["save", "myapp:dev", "-o", link.to_str().unwrap()], b"").unwrap();
+    assert!(link.is_symlink() && target.metadata().unwrap().len() > 0, "a link is written through");
 }
 
 #[test]

@@ -107,7 +107,9 @@ pub(crate) async fn run(command: ImageCommand) -> anyhow::Result<()> {
             for name in names {
                 match store.remove(&name).await? {
                     true => out::println(format!("removed {name}"))?,
-                    false => failures.push(anyhow::anyhow!("image {name} not found: see `steer image list`")),
+                    false => {
+                        failures.push(anyhow::anyhow!("image {name} not found: use a NAME from `steer image list`"))
+                    }
                 }
             }
             crate::combine_errors(failures)
@@ -175,9 +177,13 @@ fn save(store: &LocalImages, names: &[ImageReference], output: &Path) -> anyhow:
         }
         return Ok(store.save(names, io::stdout().lock())?);
     }
+    let unwritable = || format!("cannot write {}", output.display());
+    // A rename would replace a link, pipe or device instead of writing to it.
+    if output.symlink_metadata().is_ok_and(|meta| !meta.is_file()) {
+        return Ok(store.save(names, File::create(output).with_context(unwritable)?)?);
+    }
     // A failure leaves an earlier archive in place.
     let directory = output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let unwritable = || format!("cannot write {}", output.display());
     let mut file = tempfile::NamedTempFile::new_in(directory).with_context(unwritable)?;
     store.save(names, &mut file)?;
     file.persist(output).map(drop).with_context(unwritable)

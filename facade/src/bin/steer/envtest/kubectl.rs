@@ -27,6 +27,9 @@ pub(super) fn run(args: &[OsString], steer: fn(Vec<OsString>) -> anyhow::Result<
         return Err(error).with_context(|| format!("cannot run {}", kubectl.display()));
     }
     let CommandLine { mut words, global, cluster, user } = CommandLine::parse(args)?;
+    if let Some(flag) = words.first().filter(|word| word.starts_with('-')) {
+        bail!("the flag {flag} needs kubectl on PATH");
+    }
     if !words.first().is_some_and(|command| COMMANDS.contains(&command.as_str())) {
         bail!("this needs kubectl on PATH: without it, only these commands work: {}", COMMANDS.join(", "));
     }
