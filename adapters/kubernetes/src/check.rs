@@ -3,6 +3,7 @@
 //! domain types.
 
 mod duplicate;
+mod strict;
 mod value;
 
 use crate::schema::{Base, Field, Gvk, Shape, TypeId, schema};
@@ -10,6 +11,7 @@ pub use duplicate::{DuplicateError, duplicate_fields, unite_problems};
 use serde_json::{Map, Value};
 use std::fmt;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
+pub use strict::{Written, strict_errors};
 pub(crate) use value::strip_line_breaks;
 
 /// A problem with one field of an object.

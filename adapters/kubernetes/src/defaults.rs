@@ -82,8 +82,10 @@ fn computed_defaults(type_name: &str, map: &mut Map<String, Value>) {
         "autoscaling.v2.HorizontalPodAutoscalerBehavior" => default_behavior(map),
         "core.v1.Container" | "core.v1.EphemeralContainer" => default_pull_policy(map),
         "core.v1.LimitRangeItem" => default_limits(map),
+        "core.v1.LoadBalancerIngress" if !text(map, "ip").is_empty() => set_if_absent(map, "ipMode", json!("VIP")),
         "core.v1.NodeStatus" => default_allocatable(map),
         "core.v1.PodSpec" => default_account(map),
+        "core.v1.PodStatus" => default_pod_ips(map),
         "core.v1.Probe" | "core.v1.LifecycleHandler" => default_grpc(map),
         "core.v1.ServiceSpec" => default_service(map),
         "core.v1.ServicePort" => default_target_port(map),
@@ -136,6 +138,16 @@ fn default_pull_policy(map: &mut Map<String, Value>) {
     let tag = name.split_once(':').map(|(_, tag)| tag.split('@').next().unwrap_or_default());
     let is_latest = !image.contains('@') && matches!(tag, None | Some("latest")) || tag == Some("latest");
     set_if_absent(map, "imagePullPolicy", json!(if is_latest { "Always" } else { "IfNotPresent" }));
+}
+
+/// `podIP` is the first of `podIPs`, and wins if they differ.
+fn default_pod_ips(map: &mut Map<String, Value>) {
+    let first = map.get("podIPs").and_then(|all| all[0]["ip"].as_str()).unwrap_or_default().to_owned();
+    match text(map, "podIP").to_owned() {
+        ip if ip == first => {}
+        ip if ip.is_empty() => drop(map.insert("podIP".to_owned(), first.into())),
+        ip => drop(map.insert("podIPs".to_owned(), json!([{"ip": ip}]))),
+    }
 }
 
 /// The allocatable resources of a node default to its capacity.

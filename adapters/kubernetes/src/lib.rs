@@ -43,7 +43,8 @@ pub mod table;
 mod yaml;
 
 pub use check::{
-    FieldProblem, ProblemKind, carried_fields, check_fields, duplicate_fields, missing_fields, unsupported_values,
+    FieldProblem, ProblemKind, Written, carried_fields, check_fields, duplicate_fields, missing_fields, strict_errors,
+    unsupported_values,
 };
 pub use complete::{complete, trim};
 pub use defaults::{apply_defaults, apply_defaults_over};

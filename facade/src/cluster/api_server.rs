@@ -21,6 +21,7 @@ pub(super) struct ApiServerSettings {
     pub(super) simulated_handlers: Vec<&'static str>,
     ignores_service_accounts: bool,
     adds_token_volumes: bool,
+    is_strict: bool,
 }
 
 impl ApiServerSettings {
@@ -34,6 +35,9 @@ impl ApiServerSettings {
         }
         if self.adds_token_volumes {
             api.enable_token_volumes();
+        }
+        if self.is_strict {
+            api.enable_strict_mode();
         }
     }
 }
@@ -60,6 +64,15 @@ impl ClusterBuilder {
     #[must_use]
     pub fn token_volumes_in_specs(mut self) -> Self {
         self.api_server.adds_token_volumes = true;
+        self
+    }
+
+    /// Has the Kubernetes API reject more of what kube-apiserver rejects, such as a container without
+    /// an image, and orphan the pods of a Job that is deleted without a propagation policy. For tests
+    /// of programs that will run on Kubernetes.
+    #[must_use]
+    pub fn strict_api(mut self) -> Self {
+        self.api_server.is_strict = true;
         self
     }
 

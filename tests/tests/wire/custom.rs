@@ -1,16 +1,15 @@
 //! Custom resources: what the recorded exchanges do not show.
 
 use crate::fixture::TestEnv;
-use crate::tls_server::TlsServer;
 use http::{Method, header};
 use serde_json::{Value, json};
 use steersman_tests::exchanges::with_names;
 
 pub(crate) const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-const DEFINITION: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com";
-const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
+pub(crate) const DEFINITION: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com";
+pub(crate) const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
 
-fn version(name: &str, spec: &Value) -> Value {
+pub(crate) fn version(name: &str, spec: &Value) -> Value {
     json!({"name": name, "served": true, "storage": name == "v1",
         "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": {"type": "object", "properties": spec}}}}})
 }
@@ -20,7 +19,7 @@ fn definition(name: &str, versions: &[Value]) -> Value {
 }
 
 /// Returns a cluster with widgets that have a colour, after `change` to their spec.
-async fn with_widgets(change: impl FnOnce(&mut Value)) -> TestEnv {
+pub(crate) async fn with_widgets(change: impl FnOnce(&mut Value)) -> TestEnv {
     let (env, v1) = (TestEnv::new().await, version("v1", &json!({"colour": {"type": "string"}})));
     let mut widgets = definition("widgets.example.com", &[v1]);
     change(&mut widgets["spec"]);
@@ -28,11 +27,11 @@ async fn with_widgets(change: impl FnOnce(&mut Value)) -> TestEnv {
     env
 }
 
-fn widget(name: &str, colour: &str) -> Value {
+pub(crate) fn widget(name: &str, colour: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {"colour": colour}})
 }
 
-fn names(list: &Value) -> Vec<&str> {
+pub(crate) fn names(list: &Value) -> Vec<&str> {
     list["items"].as_array().expect("a list").iter().filter_map(|item| item["metadata"]["name"].as_str()).collect()
 }
 
@@ -118,51 +117,6 @@ async fn a_name_that_is_taken_is_not_established() {
     second["spec"]["names"]["kind"] = json!("Widget");
     assert_eq!(env.post(DEFINITIONS, &second).await.expect(201)["status"]["conditions"][0]["status"], "False");
     env.get("/apis/example.com/v1/gadgets").await.failure(404, "NotFound");
-}
-
-/// Converts `colour` of `v1` to `color` of `v2` and back, and rejects the colour `none`.
-fn convert(_: &http::request::Parts, review: Value) -> Value {
-    let (request, mut status) = (&review["request"], "Success");
-    let mut objects = request["objects"].as_array().cloned().unwrap_or_default();
-    for object in &mut objects {
-        let colour = object["spec"].as_object().and_then(|spec| spec.values().next()).cloned();
-        status = if colour == Some(json!("none")) { "Failure" } else { status };
-        object["spec"] = json!({"colour": colour, "color": colour});
-        object["apiVersion"] = request["desiredAPIVersion"].clone();
-        object["metadata"]["finalizers"] = json!(["example.com/ignored"]);
-    }
-    json!({"response": {"uid": request["uid"], "convertedObjects": objects, "result": {"status": status, "message": "no colour"}}})
-}
-
-#[tokio::test]
-async fn a_webhook_converts_between_versions() {
-    const V2: &str = "/apis/example.com/v2/namespaces/default/widgets";
-    let server = TlsServer::start(convert).await;
-    let env = with_widgets(|spec| {
-        let mut v2 = version("v2", &json!({"color": {"type": "string"}}));
-        v2["deprecated"] = json!(true);
-        spec["versions"] = json!([spec["versions"][0], v2]);
-        let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": server.client_config("//convert")});
-        spec["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
-    })
-    .await;
-    let mut frames = env.watch(&format!("{V2}?watch=1")).await;
-    let created = env.post(V2, &json!({"metadata": {"name": "a"}, "spec": {"color": "red"}})).await;
-    assert!(created.warnings()[0].contains("example.com/v2 Widget is deprecated"));
-    assert_eq!(created.expect(201)["spec"], json!({"color": "red"}));
-    assert_eq!(frames.next().await.expect("open")["object"], created.json());
-    let stored = env.get(&format!("{WIDGETS}/a")).await.expect(200);
-    assert_eq!((&stored["spec"], &stored["metadata"]["finalizers"]), (&json!({"colour": "red"}), &Value::Null));
-    env.patch(&format!("{V2}/a"), "merge", &json!({"spec": {"color": "blue"}})).await.expect(200);
-    assert_eq!(env.get(V2).await.expect(200)["items"][0]["spec"], json!({"color": "blue"}));
-
-    env.post(WIDGETS, &widget("b", "none")).await.expect(201);
-    let message = env.get(V2).await.failure(500, "InternalError");
-    assert_eq!(message, "conversion webhook for example.com/v1, Kind=Widget failed: no colour");
-    let stranger = TlsServer::start(convert).await.client_config("")["caBundle"].clone();
-    let untrusted = json!([{"op": "add", "path": "/spec/conversion/webhook/clientConfig/caBundle", "value": stranger}]);
-    env.patch(DEFINITION, "json", &untrusted).await.expect(200);
-    assert!(env.get(&format!("{V2}/a")).await.failure(500, "InternalError").contains("tls: invalid peer certificate"));
 }
 
 #[tokio::test]

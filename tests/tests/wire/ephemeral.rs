@@ -20,7 +20,8 @@ async fn only_the_subresource_adds_ephemeral_containers_and_it_changes_nothing_e
     manifest["metadata"]["labels"] = json!({"a": "b"});
     manifest["spec"]["containers"][0]["image"] = json!("other");
     let patched = env.patch(&path, "strategic-merge", &manifest).await;
-    assert_eq!(patched.warnings(), [""; 0]);
+    let warning = "spec.ephemeralContainers[0].image is stored but has no effect in the runtime process";
+    assert_eq!(patched.warnings(), [format!("299 - \"{warning}\"")]);
     manifest["spec"]["ephemeralContainers"] = json!([{"name": "e", "image": "x"}]);
     let apply = env.request(Method::PATCH, &format!("{path}?fieldManager=test&force=true"));
     let applied = apply.body("application/apply-patch+yaml", manifest.to_string()).send().await.expect(200);

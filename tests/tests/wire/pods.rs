@@ -96,3 +96,24 @@ async fn the_placement_of_a_pod_can_be_queried() {
     assert!(explanation["summary"].as_str().is_some_and(|s| !s.is_empty()), "{explanation}");
     env.get(&format!("{PODS}/none/explain")).await.failure(404, "NotFound");
 }
+
+#[tokio::test]
+async fn the_address_of_a_pod_is_the_first_of_its_addresses() {
+    let (env, path) = (bound().await, format!("{PODS}/a/status"));
+    for (status, ip) in
+        [(json!({"podIPs": [{"ip": "10.0.0.1"}]}), "10.0.0.1"), (json!({"podIP": "10.0.0.2"}), "10.0.0.2")]
+    {
+        let status = env.patch(&path, "merge", &json!({"status": status})).await.expect(200)["status"].take();
+        assert_eq!((&status["podIP"], &status["podIPs"]), (&json!(ip), &json!([{"ip": ip}])));
+    }
+}
+
+#[tokio::test]
+async fn mount_propagation_in_a_container_gets_a_warning() {
+    let mut mounting = pod("b");
+    mounting["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
+    mounting["spec"]["containers"][0]["volumeMounts"] =
+        json!([{"name": "v", "mountPath": "/v", "mountPropagation": "HostToContainer"}]);
+    let warnings = TestEnv::with_runtime("container", None).await.post(PODS, &mounting).await.warnings().concat();
+    assert!(warnings.contains("volumeMounts[0].mountPropagation is stored but has no effect"), "{warnings}");
+}

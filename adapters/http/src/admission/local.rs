@@ -196,6 +196,9 @@ impl Review {
     /// Admits a new object, or the part of an existing one.
     async fn admit_object(&mut self, mut object: Object, old: &Value, part: Option<Part>) -> Result<Object, Failure> {
         let service = self.service.clone();
+        if part.is_none() {
+            self.add_defaults(&mut object).await?;
+        }
         if let Some(changed) = self.mutate(&service.view(&self.address, object.clone()).await?, old).await? {
             let changed = service.for_storage(&self.address.wire, decode(&self.address, changed)?).await?;
             if changed.key() != object.key() {

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, WriteOptions};
 use steersman_cel::Access;
-use steersman_domain::{Key, Kind};
+use steersman_domain::{Key, Kind, Object};
 use steersman_kubernetes::Gvk;
 use steersman_kubernetes::admission::{self, Attributes, Matcher, Operation};
 use tokio::sync::OnceCell;
@@ -142,6 +142,14 @@ impl Review {
     /// Returns whether a validating webhook or policy has a rule for the request.
     pub(crate) fn validates(&self) -> bool {
         !self.validating.is_empty()
+    }
+
+    /// Gives a new object the defaults that its mutations may rely on, as in Kubernetes.
+    pub(crate) async fn add_defaults(&self, object: &mut Object) -> Result<(), Failure> {
+        if !self.mutating.is_empty() {
+            self.service.api().add_pod_defaults(object).await?;
+        }
+        Ok(())
     }
 
     /// Returns the kind that the subresource takes, if it is not that of its resource.

@@ -2,4 +2,5 @@
 //! objects between the stored version and that of a request. The handlers are those of all objects.
 
 pub(crate) mod definitions;
+mod owners;
 pub(crate) mod versions;

@@ -19,6 +19,14 @@ const CONVERSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Objects in one request to a webhook: a page of kubectl.
 const BATCH_SIZE: usize = 500;
 
+impl Resource {
+    /// Returns the definition, if a webhook converts its objects. Their fields may then move.
+    pub(crate) fn converted_kind(&self) -> Option<&CustomKind> {
+        let (kind, _) = self.custom()?;
+        (kind.spec.conversion.strategy == "Webhook").then_some(kind)
+    }
+}
+
 impl ApiService {
     /// Returns stored objects as the clients of a resource see them: in its version, and coerced to
     /// its current schema. Objects of built-in kinds are unchanged.
@@ -65,7 +73,7 @@ impl ApiService {
     }
 
     /// Converts the objects that are in another version, and coerces them to the schema of this one.
-    async fn convert(&self, kind: &CustomKind, to: &Version, values: &mut [Value]) -> Result<(), Failure> {
+    pub(super) async fn convert(&self, kind: &CustomKind, to: &Version, values: &mut [Value]) -> Result<(), Failure> {
         let api_version = format!("{}/{}", kind.spec.group, to.name);
         let mut others: Vec<&mut Value> =
             values.iter_mut().filter(|value| value["apiVersion"] != api_version).collect();

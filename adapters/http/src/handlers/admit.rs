@@ -73,6 +73,7 @@ impl Call<'_> {
             let metadata = &mut Arc::make_mut(namespace).metadata;
             metadata.labels.insert("kubernetes.io/metadata.name", metadata.name.clone());
         }
+        review.add_defaults(&mut object).await?;
         if let Some(changed) = review.mutate(&encode(address, &object), &Value::Null).await? {
             object = self.decode_object(address, changed, None)?;
         }
@@ -197,6 +198,17 @@ impl Call<'_> {
         if !items.iter().any(is_named) {
             return Ok(self.api().delete_selected(selection, delete, options).await?);
         }
+        self.commit_delete_each(address, items, delete, options).await
+    }
+
+    /// Deletes these objects, unless they are gone. Stops at the first denial.
+    pub(crate) async fn commit_delete_each(
+        &mut self,
+        address: &Address,
+        items: Vec<Arc<Stored>>,
+        delete: &DeleteOptions,
+        options: &WriteOptions,
+    ) -> Result<Vec<Arc<Stored>>, Failure> {
         let mut deleted = Vec::with_capacity(items.len());
         for stored in items {
             match self.commit_delete(address, &stored.key, delete, options).await? {

@@ -134,11 +134,19 @@ impl Call<'_> {
         let live = managed_fields::content(&stored.object, address.gvk(), address.representation());
         let before = managed_fields::read(&stored.object).unwrap_or_default();
         let mut after = before.clone();
+        let (manager, is_converted) = (&apply.options.field_manager, address.wire.converted_kind().is_some());
+        if is_converted {
+            Box::pin(self.translate_last_apply(address, manager, [&live, &apply.config], &mut after)).await?;
+        }
         let merged = self.merge(apply, Some(&live), &mut after)?;
         let mut object = match address.subresource.as_str() {
             "scale" => rescaled(address, stored, &scale::of_merged(address, &merged))?,
             _ => self.decode_object(address, merged, Some(stored))?,
         };
+        if is_converted && !apply.force {
+            let conflicts = Box::pin(self.converted_conflicts(address, manager, &after, [&stored.object, &object]));
+            conflicts.await?.map_or(Ok(()), |error| Err(failure(address, error)))?;
+        }
         // The owners were computed for this revision only.
         if object.meta().resource_version == Revision::default() {
             object.meta_mut().resource_version = stored.revision;

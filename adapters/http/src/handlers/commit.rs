@@ -17,8 +17,8 @@ use steersman_domain::dynamic::builtin::{
 use steersman_domain::dynamic::{Dynamic, definition};
 use steersman_domain::{Key, Object, Revision, Stored, names};
 use steersman_driver::api::{FieldTracker, TrackedUpdate};
-use steersman_kubernetes::admission;
 use steersman_kubernetes::custom::validate_definition;
+use steersman_kubernetes::{Written, admission, strict_errors};
 
 /// The written object as the client sees it, or the error of the write.
 pub(crate) type Committed = Result<Result<Arc<Stored>, ApiError>, Failure>;
@@ -50,6 +50,15 @@ impl Call<'_> {
         }
     }
 
+    fn check_strictly(&self, address: &Address, object: &Object, written: Written) -> Result<(), Failure> {
+        if !self.api().is_strict() || address.wire.custom().is_some() {
+            return Ok(());
+        }
+        let value = managed_fields::content(object, address.gvk(), address.representation());
+        let errors = strict_errors(address.gvk(), &value, written);
+        if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { key: object.key(), errors }.into()) }
+    }
+
     /// Creates an object that has its managed fields.
     pub(crate) async fn create_admitted(
         &self,
@@ -57,6 +66,7 @@ impl Call<'_> {
         mut object: Object,
         options: &WriteOptions,
     ) -> Committed {
+        self.check_strictly(address, &object, Written::New)?;
         if let Some(new) = Dynamic::of(&object) {
             if new.status().is_some() && address.wire.has_subresource("status") {
                 object = without_status(address, new)?;
@@ -75,6 +85,8 @@ impl Call<'_> {
         options: &WriteOptions,
         tracker: &dyn FieldTracker,
     ) -> Committed {
+        let written = if address.part() == Part::Status { Written::Status } else { Written::Main };
+        self.check_strictly(address, &object, written)?;
         if address.wire.dynamic.is_none() {
             return Ok(self.api().update_tracked(object, address.part(), options, tracker).await);
         }
@@ -109,6 +121,9 @@ impl Call<'_> {
         let mut new = self.prepare(address, merge_parts(address, object, &old.object), Some(&old.object)).await?;
         let (manager, now) = (&options.field_manager, self.api().now());
         tracker.track(TrackedUpdate { old: &old, part: address.part(), manager, now }, &mut new);
+        if address.wire.converted_kind().is_some() {
+            Box::pin(self.release_converted(address, &old.object, &mut new)).await?;
+        }
         // Only the main part has a generation, and a new storage version or default does not count for it.
         let is_same = Dynamic::of(&new).zip(Dynamic::of(&old.object)).is_some_and(|(new, old)| {
             new.content() == old.content() && (new.status() == old.status() || !new.status_is_content())

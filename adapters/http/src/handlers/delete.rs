@@ -9,16 +9,41 @@ use crate::wire::error::{Failure, json_response, success};
 use http::{Response, StatusCode};
 use serde_json::Value;
 use steersman_application::client::{Client as _, DeleteOptions, Propagation, Write, WriteOptions};
+use steersman_domain::dynamic::builtin::REPLICATION_CONTROLLER;
 use steersman_domain::{Kind, Revision, Stored, Uid};
+use steersman_driver::api::is_selected;
 
 impl Call<'_> {
     /// Deletes an object, or starts its graceful deletion.
     pub(crate) async fn delete(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
         let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
+        let options = self.with_default_policy(address, options).await;
         let stored = self.commit_delete(address, &key, &options, &write_options).await??;
         let stored = self.service.present(&address.wire, stored).await?;
         Ok(self.delete_response(address, &stored))
+    }
+
+    /// Kubernetes orphans the pods of Jobs and ReplicationControllers by default. Clients of earlier
+    /// releases rely on the deletion of a Job's pods, so only a strict API keeps those.
+    async fn with_default_policy(&mut self, address: &Address, options: DeleteOptions) -> DeleteOptions {
+        let is_job = address.kind == Kind::Job && self.api().is_strict();
+        if options.propagation.is_some() || !(is_job || address.wire.is(&REPLICATION_CONTROLLER)) {
+            return options;
+        }
+        // The finalizer of an earlier request takes precedence.
+        if let Some(key) = address.key()
+            && let Ok(stored) = self.api().get(&key).await
+            && stored.object.meta().finalizers.iter().any(|finalizer| finalizer == "foregroundDeletion")
+        {
+            return options;
+        }
+        if is_job {
+            let warning = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background \
+                to remove them or set propagationPolicy=Orphan to suppress this warning";
+            self.warnings.push(warning.to_owned());
+        }
+        DeleteOptions { propagation: Some(Propagation::Orphan), ..options }
     }
 
     /// Returns the object while it still exists, and always for some kinds or if the client prefers
@@ -42,8 +67,16 @@ impl Call<'_> {
             return Err(Failure::bad_request(format!("{REQUEST} applies to single objects, not to collections")));
         }
         let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
-        let selection = self.selection(address)?;
-        let mut deleted = self.commit_delete_all(address, &selection, &options, &write_options).await?;
+        let options = self.with_default_policy(address, options).await;
+        let mut deleted = match self.selections(address)? {
+            (selection, None) => self.commit_delete_all(address, &selection, &options, &write_options).await?,
+            (selection, Some(converted)) => {
+                let mut items = self.api().list(&selection).await?.items;
+                self.service.present_all(&address.wire, &mut items).await?;
+                items.retain(|stored| is_selected(&converted, stored));
+                self.commit_delete_each(address, items, &options, &write_options).await?
+            }
+        };
         self.service.present_all(&address.wire, &mut deleted).await?;
         let revision = self.api().head().await?.revision;
         Ok(self.renderer(address).list(deleted, revision, None, None))

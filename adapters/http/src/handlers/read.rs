@@ -11,7 +11,7 @@ use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_domain::Revision;
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{FieldRequirement, FieldSelector, Selector};
-use steersman_driver::api::PageQuery;
+use steersman_driver::api::{PageQuery, is_selected};
 use steersman_kubernetes::schema::selectable_fields;
 
 impl Call<'_> {
@@ -29,8 +29,19 @@ impl Call<'_> {
         Ok(self.renderer(address).response(StatusCode::OK, &stored))
     }
 
-    /// Returns the selection of a list, watch or delete-collection request.
-    pub(crate) fn selection(&self, address: &Address) -> Result<Selection, Failure> {
+    /// Returns the selection of a list, watch or delete-collection request. A second one applies to
+    /// the objects in the version of the request: a webhook may have stored its fields at other paths.
+    pub(crate) fn selections(&self, address: &Address) -> Result<(Selection, Option<Selection>), Failure> {
+        let mut stored = self.selection(address)?;
+        let is_moved = |field: &FieldRequirement| !field.path.starts_with("metadata.");
+        if address.wire.converted_kind().is_none() || !stored.fields.0.iter().any(is_moved) {
+            return Ok((stored, None));
+        }
+        let fields = FieldSelector(stored.fields.0.extract_if(.., |field| is_moved(field)).collect());
+        Ok((stored, Some(Selection { fields, ..Selection::default() })))
+    }
+
+    fn selection(&self, address: &Address) -> Result<Selection, Failure> {
         let labels = Selector::parse(self.query.get("labelSelector")).map_err(Failure::bad_request)?;
         let mut fields = FieldSelector::parse(self.query.get("fieldSelector")).map_err(Failure::bad_request)?;
         if address.is_events_v1() {
@@ -67,7 +78,7 @@ impl Call<'_> {
 
     /// Returns a list, or a page of one.
     pub(crate) async fn list(&self, address: &Address) -> Result<Response<Body>, Failure> {
-        let selection = self.selection(address)?;
+        let (selection, converted) = self.selections(address)?;
         // Lists ignore the timeout, but an invalid number is rejected.
         self.query.number("timeoutSeconds")?;
         let limit = usize::try_from(self.query.number("limit")?.unwrap_or(0)).unwrap_or(0);
@@ -85,6 +96,10 @@ impl Call<'_> {
             Err(error) => return Err(error.into()),
         };
         self.service.present_all(&address.wire, &mut page.items).await?;
+        if let Some(converted) = &converted {
+            page.items.retain(|stored| is_selected(converted, stored));
+            page.remaining = None;
+        }
         let next = page.next.map(|after| Continuation { at: Some(page.revision), after });
         Ok(self.renderer(address).list(page.items, page.revision, next.as_ref(), page.remaining))
     }

@@ -22,7 +22,7 @@ use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::ports::{Change, WatchStream};
 use steersman_domain::selector::FieldSelector;
 use steersman_domain::{Revision, Stored};
-use steersman_driver::api::{Page, PageQuery};
+use steersman_driver::api::{Page, PageQuery, is_selected, select_change};
 use tokio::time::Instant;
 
 /// Interval between bookmarks, for watchers that accept them.
@@ -94,7 +94,7 @@ impl Call<'_> {
         if negotiate::prefers_yaml(self.headers) {
             return Err(Failure::not_acceptable());
         }
-        let selection = self.selection(address)?;
+        let (selection, converted) = self.selections(address)?;
         let bookmarks = self.query.flag("allowWatchBookmarks")?;
         let start = self.watch_start(&selection, bookmarks).await?;
         // The watch stores only its position in the log.
@@ -121,6 +121,7 @@ impl Call<'_> {
             initial: start.initial,
             mark_end: start.mark_end.then_some(start.from),
             inner,
+            converted,
             definition: self.watch_definition(address).await?,
             changes: Vec::new().into_iter(),
             deadline: now.saturating_add(timeout),
@@ -199,6 +200,8 @@ struct Watcher {
     initial: InitialList,
     mark_end: Option<Revision>,
     inner: Box<dyn WatchStream>,
+    /// Selects among the objects once they are in the version of the request.
+    converted: Option<Selection>,
     /// Changes of the definition. The watch ends with its schema, and clients then resume with the new one.
     definition: Option<Box<dyn WatchStream>>,
     /// Changes that the store delivered and that are not sent yet.
@@ -277,12 +280,21 @@ impl Watcher {
         if self.definition.is_none() {
             return Ok(());
         }
-        let changes = self.changes.as_mut_slice().iter_mut();
-        let sent: Vec<_> =
-            changes.map(|(Change::Put { after: sent, .. } | Change::Delete { last: sent, .. })| sent).collect();
+        let mut sent = Vec::new();
+        for change in self.changes.as_mut_slice() {
+            let (before, after) = match change {
+                Change::Put { before, after } => (before.as_mut(), after),
+                Change::Delete { before, last } => (Some(before), last),
+            };
+            sent.extend(before.filter(|_| self.converted.is_some()).into_iter().chain([after]));
+        }
         let mut items: Vec<Arc<Stored>> = sent.iter().map(|stored| Arc::clone(stored)).collect();
         self.service.present_all(&self.renderer.resource, &mut items).await?;
         sent.into_iter().zip(items).for_each(|(sent, presented)| *sent = presented);
+        if let Some(converted) = &self.converted {
+            let selected = self.changes.by_ref().filter_map(|change| select_change(converted, change));
+            self.changes = selected.collect::<Vec<_>>().into_iter();
+        }
         Ok(())
     }
 
@@ -298,6 +310,9 @@ impl Watcher {
         let mut sent = 0;
         while chunk.len() < CHUNK_BYTES {
             let Some(stored) = self.initial.next(&self.service, &self.renderer.resource).await? else { break };
+            if self.converted.as_ref().is_some_and(|converted| !is_selected(converted, &stored)) {
+                continue;
+            }
             push_frame(&mut chunk, "ADDED", &self.renderer.next_object(&stored));
             sent += 1;
         }

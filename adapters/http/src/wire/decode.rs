@@ -172,7 +172,7 @@ impl Call<'_> {
 
     /// Warns about probable mistakes in a write that replaces `old`.
     pub(crate) fn warn_of_mistakes(&mut self, address: &Address, new: &Object, old: Option<&Stored>) {
-        if address.subresource.is_empty() {
+        if matches!(address.subresource.as_str(), "" | "ephemeralcontainers") {
             let found = self.api().warnings(new, old.map(|old| &old.object));
             self.warnings.extend(found.into_iter().take(MAX_WARNINGS));
         }

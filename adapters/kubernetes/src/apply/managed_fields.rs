@@ -1,5 +1,6 @@
 //! The owners of the fields of an object, and how updates and applies change them.
 
+mod converted;
 mod entry;
 
 use super::changes::Changes;

@@ -20,6 +20,7 @@ pub mod usage_history;
 pub(crate) mod write;
 
 pub use crate::api::read::page::{Page, PageQuery};
+pub use crate::api::read::select::{matches as is_selected, select_change};
 pub use crate::api::write::address::{InvalidCidr, ServiceCidr};
 pub use crate::api::write::admission_hook::AdmissionHook;
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;

@@ -34,6 +34,9 @@ fn respond(path: &str, object: &Value) -> Value {
         "/a" | "/b" => patch(json!([{"op": "add", "path": format!("/data{path}"), "value": "set"}])),
         "/size" => patch(json!([{"op": "add", "path": "/spec", "value": {"size": 2, "unknown": 1}}])),
         "/replicas" => patch(json!([{"op": "add", "path": "/spec/replicas", "value": 5}])),
+        "/tolerate" => {
+            patch(json!([{"op": "add", "path": "/spec/tolerations/-", "value": {"key": "gpu", "operator": "Exists"}}]))
+        }
         "/sidecar" if object["spec"]["containers"][1].is_null() => {
             patch(json!([{"op": "add", "path": "/spec/containers/-", "value": {"name": "proxy", "image": "p"}}]))
         }
@@ -93,6 +96,22 @@ async fn validation_sees_the_mutated_and_completed_object() {
     assert_eq!((&mutation["userInfo"]["username"], &mutation["namespace"]), (&json!("admin"), &json!("default")));
     assert_eq!((&mutation["options"]["kind"], &mutation["dryRun"]), (&json!("CreateOptions"), &json!(false)));
     assert_eq!((&validation["name"], &validation["object"]["spec"]), (&created["metadata"]["name"], &created["spec"]));
+}
+
+#[tokio::test]
+async fn mutations_extend_the_default_lists_of_a_pod() {
+    let hooks = Hooks::new().await;
+    hooks.register(MUTATING, "tolerate", &["pods"], json!({})).await;
+    hooks.env.post(PODS, &pod("a")).await.expect(201);
+    let options = WriteOptions { field_manager: "controllers".into(), ..WriteOptions::default() };
+    let mut local = pod("b");
+    local["metadata"]["namespace"] = json!("default");
+    hooks.env.api.create(Object::from_value(Kind::Pod, local).expect("a pod"), &options).await.expect("admitted");
+    for name in ["a", "b"] {
+        let tolerations = hooks.env.get(&format!("{PODS}/{name}")).await.expect(200)["spec"]["tolerations"].take();
+        assert_eq!((&tolerations[2]["key"], &tolerations[3]), (&json!("gpu"), &Value::Null));
+    }
+    assert_eq!(hooks.requests()[0]["object"]["spec"]["serviceAccountName"], "default");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Admission of objects: defaults and checks that need other objects.
 
+mod defaults;
 pub(crate) mod pod;
 mod pull_secrets;
 pub(crate) mod runtime;

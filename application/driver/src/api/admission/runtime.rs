@@ -5,7 +5,7 @@
 
 use crate::api::Api;
 use steersman_domain::validate::{advice, tolerated};
-use steersman_domain::{Container, Object, PodSpec, Shared, Str};
+use steersman_domain::{Container, Object, PodSpec, Shared, Str, VolumeMount};
 
 /// The runtime of images.
 const CONTAINER: &str = "container";
@@ -70,6 +70,15 @@ fn ignored_fields(spec: &PodSpec, runtime: &str) -> Vec<String> {
         let namespaces = ["hostNetwork", "hostPID", "hostIPC", "shareProcessNamespace"].into_iter();
         fields.extend(namespaces.filter(|field| spec.is_enabled(field)).map(str::to_owned));
         fields.extend((!spec.sysctls().is_empty()).then(|| "securityContext.sysctls".to_owned()));
+        let debuggers = spec.ephemeral_containers().into_iter().enumerate().filter(|(_, one)| one.has_image());
+        fields.extend(debuggers.map(|(index, _)| format!("ephemeralContainers[{index}].image")));
+    }
+    for (index, container) in spec.containers.iter().enumerate() {
+        let is_shared =
+            |mount: &VolumeMount| mount.extra.get("mountPropagation").is_some_and(|mode| mode != "\"None\"");
+        let shared =
+            container.volume_mounts.iter().enumerate().filter(|(_, mount)| runtime == CONTAINER && is_shared(mount));
+        fields.extend(shared.map(|(mount, _)| format!("containers[{index}].volumeMounts[{mount}].mountPropagation")));
     }
     if runtime == CONTAINER && !spec.is_enabled("hostNetwork") {
         for (index, container) in spec.containers.iter().enumerate() {

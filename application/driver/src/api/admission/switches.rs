@@ -9,6 +9,7 @@ pub(crate) struct AdmissionSwitches {
     no_service_accounts: AtomicBool,
     no_nodes: AtomicBool,
     token_volumes: AtomicBool,
+    strict: AtomicBool,
 }
 
 impl Api {
@@ -28,6 +29,16 @@ impl Api {
     /// Kubernetes does. Node agents of earlier releases reject such pods.
     pub fn enable_token_volumes(&self) {
         self.switches.token_volumes.store(true, Ordering::Relaxed);
+    }
+
+    /// Has the Kubernetes API follow kube-apiserver where earlier releases were lenient.
+    pub fn enable_strict_mode(&self) {
+        self.switches.strict.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether [`Api::enable_strict_mode`] was called.
+    pub fn is_strict(&self) -> bool {
+        self.switches.strict.load(Ordering::Relaxed)
     }
 
     pub(crate) fn adds_token_volumes(&self) -> bool {

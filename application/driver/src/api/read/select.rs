@@ -8,7 +8,7 @@ use steersman_domain::selector::FieldRequirement;
 use steersman_domain::{Kind, Revision, Stored};
 
 /// Returns whether an object within the scope matches the selectors.
-pub(crate) fn matches(selection: &Selection, stored: &Stored) -> bool {
+pub fn matches(selection: &Selection, stored: &Stored) -> bool {
     selection.labels.matches(&stored.object.meta().labels) && fields::matches(&selection.fields, &stored.object)
 }
 
@@ -33,18 +33,17 @@ struct FilteredWatch {
     selection: Selection,
 }
 
-impl FilteredWatch {
-    fn filter(&self, change: Change) -> Option<Change> {
-        let is_match = |s: &Stored| matches(&self.selection, s);
-        match change {
-            Change::Put { before, after } => match (before.as_deref().is_some_and(is_match), is_match(&after)) {
-                (true, true) => Some(Change::Put { before, after }),
-                (false, true) => Some(Change::Put { before: None, after }),
-                (true, false) => before.map(|before| synthetic_delete(before, after.revision)),
-                (false, false) => None,
-            },
-            Change::Delete { before, last } => is_match(&before).then_some(Change::Delete { before, last }),
-        }
+/// Returns a change as a watcher with these selectors sees it.
+pub fn select_change(selection: &Selection, change: Change) -> Option<Change> {
+    let is_match = |s: &Stored| matches(selection, s);
+    match change {
+        Change::Put { before, after } => match (before.as_deref().is_some_and(is_match), is_match(&after)) {
+            (true, true) => Some(Change::Put { before, after }),
+            (false, true) => Some(Change::Put { before: None, after }),
+            (true, false) => before.map(|before| synthetic_delete(before, after.revision)),
+            (false, false) => None,
+        },
+        Change::Delete { before, last } => is_match(&before).then_some(Change::Delete { before, last }),
     }
 }
 
@@ -60,7 +59,7 @@ impl WatchStream for FilteredWatch {
     async fn next(&mut self) -> Result<Vec<Change>, StoreError> {
         loop {
             let changes = self.inner.next().await?;
-            let filtered: Vec<Change> = changes.into_iter().filter_map(|c| self.filter(c)).collect();
+            let filtered: Vec<Change> = changes.into_iter().filter_map(|c| select_change(&self.selection, c)).collect();
             if !filtered.is_empty() {
                 return Ok(filtered);
             }

@@ -273,6 +273,11 @@ fn admit_pod(api: &Api, pod: &mut Pod) {
     if pod.spec.runtime_class_name.is_empty() {
         pod.spec.runtime_class_name = api.runtime_of(&pod.spec);
     }
+    set_pod_defaults(api, pod);
+}
+
+/// Sets the defaults of a pod's spec that need no other object.
+pub(crate) fn set_pod_defaults(api: &Api, pod: &mut Pod) {
     if pod.spec.service_account_name.is_empty() && api.admits_service_accounts() {
         pod.spec.service_account_name = "default".into();
     }

@@ -42,7 +42,7 @@ pub(crate) struct TestCluster {
 pub(crate) fn like_kubernetes() -> ClusterBuilder {
     // The interval at which kube-apiserver compacts its history.
     let retention = Retention { time: Duration::from_secs(300), ..Retention::default() };
-    Cluster::builder().token_volumes_in_specs().retention(retention)
+    Cluster::builder().token_volumes_in_specs().strict_api().retention(retention)
 }
 
 impl TestCluster {
