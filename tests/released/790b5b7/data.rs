@@ -24,6 +24,8 @@ const KINDS: &str = "namespaces,configmaps,secrets,services,deployments,replicas
 
 /// Unpacks one folder of the archive.
 pub(crate) fn unpacked(name: &str) -> Arc<TempDir> {
+    // The parent of a pod's mountPath. A pod cannot add it to a `/tmp` with very many entries.
+    std::fs::create_dir_all("/tmp/steersman-released").expect("a folder");
     let folder = tempfile::tempdir().expect("a temporary folder");
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/released/790b5b7/data/data.tar.xz");
     let mut tar = Command::new("tar");
