@@ -173,12 +173,24 @@ fn enable(candidate: &Path, root: &Path, controller: Controller) -> Result<(), S
         let control = group.join("cgroup.subtree_control");
         let enabled = fs::read_to_string(&control).unwrap_or_default();
         if !enabled.split_whitespace().any(|c| c == controller.name()) {
+            // The kernel would accept `cpu` and `pids`, and then refuse every process below the cgroup.
+            if has_own_processes(group) {
+                return Err(format!(
+                    "{} has processes of its own: start steer in a cgroup below it (systemd: DelegateSubgroup=main)",
+                    group.display()
+                ));
+            }
             fs::write(&control, format!("+{controller}")).map_err(|error| {
                 format!("cannot enable the {controller} controller below {}: {error}", group.display())
             })?;
         }
     }
     Ok(())
+}
+
+/// Returns whether a cgroup has processes, unless it is the root of the host, which has no type.
+fn has_own_processes(group: &Path) -> bool {
+    group.join("cgroup.type").exists() && fs::read(group.join("cgroup.procs")).is_ok_and(|procs| !procs.is_empty())
 }
 
 #[cfg(test)]
@@ -234,6 +246,18 @@ mod tests {
         assert_eq!(fs::read_to_string(parent.join("cgroup.subtree_control")).unwrap(), "+pids");
         assert_eq!(problems.len(), 1);
         assert!(problems[0].1.contains("cpu controller is not available"), "{problems:?}");
+    }
+
+    #[test]
+    fn no_controller_is_enabled_below_a_cgroup_with_processes() {
+        let dir = tempfile::tempdir().unwrap();
+        for (file, text) in [("type", "domain"), ("procs", "7\n"), ("controllers", "cpu"), ("subtree_control", "")] {
+            fs::write(dir.path().join(format!("cgroup.{file}")), text).unwrap();
+        }
+        let tree = Tree { mount: dir.path().into(), unified: true, controllers: vec![], current: "/".into() };
+        let (hierarchy, problems) = detect_v2(&tree, "steersman").unwrap();
+        assert!(hierarchy.controllers.is_empty() && problems[0].1.contains("processes of its own"), "{problems:?}");
+        assert_eq!(fs::read_to_string(dir.path().join("cgroup.subtree_control")).unwrap(), "");
     }
 
     #[test]
