@@ -41,7 +41,12 @@ pub(super) fn write(dir: &Path, sandbox: &SandboxFile) -> io::Result<()> {
             (others, reachable_servers(&resolver), Some(format!("{}\n", spec.hostname)))
         }
     };
-    write(layout::HOSTS, hosts(spec, sandbox.ip, &others))?;
+    let mut entries = hosts(spec, sandbox.ip, &others);
+    if sandbox.is_on_host_network() {
+        // The kubelet's first line for such pods.
+        entries = entries.replacen("hosts file.", "hosts file (host network).", 1);
+    }
+    write(layout::HOSTS, entries)?;
     write(layout::RESOLV_CONF, resolv_conf(spec, &resolver))?;
     hostname.map_or(Ok(()), |hostname| write(layout::HOSTNAME, hostname))
 }
