@@ -1,4 +1,4 @@
-//! Which parts of containers work on this host, and the settings of a pod that follow from it.
+//! Detects the container features of this host, and derives the isolation settings of a pod.
 
 use super::Inner;
 use super::conditions::condition;
