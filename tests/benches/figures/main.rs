@@ -36,7 +36,7 @@ fn main() {
 }
 
 /// Each part prints its own lines.
-const PARTS: [(&str, fn()); 16] = [
+const PARTS: [(&str, fn()); 17] = [
     ("start", cluster::start),
     ("test-cluster", cluster::test_cluster),
     ("idle", cluster::idle),
@@ -51,6 +51,7 @@ const PARTS: [(&str, fn()); 16] = [
     ("list", scale::list),
     ("bind", scale::bind),
     ("servers", servers::shared_database),
+    ("failover", servers::failover),
     ("custom", custom::objects),
     ("definitions", custom::definitions),
 ];

@@ -1,4 +1,4 @@
-//! Writes through several servers that share a PostgreSQL database.
+//! Writes and failover of several servers that share a PostgreSQL database.
 
 use crate::client::Target;
 use std::path::Path;
@@ -32,6 +32,34 @@ pub(crate) fn shared_database() {
     for server in &mut servers {
         server.stop(Signal::KILL);
     }
+}
+
+/// Prints the time from the crash of the leader until the controllers of the next leader have acted.
+pub(crate) fn failover() {
+    const DEPLOYMENT: &str = r#"{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":"late"},"spec":{
+        "selector":{"matchLabels":{"app":"late"}},
+        "template":{"metadata":{"labels":{"app":"late"}},"spec":{"containers":[{"name":"main","image":"none"}]}}}}"#;
+    let postgres = Postgres::start();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let mut times = Vec::new();
+    for round in 0..7 {
+        let url = postgres.url(&format!("failover{round}"));
+        let mut leader = server(&url, None);
+        let follower = server(&url, Some(leader.data().path()));
+        let target = Target::new(follower.kubeconfig());
+        runtime.block_on(async {
+            let (mut watch, mut writer) = (target.connect().await, target.connect().await);
+            watch.start_request("/apis/apps/v1/replicasets?watch=true").await;
+            // Spreads the crashes over the interval of lease renewals.
+            tokio::time::sleep(Duration::from_millis(70) * round).await;
+            let begin = Instant::now();
+            leader.stop(Signal::KILL);
+            assert_eq!(writer.request("POST", "/apis/apps/v1/namespaces/default/deployments", DEPLOYMENT).await, 201);
+            watch.read_until("\"late-").await;
+            times.push(begin.elapsed().as_secs_f64());
+        });
+    }
+    println!("failover: controllers act {:.2} s after the crash (median of {times:.2?})", crate::median(times.clone()));
 }
 
 fn server(url: &str, like: Option<&Path>) -> SteerUp {

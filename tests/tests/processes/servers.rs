@@ -15,9 +15,6 @@ use steersman_tests::process::{Signal, signal};
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::{eventually, until};
 
-/// Maximum time without a leader.
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// Files that servers with a shared database need in common.
 const SHARED_FILES: [&str; 3] = ["ca.crt", "ca.key", "encryption.keys"];
 
@@ -135,15 +132,16 @@ fn a_server_without_the_shared_keys_reports_it() {
 }
 
 #[test]
-fn database_servers_fail_over_within_three_seconds() {
+fn database_servers_fail_over() {
     check_failover(&Backend::on_postgres("servers"));
 }
 
 #[test]
-fn raft_servers_fail_over_within_three_seconds() {
+fn raft_servers_fail_over() {
     check_failover(&Backend::Raft);
 }
 
+/// The time it takes depends on the load of the machine, so it is left to `docs/benchmarks.md`.
 fn check_failover(backend: &Backend) {
     let mut first = backend.first(&[]);
     let second = backend.another(&first, &["--simulated-nodes", "2"]);
@@ -171,13 +169,10 @@ fn check_failover(backend: &Backend) {
     assert_eq!(explain(&c), explain(&a), "explanations come from the leader");
 
     backend.wait_for_voters(&a);
-    let died = Instant::now();
     first.stop(Signal::KILL);
     b.ok_with(&["apply", "-f", "-"], &deployment("late", 1));
     let made = || c.run(&["get", "replicasets", "-l", "app=late", "-o", "name"]).stdout;
     until(TIMEOUT, "another server leads", || !made().is_empty(), made);
-    let took = died.elapsed();
-    assert!(took < FAILOVER_TIMEOUT, "{took:?}");
     assert!(is_leader(&b) != is_leader(&c), "one leads");
     b.wait_for(TIMEOUT, "deployment/late", "{.status.readyReplicas}", "1");
 }

@@ -1,11 +1,12 @@
-//! A host on tokio and the system clock.
+//! A host on tokio and its clock, which tests can pause.
 
 use crate::host::Host;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use steersman_domain::Time;
 use steersman_domain::ports::{Clock, Entropy, SpawnHandle, Spawner, Task};
+use tokio::time::Instant;
 
 struct SystemClock(Instant);
 

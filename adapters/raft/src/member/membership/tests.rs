@@ -88,3 +88,32 @@ async fn members_are_added_promoted_elected_and_removed() {
     let status = wait_for_status(&third, "it leads no more", |status| status.leader.is_none()).await;
     assert_eq!((status.reported_by, status.members.len()), (3, 2));
 }
+
+/// The clock is virtual, so the load of the machine does not count.
+#[tokio::test(start_paused = true)]
+async fn a_crashed_leader_is_replaced_within_three_seconds() {
+    // The ID of a member seeds its election timeouts.
+    for ids in (0..20).map(|round| [1, 2, 3].map(|id| round * 3 + id)) {
+        let (network, mut members) = (LocalNetwork::default(), Vec::new());
+        for id in ids {
+            members.push(start(&network, id, Arc::default()).await);
+        }
+        members[0].bootstrap(ids.map(|id| (id, peer(id))).into()).await.expect("new");
+        for member in &members {
+            member.fresh().await.expect("a leader is elected");
+        }
+        let leader = members[0].status().await.leader.expect("it has served a read");
+        let crashed = members.remove(ids.iter().position(|id| *id == leader).expect("a member leads"));
+        network.leave(leader);
+        crashed.close().await;
+
+        let began = tokio::time::Instant::now();
+        let is_replaced = |status: &GroupStatus| status.leader.is_some_and(|id| id != leader);
+        wait_for_status(&members[0], "another member leads", is_replaced).await;
+        members[0].fresh().await.expect("it serves reads");
+        assert!(began.elapsed() < Duration::from_secs(3), "members {ids:?} took {:?}", began.elapsed());
+        for member in members {
+            member.close().await;
+        }
+    }
+}

@@ -26,6 +26,8 @@ const LEASE_DURATION: Duration = Duration::from_secs(2);
 /// Interval at which the leader renews its lease and the others check it. Three renewals can be
 /// lost.
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
+// A follower notices the expiry at its next check. That leaves it half a second to start.
+const _: () = assert!(LEASE_DURATION.as_millis() + RENEW_INTERVAL.as_millis() <= 2500);
 /// Timeout for a renewal or check.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of renewal intervals between updates of a server's presence.
