@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-/// Polling interval: short enough not to delay tests, long enough to cost little.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Bounds of the polling interval, which is a tenth of the time waited so far. Most probes start a
+/// kubectl, so a long wait at the shortest interval would occupy a core.
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Polls until `probe` succeeds and returns its result.
 ///
@@ -18,7 +20,7 @@ pub fn eventually<T>(deadline: Duration, description: &str, mut probe: impl FnMu
             Err(last) if start.elapsed() >= deadline => {
                 panic!("not within {:.1} s: {description}\nlast seen: {last}", deadline.as_secs_f64())
             }
-            Err(_) => std::thread::sleep(POLL_INTERVAL),
+            Err(_) => std::thread::sleep((start.elapsed() / 10).clamp(MIN_INTERVAL, MAX_INTERVAL)),
         }
     }
 }
