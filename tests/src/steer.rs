@@ -267,7 +267,9 @@ pub fn binary() -> &'static Path {
         let root = crate::tree::root();
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut build = Command::new(cargo);
-        build.args(["build", "--quiet", "--package", "steersman", "--bin", "steer"]).current_dir(&root);
+        build
+            .args(["build", "--quiet", "--profile", "test", "--package", "steersman", "--bin", "steer"])
+            .current_dir(&root);
         let status = build.stdin(Stdio::null()).status().expect("cargo starts");
         assert!(status.success(), "steer does not build: {status}");
         let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), |dir| root.join(dir));

@@ -1,6 +1,6 @@
 //! Test binaries built by cargo.
 
-use crate::run::{capture, cargo};
+use crate::run::{capture, cargo, run};
 use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -18,6 +18,14 @@ pub(crate) struct Binary {
     /// Directory of its package, in which cargo runs tests.
     pub(crate) dir: PathBuf,
     is_test: bool,
+}
+
+/// Builds `steer` and further targets in `target/debug`, with the profile and the features of the tests.
+///
+/// # Errors
+/// When the build fails.
+pub(crate) fn build_steer(further: &[&str]) -> Result<()> {
+    run(&mut cargo(&[&["build", "--quiet", "--profile", "test", "--bin", "steer"][..], further, &SELECTED].concat())?)
 }
 
 /// Builds the tests of some targets and returns all resulting programs, including those already up

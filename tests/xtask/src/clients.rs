@@ -1,9 +1,9 @@
 //! The tools and libraries of the suite `clients`, and the task `clients`, which runs the example
 //! operators in Go and Java. Their first builds take minutes, so `test` leaves them out.
 
-use crate::binaries::SELECTED;
+use crate::binaries::build_steer;
 use crate::kubectl::on_path;
-use crate::run::{Steps, capture, cargo, root, run, target_dir};
+use crate::run::{Steps, capture, root, run, target_dir};
 use crate::tools::tools_dir;
 use crate::{conda, python};
 use anyhow::{Context, Result, bail};
@@ -116,7 +116,7 @@ fn node_libraries() -> Result<PathBuf> {
 /// # Errors
 /// When a tool is not available, or a build or a test fails.
 pub(crate) fn clients() -> Result<()> {
-    run(&mut cargo(&[&["build", "--quiet", "--bin", "steer", "--test", "clients"][..], &SELECTED].concat())?)?;
+    build_steer(&["--test", "clients"])?;
     // A copy, since Maven builds beside its sources.
     let dir = empty_dir(target_dir()?.join("clients"))?;
     run(Command::new("cp").arg("-R").arg(root()?.join(EXAMPLES).join(".")).arg(&dir))?;

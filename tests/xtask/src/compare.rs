@@ -1,10 +1,10 @@
 //! `compare`: sends the same requests to `steer` and to a real kube-apiserver. See `tests/compare`
 //! for the requests and the comparison.
 
-use crate::binaries::SELECTED;
+use crate::binaries::build_steer;
 use crate::conda;
 use crate::kubectl::on_path;
-use crate::run::{cargo, run, target_dir};
+use crate::run::{run, target_dir};
 use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::Command;
@@ -25,9 +25,7 @@ pub(crate) fn kubernetes() -> Result<PathBuf> {
 /// When Kubernetes is not available, a build fails, or there are unexpected differences.
 pub(crate) fn compare(files: &[&str]) -> Result<()> {
     let programs = kubernetes()?;
-    run(&mut cargo(
-        &[&["build", "--quiet", "--tests", "--bin", "steer", "--bin", "compare"][..], &SELECTED].concat(),
-    )?)?;
+    build_steer(&["--tests", "--bin", "compare"])?;
     let debug = target_dir()?.join("debug");
     let cwd = std::env::current_dir().context("cannot read the current directory")?;
     let files: Vec<PathBuf> = files.iter().map(|file| cwd.join(file)).collect();

@@ -2,10 +2,10 @@
 //! in `tests/compare/needs_images.txt`. Their first build takes 15 CPU-minutes, so `test` leaves them
 //! out.
 
-use crate::binaries::SELECTED;
+use crate::binaries::build_steer;
 use crate::clients::GO;
 use crate::compare::kubernetes;
-use crate::run::{capture, cargo, root, run, target_dir};
+use crate::run::{capture, root, run, target_dir};
 use crate::tools::tools_dir;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -27,7 +27,7 @@ const SERIAL: usize = 3;
 /// When a tool is not available, or a build or a test fails.
 pub(crate) fn conformance(filter: &str) -> Result<()> {
     let (dir, kubectl) = (build()?, kubernetes()?.join("kubectl"));
-    run(&mut cargo(&[&["build", "--quiet", "--bin", "steer", "--test", "clients"][..], &SELECTED].concat())?)?;
+    build_steer(&["--test", "clients"])?;
     let excluded = fs::read_to_string(root()?.join("tests/compare/needs_images.txt"))?;
     let all = tests(&fs::read_to_string(dir.join("source/test/conformance/testdata/conformance.yaml"))?);
     let selected = all.iter().filter(|test| test.name.contains(filter) && !test.is_in(&excluded));

@@ -1,6 +1,6 @@
 //! `released` and `semver`: this tree beside the commit whose interfaces it promises to keep. See `docs/compatibility.md`.
 
-use crate::binaries::SELECTED;
+use crate::binaries::build_steer;
 use crate::kubectl::kubectls;
 use crate::run::{Steps, cargo, run, target_dir};
 use crate::semver_report::breaking_changes;
@@ -38,8 +38,7 @@ pub(crate) fn mixed(filter: Option<&str>) -> Result<()> {
     let target = release_dir()?.join("target");
     run(build.env("CARGO_TARGET_DIR", &target))?;
     println!("-- building steer and the scenarios");
-    let args = ["build", "--quiet", "--tests", "--bin", "steer", "--bin", "mixed"];
-    run(&mut cargo(&[&args[..], &SELECTED].concat())?)?;
+    build_steer(&["--tests", "--bin", "mixed"])?;
     let debug = target_dir()?.join("debug");
     let mut scenarios = Command::new(debug.join("mixed"));
     let kubectls = std::env::join_paths(kubectls()?).context("a path to kubectl holds a colon")?;

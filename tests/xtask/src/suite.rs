@@ -7,7 +7,7 @@ use crate::npm;
 use crate::packages::{programs, with_libraries};
 use crate::postgres::postgres;
 use crate::python;
-use crate::run::{cargo, is_root, run, target_dir};
+use crate::run::{cargo, is_root, target_dir};
 use crate::tally::Tally;
 use anyhow::{Context, Result, bail};
 use std::ffi::OsString;
@@ -177,7 +177,7 @@ fn prepare() -> Result<(Environment, Vec<Binary>)> {
     println!("-- building steer and the tests");
     // Built together, so that both use the same crates; separate builds would compile each crate
     // twice.
-    run(&mut cargo(&[&["build", "--quiet", "--tests", "--bin", "steer"][..], &binaries::SELECTED].concat())?)?;
+    binaries::build_steer(&["--tests"])?;
     let binaries = binaries::build_tests(&["--tests"])?;
     let steer: PathBuf = target_dir()?.join("debug/steer");
     if !steer.is_file() {
