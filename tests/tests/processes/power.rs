@@ -44,9 +44,12 @@ async fn fill(client: &RemoteClient, bytes: usize) -> (BTreeSet<String>, String)
     let mut made = BTreeSet::new();
     loop {
         let name = format!("map-{}", made.len());
-        match put(client, &name, bytes).await {
-            Ok(()) => drop(made.insert(name)),
-            Err(error) => return (made, error.to_string()),
+        // The client retries a write with an unknown outcome for 30 seconds. In that time the kernel may evict
+        // the pages that it failed to store, after which ext4 cannot read the file. A new request is refused at once.
+        match tokio::time::timeout(Duration::from_secs(2), put(client, &name, bytes)).await {
+            Ok(Ok(()) | Err(ApiError::AlreadyExists(_))) => drop(made.insert(name)),
+            Ok(Err(error)) => return (made, error.to_string()),
+            Err(_elapsed) => {}
         }
         assert!(made.len() < 100_000, "nothing is refused");
     }
