@@ -2,7 +2,7 @@
 
 use crate::run::{capture, is_root, run};
 use crate::tools::tools_dir;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -85,26 +85,29 @@ fn unpack(package: &str, dir: &Path) -> Result<PathBuf> {
         std::fs::remove_dir_all(dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     }
     std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
-    let mut pending = vec![package.to_owned()];
-    let mut seen = BTreeSet::new();
-    while let Some(package) = pending.pop() {
-        let file = download(&package, dir)?;
-        run(Command::new("dpkg-deb").arg("-x").arg(&file).arg(dir))?;
-        std::fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
-        // PostgreSQL's query compiler is large and disabled in tests.
-        let is_part = |name: &String| name.starts_with("lib") || DATA.contains(&name.as_str());
-        let wanted = |name: &String| is_part(name) && !name.starts_with("libllvm") && !is_installed(name);
-        pending.extend(depends(&package)?.into_iter().filter(wanted).filter(|name| seen.insert(name.clone())));
+    // PostgreSQL's query compiler is large and disabled in tests.
+    let is_part = |name: &str| name.starts_with("lib") && !name.starts_with("libllvm") || DATA.contains(&name);
+    let mut seen = BTreeSet::from([package.to_owned()]);
+    // Each start of apt reads all package lists, so it gets a whole level of dependencies.
+    let mut level = vec![package.to_owned()];
+    while !level.is_empty() {
+        let packages: Vec<&str> = level.iter().map(String::as_str).collect();
+        for file in download_all(&packages, dir)? {
+            run(Command::new("dpkg-deb").arg("-x").arg(&file).arg(dir))?;
+            std::fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))?;
+        }
+        level = depends(&packages)?;
+        level.retain(|name| is_part(name) && seen.insert(name.clone()) && !is_installed(name));
     }
     // Written last, so that an interrupted download is repeated.
     std::fs::write(dir.join("whole"), "").context("cannot mark the packages as complete")?;
     Ok(dir.to_owned())
 }
 
-/// Returns the names of a package's dependencies.
-pub(crate) fn depends(package: &str) -> Result<Vec<String>> {
+/// Returns the names of the direct dependencies of one or more packages.
+pub(crate) fn depends(packages: &[&str]) -> Result<Vec<String>> {
     let mut query = Command::new("apt-cache");
-    let output = capture(query.args(apt_options(package)?).args(["depends", package]).env("LC_ALL", "C"))?;
+    let output = capture(query.args(apt_options(packages[0])?).arg("depends").args(packages).env("LC_ALL", "C"))?;
     let names = output.lines().filter_map(|line| line.trim_start().strip_prefix("Depends: "));
     Ok(names.filter(|name| !name.starts_with('<')).map(str::to_owned).collect())
 }
@@ -132,20 +135,24 @@ pub(crate) fn apt_options(package: &str) -> Result<Vec<OsString>> {
 
 /// Downloads the package to `dir` and returns the file. apt verifies it with Debian's signed lists.
 pub(crate) fn download(package: &str, dir: &Path) -> Result<PathBuf> {
-    let options = apt_options(package)?;
+    Ok(download_all(&[package], dir)?.remove(0))
+}
+
+/// Like [`download`], for one or more packages.
+fn download_all(packages: &[&str], dir: &Path) -> Result<Vec<PathBuf>> {
+    let options = apt_options(packages[0])?;
     let mut get = Command::new("apt-get");
-    run(get.args(&options).args(["--quiet", "download", package]).current_dir(dir).stdin(Stdio::null()))?;
-    let mut packages = Vec::new();
+    run(get.args(&options).args(["--quiet", "download"]).args(packages).current_dir(dir).stdin(Stdio::null()))?;
+    let mut files = Vec::new();
     for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
         if path.extension() == Some(OsStr::new("deb")) {
-            packages.push(path);
+            files.push(path);
         }
     }
-    match packages.as_slice() {
-        [package] => Ok(package.clone()),
-        others => bail!("apt-get download left {} packages in {}, not one", others.len(), dir.display()),
-    }
+    let (found, wanted) = (files.len(), packages.len());
+    ensure!(found == wanted, "apt-get download left {found} packages in {}, not {wanted}", dir.display());
+    Ok(files)
 }
 
 /// Returns whether apt can download a version of the package.

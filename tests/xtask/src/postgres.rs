@@ -16,7 +16,7 @@ pub(crate) fn postgres() -> Result<PathBuf> {
     if has_server(Path::new("/")) {
         return Ok("/".into());
     }
-    let server = depends(PACKAGE)?.into_iter().find(|name| name.starts_with("postgresql-"));
+    let server = depends(&[PACKAGE])?.into_iter().find(|name| name.starts_with("postgresql-"));
     with_libraries(&server.with_context(|| format!("Debian's {PACKAGE} names no server"))?)
 }
 

@@ -146,7 +146,7 @@ fn verdict(tally: &Tally, filter: Option<&str>, ci: bool) -> Result<()> {
 
 /// Returns the directories with the programs from which tests build container images.
 fn image_packages(postgres: &std::path::Path) -> Result<OsString> {
-    let python = crate::packages::depends("python3")?.into_iter().filter(|name| name.starts_with("python3."));
+    let python = crate::packages::depends(&["python3"])?.into_iter().filter(|name| name.starts_with("python3."));
     let python = python.map(|name| format!("{name}-minimal"));
     let packages = ["busybox-static", "nginx", "redis-tools", "uidmap"].map(str::to_owned).into_iter().chain(python);
     let mut roots = packages.map(|package| with_libraries(&package)).collect::<Result<Vec<_>>>()?;
