@@ -55,7 +55,7 @@ impl Replica {
     /// Returns a snapshot of the current state. Later transactions do not change it.
     pub fn snapshot(&self) -> ReplicaSnapshot {
         let state = self.view.shared.state.read();
-        ReplicaSnapshot { current: state.current.clone(), oldest: state.oldest, view: self.view.clone() }
+        ReplicaSnapshot { current: state.current.clone(), oldest: Oldest::of(&state), view: self.view.clone() }
     }
 
     /// Replaces the whole state with a restored snapshot. Watches continue if the snapshot's
@@ -86,8 +86,21 @@ impl PartialEq for Replica {
 #[derive(Clone, Debug)]
 pub struct ReplicaSnapshot {
     current: CurrentState,
-    oldest: Revision,
+    oldest: Oldest,
     view: MemoryStore,
+}
+
+/// The oldest readable revision with its time. Both are read under one lock, since a compaction drops the time.
+#[derive(Clone, Copy, Debug)]
+struct Oldest {
+    revision: Revision,
+    time: Time,
+}
+
+impl Oldest {
+    fn of(state: &State) -> Self {
+        Oldest { revision: state.oldest, time: state.time_of(state.oldest).unwrap_or_default() }
+    }
 }
 
 /// First line of a snapshot.
@@ -126,17 +139,13 @@ impl ReplicaSnapshot {
     /// # Errors
     /// Errors of `line`.
     pub fn write(&self, keys: Option<&KeyRing>, mut line: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-        let (oldest, history) = self.history();
+        let (Oldest { revision: oldest, time }, history) = self.history();
         // An object at the oldest revision still exists, or was replaced later.
         let replaced = history.iter().filter_map(|(_, change)| match change {
             Change::Put { before, .. } => before.as_ref(),
             Change::Delete { before, .. } => Some(before),
         });
         let first = self.current.objects().chain(replaced).filter(|stored| stored.revision <= oldest);
-        let time = self.view.shared.state.read().time_of(oldest);
-        // After a concurrent compaction the time of the oldest revision is unknown. The time of the
-        // newest one is not earlier.
-        let time = time.unwrap_or(self.current.time).min(self.current.time);
         let header = format!(
             "{{\"format\":{FORMAT},\"oldest\":{oldest},\"time\":{},\"term\":{},\"newest\":{},\"objects\":{}}}",
             time.micros(),
@@ -169,16 +178,17 @@ impl ReplicaSnapshot {
     }
 
     /// Returns the oldest readable revision, and the changes from it to this snapshot.
-    fn history(&self) -> (Revision, Vec<(Time, Change)>) {
+    fn history(&self) -> (Oldest, Vec<(Time, Change)>) {
         let (mut oldest, mut history) = (self.oldest, Vec::new());
-        let mut cursor = oldest;
+        let mut cursor = oldest.revision;
         while cursor < self.current.revision {
             let state = self.view.shared.state.read();
             if cursor < state.oldest {
                 // A compaction has run in the meantime, so the remaining history starts later.
                 history.clear();
-                oldest = state.oldest.min(self.current.revision);
-                cursor = oldest;
+                let Oldest { revision, time } = Oldest::of(&state);
+                oldest = Oldest { revision: revision.min(self.current.revision), time: time.min(self.current.time) };
+                cursor = oldest.revision;
                 continue;
             }
             let (changes, complete) = state.changes(&Scope::default(), cursor, CHANGES_PER_LOCK);
@@ -302,10 +312,14 @@ mod tests {
     }
 
     fn put(replica: &Replica, name: &str) -> Revision {
+        put_at(replica, name, Time::from_secs(9))
+    }
+
+    fn put_at(replica: &Replica, name: &str, at: Time) -> Revision {
         let metadata = ObjectMeta { name: name.into(), namespace: "ns".into(), ..ObjectMeta::default() };
         let map = ConfigMap { metadata, ..ConfigMap::default() };
         let ops = vec![Op::Put(map.key(), ConfigMap::into_object(Arc::new(map)))];
-        let txn = Txn { preconditions: Vec::new(), ops, at: Time::from_secs(9), by: "me".into() };
+        let txn = Txn { preconditions: Vec::new(), ops, at, by: "me".into() };
         replica.commit(vec![txn]).remove(0).expect("nothing is required").revision()
     }
 
@@ -340,6 +354,36 @@ mod tests {
         other.replace(restored.finished().expect("whole"));
         let head = other.view().head().await.expect("in memory");
         assert_eq!((head.revision, head.oldest), (Revision(3000), Revision(2990)));
+    }
+
+    #[tokio::test]
+    async fn times_survive_a_compaction_during_the_write_of_a_snapshot() {
+        for compacted in [500, 1000, 1001] {
+            let replica = Replica::default();
+            for second in 1..=1000 {
+                put_at(&replica, "a", Time::from_secs(second));
+            }
+            let snapshot = replica.snapshot();
+            put_at(&replica, "a", Time::from_secs(1001));
+            let mut restored = SnapshotReader::default();
+            let state = &replica.view.shared.state;
+            std::thread::scope(|scope| {
+                let held = state.write();
+                let writer =
+                    scope.spawn(|| snapshot.write(None, |line| restored.read_line(line).map_err(io::Error::other)));
+                // Hands the lock to the other thread and queues up behind it, so that the compaction follows its
+                // first read. The result must be right in any order.
+                std::thread::sleep(std::time::Duration::from_millis(20));
+                parking_lot::RwLockWriteGuard::unlock_fair(held);
+                state.write().compact(Revision(compacted));
+                writer.join().expect("no panic").expect("whole");
+            });
+            let other = Replica::default();
+            other.replace(restored.finished().expect("whole"));
+            let kept = compacted.min(1000);
+            let time = other.view().time_of(Revision(kept)).await.expect("retained");
+            assert_eq!(time, Time::from_secs(kept.cast_signed()), "after a compaction up to {compacted}");
+        }
     }
 
     #[tokio::test]
