@@ -84,6 +84,8 @@ async fn stale_member_catches_up_while_the_third_is_down() {
     put(&first, "newest").await;
     put(&second, "written there").await;
     second.fresh().await.expect("it serves again");
+    // A follower may apply an entry before the leader does.
+    first.fresh().await.expect("it has a quorum");
     assert_eq!(second.head().await.expect("open").revision, first.head().await.expect("open").revision);
     assert_eq!(second.recovery_blocker(), None);
 }
