@@ -8,7 +8,7 @@ use crate::runtime::Runtime;
 use crate::types::{MemberId, Peer, Types};
 use openraft::async_runtime::AsyncRuntime as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{ChangeMembers, ServerState};
+use openraft::{ChangeMembers, RaftMetrics, ServerState};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -32,6 +32,15 @@ fn error_response(error: &WriteError) -> RaftResponse {
 
 fn unknown_member(id: MemberId) -> RaftResponse {
     RaftResponse::Impossible(format!("the cluster has no member {id}"))
+}
+
+/// Returns whether a member votes and its promotion is complete. A promotion passes through a joint
+/// configuration, which still needs a majority of the former voters and so tolerates no more
+/// failures than they do.
+pub(super) fn is_committed_voter(metrics: &RaftMetrics<Types>, id: MemberId) -> bool {
+    [&metrics.committed_membership_config, &metrics.membership_config]
+        .into_iter()
+        .all(|members| members.membership().get_joint_config().first().is_none_or(|voters| voters.contains(&id)))
 }
 
 impl Member {
@@ -198,7 +207,7 @@ impl Member {
                 "this member is not the leader, or has not confirmed its leadership yet".into(),
             );
         }
-        let members = metrics.membership_config;
+        let members = &metrics.membership_config;
         let is_voter = |id| members.voter_ids().any(|voter| voter == id);
         let peer_of = |id: &MemberId| members.membership().get_node(id).cloned();
         let result = match change {
@@ -207,7 +216,7 @@ impl Member {
                 let reason = "was removed, and its ID cannot be reused: join as a new member";
                 return RaftResponse::Impossible(format!("member {id} {reason}"));
             }
-            Change::AddVoter(id, _) | Change::Promote(id) if is_voter(id) => Ok(()),
+            Change::AddVoter(id, _) | Change::Promote(id) if is_committed_voter(&metrics, id) => Ok(()),
             Change::AddVoter(id, peer) => self.make_voter(id, peer).await,
             Change::Promote(id) => match peer_of(&id) {
                 Some(peer) => self.make_voter(id, peer).await,
@@ -268,7 +277,7 @@ impl Member {
             return RaftResponse::OutcomeUnknown(error.to_string());
         }
         let has_new_leader =
-            |now: &openraft::RaftMetrics<Types>| now.current_leader.is_some_and(|leader| leader != self.0.settings.id);
+            |now: &RaftMetrics<Types>| now.current_leader.is_some_and(|leader| leader != self.0.settings.id);
         match self.0.raft.wait(Some(election * 4)).metrics(has_new_leader, "another member is the leader").await {
             Ok(now) if now.current_leader == Some(to) => RaftResponse::Done,
             Ok(_) => RaftResponse::Refused("another member was elected instead".into()),

@@ -2,6 +2,7 @@
 //! member returns its own view.
 
 use crate::member::Member;
+use crate::member::membership::is_committed_voter;
 use crate::rpc::messages::{RaftRequest, RaftResponse};
 use crate::rpc::payloads::{GroupRole, GroupStatus, MemberStatus};
 use crate::runtime::HostInstant;
@@ -58,13 +59,18 @@ impl Member {
         let (metrics, own_id) = (self.metrics(), self.0.settings.id);
         let leader = self.has_leader_lease(&metrics).then_some(own_id);
         let count = |last: Option<u64>| last.map_or(0, |last| last + 1);
-        let members = metrics.membership_config;
+        let members = &metrics.membership_config;
+        // Only the leader knows whether a promotion is committed.
+        let is_voter = |id: MemberId| match leader {
+            Some(_) => is_committed_voter(&metrics, id),
+            None => members.voter_ids().any(|voter| voter == id),
+        };
         let status = |(id, peer): (&MemberId, &Peer)| {
             let matched = metrics.replication.as_ref().and_then(|matched| matched.get(id));
             let last_contact = metrics.heartbeat.as_ref().and_then(|last_contact| *last_contact.get(id)?);
             let role = match id {
                 id if leader == Some(*id) => GroupRole::Leader,
-                id if members.voter_ids().any(|voter| voter == *id) => GroupRole::Voter,
+                id if is_voter(*id) => GroupRole::Voter,
                 _ => GroupRole::Learner,
             };
             let (lag, last_contact) = match *id == own_id {

@@ -3,6 +3,7 @@
 use super::*;
 use crate::testing::{LocalNetwork, SimulatedDisk, host};
 use crate::{GroupRole, GroupStatus, Settings, Timing};
+use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
 use steersman_domain::ports::Store as _;
 
@@ -87,6 +88,31 @@ async fn members_are_added_promoted_elected_and_removed() {
     );
     let status = wait_for_status(&third, "it leads no more", |status| status.leader.is_none()).await;
     assert_eq!((status.reported_by, status.members.len()), (3, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_promotion_is_not_reported_as_done_and_a_retry_completes_it() {
+    let network = LocalNetwork::default();
+    let (first, _second) = (start(&network, 1, Arc::default()).await, start(&network, 2, Arc::default()).await);
+    first.bootstrap([(1, peer(1))].into()).await.expect("new");
+    first.add_learner(2, peer(2)).await.expect("it comes");
+    let voter_sets = || first.metrics().membership_config.membership().get_joint_config().len();
+    let mut metrics = first.0.raft.metrics();
+    let is_joint = async {
+        while voter_sets() == 1 {
+            metrics.changed().await.expect("it runs");
+        }
+    };
+    tokio::select! {
+        biased;
+        () = is_joint => {}
+        done = first.promote(2) => panic!("it passed no joint configuration: {done:?}"),
+    }
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!((voter_sets(), roles(&first.status().await)[1]), (2, (2, GroupRole::Learner)));
+
+    first.promote(2).await.expect("it goes on");
+    assert_eq!((voter_sets(), roles(&first.status().await)[1]), (1, (2, GroupRole::Voter)));
 }
 
 /// The clock is virtual, so the load of the machine does not count.
