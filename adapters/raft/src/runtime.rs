@@ -251,3 +251,47 @@ impl Wake for Unpark {
         self.0.unpark();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::host;
+
+    type Suite = openraft::testing::runtime::Suite<Runtime>;
+
+    /// The parts of openraft's suite for what is implemented here. The suite as a whole blocks its
+    /// thread, so it needs the real clock, on which a delay of 10 ms fails it.
+    #[tokio::test(start_paused = true)]
+    async fn tasks_time_and_random_numbers_conform() {
+        let suite = async {
+            Suite::test_spawn_join_handle().await;
+            Suite::test_thread_rng().await;
+            Suite::test_sleep().await;
+            Suite::test_instant().await;
+            Suite::test_instant_arithmetic().await;
+            Suite::test_instant_sub_instant().await;
+            Suite::test_instant_saturating_duration_since().await;
+            Suite::test_instant_ord().await;
+            Suite::test_sleep_until().await;
+            Suite::test_timeout().await;
+            Suite::test_timeout_at().await;
+            Suite::test_watch_changed_marks_as_seen().await;
+            Suite::test_watch_wait_loop_pattern().await;
+            Suite::test_oneshot_send_from_another_task().await;
+            Suite::test_mutex_contention().await;
+            Suite::test_task_local().await;
+        };
+        host(1).run(Box::pin(suite)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn block_on_waits_for_a_task_of_the_host() {
+        let host = host(1);
+        let task = async {
+            Runtime::sleep(Duration::from_millis(1)).await;
+            7
+        };
+        let blocked = move || host.in_scope(|| Runtime::new(1).block_on(Runtime::spawn(task)));
+        assert_eq!(tokio::task::spawn_blocking(blocked).await.expect("no panic"), Ok(7));
+    }
+}

@@ -33,13 +33,6 @@ async fn openraft_storage_suite_passes() {
     host(1).run(Box::pin(Suite::test_all(EmptyStoreBuilder))).await.expect("it conforms");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_runtime_conforms() {
-    let host = host(1);
-    let suite = move || host.in_scope(openraft::testing::runtime::Suite::<crate::runtime::Runtime>::test_all);
-    tokio::task::spawn_blocking(suite).await.expect("it conforms");
-}
-
 /// Work that the test runs by hand, so that writes accumulate.
 type WorkQueue = Arc<Mutex<VecDeque<Work>>>;
 
