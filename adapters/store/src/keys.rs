@@ -249,6 +249,8 @@ impl KeyRing {
     /// # Errors
     /// If the file cannot be read.
     pub fn next(&self) -> Result<String, KeyError> {
+        // During a rotation, the file is ahead of the keys in memory.
+        let _guard = self.0.file.lock();
         let (active_id, on_disk) = (self.active_id(), read(&self.0.path)?);
         let waiting = on_disk.into_iter().next().filter(|key| key.id != active_id);
         Ok(waiting.unwrap_or_else(SealingKey::new).text)
