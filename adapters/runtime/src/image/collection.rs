@@ -1,6 +1,7 @@
 //! Removes unused images, and content that no image refers to.
 
 use super::disk::{BLOBS, Disk, LAYER_CONTENT, LAYERS, PARTIAL, Record, file_name};
+use super::lock::FileLock;
 use std::collections::BTreeSet;
 use std::fs::{self, DirEntry, File};
 use std::io;
@@ -52,7 +53,8 @@ fn used_percent(disk: &Disk) -> Result<u64, ImageError> {
 /// Returns whether containers hold all layers of an image.
 fn is_running(disk: &Disk, record: &Record) -> bool {
     let is_held = |diff_id: &String| {
-        File::open(disk.path(LAYERS, diff_id).join(LAYER_CONTENT)).is_ok_and(|layer| layer.try_lock().is_err())
+        File::open(disk.path(LAYERS, diff_id).join(LAYER_CONTENT))
+            .is_ok_and(|layer| FileLock::try_exclusive(layer).is_err())
     };
     disk.config(&record.image.id).is_ok_and(|config| config.diff_ids().iter().all(is_held))
 }
@@ -61,9 +63,7 @@ fn is_running(disk: &Disk, record: &Record) -> bool {
 /// while content is being added.
 pub(super) fn sweep(disk: &Disk, min_age: Duration) -> Result<bool, ImageError> {
     let lock = disk.lock_file().map_err(|error| disk.failed(error))?;
-    if lock.try_lock().is_err() {
-        return Ok(false);
-    }
+    let Ok(_lock) = FileLock::try_exclusive(lock) else { return Ok(false) };
     let mut kept = BTreeSet::new();
     for (_, Record { manifest, .. }) in disk.records()? {
         let config = disk.config(&manifest.config.digest).ok();

@@ -12,6 +12,7 @@
 //! next boot, unless it was marked after a flush. An invalid layer is unpacked again.
 
 use super::digest::digest_of;
+use super::lock::FileLock;
 use super::manifest::{Config, MAX_DOCUMENT_BYTES, Manifest, RunConfig};
 use crate::process::helper::{Helper, HelperError, HelperTask};
 use serde::{Deserialize, Serialize};
@@ -99,9 +100,9 @@ impl Disk {
         File::options().append(true).create(true).open(self.root.join("lock"))
     }
 
-    /// Keeps all content until the file is dropped.
-    pub(super) fn protect(&self) -> Result<File, ImageError> {
-        self.lock_file().and_then(|file| file.lock_shared().map(|()| file)).map_err(|error| self.failed(error))
+    /// Keeps all content until the lock is dropped.
+    pub(super) fn protect(&self) -> Result<FileLock, ImageError> {
+        self.lock_file().and_then(FileLock::shared).map_err(|error| self.failed(error))
     }
 
     fn replace(&self, path: &Path, bytes: &[u8]) -> Result<(), ImageError> {
@@ -237,8 +238,8 @@ impl Disk {
 
     /// Removes a layer unless a container uses it. Returns whether it is gone.
     pub(super) fn remove_layer(&self, layer: &Path) -> io::Result<bool> {
-        let content = File::open(layer.join(LAYER_CONTENT));
-        if content.as_ref().is_ok_and(|content| content.try_lock().is_err()) {
+        let lock = File::open(layer.join(LAYER_CONTENT)).map(FileLock::try_exclusive);
+        if lock.as_ref().is_ok_and(Result::is_err) {
             return Ok(false);
         }
         // A crash during the removal must not leave a part of it in place.

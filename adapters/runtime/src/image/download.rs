@@ -3,6 +3,7 @@
 use super::compression::BUFFER_BYTES;
 use super::digest::Hashed;
 use super::disk::{BLOBS, Disk, PARTIAL};
+use super::lock::FileLock;
 use super::manifest::Descriptor;
 use super::registry::Repository;
 use super::unpack::check_space;
@@ -34,14 +35,14 @@ struct Turn {
     disk: Arc<Disk>,
     layer: Descriptor,
     partial: PathBuf,
-    _locks: (File, Arc<File>),
+    _locks: (File, Arc<FileLock>),
 }
 
 /// Makes a layer available. `protected` is the lock of the store; `progress` receives the number of
 /// bytes so far.
 pub(super) async fn fetch_layer(
     disk: Arc<Disk>,
-    protected: Arc<File>,
+    protected: Arc<FileLock>,
     repository: &Repository,
     layer: Descriptor,
     diff_id: String,

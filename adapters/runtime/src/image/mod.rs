@@ -17,6 +17,7 @@ mod digest;
 mod disk;
 mod download;
 mod http;
+mod lock;
 pub(crate) mod manifest;
 mod pull;
 mod registry;

@@ -5,12 +5,12 @@ use super::digest::digest_of;
 use super::disk::{BLOBS, Disk, Record};
 use super::download::{blocking, fetch_layer};
 use super::http::Http;
+use super::lock::FileLock;
 use super::manifest::{Config, Descriptor, Document, MAX_INDEX_DEPTH, Manifest};
 use super::registry::{Endpoint, Repository};
 use super::settings::ImageSettings;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::sync::Arc;
 use steersman_domain::ports::{Image, ImageError, ProgressFn, PullProgress, PullRequest, RegistryCredential};
 use tokio::sync::Semaphore;
@@ -64,7 +64,7 @@ impl Pull {
         &self,
         http: &Arc<Http>,
         endpoint: &Endpoint,
-        protected: &Arc<File>,
+        protected: &Arc<FileLock>,
         present: Option<&Image>,
     ) -> Result<Image, ImageError> {
         let (accounts, problem) = self.accounts(endpoint).await;
@@ -99,7 +99,7 @@ impl Pull {
     async fn fetch(
         &self,
         repository: Arc<Repository>,
-        protected: &Arc<File>,
+        protected: &Arc<FileLock>,
         present: Option<&Image>,
     ) -> Result<Image, ImageError> {
         let reference = &self.request.reference;
@@ -119,7 +119,7 @@ impl Pull {
     async fn fetch_layers(
         &self,
         repository: Arc<Repository>,
-        protected: &Arc<File>,
+        protected: &Arc<FileLock>,
         mut layers: Vec<(Descriptor, String)>,
     ) -> Result<(), ImageError> {
         // The largest takes longest, so it starts first.
