@@ -209,6 +209,7 @@ export async function ask(dialog, [verb, ...about], said) {
   const check = async () => {
     const own = ++checks;
     yes.disabled = true;
+    answer.textContent = '';
     try {
       if (input && !(value() >= 0 && Number.isInteger(value()))) throw Error('Write a number from 0 on.');
       looked ??= action.look ? await action.look() : {};
