@@ -81,7 +81,7 @@ async fn connect(ip: Ipv4Addr, host: &str, port: u16) -> Result<TcpStream, Strin
 mod tests {
     use super::*;
     use std::time::Duration;
-    use tokio::net::TcpListener;
+    use tokio::net::TcpSocket;
 
     async fn tcp(host: &str, port: u16) -> Result<(), String> {
         let check = HealthCheck {
@@ -96,12 +96,13 @@ mod tests {
 
     #[tokio::test]
     async fn tcp_probe_succeeds_only_on_an_open_port() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let port = socket.local_addr().unwrap().port();
+        assert!(tcp("", port).await.unwrap_err().contains("cannot connect to 127.0.0.1:"));
+        let _listener = socket.listen(8).unwrap();
         assert_eq!(tcp("", port).await, Ok(()));
         assert_eq!(tcp("localhost", port).await, Ok(()));
-        drop(listener);
-        assert!(tcp("", port).await.unwrap_err().contains("cannot connect to 127.0.0.1:"));
     }
 
     #[tokio::test]

@@ -48,6 +48,7 @@ fn addresses(list: &str) -> Vec<Ipv4Addr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::{Duration, Instant};
 
     #[test]
     fn an_address_is_claimed_once_and_seen() {
@@ -61,7 +62,12 @@ mod tests {
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         assert!(error.to_string().contains(&ip.to_string()), "{error}");
         drop(held);
-        assert!(!claimed_addresses().unwrap().contains(&ip) && !is_claimed(ip));
+        // A child that a parallel test has forked holds the socket until it executes its program.
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while claimed_addresses().unwrap().contains(&ip) || is_claimed(ip) {
+            assert!(Instant::now() < deadline, "{ip} is still claimed");
+            std::thread::yield_now();
+        }
         claim(ip).unwrap();
     }
 

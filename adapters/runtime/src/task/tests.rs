@@ -7,6 +7,7 @@ use super::*;
 use crate::AddressRange;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use steersman_domain::ports::{
     Clock, ContainerSpec, HealthAction, HealthCheck, HealthMonitor as _, Identity, Limits, LogQuery, MessageError,
@@ -280,10 +281,14 @@ async fn a_function_is_killed_after_its_grace_period() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_function_that_blocks_its_thread_is_reported_and_others_continue() {
     let mut fixture = Fixture::new().await;
+    static RELEASED: AtomicBool = AtomicBool::new(false);
     let greedy = async |mut ctx: Context, (): ()| {
         if let Some(message) = ctx.next().await {
             let (_, reply) = message.open::<()>().expect("nothing");
-            std::thread::sleep(Duration::from_millis(1200));
+            let deadline = Instant::now() + within();
+            while !RELEASED.load(Ordering::Relaxed) && Instant::now() < deadline {
+                std::thread::sleep(Duration::from_millis(10));
+            }
             reply.answer(());
         }
     };
@@ -298,7 +303,8 @@ async fn a_function_that_blocks_its_thread_is_reported_and_others_continue() {
     fixture.start("quick", "test/quick", None).await.expect("starts");
     fixture.board.send(&to("greedy"), serde_json::Value::Null, within()).await.expect("taken");
     assert_eq!(fixture.board.ask(&to("quick"), 5.into(), within()).await, Ok(5.into()), "others go on");
-    let (reason, message) = fixture.warning().await;
+    let (reason, message) = tokio::time::timeout(within(), fixture.warning()).await.expect("a warning");
+    RELEASED.store(true, Ordering::Relaxed);
     assert_eq!(reason, "BlocksRuntime");
     assert!(message.contains("register_blocking"), "{message}");
 }

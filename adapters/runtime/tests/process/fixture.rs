@@ -156,7 +156,9 @@ impl SharedDir {
 
     pub(crate) fn copy(&self, program: &Path) -> PathBuf {
         let copy = self.0.path().join(program.file_name().unwrap());
-        std::fs::copy(program, &copy).unwrap();
+        // In another process: a child that a parallel test forks would inherit a descriptor for
+        // writing, and the copy could not be executed meanwhile.
+        assert!(std::process::Command::new("cp").arg(program).arg(&copy).status().unwrap().success());
         std::fs::set_permissions(&copy, std::fs::Permissions::from_mode(0o755)).unwrap();
         copy
     }

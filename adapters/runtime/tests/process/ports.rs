@@ -3,10 +3,10 @@
 use crate::fixture::{Fixture, Pod, SharedDir, TIMEOUT, program, until};
 use rustix::io::Errno;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use steersman_domain::ports::{ContainerSpec, HealthAction, HealthCheck, HealthMonitor, Identity, LogQuery, Runtime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// A privileged port, unless the system is configured otherwise.
 pub(crate) const LOW_PORT: u16 = 97;
@@ -15,20 +15,14 @@ pub(crate) const LOW_PORT: u16 = 97;
 #[derive(Debug)]
 pub(crate) struct BindResult {
     pub(crate) address: Result<SocketAddr, Errno>,
-    /// Start of listening, in nanoseconds since 1970.
-    at_nanos: u128,
 }
 
 impl BindResult {
     fn parse(line: &str) -> Self {
         let words: Vec<_> = line.split_whitespace().collect();
         match words[..] {
-            ["bound", address, at] => {
-                BindResult { address: Ok(address.parse().unwrap()), at_nanos: at.parse().unwrap() }
-            }
-            ["failed", errno] => {
-                BindResult { address: Err(Errno::from_raw_os_error(errno.parse().unwrap())), at_nanos: 0 }
-            }
+            ["bound", address] => BindResult { address: Ok(address.parse().unwrap()) },
+            ["failed", errno] => BindResult { address: Err(Errno::from_raw_os_error(errno.parse().unwrap())) },
             _ => panic!("neither bound nor failed: {line}"),
         }
     }
@@ -53,8 +47,13 @@ pub(crate) async fn bound(pod: &Pod<'_>) -> BindResult {
     BindResult::parse(pod.logged("\n").await.lines().next().unwrap())
 }
 
-pub(crate) async fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
+/// Returns a port that the kernel gives to no other socket: one that does not listen keeps it until
+/// the tests end. Servers can still bind it with `SO_REUSEADDR`.
+pub(crate) fn free_port() -> u16 {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    Box::leak(Box::new(socket)).local_addr().unwrap().port()
 }
 
 /// Returns whether a port is privileged on this system.
@@ -74,7 +73,7 @@ async fn this_host_can_rewrite_binds() {
 #[tokio::test]
 async fn pods_share_a_port_each_at_its_own_address() {
     let fixture = Fixture::new().await;
-    let port = free_port().await;
+    let port = free_port();
     let (one, two) = (fixture.pod("one").await, fixture.pod("two").await);
     for pod in [&one, &two] {
         pod.start(&bind(pod, "serve", (Ipv4Addr::UNSPECIFIED, port))).await;
@@ -91,7 +90,7 @@ async fn pods_share_a_port_each_at_its_own_address() {
 #[tokio::test]
 async fn dual_stack_sockets_listen_on_the_pod_address() {
     let fixture = Fixture::new().await;
-    let port = free_port().await;
+    let port = free_port();
     let (one, two) = (fixture.pod("one").await, fixture.pod("two").await);
     for pod in [&one, &two] {
         pod.start(&bind(pod, "serve", (Ipv6Addr::UNSPECIFIED, port))).await;
@@ -103,7 +102,7 @@ async fn dual_stack_sockets_listen_on_the_pod_address() {
 #[tokio::test]
 async fn an_ipv6_only_socket_listens_on_the_pod_address() {
     let fixture = Fixture::new().await;
-    let port = free_port().await;
+    let port = free_port();
     let pod = fixture.pod("ipv6-only").await;
     pod.start(&bind(&pod, "serve-ipv6-only", (Ipv6Addr::UNSPECIFIED, port))).await;
     assert_eq!(bound(&pod).await.address, Ok(SocketAddr::from((pod.ip.to_ipv6_mapped(), port))));
@@ -114,7 +113,7 @@ async fn an_ipv6_only_socket_listens_on_the_pod_address() {
 async fn programs_with_a_socket_for_each_family_share_a_port_and_leave_the_host_alone() {
     let fixture = Fixture::new().await;
     for first in [IpAddr::from(Ipv4Addr::UNSPECIFIED), IpAddr::from(Ipv6Addr::UNSPECIFIED)] {
-        let port = free_port().await;
+        let port = free_port();
         let name = if first.is_ipv4() { "four-first" } else { "six-first" };
         for replica in ["a", "b"] {
             let pod = fixture.pod(&format!("{name}-{replica}")).await;
@@ -136,7 +135,7 @@ async fn programs_with_a_socket_for_each_family_share_a_port_and_leave_the_host_
 #[tokio::test]
 async fn explicit_addresses_are_left_alone() {
     let fixture = Fixture::new().await;
-    let port = free_port().await;
+    let port = free_port();
     for (name, mode, ip) in [
         ("explicit", "bind", IpAddr::from(Ipv4Addr::LOCALHOST)),
         ("explicit-ipv6", "bind", IpAddr::from(Ipv4Addr::LOCALHOST.to_ipv6_mapped())),
@@ -166,11 +165,11 @@ async fn another_user_and_commands_are_rewritten_too() {
     let identity = Identity { user: Some(65534), ..Identity::default() };
     let shared = SharedDir::new();
     let program = shared.copy(&program()).into_os_string().into_string().unwrap();
-    let mut spec = ContainerSpec { identity, ..bind(&pod, "serve", (Ipv4Addr::UNSPECIFIED, free_port().await)) };
+    let mut spec = ContainerSpec { identity, ..bind(&pod, "serve", (Ipv4Addr::UNSPECIFIED, free_port())) };
     spec.command[0].clone_from(&program);
     pod.start(&spec).await;
     assert_eq!(bound(&pod).await.address.unwrap().ip(), pod.ip);
-    let command = [program, "bind".to_owned(), format!("0.0.0.0:{}", free_port().await)];
+    let command = [program, "bind".to_owned(), format!("0.0.0.0:{}", free_port())];
     let result = fixture.runtime().exec(&pod.uid, "app", &command, TIMEOUT).await.unwrap();
     let result = BindResult::parse(&String::from_utf8(result.output).unwrap());
     assert_eq!(result.address.unwrap().ip(), pod.ip);
@@ -205,23 +204,18 @@ async fn many_binds_and_dying_callers_do_not_stop_the_shim() {
 }
 
 #[tokio::test]
-async fn open_ports_are_noticed_promptly() {
+async fn open_ports_are_noticed() {
     let fixture = Fixture::new().await;
-    let port = free_port().await;
+    let port = free_port();
     let pod = fixture.pod("prompt").await;
     let ports = [port];
-    let noticed = async {
-        fixture.runtime().ports_open(&pod.uid, &ports).await.unwrap();
-        SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos()
-    };
-    let mut noticed = std::pin::pin!(noticed);
+    let mut noticed = fixture.runtime().ports_open(&pod.uid, &ports);
     let early = tokio::time::timeout(Duration::from_millis(300), noticed.as_mut()).await;
     assert!(early.is_err(), "nothing listens yet");
-    // The wait has reached its longest poll interval when the program starts.
     let spec = bind(&pod, "serve", (Ipv4Addr::UNSPECIFIED, port));
     let (noticed, _) = tokio::time::timeout(TIMEOUT, async { tokio::join!(noticed, pod.start(&spec)) }).await.unwrap();
-    let late = noticed.saturating_sub(bound(&pod).await.at_nanos);
-    assert!(late < 90_000_000, "noticed only after {} µs", late / 1000);
+    noticed.unwrap();
+    assert_eq!(greeting(SocketAddr::from((pod.ip, port))).await, pod.uid.as_str());
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use socket2::{Domain, Socket, Type};
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::{Child, Command, ExitCode, Stdio};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 const USAGE: &str = "give one of: bind ADDRESS | serve ADDRESS TEXT | serve-ipv6-only ADDRESS TEXT | \
                      serve-each-family ADDRESS TEXT | \
@@ -92,9 +92,8 @@ fn listen(address: SocketAddr, only_v6: bool) -> io::Result<Option<Socket>> {
         return Ok(None);
     }
     socket.listen(16)?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let address = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
-    print(&format!("bound {address} {now}\n"))?;
+    print(&format!("bound {address}\n"))?;
     Ok(Some(socket))
 }
 

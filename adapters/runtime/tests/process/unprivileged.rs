@@ -73,7 +73,7 @@ fn binds_are_rewritten_without_any_privilege() {
         let rewriting = conditions.iter().find(|c| c.kind == "PortRewriting").unwrap();
         assert_eq!(rewriting.status, "True", "{}", rewriting.message);
         let pod = fixture.pod("plain").await;
-        let port = free_port().await;
+        let port = free_port();
         let address = SocketAddr::from((pod.ip, port));
         pod.start(&bind(&pod, "serve", (Ipv4Addr::UNSPECIFIED, port))).await;
         assert_eq!(bound(&pod).await.address, Ok(address));

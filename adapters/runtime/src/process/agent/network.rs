@@ -6,6 +6,7 @@ use crate::{pod_sockets, port_stream};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::ports::{PodStream, RuntimeError};
+use tokio::sync::Notify;
 
 /// Bounds of the interval between connection attempts. If the shim sees the pod's calls, a
 /// listening pod is noticed at once.
@@ -28,25 +29,50 @@ pub(super) async fn connect(inner: &Inner, pod: &Pod, port: u16) -> Result<PodSt
 /// Returns when every port accepts connections. Has no timeout.
 pub(super) async fn ports_open(pod: &Pod, ports: &[u16]) {
     for port in ports {
-        let mut delay = MIN_POLL_INTERVAL;
-        loop {
-            // Registered before the attempt, so that no call between the attempt and the wait is
-            // missed.
-            let listening = pod.listening.notified();
-            tokio::pin!(listening);
-            listening.as_mut().enable();
-            if pod_sockets::connect((pod.sandbox.ip, *port).into()).await.is_ok() {
-                break;
+        let address = (pod.sandbox.ip, *port).into();
+        poll_until(&pod.listening, || async move { pod_sockets::connect(address).await.is_ok() }).await;
+    }
+}
+
+/// Repeats an attempt until it succeeds, at growing intervals and whenever the pod calls `listen`.
+async fn poll_until<F: Future<Output = bool>>(listening: &Notify, attempt: impl Fn() -> F) {
+    let mut delay = MIN_POLL_INTERVAL;
+    loop {
+        // Registered before the attempt, so that no call between the attempt and the wait is missed.
+        let called = listening.notified();
+        tokio::pin!(called);
+        called.as_mut().enable();
+        if attempt().await {
+            return;
+        }
+        tokio::select! {
+            biased;
+            () = called => {
+                // The event arrives before the kernel performs the call.
+                delay = MIN_POLL_INTERVAL;
+                tokio::time::sleep(MIN_POLL_INTERVAL).await;
             }
-            tokio::select! {
-                biased;
-                () = listening => {
-                    // The event arrives before the kernel performs the call.
-                    delay = MIN_POLL_INTERVAL;
-                    tokio::time::sleep(MIN_POLL_INTERVAL).await;
-                }
-                () = tokio::time::sleep(delay) => delay = (delay * 2).min(MAX_POLL_INTERVAL),
-            }
+            () = tokio::time::sleep(delay) => delay = (delay * 2).min(MAX_POLL_INTERVAL),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::{Instant, sleep_until};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_of_listen_is_noticed_before_the_next_poll() {
+        // By then the interval is at its longest.
+        for millis in [1000, 1030, 1060] {
+            let (listening, opens) = (Notify::new(), Instant::now() + Duration::from_millis(millis));
+            let call = async {
+                sleep_until(opens).await;
+                listening.notify_waiters();
+            };
+            tokio::join!(poll_until(&listening, || async { Instant::now() >= opens }), call);
+            assert_eq!(opens.elapsed(), MIN_POLL_INTERVAL);
         }
     }
 }

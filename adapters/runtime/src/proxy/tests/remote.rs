@@ -101,7 +101,7 @@ async fn inbound_connections_reach_only_known_pod_addresses() {
 async fn datagrams_reach_pods_of_another_node() {
     let net = Net(62);
     let socket = UdpSocket::bind(net.pod(0)).await.unwrap();
-    let config = ProxyConfig { udp_idle: Duration::from_millis(300), ..ProxyConfig::default() };
+    let config = ProxyConfig { udp_idle: Duration::from_secs(60), ..ProxyConfig::default() };
     let (near, far) = nodes(&config);
     let mut spec = net.service([0]);
     spec.ports[0].protocol = Protocol::Udp;
@@ -118,6 +118,9 @@ async fn datagrams_reach_pods_of_another_node() {
         let length = within("the answer", client.recv(&mut buffer)).await.unwrap();
         assert_eq!(&buffer[..length], b"back");
     }
+    tokio::time::pause();
+    tokio::time::advance(config.udp_idle).await;
+    tokio::time::resume();
     eventually(|| metrics(&near).active, |active| *active == 0).await;
     assert_eq!((metrics(&near).connections, metrics(&near).refused), (1, 0));
 }

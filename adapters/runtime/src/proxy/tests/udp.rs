@@ -31,14 +31,18 @@ async fn client(net: &Net) -> UdpSocket {
 /// Sends until a response arrives, since datagrams can be lost while a missing endpoint is
 /// detected.
 async fn request(socket: &UdpSocket) -> u8 {
+    static REQUESTS: AtomicUsize = AtomicUsize::new(0);
+    let ping = REQUESTS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
     let exchange = async {
         loop {
-            socket.send(b"ping").await.unwrap();
+            socket.send(&ping).await.unwrap();
             let mut answer = [0; 16];
-            let received = tokio::time::timeout(Duration::from_millis(200), socket.recv(&mut answer)).await;
-            if let Ok(Ok(length)) = received {
-                assert_eq!(&answer[1..length], b"ping");
-                return answer[0];
+            while let Ok(Ok(length)) = tokio::time::timeout(Duration::from_millis(200), socket.recv(&mut answer)).await
+            {
+                // An earlier request that was sent twice may be answered twice.
+                if answer[1..length] == ping {
+                    return answer[0];
+                }
             }
         }
     };
@@ -81,8 +85,12 @@ async fn clients_are_bounded_and_expire_when_idle() {
         ProxyConfig { udp_clients_per_port: 3, udp_idle: Duration::from_millis(300), ..ProxyConfig::default() };
     let (proxy, _reports) = Proxy::start(config);
     proxy.apply(&spec(&net, [0])).unwrap();
+    // All stay open, so that no two have the same port.
+    let mut clients = Vec::new();
     for _ in 0..10 {
-        assert_eq!(request(&client(&net).await).await, 0);
+        let client = client(&net).await;
+        assert_eq!(request(&client).await, 0);
+        clients.push(client);
     }
     let seen = metrics(&proxy);
     assert!(seen.connections >= 10 && seen.active <= 4, "{seen:?}");

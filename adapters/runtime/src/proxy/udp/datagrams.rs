@@ -85,7 +85,11 @@ mod tests {
             far.read_exact(&mut read[..8]).await.expect("a frame");
             assert_eq!(&read[..8], b"\x00\x06answer");
         };
-        let (ended, ()) = tokio::join!(bridge(&a, &mut near, Duration::from_millis(50)), talk);
+        let talk_then_idle = async {
+            talk.await;
+            tokio::time::pause();
+        };
+        let (ended, ()) = tokio::join!(bridge(&a, &mut near, Duration::from_secs(60)), talk_then_idle);
         ended.expect("ends when idle");
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use std::sync::Mutex;
 use steersman_domain::ports::Runtime;
 use steersman_domain::testing::{health, messenger, meter, runtime};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 async fn fixture() -> Fixture {
     let fixture = Fixture::new().await;
@@ -46,7 +46,9 @@ async fn network_probes_conform() {
     let fixture = fixture().await;
     fixture.start("a", "stays", None).await.expect("starts");
     let open = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let closed = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("bound").port();
+    // Bound, so that no parallel test listens on its port.
+    let closed = TcpSocket::new_v4().expect("a socket");
+    closed.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a port");
     let port = open.local_addr().expect("bound").port();
     let probe = |action: HealthAction| HealthCheck {
         pod: "a".into(),
@@ -60,7 +62,7 @@ async fn network_probes_conform() {
     let (tls, host, headers) = (false, "".into(), Vec::new());
     let patients = health::ProbeTargets {
         well: vec![tcp(port)],
-        unwell: vec![tcp(closed)],
+        unwell: vec![tcp(closed.local_addr().expect("bound").port())],
         silent: vec![probe(HealthAction::Http { tls, host, port, path: "/".into(), headers })],
         by_network: true,
     };
