@@ -215,6 +215,19 @@ impl Kubectl {
         });
     }
 
+    /// Repeats a command until it succeeds and prints all `parts`, and returns that output.
+    ///
+    /// # Panics
+    /// After `deadline`, with the last output.
+    #[track_caller]
+    pub fn wait_for_output(&self, deadline: Duration, args: &[&str], parts: &[&str]) -> String {
+        eventually(deadline, &format!("{args:?} prints {parts:?}"), || {
+            let seen = self.run(args);
+            let is_complete = seen.status == Some(0) && parts.iter().all(|part| seen.stdout.contains(part));
+            if is_complete { Ok(seen.stdout) } else { Err(seen.to_string()) }
+        })
+    }
+
     /// Returns the address of a service port.
     ///
     /// # Panics
@@ -406,7 +419,6 @@ fn read_minor(version: &str) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt as _;
 
     /// Creates a fake kubectl that prints a version and otherwise runs `script`.
     fn fake_kubectl(script: &str) -> (tempfile::TempDir, Kubectl) {
@@ -415,8 +427,7 @@ mod tests {
         let text = format!(
             "#!/bin/sh\nif [ \"$1\" = version ]; then echo '{{\"clientVersion\": {{\"minor\": \"32+\"}}}}'; exit; fi\n{script}\n"
         );
-        std::fs::write(&path, text).expect("write");
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("executable");
+        crate::process::write_script(&path, &text);
         let kubectl = Kubectl::new(&path, Path::new("/nonexistent/kubeconfig"));
         (dir, kubectl)
     }

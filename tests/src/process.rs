@@ -1,4 +1,4 @@
-//! Finds processes in `/proc` and signals them by process ID.
+//! Finds processes in `/proc`, signals them by process ID, and writes scripts to run.
 //!
 //! Signals only go to IDs that a caller found or started, never to names.
 
@@ -7,6 +7,20 @@ use rustix::process::{Pid, kill_process, kill_process_group};
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
+use std::process::Command;
+
+/// Writes an executable script.
+///
+/// Another process writes it: a child that a parallel test forks would inherit the descriptor, and a
+/// file that is open for writing cannot be executed.
+///
+/// # Panics
+/// When it cannot be written.
+pub fn write_script(path: &Path, script: &str) {
+    let write = "printf %s \"$1\" > \"$0\" && chmod 755 \"$0\"";
+    let status = Command::new("sh").args(["-c", write]).arg(path).arg(script).status().expect("sh starts");
+    assert!(status.success(), "cannot write {}: {status}", path.display());
+}
 
 /// Sends a signal to a process; returns whether it exists.
 #[must_use]
@@ -24,6 +38,12 @@ pub fn signal_group(leader: u32, signal: Signal) -> bool {
 #[must_use]
 pub fn is_running(pid: u32) -> bool {
     stat(pid).is_some_and(|stat| !matches!(stat.state, 'Z' | 'X'))
+}
+
+/// Returns the parent of a process, unless that process has ended.
+#[must_use]
+pub fn parent(pid: u32) -> Option<u32> {
+    stat(pid).map(|stat| stat.parent)
 }
 
 /// Returns running processes whose arguments (`argv`) satisfy `wanted`, sorted by ID.

@@ -5,13 +5,15 @@
 use crate::kubectl::{Kubectl, binaries};
 use crate::process::{self, Signal};
 use crate::wait::eventually;
+use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Read};
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
+use tokio::net::TcpSocket;
 
 /// Startup timeout, for a debug build on a machine that is busy with other tests.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -277,14 +279,32 @@ pub fn binary() -> &'static Path {
     })
 }
 
-/// Returns a currently free port of 127.0.0.1.
+/// Returns a port of 127.0.0.1 that stays free for its server, also while that restarts.
+///
+/// A socket that does not listen keeps the port, so the kernel gives it to no parallel test. Servers
+/// bind it beside that socket with `SO_REUSEADDR`.
 ///
 /// # Panics
 /// When there is none.
 #[must_use]
 pub fn free_port() -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-    listener.local_addr().expect("a bound address").port()
+    /// Far more than the running tests use, and far less than the usual limit of open files.
+    const MAX_RESERVED: usize = 256;
+    static RESERVED: Mutex<VecDeque<TcpSocket>> = Mutex::new(VecDeque::new());
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("an option of every socket");
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
+    let port = socket.local_addr().expect("a bound address").port();
+    let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    reserved.push_front(socket);
+    reserved.truncate(MAX_RESERVED);
+    port
+}
+
+/// Returns [`free_port`] as an address for `--listen`.
+#[must_use]
+pub fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port())
 }
 
 /// Parses `ready: https://ADDR kubeconfig: PATH` from the output; only complete lines count.
@@ -386,7 +406,9 @@ mod tests {
     }
 
     #[test]
-    fn a_free_port_can_be_bound() {
-        TcpListener::bind((Ipv4Addr::LOCALHOST, free_port())).expect("free");
+    fn a_free_port_is_reserved_and_can_be_bound() {
+        let address = (Ipv4Addr::LOCALHOST, free_port());
+        TcpSocket::new_v4().expect("a socket").bind(address.into()).expect_err("it is reserved");
+        std::net::TcpListener::bind(address).expect("a server may use it");
     }
 }

@@ -20,6 +20,7 @@ use steersman_http::serve::{Handler, SniRouter, serve};
 use steersman_http::{
     Body, ClientError, JoinToken, Joins, RemoteClient, RemoteConfig, create_join_token, join_cluster,
 };
+use steersman_tests::steer::free_port;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -39,7 +40,7 @@ impl TestServer {
         let directory = tempfile::tempdir().expect("a directory");
         let authority = Arc::new(Authority::open(directory.path()).expect("an authority"));
         let env = TestEnv::with(Some(authority.clone())).await;
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let listener = TcpListener::bind(("127.0.0.1", free_port())).await.expect("a port");
         let server = format!("https://{}", listener.local_addr().expect("an address"));
         let (stop, serving) = listen(listener, &authority, &env);
         TestServer { env, authority, server, stop: Some(stop), serving, _directory: directory }

@@ -104,11 +104,8 @@ fn a_lost_node_is_reported_and_its_pods_are_replaced_once_it_is_deleted() {
 
     drop(second);
     k.wait_for(NODE_LOSS_TIMEOUT, "node/second", ready, "Unknown");
-    let described = k.ok(&["describe", "node", "second"]);
-    assert!(
-        described.contains("stopped posting node status") && described.contains("node.kubernetes.io/unreachable"),
-        "{described}"
-    );
+    let parts = ["stopped posting node status", "node.kubernetes.io/unreachable"];
+    k.wait_for_output(TIMEOUT, &["describe", "node", "second"], &parts);
     let reason = steer(up.kubeconfig(), &["why", "node/second"]);
     assert!(reason.stdout.contains("stopped posting node status"), "{reason}");
     k.ok(&["delete", "node", "second"]);

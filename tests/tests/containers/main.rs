@@ -102,9 +102,8 @@ fn shell(k: &Kubectl, pod: &str, script: &str) -> String {
 #[track_caller]
 fn shell_until(k: &Kubectl, pod: &str, script: &str, text: &str) {
     eventually(TIMEOUT, text, || {
-        Some(try_shell(k, pod, script))
-            .filter(|o| o.stdout.contains(text))
-            .ok_or_else(|| try_shell(k, pod, script).to_string())
+        let output = try_shell(k, pod, script);
+        if output.stdout.contains(text) { Ok(()) } else { Err(output.to_string()) }
     });
 }
 

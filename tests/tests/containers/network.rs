@@ -53,7 +53,7 @@ pub(crate) fn check_cluster_network(k: &Kubectl, user: u32) {
     get_until((Ipv4Addr::LOCALHOST, port).into(), "404 Not Found");
 
     k.ok(&["delete", "pod", "two"]);
-    has(&try_shell(k, "client", &format!("wget -qO- {other}")).stderr, "No route to host");
+    shell_until(k, "client", &format!("wget -qO- {other} 2>&1"), "No route to host");
 }
 
 /// Checks connections from the pod `client` to the host.

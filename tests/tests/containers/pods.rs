@@ -235,8 +235,8 @@ fn containers_survive_a_crash_of_the_cluster() {
     get_until(k.service_address("web", 8082), "before the crash");
     shell_until(&k, "web", "wget -qO- web.default:8082", "before the crash");
     k.ok(&["delete", "pod", "web"]);
-    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
-    assert!(!mounts.contains(up.data().path().to_str().unwrap()), "{mounts}");
+    let mounts = || std::fs::read_to_string("/proc/self/mounts").unwrap();
+    until(TIMEOUT, "nothing is mounted", || !mounts().contains(up.data().path().to_str().unwrap()), mounts);
 }
 
 /// Returns the processes from which a cluster forks its shims.

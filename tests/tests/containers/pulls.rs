@@ -4,7 +4,6 @@ use crate::has;
 use crate::image::{Image, Layer, digest, gzip, zstd};
 use crate::registry::{Registry, Request, Response};
 use serde_json::json;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use steersman::{ImageSettings, LocalImages};
 use steersman_domain::ports::{ImageError, ImageStore as _, PullProgress, PullRequest, RegistryCredential};
 use steersman_tests::disk::Disk;
+use steersman_tests::process::write_script;
 use steersman_tests::steer::binary;
 use tar::EntryType;
 
@@ -320,8 +320,7 @@ fn the_credential_helper_of_docker_is_called() {
         r#"read -r host; [ "$1 $host" = "get {}" ] && echo '{{"Username": "ada", "Secret": "secret"}}'"#,
         f.registry.host()
     );
-    std::fs::write(dir.join("docker-credential-vault"), format!("#!/bin/sh\n{script}\n")).unwrap();
-    std::fs::set_permissions(dir.join("docker-credential-vault"), std::fs::Permissions::from_mode(0o755)).unwrap();
+    write_script(&dir.join("docker-credential-vault"), &format!("#!/bin/sh\n{script}\n"));
     has(&pull(), &format!("pulled {}", f.name));
 }
 

@@ -4,8 +4,8 @@
 use crate::catalog::{packaged, publish_applications};
 use crate::{applications, apply, has, isolation, network, options, pod, pods, waiting_message};
 use serde_json::json;
-use std::os::unix::fs::PermissionsExt as _;
 use steersman_tests::kubectl::Kubectl;
+use steersman_tests::process::write_script;
 use steersman_tests::steer::{SteerUp, binary};
 
 /// Starts a cluster after a shell command in its mount namespace.
@@ -31,8 +31,7 @@ exec setpriv --reuid 4242 --regid 4242 --clear-groups /usr/local/bin/steer "$@"
 "#
     );
     let wrapper = dir.path().join("steer");
-    std::fs::write(&wrapper, script).unwrap();
-    std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755)).unwrap();
+    write_script(&wrapper, &script);
     let up = SteerUp::start_binary(&wrapper, options(&[]));
     let kubectl = up.kubectl();
     (up, kubectl, dir)

@@ -1,21 +1,21 @@
 //! Behaviour of the dashboard when the server, the session or the history is gone.
 
 use super::browser::Browser;
-use super::{cluster, origin};
+use super::cluster;
 use steersman_tests::process::Signal;
-use steersman_tests::steer::{Options, SteerUp};
+use steersman_tests::steer::{Options, SteerUp, free_address};
 
 #[tokio::test]
 async fn the_dashboard_resumes_after_a_server_restart() {
-    let (mut up, link) = cluster(Options::with(&["--simulated-nodes", "1", "--nodes", "0"]));
+    let (listen, site) = (Some(free_address()), free_address());
+    let options = Options::with(&["--simulated-nodes", "1", "--nodes", "0", "--dashboard", &site]);
+    let (mut up, link) = cluster(Options { listen: listen.clone(), ..options });
     let browser = Browser::start();
     let mut page = browser.page(1280, 860).await;
     page.open(&link).await;
     page.wait_text("Nothing runs yet.").await;
     page.wait_text("Live").await;
 
-    let listen = up.url().trim_start_matches("https://").to_owned();
-    let site = origin(&link).trim_start_matches("http://").to_owned();
     let data = up.data();
     up.stop(Signal::KILL);
     page.wait_text("Last update").await;
@@ -23,7 +23,7 @@ async fn the_dashboard_resumes_after_a_server_restart() {
 
     // The session and the history survive a restart of the server.
     let mut options = Options::with(&["--simulated-nodes", "2", "--nodes", "0", "--dashboard", &site]);
-    (options.data, options.listen) = (Some(data), Some(listen));
+    (options.data, options.listen) = (Some(data), listen);
     let up = SteerUp::start_with(options);
     page.wait_text("2 nodes wait for pods.").await;
     page.wait_text("Live").await;

@@ -25,12 +25,19 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// A namespace of the cluster.
-struct TestNamespace(&'static str);
+/// A namespace of a cluster.
+struct TestNamespace<'a> {
+    cluster: &'a SteerUp,
+    name: &'static str,
+}
 
-impl TestNamespace {
+impl<'a> TestNamespace<'a> {
     fn new(name: &'static str) -> Self {
-        let ns = TestNamespace(name);
+        Self::in_cluster(cluster(), name)
+    }
+
+    fn in_cluster(cluster: &'a SteerUp, name: &'static str) -> Self {
+        let ns = TestNamespace { cluster, name };
         ns.ok(&["apply", "-f", "-"], &format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: {name}}}}}"));
         ns
     }
@@ -39,7 +46,7 @@ impl TestNamespace {
     /// output.
     fn run(&self, words: &[&str], input: &str) -> (bool, String) {
         let mut command = Command::new(binary());
-        command.args(words).args(["-n", self.0, "--kubeconfig"]).arg(cluster().kubeconfig());
+        command.args(words).args(["-n", self.name, "--kubeconfig"]).arg(self.cluster.kubeconfig());
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("steer starts");
         // A command that reads no input closes it.
@@ -186,8 +193,10 @@ fn mistakes_name_their_cause() {
 
 #[test]
 fn workers_on_other_hosts() {
-    let ns = TestNamespace::new("k4s-hosts");
-    let _agent = Agent::join(cluster(), "elsewhere");
+    // Not the shared cluster: pods of other tests would end with this node.
+    let up = SteerUp::start_with(Options::default());
+    let ns = TestNamespace::in_cluster(&up, "k4s-hosts");
+    let _agent = Agent::join(&up, "elsewhere");
     let manifest = yaml("Workers in any language")
         .replace("spec:\n", "spec:\n  nodeSelector: {kubernetes.io/hostname: elsewhere}\n");
     ns.ok(&["apply", "-f", "-"], &manifest);

@@ -31,8 +31,8 @@ fn a_busy_workload_scales_to_max_replicas() {
         has(&table, "%/50%");
         let active = "{.status.conditions[?(@.type=='ScalingActive')].reason}";
         k.wait_for(TIMEOUT, "horizontalpodautoscalers.v2.autoscaling/busy", active, "ValidMetricFound");
-        let described = k.ok(&["describe", "hpa", "busy"]);
-        has(&described, "New size: 3; reason: cpu resource utilization (percentage of request) above target");
+        let event = "New size: 3; reason: cpu resource utilization (percentage of request) above target";
+        k.wait_for_output(TIMEOUT, &["describe", "hpa", "busy"], &[event]);
         let old = k.json(&["get", "horizontalpodautoscalers.v1.autoscaling", "busy"]);
         assert_eq!(old["spec"]["targetCPUUtilizationPercentage"], 50);
         assert_eq!(old["apiVersion"], "autoscaling/v1");

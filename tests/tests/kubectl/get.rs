@@ -169,10 +169,7 @@ fn describe_works_for_every_kind() {
             (["nodes", "--show-events=true"], &["Conditions:", "Allocatable:", "Allocated resources:"]),
             (["namespace", k.namespace()], &["Status:", "Active"]),
         ] {
-            let text = k.ok(&["describe", words[0], words[1]]);
-            for part in parts {
-                has(&text, part);
-            }
+            k.wait_for_output(TIMEOUT, &["describe", words[0], words[1]], parts);
         }
     });
 }

@@ -12,7 +12,8 @@ fn with_two_nodes(test: impl Fn(&Kubectl, &str)) {
     let up = SteerUp::start_with(Options::with(&["--default-runtime", "process", "--nodes", "2"]));
     for kubectl in up.kubectls() {
         let k = kubectl.in_new_namespace("nodes");
-        let nodes = k.ok(&["get", "nodes", "--output", "jsonpath={.items[*].metadata.name}"]);
+        // A space separates two names.
+        let nodes = k.wait_for_output(TIMEOUT, &["get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"], &[" "]);
         let nodes: Vec<&str> = nodes.split_whitespace().collect();
         assert_eq!(nodes.len(), 2, "{nodes:?}");
         k.ok(&["wait", "--for=condition=Ready", "node", "--all", "--timeout=30s"]);

@@ -26,7 +26,7 @@ fn a_quota_limits_a_workload_and_reports_usage() {
             &message,
             "exceeded quota: small, requested: requests.cpu=100m, used: requests.cpu=200m, limited: requests.cpu=200m",
         );
-        has(&k.ok(&["describe", "replicaset"]), "FailedCreate");
+        k.wait_for_output(TIMEOUT, &["describe", "replicaset"], &["FailedCreate"]);
         has(&k.ok(&["get", "quota"]), "count/deployments.apps: 1/1, pods: 2/5, requests.cpu: 200m/200m");
         for described in [k.ok(&["describe", "quota", "small"]), k.ok(&["describe", "namespace", k.namespace()])] {
             let line =

@@ -4,6 +4,7 @@ use crate::{TIMEOUT, apply, each, has};
 use std::collections::BTreeSet;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::manifests::Web;
+use steersman_tests::wait::eventually;
 
 const COLOUR: &str = "{.spec.template.spec.containers[0].env[0].value}";
 
@@ -109,8 +110,12 @@ fn a_stuck_rollout_is_reported() {
         k.fails(&["rollout", "status", "deployment/web", "--timeout=60s"], &["exceeded its progress deadline"]);
         assert!(pods(k).is_superset(&before), "the old pods still serve");
         let reasons = "jsonpath={.items[*].status.containerStatuses[0].state.waiting.reason}";
-        let reasons = k.ok(&["get", "pods", "--selector", "app=web", "--output", reasons]);
-        assert!(reasons.contains("Error") || reasons.contains("CrashLoopBackOff"), "{reasons:?}");
+        eventually(TIMEOUT, "the new pod shows its failure", || {
+            let reasons = k.ok(&["get", "pods", "--selector", "app=web", "--output", reasons]);
+            if reasons.contains("Error") || reasons.contains("CrashLoopBackOff") { Ok(()) } else { Err(reasons) }
+        });
+        // The short deadline would apply to the rollback, too.
+        k.ok(&["patch", "deployment", "web", "--patch", r#"{"spec":{"progressDeadlineSeconds":600}}"#]);
         k.ok(&["rollout", "undo", "deployment/web"]);
         rolled_out(k);
         assert_eq!(pods(k), before, "going back costs no pod");

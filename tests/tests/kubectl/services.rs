@@ -84,14 +84,20 @@ fn a_load_balancer_listens_on_the_address_of_the_node() {
 fn a_service_without_endpoints_refuses() {
     each("empty", |k| {
         apply(k, &Web::named("web").service());
-        let address = k.service_address("web", 8080);
+        let failure_of = |name| {
+            let address = k.service_address(name, 8080);
+            eventually(TIMEOUT, "the proxy listens", || match fetch(address).expect_err("no endpoints") {
+                (Phase::Connect, reason) if reason.contains("refused") => Err(reason),
+                failure => Ok(failure),
+            })
+        };
         // An HTTP port responds with an HTTP error.
-        let (phase, reason) = fetch(address).expect_err("no endpoints");
+        let (phase, reason) = failure_of("web");
         assert_eq!(phase, Phase::Refused, "{reason}");
         has(&reason, "has no ready endpoints for port 8080");
         // Other ports close the connection immediately.
         apply(k, &Web::named("raw").service().replace(", appProtocol: http", ""));
-        let (phase, reason) = fetch(k.service_address("raw", 8080)).expect_err("no endpoints");
+        let (phase, reason) = failure_of("raw");
         assert!(phase < Phase::Refused, "no response without endpoints: {phase:?} {reason}");
     });
 }

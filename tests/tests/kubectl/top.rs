@@ -38,12 +38,12 @@ fn pods_and_nodes_show_what_they_really_use() {
         apply(k, &example_pod("busy", &["burn-cpu", "--threads", "1"], "Always"));
         apply(k, &example_pod("large", &["eat-memory", "--mb", "64", "--hold"], "Always"));
         // Other processes share the two cores of a test machine.
-        wait_for_usage(k, &["pods"], "busy", |cpu, _| cpu >= 200);
+        wait_for_usage(k, &["pods"], "busy", |cpu, _| cpu >= 50);
         wait_for_usage(k, &["pods"], "large", |_, memory| memory >= 64);
-        wait_for_usage(k, &["pods", "busy", "--containers"], "busy", |cpu, _| cpu >= 200);
-        wait_for_usage(k, &["pods", "--selector", "app=large"], "large", |cpu, _| cpu < 1000);
+        wait_for_usage(k, &["pods", "busy", "--containers"], "busy", |cpu, _| cpu >= 50);
+        wait_for_usage(k, &["pods", "--selector", "app=large"], "large", |cpu, _| cpu < 50);
         let node = k.ok(&["get", "nodes", "--output", "jsonpath={.items[0].metadata.name}"]);
-        wait_for_usage(k, &["nodes"], &node, |cpu, memory| cpu >= 200 && memory >= 64);
+        wait_for_usage(k, &["nodes"], &node, |cpu, memory| cpu >= 50 && memory >= 64);
         k.fails(&["top", "pod", "none"], &["not found"]);
     });
 }

@@ -29,7 +29,7 @@ fn why_explains_the_result_for_each_node() {
     let options = || Options::with(&["--nodes", "0", "--simulated-nodes", "3", "--default-runtime", "simulated"]);
     let mut up = SteerUp::start_with(options());
     let k = up.kubectl();
-    k.wait_for(TIMEOUT, "node/simulated-0003", "{.status.conditions[?(@.type=='Ready')].status}", "True");
+    k.wait_for(TIMEOUT, "nodes", "{.items[*].status.conditions[?(@.type=='Ready')].status}", "True True True");
     apply(&k, PODS);
     k.wait_for(TIMEOUT, "pod/here", "{.status.phase}", "Running");
     k.wait_for(TIMEOUT, "pod/nowhere", "{.status.conditions[?(@.type=='PodScheduled')].reason}", "Unschedulable");

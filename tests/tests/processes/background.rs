@@ -61,7 +61,8 @@ fn a_cluster_runs_in_the_background_until_it_is_stopped() {
         output.contains("\nnext: steer apply -f FILE\n") && output.ends_with("\nstop it with: steer down\n"),
         "{output}"
     );
-    assert!(user.ok(&["get", "nodes"]).contains("Ready"));
+    let nodes = || user.ok(&["get", "nodes"]);
+    until(TIMEOUT, "its node is ready", || nodes().contains(" Ready"), nodes);
     let sleeper =
         "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec: {containers: [{name: a, command: [sleep, '98741.5']}]}";
     std::fs::write(user.home().join("a.yaml"), sleeper).expect("written");
@@ -118,7 +119,7 @@ fn the_users_kubeconfig_gets_the_cluster_and_keeps_the_others() {
     assert_eq!(std::fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
     for binary in binaries() {
         let kubectl = Kubectl::new(binary, &path);
-        assert!(kubectl.ok(&["--context", "steersman", "get", "nodes"]).contains("Ready"));
+        kubectl.wait_for_output(TIMEOUT, &["--context", "steersman", "get", "nodes"], &[" Ready"]);
         assert_eq!(kubectl.ok(&["config", "current-context"]).trim(), "prod");
         assert_eq!(
             kubectl.ok(&["config", "view", "--raw", "-o", "jsonpath={.users[?(@.name=='me')].user.token}"]),

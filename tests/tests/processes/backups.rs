@@ -82,7 +82,8 @@ fn backups_run_on_schedule_and_failures_are_reported() {
     let every = ["--nodes", "0", "--backup-schedule-cron", "@every 1s"];
     let up = SteerUp::start_with(Options::with(&[&every[..], &["--backup-retention", "2"]].concat()));
     let dir = up.data().path().join("backups");
-    let first = eventually(TIMEOUT, "a backup", || names(&dir).first().cloned().ok_or("there is none yet".to_owned()));
+    let whole = |name: &String| name.starts_with("scheduled-") && name.ends_with(".state.gz");
+    let first = eventually(TIMEOUT, "a backup", || names(&dir).into_iter().find(whole).ok_or("none yet".to_owned()));
     let there = || names(&dir);
     until(
         TIMEOUT,
@@ -90,7 +91,6 @@ fn backups_run_on_schedule_and_failures_are_reported() {
         || !there().contains(&first),
         || format!("{:?}", there()),
     );
-    let whole = |name: &String| name.starts_with("scheduled-") && name.ends_with(".state.gz");
     assert!(there().iter().filter(|name| whole(name)).count() <= 3, "{:?}", there());
     let metrics = up.kubectl().ok(&["get", "--raw", "/metrics"]);
     let last = metrics.lines().find_map(|line| line.strip_prefix("steersman_backup_last_success_timestamp_seconds "));

@@ -181,7 +181,8 @@ fn a_crash_of_steer_leaves_processes_that_are_adopted_with_their_real_exit_codes
     k.ok(&["run", "ends", "--image=none", "--restart=Never", "--command", "--", "sh", "-c", &script]);
     k.ok(&["wait", "--for=condition=Ready", "pod/ends", "--timeout=30s"]);
     let waiting = || process::find_by_args(|words| words.last() == Some(&script) && words[0].ends_with("sh"));
-    assert_eq!(waiting().len(), 1);
+    // A shell that is forking its next `sleep` appears twice.
+    until(TIMEOUT, "its shell runs", || waiting().len() == 1, || format!("{:?}", waiting()));
     let (before, served) = (pods(&k), serving(&version));
     let data = up.data();
     up.stop(Signal::KILL);
@@ -274,9 +275,10 @@ fn an_interrupt_stops_processes_and_keeps_objects() {
     let args = Options::with(&["--default-runtime", "process"]).args;
     let up = SteerUp::start_with(Options { args, data: Some(data), ..Options::default() });
     let k = up.kubectl();
+    // The stored status may be that of before the interrupt.
+    until(TIMEOUT, "two processes serve", || serving(&version).len() == 2, || up.output());
     k.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
     assert_eq!(names(&k), before, "the same pods start again");
-    assert_eq!(serving(&version).len(), 2);
 }
 
 #[test]

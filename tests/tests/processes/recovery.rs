@@ -20,8 +20,12 @@ fn agents(data: &Path) -> BTreeMap<String, u32> {
         words.get(1).is_some_and(|word| word == "agent")
             && after(words, "--data-dir").is_some_and(|dir| Path::new(&dir).starts_with(data))
     };
+    // A child of an agent has the same arguments until it executes its program.
+    let is_agent = |pid: &u32| {
+        process::is_running(*pid) && process::parent(*pid).is_some_and(|parent| !ours(&process::args(parent)))
+    };
     let name = |pid: u32| after(&process::args(pid), "--name").map(|name| (name, pid));
-    process::find_by_args(ours).into_iter().filter(|pid| process::is_running(*pid)).filter_map(name).collect()
+    process::find_by_args(ours).into_iter().filter(is_agent).filter_map(name).collect()
 }
 
 fn life(node: &str) -> (String, &'static str) {

@@ -27,6 +27,7 @@ fn the_history_is_readable_before_and_after_a_restart() {
     let mut up = SteerUp::start();
     let kubectl = up.kubectl();
     let revision = |name: &str| kubectl.ok(&["get", "configmap", name, "-o", "jsonpath={.metadata.resourceVersion}"]);
+    kubectl.wait_for_output(super::TIMEOUT, &["get", "configmaps"], &["kube-root-ca.crt"]);
     kubectl.ok(&["create", "configmap", "menu", "--from-literal=dish=soup"]);
     let (first, soup) = (revision("menu"), now());
     kubectl.ok(&["patch", "configmap", "menu", "-p", r#"{"data":{"dish":"stew"}}"#]);

@@ -110,6 +110,8 @@ fn all_servers_of_a_group_change_their_keys_together() {
     together.wait_for_voters(&kubectls[0]);
     third.stop(Signal::KILL);
     let written = rotate_under_load(&kubectls, [&second, &first]);
+    // After a consistent read, a follower has applied the last rotation.
+    assert_eq!(count_readable(&kubectls[1]), written);
     assert_eq!((keys(&first).len(), keys(&second)), (3, keys(&first)));
     // It reads the missed keys from the log before the data that needs them.
     let third = SteerUp::start_with(Options { data: Some(third.data()), ..Options::with(&["--nodes", "0"]) });

@@ -12,7 +12,7 @@ use steersman_tests::agent::{Agent, token};
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::postgres::Postgres;
 use steersman_tests::process::{Signal, signal};
-use steersman_tests::steer::{Options, SteerUp, binary};
+use steersman_tests::steer::{Options, SteerUp, binary, free_address};
 use steersman_tests::wait::{eventually, until};
 
 /// Files that servers with a shared database need in common.
@@ -56,7 +56,9 @@ impl Backend {
 
     fn start(store_args: &[&str], more: &[&str], data: Arc<tempfile::TempDir>) -> SteerUp {
         let nodes: &[&str] = if more.contains(&"--nodes") { &[] } else { &["--nodes", "0"] };
-        SteerUp::start_with(Options { data: Some(data), ..Options::with(&[store_args, nodes, more].concat()) })
+        // Some tests restart a server at its address.
+        let options = Options::with(&[store_args, nodes, more].concat());
+        SteerUp::start_with(Options { data: Some(data), listen: Some(free_address()), ..options })
     }
 
     /// Waits until the cluster tolerates the loss of any of three servers.
@@ -87,6 +89,14 @@ fn cluster(server: &SteerUp, words: &[&str]) -> Result<String, String> {
 fn is_leader(kubectl: &Kubectl) -> bool {
     let metrics = kubectl.run(&["get", "--raw", "/metrics"]);
     metrics.stdout.contains("leader_election_master_status{name=\"steersman\"} 1")
+}
+
+/// Waits until exactly one of the servers leads, and returns its position.
+fn wait_for_leader(servers: &[&Kubectl]) -> usize {
+    eventually(TIMEOUT, "one leads", || {
+        let leaders: Vec<usize> = (0..servers.len()).filter(|at| is_leader(servers[*at])).collect();
+        if let [leader] = leaders[..] { Ok(leader) } else { Err(format!("{leaders:?}")) }
+    })
 }
 
 /// Returns the latest revision on a server.
@@ -147,8 +157,7 @@ fn check_failover(backend: &Backend) {
     let second = backend.another(&first, &["--simulated-nodes", "2"]);
     let third = backend.another(&second, &[]);
     let [a, b, c] = [&first, &second, &third].map(SteerUp::kubectl);
-    until(TIMEOUT, "the first leads", || is_leader(&a), || first.output());
-    assert!(!is_leader(&b) && !is_leader(&c));
+    wait_for_leader(&[&a, &b, &c]);
 
     // A write through one server is immediately visible on the others.
     for round in 0..5 {
@@ -173,7 +182,7 @@ fn check_failover(backend: &Backend) {
     b.ok_with(&["apply", "-f", "-"], &deployment("late", 1));
     let made = || c.run(&["get", "replicasets", "-l", "app=late", "-o", "name"]).stdout;
     until(TIMEOUT, "another server leads", || !made().is_empty(), made);
-    assert!(is_leader(&b) != is_leader(&c), "one leads");
+    wait_for_leader(&[&b, &c]);
     b.wait_for(TIMEOUT, "deployment/late", "{.status.readyReplicas}", "1");
 }
 
@@ -317,7 +326,7 @@ fn steer_fails_over_when_the_server_of_its_kubeconfig_is_gone() {
 fn a_change_of_leader_gives_a_silent_node_no_more_time() {
     const GRACE: Duration = Duration::from_secs(12);
     let (backend, grace) = (Backend::Raft, ["--node-grace", "12"]);
-    let mut first = backend.first(&grace);
+    let first = backend.first(&grace);
     let second = backend.another(&first, &grace);
     let third = backend.another(&first, &grace);
     let [a, b, c] = [&first, &second, &third].map(SteerUp::kubectl);
@@ -330,13 +339,14 @@ fn a_change_of_leader_gives_a_silent_node_no_more_time() {
     }
     // Killed and not restarted.
     let _gone = agent.crash();
-    let silent = Instant::now();
     std::thread::sleep(GRACE * 2 / 3);
-    assert!(is_leader(&a));
-    first.stop(Signal::KILL);
-    b.wait_for(TIMEOUT, "node/worker", ready, "Unknown");
-    let took = silent.elapsed();
-    assert!(took < GRACE * 3 / 2, "its grace period restarted: {took:?}");
+    let (mut servers, kubectls) = ([first, second, third], [&a, &b, &c]);
+    let leader = wait_for_leader(&kubectls);
+    let killed = Instant::now();
+    servers[leader].stop(Signal::KILL);
+    kubectls[(leader + 1) % 3].wait_for(TIMEOUT, "node/worker", ready, "Unknown");
+    let took = killed.elapsed();
+    assert!(took < GRACE, "its grace period restarted: {took:?}");
 }
 
 #[test]

@@ -142,7 +142,15 @@ fn state_diff_reports_differences_in_its_output_and_exit_code() {
         parts.iter().for_each(|part| assert!(report.contains(part), "{words:?} must say {part:?}: {report}"));
     };
     k.ok(&["create", "configmap", "menu", "--from-literal=dish=soup"]);
-    ok(&state(&up, &["save", &before]));
+    // The first writes of the controllers follow the ready line.
+    for object in ["service/kubernetes", "endpoints/kubernetes", "configmap/kube-root-ca.crt"] {
+        k.wait_for_output(TIMEOUT, &["get", object], &["NAME"]);
+    }
+    let is_at_rest = || {
+        ok(&state(&up, &["save", &before]));
+        state(&up, &["diff", &before]).status.success()
+    };
+    until(TIMEOUT, "the cluster is at rest", is_at_rest, || printed(&state(&up, &["diff", &before])));
     differs(&[&before], 0, &["nothing differs"]);
     k.ok(&["patch", "configmap", "menu", "--patch", r#"{"data":{"dish":"stew"}}"#]);
     k.ok(&["create", "configmap", "wine"]);

@@ -170,7 +170,13 @@ async fn the_process_of_a_node_that_dies_runs_on_another_within_seconds() {
     }
     // The last heartbeat may be up to a quarter of the grace period old.
     assert!(died.elapsed() >= silence / 2, "after {:?}", died.elapsed());
-    let events = k8s.get_healing_events(100).await;
+    // Events follow shortly after the decisions.
+    let mut events = k8s.get_healing_events(100).await;
+    while !["pod_evacuation", "pod_move"].iter().all(|kind| kinds(&events).contains_key(kind)) {
+        assert!(died.elapsed() < TIMEOUT, "{events:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        events = k8s.get_healing_events(100).await;
+    }
     let kinds = kinds(&events);
     assert_eq!((kinds.get("pod_evacuation"), kinds.get("pod_move")), (Some(&1), Some(&1)), "{events:?}");
     // The node returns and ends the pods that have moved.

@@ -13,6 +13,7 @@ use steersman::compat::{
     get_kubernetes_orchestrator,
 };
 use steersman::functions::Context;
+use steersman_tests::wait::until;
 
 fn simulated() -> KubernetesOrchestrator {
     KubernetesOrchestrator::simulated("node-1", Cluster::builder(), 3).expect("starts")
@@ -215,7 +216,8 @@ fn the_host_maps_images_to_functions_or_commands() {
 
     k8s.provide("sleeper", Program::command(["sleep", "1000"]));
     assert!(k8s.schedule_pod(pod("asleep", "asleep", "sleeper")));
-    assert_eq!(k8s.get_pod_status("asleep").expect("there").phase, PodPhase::Running);
+    let phase = || k8s.get_pod_status("asleep").expect("there").phase;
+    until(crate::TIMEOUT, "the process runs", || phase() == PodPhase::Running, || format!("{:?}", phase()));
     drop(k8s);
     // The log and the pods are restored.
     let cluster = Cluster::builder().data_dir(directory.path()).shim(crate::shim());

@@ -23,7 +23,8 @@ fn guide() -> Vec<(String, Vec<String>)> {
 
 #[test]
 fn the_commands_of_the_guide_print_what_it_says() {
-    let up = start(&["--recovery-interval", "2s"]);
+    // The guide reads the state `failed`, which lasts this long.
+    let up = start(&["--recovery-interval", "6s"]);
     let port: u16 = address(&up).rsplit_once(':').expect("a port").1.parse().expect("a number");
     let steps = guide();
     assert!(steps.len() > 20, "{steps:?}");

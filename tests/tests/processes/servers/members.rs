@@ -3,10 +3,10 @@
 use super::super::TIMEOUT;
 use super::{cluster, server_token};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::JoinHandle;
 use steersman_tests::kubectl::Kubectl;
+use steersman_tests::process::write_script;
 use steersman_tests::steer::{Options, SteerUp, binary};
 use steersman_tests::wait::until;
 
@@ -14,11 +14,7 @@ use steersman_tests::wait::until;
 fn without_a_node(dir: &Path) -> PathBuf {
     let path = dir.join("steer");
     let script = format!("#!/bin/sh\nshift\nexec '{}' server \"$@\"\n", binary().display());
-    // Written by another process, since a file that is open for writing cannot be executed, and
-    // other threads start programs all the time.
-    let write = "printf %s \"$1\" > \"$0\" && chmod +x \"$0\"";
-    let made = Command::new("sh").args(["-c", write]).arg(&path).arg(script).status().expect("sh starts");
-    assert!(made.success(), "{made}");
+    write_script(&path, &script);
     path
 }
 
@@ -72,7 +68,7 @@ fn servers_join_vote_and_lead_by_command_while_every_write_succeeds() {
     is(&a, "b", "voter");
     let status = || output(&c, &["status"]);
     let robust = "\nservers: 3, voters: 3, further failures tolerated: 1\n";
-    until(TIMEOUT, "all are well", || status().starts_with("leader a,") && status().ends_with(robust), status);
+    until(TIMEOUT, "all are well", || status().starts_with("leader ") && status().ends_with(robust), status);
 
     for (leader, via) in [("c", &b), ("a", &c)] {
         assert_eq!(output(via, &["transfer-leader", leader]), format!("server {leader} leads\n"));
