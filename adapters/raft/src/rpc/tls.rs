@@ -2,10 +2,13 @@
 //! request at a time per connection. Concurrent requests use separate connections, so heartbeats
 //! never wait for a slow one. The host issues the certificates.
 
+mod pool;
+
 use crate::member::Member;
 use crate::rpc::network::{Peers, Unreachable};
 use crate::types::{MemberId, Peer};
 use parking_lot::Mutex;
+use pool::Pool;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
@@ -25,8 +28,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 /// Maximum message size in bytes: far above a snapshot frame, and above any batch of entries that
 /// fits in memory.
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
-/// Maximum idle connections to keep per member: more than the usual number of concurrent requests.
-const MAX_IDLE_CONNECTIONS: usize = 16;
 /// Maximum incoming connections: more than a cluster of any size needs.
 const MAX_CONNECTIONS: usize = 256;
 /// Timeout for a TLS handshake.
@@ -123,11 +124,13 @@ async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
 }
 
 type Connection = TlsStream<TcpStream>;
+/// Idle connections by member and address.
+type Pools = BTreeMap<(MemberId, String), Arc<Pool<Connection>>>;
 
 /// TLS connections to other members, whose [`Peer::address`] is `HOST:PORT` or `https://HOST:PORT`.
 pub struct TlsPeers {
     connector: Mutex<TlsConnector>,
-    idle: Mutex<BTreeMap<(MemberId, String), Vec<Connection>>>,
+    pools: Mutex<Pools>,
 }
 
 impl std::fmt::Debug for TlsPeers {
@@ -142,7 +145,7 @@ impl TlsPeers {
     /// # Errors
     /// If the keys are invalid.
     pub fn new(keys: &PeerKeys) -> io::Result<Self> {
-        Ok(TlsPeers { connector: Mutex::new(keys.connector()?), idle: Mutex::default() })
+        Ok(TlsPeers { connector: Mutex::new(keys.connector()?), pools: Mutex::default() })
     }
 
     /// Uses other keys for new connections. Open connections stay.
@@ -154,49 +157,43 @@ impl TlsPeers {
         Ok(())
     }
 
-    async fn connect(&self, to: MemberId, address: &str) -> io::Result<Connection> {
-        let stream = TcpStream::connect(address.trim_start_matches("https://")).await?;
-        stream.set_nodelay(true)?;
-        let name = ServerName::try_from(PeerKeys::name(to)).map_err(invalid)?;
-        let connector = self.connector.lock().clone();
-        connector.connect(name, stream).await
-    }
-
-    async fn exchange(&self, to: MemberId, address: &str, request: &[u8]) -> io::Result<Vec<u8>> {
-        let pool_key = (to, address.to_owned());
-        let pooled = self.idle.lock().get_mut(&pool_key).and_then(Vec::pop);
-        let mut reused = None;
-        if let Some(mut stream) = pooled {
-            // An idle connection may have been closed, so the request is retried on a new one.
-            // Members tolerate duplicates.
-            let round_trip = async {
-                send(&mut stream, request).await?;
-                receive(&mut stream).await
+    async fn exchange(&self, to: MemberId, address: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
+        let (pool, request) =
+            (self.pools.lock().entry((to, address.to_owned())).or_default().clone(), Arc::new(request));
+        let round_trip = async |mut stream: Connection| {
+            let request = request.clone();
+            let work = async move {
+                send(&mut stream, &request).await?;
+                receive(&mut stream).await.map(|response| (stream, response))
             };
-            reused = round_trip.await.ok().map(|response| (stream, response));
-        }
-        let (stream, response) = match reused {
-            Some(reused) => reused,
-            None => {
-                let mut stream = self.connect(to, address).await?;
-                send(&mut stream, request).await?;
-                let response = receive(&mut stream).await?;
-                (stream, response)
-            }
+            let (stream, response) = pool.run(Box::pin(work)).await?;
+            pool.put(stream);
+            Ok(response)
         };
-        let mut idle = self.idle.lock();
-        let idle = idle.entry(pool_key).or_default();
-        if idle.len() < MAX_IDLE_CONNECTIONS {
-            idle.push(stream);
+        // An idle connection may have been closed, so the request is retried on a new one. Members
+        // tolerate duplicates.
+        if let Some(stream) = pool.take()
+            && let Ok(response) = round_trip(stream).await
+        {
+            return Ok(response);
         }
-        Ok(response)
+        let connecting = connect(self.connector.lock().clone(), to, address.to_owned());
+        let (stream, ()) = pool.run(Box::pin(async { Ok((connecting.await?, ())) })).await?;
+        round_trip(stream).await
     }
+}
+
+async fn connect(connector: TlsConnector, to: MemberId, address: String) -> io::Result<Connection> {
+    let stream = TcpStream::connect(address.trim_start_matches("https://")).await?;
+    stream.set_nodelay(true)?;
+    let name = ServerName::try_from(PeerKeys::name(to)).map_err(invalid)?;
+    connector.connect(name, stream).await
 }
 
 #[async_trait::async_trait]
 impl Peers for TlsPeers {
     async fn call(&self, to: MemberId, peer: &Peer, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
-        let response = self.exchange(to, &peer.address, &request).await;
+        let response = self.exchange(to, &peer.address, request).await;
         response.map_err(|error| Unreachable(format!("member {to} ({}) at {}: {error}", peer.name, peer.address)))
     }
 }

@@ -5,6 +5,7 @@ use crate::rpc::messages::{RaftRequest, RaftResponse};
 use crate::testing::{SimulatedDisk, host};
 use crate::{Settings, Timing};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+use std::cell::RefCell;
 use steersman_domain::ports::{Consensus, ConsensusRole, Store};
 use steersman_domain::testing::{consensus, store};
 
@@ -29,8 +30,11 @@ impl Authority {
 }
 
 /// Returns three members, each with a running server. The first has bootstrapped the cluster, and
-/// all know the leader.
-async fn start_three(authority: &Authority) -> Vec<Member> {
+/// all know the leader. They replace those in `running`, whose heartbeats would slow them down.
+async fn start_three(authority: &Authority, running: &RefCell<Vec<Member>>) -> Vec<Member> {
+    for member in running.take() {
+        member.close().await;
+    }
     let (mut members, mut peers) = (Vec::new(), BTreeMap::new());
     for id in 1..=3 {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -49,23 +53,28 @@ async fn start_three(authority: &Authority) -> Vec<Member> {
     for member in &members {
         member.fresh().await.expect("a leader is elected");
     }
+    running.replace(members.clone());
     members
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_conform_as_a_group() {
-    let authority = Authority::new();
+    let (authority, running) = (Authority::new(), RefCell::default());
     let open = async || {
-        start_three(&authority).await.into_iter().map(|member| Arc::new(member) as Arc<dyn Consensus>).collect()
+        start_three(&authority, &running)
+            .await
+            .into_iter()
+            .map(|member| Arc::new(member) as Arc<dyn Consensus>)
+            .collect()
     };
     consensus::conformance(open).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_conforms_as_a_store() {
-    let authority = Authority::new();
+    let (authority, running) = (Authority::new(), RefCell::default());
     let open = async || {
-        for member in start_three(&authority).await {
+        for member in start_three(&authority, &running).await {
             if member.state().await.role == ConsensusRole::Follower {
                 return Arc::new(member) as Arc<dyn Store>;
             }
