@@ -23,8 +23,8 @@ const KERNEL: &str = "linux-image-cloud-amd64";
 const TESTS: &[&str] = &["limits", "life", "adoption", "identity"];
 /// Programs that the test scripts call.
 const PROGRAMS: &[&str] = &[
-    "sh", "cat", "cut", "dd", "env", "grep", "head", "id", "kill", "ls", "mkdir", "ps", "readlink", "rm", "sed", "seq",
-    "setsid", "sleep", "sort", "stat", "tail", "timeout", "touch", "tr", "umount", "unshare", "wc",
+    "sh", "cat", "cp", "cut", "dd", "env", "grep", "head", "id", "kill", "ls", "mkdir", "ps", "readlink", "rm", "sed",
+    "seq", "setsid", "sleep", "sort", "stat", "tail", "timeout", "touch", "tr", "umount", "unshare", "wc",
 ];
 /// Timeout of a run in seconds: an emulated machine is about ten times slower.
 const TIMEOUT: &str = "600";
