@@ -4,6 +4,7 @@
 use super::TIMEOUT;
 use super::durability::{Backend, check_durability, client};
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, WriteOptions};
@@ -44,8 +45,7 @@ async fn fill(client: &RemoteClient, bytes: usize) -> (BTreeSet<String>, String)
     let mut made = BTreeSet::new();
     loop {
         let name = format!("map-{}", made.len());
-        // The client retries a write with an unknown outcome for 30 seconds. In that time the kernel may evict
-        // the pages that it failed to store, after which ext4 cannot read the file. A new request is refused at once.
+        // The client retries a write with an unknown outcome for 30 seconds. A new request is refused at once.
         match tokio::time::timeout(Duration::from_secs(2), put(client, &name, bytes)).await {
             Ok(Ok(()) | Err(ApiError::AlreadyExists(_))) => drop(made.insert(name)),
             Ok(Err(error)) => return (made, error.to_string()),
@@ -121,7 +121,19 @@ async fn sqlite_acknowledges_no_write_that_the_disk_fails_to_store() {
     check_failed_sync(Backend::Sqlite).await;
 }
 
+/// The kernel may evict the pages that it failed to store at any time. ext4 then cannot read the
+/// file, and a server rightly refuses to start. Such a run says nothing about the restart.
 async fn check_failed_sync(backend: Backend) {
+    for _ in 0..4 {
+        if try_failed_sync(backend).await.is_some() {
+            return;
+        }
+    }
+    panic!("every restart met an I/O error");
+}
+
+/// Returns `None` if the restart after the failed sync meets an I/O error.
+async fn try_failed_sync(backend: Backend) -> Option<()> {
     let disk = Disk::new(96);
     let up = backend.start(&disk.path());
     let admin = client(&up);
@@ -136,7 +148,12 @@ async fn check_failed_sync(backend: Backend) {
     assert_eq!(names(&admin).await, made);
     // The next server finds data in the page cache that is not on disk. Data that it returns must
     // still become durable.
-    let up = backend.restart(up, || {});
+    let is_io_error = |text: &String| text.contains("Input/output error") || text.contains("disk I/O error");
+    let up = match catch_unwind(AssertUnwindSafe(|| backend.restart(up, || {}))) {
+        Ok(up) => up,
+        Err(panic) if panic.downcast_ref().is_some_and(is_io_error) => return None,
+        Err(panic) => resume_unwind(panic),
+    };
     let admin = client(&up);
     let found = names(&admin).await;
     assert!(found.is_superset(&made), "{made:?} were answered, and {found:?} are there");
@@ -145,7 +162,7 @@ async fn check_failed_sync(backend: Backend) {
         // The kernel's loop device confirms a partially completed write. If this cuts the end of a
         // log entry, no program can detect it, and the log is correctly rejected. The log's own
         // tests cover disks that report their errors.
-        return;
+        return Some(());
     }
     let up = backend.restart(up, || {
         disk.lose_power();
@@ -153,4 +170,5 @@ async fn check_failed_sync(backend: Backend) {
     });
     let now = names(&client(&up)).await;
     assert!(now.contains("map-more") && now.is_superset(&found), "{found:?} were there, and {now:?} are");
+    Some(())
 }
