@@ -40,6 +40,7 @@ impl ReplaceableStore {
     ///
     /// # Errors
     /// Those of `next`. The old store stays in use then.
+    #[cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code, reason = "only a move uses it"))]
     pub(super) async fn replace<E>(
         &self,
         next: impl Future<Output = Result<(MeteredStore, StoreLease), E>> + Send,

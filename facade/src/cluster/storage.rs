@@ -21,7 +21,7 @@ use steersman_http::ApiService;
 use steersman_http::serve::SniRouter;
 #[cfg(feature = "postgres")]
 use steersman_store::DatabaseGroup;
-#[cfg(feature = "sqlite")]
+#[cfg(any(feature = "sqlite", feature = "raft"))]
 use steersman_store::JournalError;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 use steersman_store::SqlStore;
@@ -38,6 +38,10 @@ pub(super) enum ConcreteStore {
     #[cfg(any(feature = "sqlite", feature = "postgres"))]
     Sql(SqlStore),
     #[cfg(feature = "raft")]
+    #[cfg_attr(
+        not(any(feature = "sqlite", feature = "postgres")),
+        allow(dead_code, reason = "only a move uses the store")
+    )]
     Raft(Arc<Group>, ReplaceableStore),
 }
 

@@ -84,6 +84,7 @@ impl Group {
     }
 
     /// Rejects servers that join or reconnect, because the objects are in another store.
+    #[cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code, reason = "only a move uses it"))]
     pub(crate) fn reject_joins(&self, reject: bool) {
         self.handler.set_closed(reject);
     }
