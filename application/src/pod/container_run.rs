@@ -3,6 +3,7 @@
 use super::backoff;
 use super::observation::Block;
 use super::pull::concerns_image;
+use super::roles::Role;
 use super::step::Progress;
 use steersman_domain::{Container, ContainerStateTerminated, ProbeKind, Str, Time};
 
@@ -118,6 +119,8 @@ pub struct ContainerRun {
     pub(super) image_id: Str,
     /// The state to show while a starting container lacks its image.
     pub(super) missing_image: Option<Block>,
+    /// True if all its attempts were in an earlier sandbox.
+    pub(super) is_outdated: bool,
 }
 
 impl ContainerRun {
@@ -131,6 +134,7 @@ impl ContainerRun {
             crashes: 0,
             image_id: Str::default(),
             missing_image: None,
+            is_outdated: false,
         }
     }
 
@@ -162,12 +166,12 @@ impl ContainerRun {
         matches!(&self.phase, ContainerPhase::Exited(end) if end.exit_code.0 == 0)
     }
 
-    /// Returns whether a sidecar has started at least once.
+    /// Returns whether a sidecar has started at least once in the current sandbox.
     pub(super) fn has_started_once(&self, container: &Container) -> bool {
         match &self.phase {
             ContainerPhase::Running(running) => running.has_started(container),
             ContainerPhase::Waiting { .. } | ContainerPhase::Starting | ContainerPhase::Exited(_) => {
-                self.ever_started()
+                self.ever_started() && !self.is_outdated
             }
         }
     }
@@ -190,11 +194,21 @@ impl ContainerRun {
     /// Records the end of the attempt. Returns when the container may restart.
     pub(super) fn record_exit(&mut self, end: ContainerStateTerminated) -> Time {
         self.attempt_started = true;
+        self.is_outdated = false;
         let at = end.finished_at.unwrap_or_default();
         self.crashes = backoff::count(self.crashes, end.started_at, at);
         let restart_at = backoff::due_at(&end, self.crashes);
         self.phase = ContainerPhase::Exited(end);
         restart_at
+    }
+
+    /// Prepares the container for a new sandbox, in which init containers and sidecars run again
+    /// before those that follow them.
+    pub(super) fn start_over(&mut self, role: Role) {
+        self.is_outdated = true;
+        if role == Role::Sidecar || role == Role::Init && self.has_succeeded() {
+            self.schedule_restart();
+        }
     }
 
     /// Schedules an exited container to restart at once, whatever its restart policy.

@@ -3,8 +3,8 @@
 use steersman_domain::ports::{ContainerRecord, ExitRecord};
 use steersman_domain::{AlwaysI32, ContainerStateTerminated, Str, Time};
 
-/// Termination reason of containers that a graceful agent shutdown has stopped. They restart with
-/// the next agent whatever their restart policy, because they did not fail.
+/// Termination reason of containers that a graceful agent shutdown has stopped. Whatever their exit
+/// code, their work is not done: they restart with the next agent, or fail their pod.
 pub(crate) const INTERRUPTED: &str = "AgentStopped";
 
 /// Termination reason if the exit code is unknown.

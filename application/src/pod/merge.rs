@@ -6,6 +6,9 @@ use steersman_domain::{Condition, PodStatus, Time, meta};
 /// Conditions that only the agent writes.
 pub(super) const OWNED_CONDITIONS: [&str; 4] = ["PodReadyToStartContainers", "Initialized", "ContainersReady", "Ready"];
 
+/// Reason of the condition `DisruptionTarget` if the agent sets it.
+pub(super) const OWN_DISRUPTION: &str = "TerminationByKubelet";
+
 /// Merges our status into a newer one. Fields of other writers come from the newer status, and
 /// phases never go back.
 pub fn merge(fresh: &PodStatus, ours: &PodStatus) -> PodStatus {
@@ -14,7 +17,8 @@ pub fn merge(fresh: &PodStatus, ours: &PodStatus) -> PodStatus {
     }
     let mut merged = ours.clone();
     merged.conditions = fresh.conditions.clone();
-    for condition in ours.conditions.iter().filter(|c| OWNED_CONDITIONS.contains(&c.kind.as_str())) {
+    let is_ours = |c: &&Condition| OWNED_CONDITIONS.contains(&c.kind.as_str()) || c.reason == OWN_DISRUPTION;
+    for condition in ours.conditions.iter().filter(is_ours) {
         match merged.conditions.iter_mut().find(|c| c.kind == condition.kind) {
             Some(old) => *old = condition.clone(),
             None => merged.conditions.push(condition.clone()),

@@ -31,13 +31,17 @@
 //! ```text
 //!         RunSandbox            Sandbox(Ok)         RemoveSandbox            Removed(Ok)
 //! Absent ────────────► Creating ────────────► Ready ──────────────► Removing ────────────► Absent
-//!    ▲                    │                     │                    ▲    │
-//!    └─── Sandbox(Err) ───┘                     │ SandboxLost        │    │ Removed(Err)
-//!                                               ▼                    │    │
-//!                                              Lost ─ RemoveSandbox ─┘    │
+//!    ▲                  │  ▲                    │                    ▲    │
+//!    └── Sandbox(Err) ──┘  │                    │ SandboxLost        │    │ Removed(Err)
+//!                          │                    ▼                    │    │
+//!                          └─── RunSandbox ─── Lost ─ RemoveSandbox ─┘    │
 //!                                               ▲                         │
 //!                                               └─────────────────────────┘
 //! ```
+//!
+//! A reboot, a power failure and a killed shim all end in `SandboxLost`, at the latest when a
+//! container is to start. In the new sandbox the pod starts over with its init containers. If that
+//! would run a container with `restartPolicy: Never` twice, the pod fails instead.
 //!
 //! Each container:
 //!
@@ -62,7 +66,7 @@
 //! Begin ─► Drain ─► Stop: containers together, then sidecars, the last one first ─┐
 //! ┌───────────────────────────────────────────────────────────────────────────────┘
 //! ├─ Deleted ───────────► RemoveSandbox ─► Report, which deletes the object ─► Done
-//! ├─ AgentStop ─────────► RemoveSandbox ─► Report ─► Done (a completed pod keeps its sandbox)
+//! ├─ AgentStop ─────────► RemoveSandbox ─► Report ─► Done (a pod that ends keeps its logs)
 //! ├─ Gone (no Drain) ───► RemoveSandbox ─► Done
 //! └─ DeadlineExceeded ──► Release ─► Wait, until the pod is deleted
 //! ```

@@ -75,11 +75,10 @@ fn active_deadline(pod: &Pod, observed: &PodRuntimeState) -> Option<Time> {
 fn prepare_pod(pod: &Pod, observed: &PodRuntimeState, now: Time, until: &mut Earliest) -> Option<Step> {
     let retry = |until: &mut Earliest| observed.deadlines.has_passed(&Deadline::SandboxRetry, now, until);
     match &observed.sandbox {
-        SandboxState::Absent { .. } => return Some(if retry(until) { Step::RunSandbox } else { until.wait() }),
-        SandboxState::Creating | SandboxState::Removing { .. } => return Some(until.wait()),
-        SandboxState::Lost { handler } => {
-            return Some(if retry(until) { Step::RemoveSandbox { handler } } else { until.wait() });
+        SandboxState::Absent { .. } | SandboxState::Lost { .. } => {
+            return Some(if retry(until) { Step::RunSandbox } else { until.wait() });
         }
+        SandboxState::Creating | SandboxState::Removing { .. } => return Some(until.wait()),
         SandboxState::Ready { .. } => {}
     }
     let volumes = &observed.volumes;

@@ -1,9 +1,10 @@
 //! The final phase of a pod whose containers have ended.
 
-use super::container_run::ContainerPhase;
+use super::container_run::{ContainerPhase, ContainerRun};
+use super::exits::INTERRUPTED;
 use super::roles::{Role, all_containers, policy};
 use super::state::PodRuntimeState;
-use steersman_domain::{Pod, PodPhase};
+use steersman_domain::{Pod, PodPhase, RestartPolicy};
 
 /// Returns the final phase of the pod, `Succeeded` or `Failed`, once no container except sidecars
 /// will run.
@@ -28,5 +29,23 @@ pub(super) fn final_phase(pod: &Pod, observed: &PodRuntimeState) -> Option<PodPh
     if codes.is_empty() {
         return None;
     }
-    Some(if codes.iter().all(|&code| code == 0) { PodPhase::Succeeded } else { PodPhase::Failed })
+    let has_succeeded = codes.iter().all(|&code| code == 0) && !was_interrupted(pod, observed);
+    Some(if has_succeeded { PodPhase::Succeeded } else { PodPhase::Failed })
+}
+
+/// Returns the containers that start at most once.
+fn single_runs<'a>(pod: &'a Pod, observed: &'a PodRuntimeState) -> impl Iterator<Item = &'a ContainerRun> {
+    let single = all_containers(pod).filter(|(role, _)| policy(pod, *role) == RestartPolicy::Never);
+    single.filter_map(|(_, container)| observed.run(&container.name))
+}
+
+/// Returns whether the pod may continue in a new sandbox: no container would run a second time
+/// against its restart policy.
+pub(super) fn can_start_over(pod: &Pod, observed: &PodRuntimeState) -> bool {
+    !single_runs(pod, observed).any(ContainerRun::ever_started)
+}
+
+/// Returns whether a shutdown of the agent has stopped a container that does not start again.
+pub(super) fn was_interrupted(pod: &Pod, observed: &PodRuntimeState) -> bool {
+    single_runs(pod, observed).any(|run| matches!(&run.phase, ContainerPhase::Exited(end) if end.reason == INTERRUPTED))
 }

@@ -5,9 +5,9 @@
 use super::backoff;
 use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::Deadline;
-use super::merge::OWNED_CONDITIONS;
+use super::merge::{OWN_DISRUPTION, OWNED_CONDITIONS};
 use super::observation::Block;
-use super::outcome::final_phase;
+use super::outcome::{can_start_over, final_phase, was_interrupted};
 use super::roles::{Role, all_containers, find_container, policy, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
 use super::step::{Progress, TerminationCause};
@@ -60,7 +60,21 @@ pub fn status(pod: &Pod, previous: &PodStatus, observed: &PodRuntimeState, host_
     status.phase = status.phase.on(phase).unwrap_or(status.phase);
     (status.reason, status.message) = reason(observed);
     conditions(pod, observed, &mut status, now);
+    if status.phase == PodPhase::Failed && status.reason.is_empty() && is_ended_by_shutdown(pod, observed) {
+        status.reason = "Terminated".into();
+        status.message = SHUTDOWN_MESSAGE.into();
+        let disruption = Condition::new("DisruptionTarget", true, OWN_DISRUPTION, SHUTDOWN_MESSAGE, now);
+        set_condition(&mut status.conditions, disruption);
+    }
     status
+}
+
+/// The kubelet's words for a pod that its shutdown has ended.
+const SHUTDOWN_MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.";
+
+fn is_ended_by_shutdown(pod: &Pod, observed: &PodRuntimeState) -> bool {
+    let is_stopping = observed.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::AgentStop);
+    was_interrupted(pod, observed) || is_stopping && final_phase(pod, observed).is_none()
 }
 
 fn reason(observed: &PodRuntimeState) -> (Str, Str) {
@@ -92,6 +106,9 @@ fn phase(pod: &Pod, observed: &PodRuntimeState) -> PodPhase {
         (Some(TerminationCause::DeadlineExceeded), false) => return PodPhase::Failed,
         (Some(TerminationCause::Deleted), false) if clean => return PodPhase::Succeeded,
         (Some(TerminationCause::Deleted), false) => return PodPhase::Failed,
+        (Some(TerminationCause::AgentStop), false) if !can_start_over(pod, observed) => {
+            return final_phase(pod, observed).unwrap_or(PodPhase::Failed);
+        }
         (Some(TerminationCause::AgentStop), _) => return running_phase(pod, observed),
         (Some(TerminationCause::DeadlineExceeded | TerminationCause::Deleted | TerminationCause::Gone) | None, _) => {}
     }

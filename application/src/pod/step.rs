@@ -32,7 +32,7 @@ pub(super) enum Progress {
 /// decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Create the sandbox in the runtime of the pod's class.
+    /// Create the sandbox in the runtime of the pod's class, in place of a lost one.
     RunSandbox,
     /// Prepare or update all volumes.
     PrepareVolumes,

@@ -3,6 +3,7 @@
 
 use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::Deadline;
+use super::outcome::can_start_over;
 use super::roles::{Role, all_containers};
 use super::state::{PodRuntimeState, SandboxState, Termination};
 use super::step::{Earliest, Progress, Step, TerminationCause};
@@ -17,18 +18,27 @@ pub(super) fn next(pod: &Pod, observed: &PodRuntimeState, end: &Termination, now
     match end.cause {
         TerminationCause::DeadlineExceeded => return release(pod, observed, now, until),
         // The logs of a completed pod stay readable under the next agent.
-        TerminationCause::AgentStop if pod.is_terminal() => return report(end, false),
+        TerminationCause::AgentStop if pod.is_terminal() || !observed.any_alive() && !can_start_over(pod, observed) => {
+            let must_release =
+                pod.is_terminal() && observed.sandbox.handler().is_some() && observed.release != Progress::Done;
+            return match report(end, false) {
+                Step::Done if must_release && !observed.any_alive() => release(pod, observed, now, until),
+                step => step,
+            };
+        }
         TerminationCause::AgentStop | TerminationCause::Deleted | TerminationCause::Gone => {}
     }
-    match &observed.sandbox {
-        SandboxState::Creating | SandboxState::Removing { .. } => Step::Wait { until: None },
-        SandboxState::Ready { handler, .. } => Step::RemoveSandbox { handler },
-        SandboxState::Lost { handler } => {
+    match (&observed.sandbox, &observed.remains) {
+        (SandboxState::Creating | SandboxState::Removing { .. }, _) => Step::Wait { until: None },
+        (SandboxState::Ready { handler, .. }, _) | (SandboxState::Absent { .. }, Some(handler)) => {
+            Step::RemoveSandbox { handler }
+        }
+        (SandboxState::Lost { handler }, _) => {
             let mut until = Earliest::default();
             let retry = observed.deadlines.has_passed(&Deadline::SandboxRetry, now, &mut until);
             if retry { Step::RemoveSandbox { handler } } else { until.wait() }
         }
-        SandboxState::Absent { .. } => match end.cause {
+        (SandboxState::Absent { .. }, None) => match end.cause {
             TerminationCause::Gone | TerminationCause::DeadlineExceeded => Step::Done,
             TerminationCause::Deleted => report(end, true),
             TerminationCause::AgentStop => report(end, false),

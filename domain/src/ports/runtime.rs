@@ -235,6 +235,10 @@ pub struct StartOptions {
     pub termination_message: TerminationMessage,
     /// Standard input and terminal of the main process.
     pub stdio: ContainerStdio,
+    /// If true, this attempt must not start twice, even if a power failure loses its record.
+    pub starts_once: bool,
+    /// The `oom_score_adj` of its processes, from -1000 to 1000. The kernel kills high scores first.
+    pub oom_score: i32,
     /// The image from [`Runtime::images`]. The following options apply only in such a runtime.
     pub image: Option<Image>,
     /// If true, the command of the container is only the arguments of the image's entrypoint.
@@ -245,6 +249,18 @@ pub struct StartOptions {
     pub is_unconfined: bool,
     /// The running container whose PID namespace it joins; empty if there is none.
     pub target_container: Str,
+    /// If true, the user is in no group because of the image's `/etc/group`.
+    pub ignores_image_groups: bool,
+}
+
+/// Options of a volume that [`VolumeContent`] does not contain. The default requests nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VolumeOptions {
+    /// Files that only `user` and the group of the pod may read, if the pod has one of these.
+    pub private_files: Vec<PathBuf>,
+    /// The user of all containers, if they have the same.
+    pub user: Option<u32>,
 }
 
 /// Source of a container's termination message.
@@ -460,13 +476,25 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// Creates or updates a volume of the pod.
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError>;
 
+    /// Creates or updates a volume with additional options. The default implementation ignores them.
+    async fn prepare_volume_with(
+        &self,
+        pod: &Uid,
+        name: &str,
+        content: &VolumeContent,
+        _options: &VolumeOptions,
+    ) -> Result<(), RuntimeError> {
+        self.prepare_volume(pod, name, content).await
+    }
+
     /// Returns whether containers can read [`CREDENTIALS_VOLUME`]. If so, the agent prepares and
     /// mounts it. The default is false.
     fn accepts_credentials(&self) -> bool {
         false
     }
 
-    /// Starts a container and returns once the program runs (its `exec` succeeded).
+    /// Starts a container and returns once the program runs (its `exec` succeeded). Fails with
+    /// [`RuntimeError::NotFound`] if the sandbox is lost, for example by a reboot.
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError>;
 
     /// Starts a container with additional options. The default implementation ignores them.
@@ -527,6 +555,13 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     /// Kills the remaining processes, removes directories and limits, and releases the address.
     /// Succeeds for unknown pods.
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError>;
+
+    /// Kills what is left of a lost sandbox, so that the next `run_sandbox` creates one without
+    /// containers. Volumes and logs may stay. Succeeds for unknown pods. The default implementation
+    /// removes the sandbox.
+    async fn reset_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        self.remove_sandbox(pod).await
+    }
 
     /// Subscribes to events from now on.
     async fn events(&self) -> Box<dyn RuntimeEvents>;

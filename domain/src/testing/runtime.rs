@@ -45,6 +45,7 @@ where
     Suite { runtime: &*open().await, clock, programs }.check_exit().await;
     Suite { runtime: &*open().await, clock, programs }.check_stop().await;
     Suite { runtime: &*open().await, clock, programs }.check_release().await;
+    Suite { runtime: &*open().await, clock, programs }.check_reset().await;
     Suite { runtime: &*open().await, clock, programs }.check_deadline().await;
 }
 
@@ -198,6 +199,21 @@ impl Suite<'_> {
         self.log("a").await;
         self.runtime.remove_sandbox(&"a".into()).await.expect("it is removed");
         assert!(self.list().await.is_empty(), "it is gone");
+    }
+
+    async fn check_reset(&self) {
+        self.run_sandbox("a").await;
+        self.start(&self.programs.stays, "a", 0).await.expect("it starts");
+        for _ in 0..2 {
+            self.runtime.reset_sandbox(&"a".into()).await.expect("a reset is idempotent");
+        }
+        let early = self.start(&self.programs.stays, "a", 1).await;
+        assert!(is_not_found(&early), "nothing starts before the sandbox is created again: {early:?}");
+        self.run_sandbox("a").await;
+        let sandbox = self.sandbox("a").await;
+        assert!(sandbox.containers.is_empty(), "nothing has run in the new sandbox: {sandbox:?}");
+        self.start(&self.programs.stays, "a", 1).await.expect("it starts in the new sandbox");
+        self.runtime.remove_sandbox(&"a".into()).await.expect("it is removed");
     }
 
     async fn check_deadline(&self) {

@@ -11,6 +11,7 @@ mod isolation;
 mod network;
 mod pods;
 mod pulls;
+mod recovery;
 mod registry;
 mod rootless;
 mod runtime;

@@ -202,10 +202,25 @@ fn containers_share_their_pod() {
     has(&k.ok_with(&["attach", "-i", "input"], "it\n"), "got it");
 }
 
+/// Checks that the kernel would kill by QoS class, and the shims last.
+pub(crate) fn check_oom_scores(k: &Kubectl) {
+    let resources = |name: &str, resources: Value| pod(name, json!({"hostPID": true}), json!({"resources": resources}));
+    let guaranteed = resources("guaranteed", json!({"limits": {"cpu": "100m", "memory": "20Mi"}}));
+    let burstable = resources("burstable", json!({"requests": {"memory": "1Ki"}}));
+    start(k, &[guaranteed, burstable, resources("best-effort", json!({}))]);
+    let score = |name, process| shell(k, name, &format!("cat /proc/{process}/oom_score_adj")).parse::<i32>().unwrap();
+    for (name, wanted) in [("guaranteed", -997), ("burstable", 999), ("best-effort", 1000)] {
+        // Without CAP_SYS_RESOURCE, the shim keeps the score of the test.
+        let shim = score(name, "$PPID");
+        assert_eq!(score(name, "self"), wanted.max(shim + 2).min(1000), "{name}");
+    }
+}
+
 #[test]
 #[ignore = "needs root"]
 fn limits_and_probes_apply() {
     let (_up, k) = cluster();
+    check_oom_scores(&k);
     let limited = |script: &str| json!({"command": ["sh", "-c", script], "resources": {"limits": {"memory": "20Mi"}}});
     let probe = json!({"exec": {"command": ["test", "!", "-e", "/sick"]}, "periodSeconds": 1, "failureThreshold": 1, "timeoutSeconds": 10});
     let reading =

@@ -55,6 +55,7 @@ fn with_subordinate_ids_pods_are_whole() {
     pods::check_layers(&k);
     pods::check_volumes(&k);
     pods::check_sharing(&k);
+    pods::check_oom_scores(&k);
     k.ok(&["delete", "pods", "--all"]);
     let node = std::fs::read_dir(up.data().path().join("nodes")).unwrap().next().unwrap().unwrap().path();
     let is_empty = || std::fs::read_dir(node.join("containers/pods")).unwrap().count() == 0;

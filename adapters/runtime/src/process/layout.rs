@@ -7,6 +7,7 @@
 //! DATA/pods/UID/shim.sock, shim.lock, shim.log
 //! DATA/pods/UID/containers/NAME/ATTEMPT/ container.json, exit.json, 0.log, 1.log …
 //! DATA/pods/UID/containers/NAME/ATTEMPT/root  changes of a running container to its image
+//! DATA/pods/UID/containers/NAME/ATTEMPT/started  exists before a container runs that starts only once
 //! DATA/pods/UID/hosts, resolv.conf, hostname  name resolution of its containers
 //! DATA/pods/UID/shm                      mount point of `/dev/shm`, in the namespace of the shim
 //! DATA/pods/UID/volumes/NAME/data        content of the volume; `volume.json` is beside it
@@ -23,6 +24,7 @@ pub(super) const LOCK: &str = "shim.lock";
 pub(super) const SHIM_LOG: &str = "shim.log";
 pub(super) const CONTAINERS: &str = "containers";
 pub(super) const CONTAINER: &str = "container.json";
+pub(super) const STARTED: &str = "started";
 pub(super) const EXIT: &str = "exit.json";
 pub(super) const VOLUMES: &str = "volumes";
 pub(super) const VOLUME: &str = "volume.json";

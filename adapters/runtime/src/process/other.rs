@@ -32,6 +32,9 @@ pub fn claimed_addresses() -> std::io::Result<Vec<std::net::Ipv4Addr>> {
     Ok(Vec::new())
 }
 
+/// Does nothing, since this system has no such scores.
+pub fn protect_from_oom_killer() {}
+
 /// Does nothing, since there are no shims on this system.
 pub fn init() {}
 

@@ -13,7 +13,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use steersman_domain::ports::{ContainerRecord, ExitRecord, SandboxOptions, SandboxSpec};
 use steersman_domain::{Str, Time};
 
-/// `sandbox.json`: the pod, written once before its shim starts.
+/// `sandbox.json`: the pod, written before each of its shims starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SandboxFile {
     pub(super) spec: SandboxSpec,

@@ -151,6 +151,13 @@ pub(super) struct Launch {
     pub(super) termination: TerminationMessage,
     #[serde(default)]
     pub(super) stdio: ContainerStdio,
+    #[serde(default)]
+    pub(super) starts_once: bool,
+    /// Other containers are to follow it.
+    #[serde(default)]
+    pub(super) is_init: bool,
+    #[serde(default)]
+    pub(super) oom_score: i32,
     /// Set if the container runs in an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) image: Option<ImageRoot>,

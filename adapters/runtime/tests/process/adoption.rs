@@ -2,7 +2,7 @@
 
 use crate::fixture::{Fixture, Pod, event, is_running, sandbox, until};
 use std::time::Duration;
-use steersman_domain::ports::{ContainerSpec, LogQuery, Runtime, RuntimeEvent};
+use steersman_domain::ports::{ContainerSpec, LogQuery, Runtime, RuntimeError, RuntimeEvent, StartOptions};
 
 #[tokio::test]
 async fn a_new_agent_adopts_running_containers_and_reads_exits() {
@@ -40,14 +40,13 @@ async fn a_new_agent_adopts_running_containers_and_reads_exits() {
 #[tokio::test]
 async fn a_container_that_ended_while_its_agent_was_away_keeps_its_log() {
     let mut fixture = Fixture::new().await;
-    let uid = {
+    let (uid, ip) = {
         let pod = fixture.pod("log").await;
         pod.run(&pod.spec("echo words; exit 9")).await;
-        pod.uid
+        (pod.uid, pod.ip)
     };
     fixture.reopen().await;
-    let pod = fixture.pod("log").await;
-    assert_eq!(pod.uid, uid);
+    let pod = Pod { fixture: &fixture, uid, ip };
     assert_eq!(pod.exit("app").await.exit_code, 9);
     assert_eq!(pod.log(LogQuery::default()).await.unwrap(), "words\n");
 }
@@ -55,19 +54,22 @@ async fn a_container_that_ended_while_its_agent_was_away_keeps_its_log() {
 #[tokio::test]
 async fn a_shim_without_a_program_does_not_outlive_its_agent_for_long() {
     let mut fixture = Fixture::new().await;
-    let uid = {
+    let (uid, ip) = {
         let pod = fixture.pod("rests").await;
         pod.run(&pod.spec("echo words; exit 9")).await;
-        pod.uid
+        (pod.uid, pod.ip)
     };
     let shim = fixture.shim_pid(&uid);
     fixture.close();
     until("the end of the shim", || async { if is_running(shim) { Err(shim.to_string()) } else { Ok(()) } }).await;
     fixture.reopen().await;
-    let pod = fixture.pod("rests").await;
+    let pod = Pod { fixture: &fixture, uid: uid.clone(), ip };
     assert_eq!(pod.exit("app").await.exit_code, 9);
-    assert_eq!(pod.log(LogQuery::default()).await.unwrap(), "words\n");
     let again = ContainerSpec { attempt: 1, ..pod.spec("exit 3") };
+    let early = fixture.runtime().start_container(&again).await;
+    assert!(matches!(early, Err(RuntimeError::NotFound(_))), "{early:?}");
+    assert_eq!(fixture.pod("rests").await.ip, ip);
+    assert_eq!(pod.log(LogQuery::default()).await.unwrap(), "words\n");
     assert_eq!(pod.run(&again).await.exit_code, 3, "another shim runs it");
     assert_ne!(fixture.shim_pid(&uid), shim);
 }
@@ -88,6 +90,20 @@ async fn a_killed_shim_ends_its_containers_and_can_be_replaced() {
     assert_eq!(fixture.runtime().run_sandbox(&sandbox(&pod.uid, "lost")).await.unwrap(), pod.ip);
     let again = pod.run(&ContainerSpec { attempt: 1, ..pod.spec("exit 6") }).await;
     assert_eq!(again.exit_code, 6);
+}
+
+#[tokio::test]
+async fn a_single_start_is_not_repeated_when_its_record_is_lost() {
+    let fixture = Fixture::new().await;
+    let pod = fixture.pod("once").await;
+    let mut options = StartOptions::default();
+    options.starts_once = true;
+    let spec = pod.spec("sleep 300");
+    fixture.runtime().start_container_with(&spec, &options).await.unwrap();
+    fixture.runtime().reset_sandbox(&pod.uid).await.unwrap();
+    fixture.pod("once").await;
+    let again = fixture.runtime().start_container_with(&spec, &options).await;
+    assert!(matches!(again, Err(RuntimeError::CannotRun { exit_code: 137, .. })), "{again:?}");
 }
 
 /// If the shim is gone, only cgroups find processes that have left their session and parent. Only
@@ -165,18 +181,18 @@ async fn a_released_pod_keeps_its_records_and_frees_its_address() {
 async fn an_expired_lease_stops_the_pod_gracefully_without_an_agent() {
     let mut fixture = Fixture::new().await;
     let secs = Duration::from_secs;
-    let (uid, pid) = {
+    let (uid, ip, pid) = {
         let pod = fixture.pod("unique").await;
         // Set before anything runs, it also applies to later containers.
         fixture.runtime().run_on(&pod.uid, secs(60), secs(0)).await.unwrap();
         let pid = pod.start(&pod.spec("trap 'exit 5' TERM; echo up; while :; do sleep 0.02; done")).await.pid;
         pod.logged("up").await;
-        (pod.uid.clone(), pid.unwrap())
+        (pod.uid.clone(), pod.ip, pid.unwrap())
     };
     fixture.runtime().run_on(&uid, Duration::from_millis(100) + secs(20), secs(20)).await.unwrap();
     fixture.close();
     until("its end", || async { if is_running(pid) { Err(pid.to_string()) } else { Ok(()) } }).await;
     fixture.reopen().await;
-    let pod = fixture.pod("unique").await;
+    let pod = Pod { fixture: &fixture, uid, ip };
     assert_eq!(pod.exit("app").await.exit_code, 5, "it exited on SIGTERM");
 }

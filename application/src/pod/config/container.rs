@@ -5,11 +5,13 @@ use super::env::Environment;
 use super::error::ConfigError;
 use super::expand::expand;
 use super::files::confined_path;
-use crate::pod::roles::{Role, init_role};
+use super::oom_score::oom_score;
+use crate::pod::roles::{Role, find_container, init_role, policy};
 use std::cell::Cell;
 use std::path::PathBuf;
+use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{ContainerSpec, Identity, Limits, Mount, StartOptions, TerminationMessage};
-use steersman_domain::{Container, Pod, Quantity, VolumeMount};
+use steersman_domain::{Container, Pod, Quantity, RestartPolicy, VolumeMount};
 
 /// Returns the specification of one attempt. Commands and arguments are expanded with the
 /// environment.
@@ -37,9 +39,12 @@ pub fn container_spec(
     })
 }
 
-/// Returns the start options that are not part of the specification.
-pub fn start_options(container: &Container) -> StartOptions {
+/// Returns the start options that are not part of the specification. `capacity` is that of the node.
+pub fn start_options(pod: &Pod, container: &Container, capacity: &Resources) -> StartOptions {
     let mut options = StartOptions::default();
+    let role = find_container(pod, &container.name).map_or(Role::Ephemeral, |(role, _)| role);
+    options.starts_once = policy(pod, role) == RestartPolicy::Never;
+    options.oom_score = oom_score(pod, container, role, capacity.memory_bytes);
     options.termination_message = TerminationMessage {
         path: PathBuf::from(container.termination_message_path.as_str()),
         log_on_error: container.termination_message_policy == "FallbackToLogsOnError",

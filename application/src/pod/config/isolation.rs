@@ -1,6 +1,5 @@
 //! The namespaces of a pod and the confinement of its containers, for runtimes with images. Pure.
 
-use super::container::start_options;
 use super::error::ConfigError;
 use std::net::Ipv4Addr;
 use steersman_domain::container_network::seen_from_container;
@@ -51,9 +50,13 @@ pub fn sandbox_options(pod: &Pod, host_ips: &[Str]) -> Result<SandboxOptions, Co
     Ok(options)
 }
 
-/// Returns the start options of a container that runs in an image.
-pub fn image_start_options(pod: &Pod, container: &Container, image: Image) -> Result<StartOptions, ConfigError> {
-    let mut options = start_options(container);
+/// Adds the start options of a container that runs in an image.
+pub fn with_image(
+    mut options: StartOptions,
+    pod: &Pod,
+    container: &Container,
+    image: Image,
+) -> Result<StartOptions, ConfigError> {
     options.image = Some(image);
     options.keeps_entrypoint = container.command.is_empty();
     options.no_new_privileges =

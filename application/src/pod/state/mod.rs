@@ -5,9 +5,11 @@
 mod observe;
 mod restore;
 
-use super::container_run::ContainerRun;
+use super::container_run::{ContainerPhase, ContainerRun};
 use super::deadlines::{Deadline, Deadlines};
+use super::exits::unknown_exit;
 use super::observation::{Block, Observation};
+use super::outcome::{can_start_over, final_phase};
 use super::roles::{Role, all_containers, find_container};
 use super::step::{Progress, TerminationCause};
 use std::net::Ipv4Addr;
@@ -31,7 +33,7 @@ pub enum SandboxState {
         /// The pod IP.
         ip: Ipv4Addr,
     },
-    /// The runtime lost it. Its remains must be removed before a new one is created.
+    /// The runtime lost it. A new one replaces it, unless the pod ends.
     Lost {
         /// Its runtime.
         handler: &'static str,
@@ -101,6 +103,8 @@ pub struct PodRuntimeState {
     pub(super) started_at: Option<Time>,
     /// The sandbox.
     pub sandbox: SandboxState,
+    /// The runtime that has the files of a lost sandbox, until a new one has replaced it.
+    pub remains: Option<&'static str>,
     /// The volumes.
     pub(super) volumes: VolumesState,
     /// The containers by name.
@@ -121,6 +125,7 @@ impl PodRuntimeState {
             evicted: None,
             started_at: Some(pod.status.start_time.unwrap_or(now)),
             sandbox: SandboxState::Absent { blocked: None },
+            remains: None,
             volumes: VolumesState::default(),
             containers: all_containers(pod).map(|(_, c)| (c.name.clone(), ContainerRun::new())).collect(),
             release: Progress::NotStarted,
@@ -147,6 +152,24 @@ impl PodRuntimeState {
     /// Returns whether a process of the pod runs or may be running.
     pub(super) fn any_alive(&self) -> bool {
         self.containers.values().any(ContainerRun::is_alive)
+    }
+
+    /// Prepares the containers for a new sandbox. If one of them must not run twice, the pod fails
+    /// instead.
+    fn start_over(&mut self, pod: &Pod, now: Time) {
+        if pod.is_terminal() || final_phase(pod, self).is_some() {
+            return;
+        }
+        let can_start_over = can_start_over(pod, self);
+        for (role, container) in all_containers(pod) {
+            let Some(run) = self.containers.get_mut(&container.name) else { continue };
+            if can_start_over {
+                run.start_over(role);
+            } else if role == Role::Main && matches!(run.phase, ContainerPhase::Waiting { .. }) {
+                let message = "the sandbox was lost, and restartPolicy Never does not allow the pod to start again";
+                run.record_exit(unknown_exit(message, None, &Str::default(), now));
+            }
+        }
     }
 
     /// Returns whether an observation reports the death of a process that may have served traffic.

@@ -6,7 +6,7 @@ use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Runni
 use crate::pod::deadlines::Deadline;
 use crate::pod::exits::{INTERRUPTED, container_id, terminated, unknown_exit};
 use crate::pod::observation::{Block, Observation, StartFailure};
-use crate::pod::roles::{Role, find_container};
+use crate::pod::roles::find_container;
 use crate::pod::step::{Progress, Step, TerminationCause};
 use std::time::Duration;
 use steersman_domain::ports::ContainerRecord;
@@ -73,12 +73,17 @@ impl PodRuntimeState {
     /// Applies an observation.
     pub fn observe(&mut self, pod: &Pod, observation: Observation, now: Time) {
         match observation {
-            Observation::Sandbox(Ok((handler, ip))) => self.sandbox = SandboxState::Ready { handler, ip },
+            Observation::Sandbox(Ok((handler, ip))) => {
+                self.sandbox = SandboxState::Ready { handler, ip };
+                self.remains = None;
+                self.volumes = VolumesState::default();
+                self.deadlines.clear(&Deadline::VolumesRetry);
+            }
             Observation::Sandbox(Err(block)) => {
                 self.deadlines.set(Deadline::SandboxRetry, now.after(block.wait));
                 self.sandbox = SandboxState::Absent { blocked: Some(block) };
             }
-            Observation::SandboxLost { message } => self.lose_sandbox(&message, now),
+            Observation::SandboxLost { message } => self.lose_sandbox(pod, &message, now),
             Observation::Volumes(outcome) => self.volumes_prepared(outcome, now),
             Observation::SourcesChanged => self.sources_changed(now),
             Observation::Pulling { container, message } => self.pulling(&container, message),
@@ -120,7 +125,7 @@ impl PodRuntimeState {
                     end.drain = Progress::Done;
                 }
             }
-            Observation::Removed(outcome) => self.removed(pod, outcome, now),
+            Observation::Removed(outcome) => self.removed(outcome, now),
             Observation::Released(Ok(())) => self.release = Progress::Done,
             Observation::Released(Err(_)) => {
                 self.release = Progress::NotStarted;
@@ -310,9 +315,10 @@ impl PodRuntimeState {
     }
 
     /// Marks everything that ran in the sandbox as exited with unknown result.
-    fn lose_sandbox(&mut self, message: &str, now: Time) {
+    fn lose_sandbox(&mut self, pod: &Pod, message: &str, now: Time) {
         let SandboxState::Ready { handler, .. } = self.sandbox else { return };
         self.sandbox = SandboxState::Lost { handler };
+        self.remains = Some(handler);
         self.deadlines.clear(&Deadline::SandboxRetry);
         let message = format!("sandbox lost: {message}");
         for (name, run) in self.containers.iter_mut() {
@@ -325,9 +331,12 @@ impl PodRuntimeState {
                 ContainerPhase::Waiting { .. } | ContainerPhase::Exited(_) => {}
             }
         }
+        if self.termination.is_none() {
+            self.start_over(pod, now);
+        }
     }
 
-    fn removed(&mut self, pod: &Pod, outcome: Result<(), String>, now: Time) {
+    fn removed(&mut self, outcome: Result<(), String>, now: Time) {
         let SandboxState::Removing { handler } = self.sandbox else { return };
         if outcome.is_err() {
             self.sandbox = SandboxState::Lost { handler };
@@ -335,9 +344,8 @@ impl PodRuntimeState {
             return;
         }
         self.sandbox = SandboxState::Absent { blocked: None };
-        self.volumes = VolumesState::default();
+        self.remains = None;
         self.deadlines.clear(&Deadline::SandboxRetry);
-        self.deadlines.clear(&Deadline::VolumesRetry);
         // The removal killed the remaining containers.
         for (name, run) in self.containers.iter_mut() {
             let end = match &run.phase {
@@ -350,19 +358,6 @@ impl PodRuntimeState {
                 ContainerPhase::Waiting { .. } | ContainerPhase::Exited(_) => continue,
             };
             self.deadlines.after_exit(name, run.record_exit(end));
-        }
-        if self.termination.is_none() {
-            self.reset_init_containers(pod);
-        }
-    }
-
-    /// Resets init containers: a new sandbox has empty volumes, so they must run again.
-    pub(super) fn reset_init_containers(&mut self, pod: &Pod) {
-        for (name, run) in self.containers.iter_mut() {
-            let init = find_container(pod, name).is_some_and(|(role, _)| role == Role::Init);
-            if init && run.has_succeeded() {
-                run.schedule_restart();
-            }
         }
     }
 }

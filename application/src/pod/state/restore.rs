@@ -5,10 +5,10 @@ use super::{PodRuntimeState, SandboxState};
 use crate::pod::backoff;
 use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Running};
 use crate::pod::exits::{INTERRUPTED, STATUS_UNKNOWN, container_id, terminated, unknown_exit};
-use crate::pod::roles::{Role, all_containers};
+use crate::pod::roles::{Role, all_containers, policy};
 use crate::pod::step::Progress;
 use steersman_domain::ports::{ContainerRecord, SandboxRecord};
-use steersman_domain::{Container, ContainerStateTerminated, ContainerStatus, Pod, Time};
+use steersman_domain::{Container, ContainerStateTerminated, ContainerStatus, Pod, RestartPolicy, Time};
 
 impl PodRuntimeState {
     /// Returns the recovered state of a pod.
@@ -16,7 +16,8 @@ impl PodRuntimeState {
     /// Running containers of an existing sandbox are adopted, and exits in the meantime are
     /// recorded with their exit codes. Without a sandbox, containers that were running, or were
     /// stopped by a graceful agent shutdown, restart at once. This counts as a restart, and init
-    /// containers run again. Completed pods stay as they are.
+    /// containers run again. With `restartPolicy: Never`, the pod fails instead. Completed pods stay
+    /// as they are.
     ///
     /// The number of consecutive exits is not stored, so the back-off starts from the beginning, as
     /// with a kubelet restart. Most exits before it were caused by the agent or the machine and are
@@ -42,10 +43,14 @@ impl PodRuntimeState {
             if let ContainerPhase::Exited(end) = &run.phase {
                 state.deadlines.after_exit(&container.name, backoff::due_at(end, run.crashes));
             }
+            // The last agent may have ended while the pod started over.
+            if sandbox.is_some() && record.is_none() && may_restart(pod, role) {
+                run.start_over(role);
+            }
             state.containers.insert(container.name.clone(), run);
         }
-        if sandbox.is_none() && !pod.is_terminal() {
-            state.reset_init_containers(pod);
+        if sandbox.is_none() {
+            state.start_over(pod, now);
         }
         state
     }
@@ -79,6 +84,10 @@ fn adopt(
     ContainerRun { attempt: record.attempt, attempt_started: true, phase, last, crashes, ..ContainerRun::new() }
 }
 
+fn may_restart(pod: &Pod, role: Role) -> bool {
+    !pod.is_terminal() && policy(pod, role) != RestartPolicy::Never
+}
+
 /// Recovers a container without a record in the runtime from its status.
 fn from_status(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> ContainerRun {
     let attempt = u32::try_from(status.restart_count.0).unwrap_or(0);
@@ -89,7 +98,7 @@ fn from_status(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> Co
         last: status.last_state.terminated.clone(),
         ..ContainerRun::new()
     };
-    let may_restart = !pod.is_terminal() && role != Role::Ephemeral;
+    let may_restart = may_restart(pod, role);
     if let Some(running) = &status.state.running {
         let message = "the container no longer existed when the agent restarted";
         let mut run = exited(unknown_exit(message, running.started_at, &status.container_id, now));
@@ -101,7 +110,7 @@ fn from_status(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> Co
     if let Some(end) = &status.state.terminated {
         let mut run = exited(end.clone());
         let interrupted = end.reason == INTERRUPTED || end.reason == STATUS_UNKNOWN;
-        if may_restart && (interrupted || role == Role::Sidecar) {
+        if may_restart && interrupted {
             run.schedule_restart();
         }
         return run;
@@ -111,10 +120,9 @@ fn from_status(pod: &Pod, role: Role, status: &ContainerStatus, now: Time) -> Co
         Some(last) => {
             let mut run = exited(last.clone());
             run.last = None;
-            if pod.is_terminal() {
-                return run;
+            if may_restart {
+                run.schedule_restart();
             }
-            run.schedule_restart();
             run
         }
         None => ContainerRun { attempt, ..ContainerRun::new() },

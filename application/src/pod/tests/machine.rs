@@ -8,24 +8,24 @@ use steersman_domain::ports::{ContainerRecord, ExitRecord};
 use steersman_domain::{Pod, PodPhase, PodStatus, ProbeKind, Str, Time, meta};
 
 /// A pod and its state, driven manually.
-struct Machine {
-    pod: Pod,
-    state: PodRuntimeState,
+pub(super) struct Machine {
+    pub(super) pod: Pod,
+    pub(super) state: PodRuntimeState,
     status: PodStatus,
-    now: Time,
+    pub(super) now: Time,
 }
 
 const ONE: &str = r#"{"containers":[{"name":"a","ports":[{"containerPort":80}]}]}"#;
 
 impl Machine {
-    fn new(spec: &str) -> Self {
+    pub(super) fn new(spec: &str) -> Self {
         let (pod, now) = (pod("p", spec), Time::from_secs(1000));
         let state = PodRuntimeState::new(&pod, now);
         Machine { pod, state, status: PodStatus::default(), now }
     }
 
     /// Starts steps until only waiting is left. Returns them as text.
-    fn steps(&mut self) -> Vec<String> {
+    pub(super) fn steps(&mut self) -> Vec<String> {
         let mut list = Vec::new();
         for _ in 0..50 {
             match next(&self.pod, &self.state, self.now) {
@@ -46,39 +46,39 @@ impl Machine {
         panic!("the machine never rests: {list:?}");
     }
 
-    fn observe(&mut self, observation: Observation) -> Vec<String> {
+    pub(super) fn observe(&mut self, observation: Observation) -> Vec<String> {
         self.state.observe(&self.pod, observation, self.now);
         self.steps()
     }
 
-    fn started(&mut self, name: &str, attempt: u32) -> Vec<String> {
+    pub(super) fn started(&mut self, name: &str, attempt: u32) -> Vec<String> {
         let record = record(name, attempt, self.now, None);
         self.observe(Observation::Started { record, image: Str::default(), hook: false })
     }
 
-    fn exited(&mut self, name: &str, attempt: u32, code: i32) -> Vec<String> {
+    pub(super) fn exited(&mut self, name: &str, attempt: u32, code: i32) -> Vec<String> {
         let record = record(name, attempt, self.now, Some(code));
         self.observe(Observation::Exited { record })
     }
 
-    fn sandbox_ready(&mut self) -> Vec<String> {
+    pub(super) fn sandbox_ready(&mut self) -> Vec<String> {
         self.steps();
         self.observe(Observation::Sandbox(Ok(("process", Ipv4Addr::LOCALHOST))))
     }
 
-    fn status(&mut self) -> &PodStatus {
+    pub(super) fn status(&mut self) -> &PodStatus {
         self.status = status(&self.pod, &self.status, &self.state, &[], self.now);
         &self.status
     }
 
-    fn delete(&mut self, grace: i64) -> Vec<String> {
+    pub(super) fn delete(&mut self, grace: i64) -> Vec<String> {
         self.pod.metadata.deletion_timestamp = Some(self.now);
         self.pod.metadata.deletion_grace_period_seconds = Some(grace);
         self.steps()
     }
 }
 
-fn record(name: &str, attempt: u32, now: Time, code: Option<i32>) -> ContainerRecord {
+pub(super) fn record(name: &str, attempt: u32, now: Time, code: Option<i32>) -> ContainerRecord {
     let exit = code.map(|exit_code| ExitRecord {
         exit_code,
         signal: 0,
@@ -402,25 +402,6 @@ fn blocked_steps_retry_after_a_delay_or_a_source_change() {
         machine.observe(Observation::StartFailed { container: "a".into(), attempt: 0, failure: cannot }),
         ["start a 1"]
     );
-}
-
-#[test]
-fn lost_sandbox_is_removed_and_recreated() {
-    let spec = r#"{"initContainers":[{"name":"i"}],"containers":[{"name":"a"}]}"#;
-    let mut machine = Machine::new(spec);
-    machine.sandbox_ready();
-    machine.started("i", 0);
-    machine.exited("i", 0, 0);
-    machine.started("a", 0);
-    assert_eq!(machine.observe(Observation::SandboxLost { message: "shim".into() }), ["remove"]);
-    assert_eq!(
-        machine.status().container_statuses[0].state.terminated.as_ref().unwrap().reason,
-        "ContainerStatusUnknown"
-    );
-    assert_eq!(machine.observe(Observation::Removed(Ok(()))), ["sandbox"]);
-    assert_eq!(machine.observe(Observation::Sandbox(Ok(("process", Ipv4Addr::LOCALHOST)))), ["start i 1"]);
-    machine.started("i", 1);
-    assert_eq!(machine.exited("i", 1, 0), ["start a 1"]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod environment;
 mod machine;
+mod recovery;
 
 use steersman_domain::{Pod, Uid};
 

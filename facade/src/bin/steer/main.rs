@@ -122,6 +122,9 @@ fn run_line(line: Vec<OsString>) -> anyhow::Result<ExitCode> {
 }
 
 fn run(command: Command) -> anyhow::Result<ExitCode> {
+    if matches!(command, Command::Up(_) | Command::Server(_) | Command::Agent(_)) {
+        steersman_runtime::process::protect_from_oom_killer();
+    }
     match command {
         Command::Example(example) => return example::run(*example),
         Command::Kclone(kclone) => return kclone::run(*kclone, Cli::command()),

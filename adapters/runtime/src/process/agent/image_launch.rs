@@ -82,6 +82,9 @@ pub(super) async fn prepare(
         rewrite_binds: false,
         termination,
         stdio: options.stdio,
+        starts_once: options.starts_once,
+        is_init: spec.init,
+        oom_score: options.oom_score,
         image: Some(ImageRoot {
             stop_signal: config.stop_signal.as_deref().and_then(signal),
             layers: contents.layers,

@@ -125,6 +125,9 @@ pub(super) fn prepare(
         rewrite_binds,
         termination: termination(inner, spec, &options.termination_message),
         stdio: options.stdio,
+        starts_once: options.starts_once,
+        is_init: spec.init,
+        oom_score: options.oom_score,
         image: None,
     })
 }

@@ -21,7 +21,7 @@ const MAX_NAMESERVERS: usize = 3;
 /// The entries that a pod with its own network has in place of the host's.
 const OWN_LOOPBACK: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost\tip6-localhost\tip6-loopback\n";
 
-/// Writes the files of a new pod.
+/// Writes the files of a pod that gets a new shim.
 pub(super) fn write(dir: &Path, sandbox: &SandboxFile) -> io::Result<()> {
     // A missing file on the host counts as empty.
     let host = |path: &str| fs::read_to_string(path).unwrap_or_default();

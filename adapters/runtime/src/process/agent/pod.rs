@@ -28,7 +28,7 @@ pub(super) struct Pod {
     /// Locked while the shim starts or ends and while the directory is cleared. File operations
     /// continue after their caller was dropped, so they hold the lock themselves.
     pub(super) starting: Arc<tokio::sync::Mutex<()>>,
-    /// The pod is being removed, so the end of its shim is expected.
+    /// The pod is being removed or replaced, so the end of its shim is expected.
     pub(super) removing: AtomicBool,
     /// The address was released. Nothing can start in this pod any more.
     pub(super) released: AtomicBool,
@@ -57,6 +57,23 @@ impl Pod {
             listening: Notify::new(),
             lease: Mutex::default(),
         }
+    }
+
+    /// Returns the pod that takes the place of this one, with a new shim.
+    pub(super) fn successor(&self, sandbox: SandboxFile) -> Self {
+        let lease = Mutex::new(*self.lease.lock());
+        Pod { starting: self.starting.clone(), lease, ..Pod::new(sandbox, self.dir.clone()) }
+    }
+
+    pub(super) fn check_not_released(&self) -> Result<(), RuntimeError> {
+        match self.released.load(Ordering::Acquire) {
+            true => Err(RuntimeError::Refused(format!("pod {} has ended: nothing can start in it", self.uid()))),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn has_shim(&self) -> bool {
+        self.shim().is_some_and(|shim| shim.is_alive())
     }
 
     pub(super) fn uid(&self) -> &Uid {
@@ -133,7 +150,7 @@ impl Pod {
     async fn connect(self: &Arc<Self>, inner: &Arc<Inner>) -> Result<Arc<ShimConnection>, RuntimeError> {
         let unavailable =
             |e: io::Error| RuntimeError::Unavailable(format!("pod {}: its shim does not respond: {e}", self.uid()));
-        if !self.shim().is_some_and(|shim| shim.is_alive()) {
+        if !self.has_shim() {
             return Err(RuntimeError::Unavailable(format!("pod {}: its shim is not running", self.uid())));
         }
         let (pod, runtime) = (Arc::downgrade(self), Arc::downgrade(inner));
@@ -180,6 +197,8 @@ impl Pod {
     /// Handles a connection that the shim has closed, either after its shutdown or because it was
     /// killed.
     async fn connection_closed(self: &Arc<Self>, inner: &Arc<Inner>) {
+        // A successor must not start meanwhile: it has the same cgroups.
+        let _guard = self.starting.lock().await;
         if self.removing.load(Ordering::Acquire) || self.connection(inner).await.is_ok() {
             return;
         }

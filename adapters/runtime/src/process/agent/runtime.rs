@@ -105,16 +105,21 @@ impl Runtime for ProcessRuntime {
         spec: &ContainerSpec,
         options: &StartOptions,
     ) -> Result<ContainerRecord, RuntimeError> {
-        let pod = self.inner.pod(&spec.pod)?;
+        // Waits for a shim that is starting or ending.
+        let locked = self.inner.lock_pod(&spec.pod).await.map(|(pod, _)| pod);
+        let pod = locked.ok_or_else(|| RuntimeError::NotFound(format!("pod {}", spec.pod)))?;
         if let Some(known) = pod.container(&spec.name).filter(|c| c.attempt == spec.attempt) {
             return Ok(known.to_record());
+        }
+        pod.check_not_released()?;
+        if !pod.has_shim() {
+            return Err(RuntimeError::NotFound(format!("the shim of pod {}", spec.pod)));
         }
         launch::check(&self.inner, spec)?;
         let launch = match &self.inner.images {
             Some(images) => image_launch::prepare(&self.inner, images, &pod, spec, options).await?,
             None => launch::prepare(&self.inner, &pod, spec, options, self.inner.rewriting().await.is_ok())?,
         };
-        self.inner.ensure_shim(&pod).await?;
         match pod.request(&self.inner, Request::Start(Box::new(launch))).await? {
             Reply::Started(state) => {
                 pod.record_state(&self.inner, state.clone());
@@ -164,7 +169,7 @@ impl Runtime for ProcessRuntime {
         let pod = self.inner.pod(pod)?;
         *pod.lease.lock() = Some((Instant::now() + within, grace));
         // Without a running shim, the next one gets the limit before it starts anything.
-        if pod.shim().is_some_and(|shim| shim.is_alive()) { pod.renew_lease(&self.inner).await } else { Ok(()) }
+        if pod.has_shim() { pod.renew_lease(&self.inner).await } else { Ok(()) }
     }
 
     async fn exec(
@@ -211,6 +216,10 @@ impl Runtime for ProcessRuntime {
 
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
         self.inner.remove_sandbox(pod).await
+    }
+
+    async fn reset_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        self.inner.reset_sandbox(pod).await
     }
 
     async fn events(&self) -> Box<dyn RuntimeEvents> {

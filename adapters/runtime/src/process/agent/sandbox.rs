@@ -62,73 +62,81 @@ impl Inner {
     async fn adopt(self: &Arc<Self>, pod: &Arc<Pod>) {
         match pod.connection(self).await {
             Ok(_) => {}
-            Err(error) if pod.shim().is_some_and(|shim| shim.is_alive()) => {
+            Err(error) if pod.has_shim() => {
                 tracing::warn!(pod = %pod.uid(), %error, "a shim is running but does not respond yet");
             }
             Err(_) => pod.shim_lost(self, "its shim ended while no agent was running (for example by a reboot)"),
         }
     }
 
-    /// Creates a pod, or returns the address of the existing one. A pod whose shim was lost gets a
-    /// new one.
+    /// Creates a pod, or returns the address of the existing one. A pod without a shim starts anew,
+    /// and keeps only its address, volumes and logs.
     pub(super) async fn run_sandbox(
         self: &Arc<Self>,
         spec: &SandboxSpec,
         options: &SandboxOptions,
     ) -> Result<Ipv4Addr, RuntimeError> {
         let dir = self.pod_dir(&spec.uid)?;
-        let existing = self.pods.lock().get(&spec.uid).cloned();
-        let pod = match (existing, &self.images) {
-            (Some(pod), _) => pod,
-            (None, Some(images)) => self.make_pod(spec, Some(self.isolation(images, options).await?), dir).await?,
-            (None, None) => self.make_pod(spec, None, dir).await?,
+        let isolation = match &self.images {
+            Some(images) => Some(self.isolation(images, options).await?),
+            None => None,
         };
-        self.ensure_shim(&pod).await?;
-        Ok(pod.sandbox.ip)
-    }
-
-    /// Creates a pod and its directory. Waits for the disk without a lock that other pods need.
-    async fn make_pod(
-        self: &Arc<Self>,
-        spec: &SandboxSpec,
-        isolation: Option<Isolation>,
-        dir: PathBuf,
-    ) -> Result<Arc<Pod>, RuntimeError> {
-        let (pod, guard) = match self.register(spec, isolation, dir)? {
-            (pod, Some(guard)) => (pod, guard),
-            (pod, None) => return Ok(pod),
+        let registered = self.register(spec, isolation.clone(), dir)?;
+        let Some((pod, guard)) = self.lock_pod(registered.uid()).await else {
+            return Err(RuntimeError::Unavailable(format!("pod {} was removed", spec.uid)));
         };
-        let inner = self.clone();
-        let written = tokio::task::spawn_blocking(move || {
-            let _guard = guard;
-            if let Err(error) = write_pod(&pod.dir, &pod.sandbox) {
-                let _ignored = fs::remove_dir_all(&pod.dir);
-                pod.removing.store(true, Ordering::Release);
-                inner.pods.lock().remove(pod.uid());
-                inner.addresses.lock().free(pod.sandbox.ip);
-                return Err(RuntimeError::Unavailable(format!("pod directory {}: {error}", pod.dir.display())));
-            }
-            Ok(pod)
-        });
-        written.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))?
-    }
-
-    /// Adds a pod to the table, unless it is there. A new pod comes with its `starting` lock.
-    fn register(
-        &self,
-        spec: &SandboxSpec,
-        isolation: Option<Isolation>,
-        dir: PathBuf,
-    ) -> Result<(Arc<Pod>, Option<OwnedMutexGuard<()>>), RuntimeError> {
-        let mut pods = self.pods.lock();
-        if let Some(pod) = pods.get(&spec.uid) {
-            return Ok((pod.clone(), None));
+        pod.check_not_released()?;
+        if pod.has_shim() {
+            return pod.connection(self).await.map(|_| pod.sandbox.ip);
         }
-        let ip = isolation
-            .as_ref()
-            .and_then(|isolation| isolation.options.host_network)
-            .map_or_else(|| self.allocate(), Ok)?;
-        let sandbox = SandboxFile {
+        self.stop_pod(&pod, "its shim was lost").await?;
+        let ip = isolation.as_ref().and_then(|isolation| isolation.options.host_network).unwrap_or(pod.sandbox.ip);
+        let sandbox = self.sandbox_file(spec, ip, isolation);
+        let inner = self.clone();
+        // Waits for the disk without a lock that other pods need.
+        let written = tokio::task::spawn_blocking(move || inner.renew(&pod, sandbox).map(|pod| (pod, guard)));
+        let (pod, _guard) = written.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))??;
+        self.start_shim(&pod).await?;
+        Ok(ip)
+    }
+
+    /// Returns a pod with its `starting` lock, unless it is unknown or was removed during the wait.
+    pub(super) async fn lock_pod(&self, uid: &Uid) -> Option<(Arc<Pod>, OwnedMutexGuard<()>)> {
+        let lock = self.pod(uid).ok()?.starting.clone();
+        let guard = lock.clone().lock_owned().await;
+        let pod = self.pod(uid).ok().filter(|pod| Arc::ptr_eq(&pod.starting, &lock))?;
+        Some((pod, guard))
+    }
+
+    /// Writes the files of a pod as they are due now, and replaces the pod in the table. Those of an
+    /// earlier boot may be empty or name cgroups that no longer exist.
+    fn renew(&self, old: &Pod, sandbox: SandboxFile) -> Result<Arc<Pod>, RuntimeError> {
+        let is_new = !old.dir.exists();
+        if let Err(error) = self.forget_containers(&old.dir).and_then(|()| write_pod(&old.dir, &sandbox)) {
+            if is_new {
+                let _ignored = fs::remove_dir_all(&old.dir);
+                self.pods.lock().remove(old.uid());
+                self.addresses.lock().free(old.sandbox.ip);
+            }
+            return Err(RuntimeError::Unavailable(format!("pod directory {}: {error}", old.dir.display())));
+        }
+        let pod = Arc::new(old.successor(sandbox));
+        self.pods.lock().insert(pod.uid().clone(), pod.clone());
+        Ok(pod)
+    }
+
+    /// Removes the records of all containers, and their changes to their images. The logs stay.
+    fn forget_containers(&self, dir: &Path) -> io::Result<()> {
+        let subdirectories = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        for attempt in subdirectories(&dir.join(layout::CONTAINERS)).flat_map(|name| subdirectories(&name)) {
+            remove_file(&attempt.join(layout::CONTAINER))?;
+            let _goes_with_the_attempt = self.remove_tree(&attempt.join(layout::ROOT));
+        }
+        Ok(())
+    }
+
+    fn sandbox_file(&self, spec: &SandboxSpec, ip: Ipv4Addr, isolation: Option<Isolation>) -> SandboxFile {
+        SandboxFile {
             spec: spec.clone(),
             ip,
             cgroups: self.detected.cgroups.clone(),
@@ -136,11 +144,27 @@ impl Inner {
             log_max_files: self.config.log_max_files,
             released: false,
             isolation,
-        };
-        let pod = Arc::new(Pod::new(sandbox, dir));
-        let guard = pod.starting.clone().try_lock_owned().ok();
+        }
+    }
+
+    /// Adds a pod to the table, unless it is there.
+    fn register(
+        &self,
+        spec: &SandboxSpec,
+        isolation: Option<Isolation>,
+        dir: PathBuf,
+    ) -> Result<Arc<Pod>, RuntimeError> {
+        let mut pods = self.pods.lock();
+        if let Some(pod) = pods.get(&spec.uid) {
+            return Ok(pod.clone());
+        }
+        let ip = isolation
+            .as_ref()
+            .and_then(|isolation| isolation.options.host_network)
+            .map_or_else(|| self.allocate(), Ok)?;
+        let pod = Arc::new(Pod::new(self.sandbox_file(spec, ip, isolation), dir));
         pods.insert(spec.uid.clone(), pod.clone());
-        Ok((pod, guard))
+        Ok(pod)
     }
 
     fn allocate(&self) -> Result<Ipv4Addr, RuntimeError> {
@@ -162,20 +186,8 @@ impl Inner {
         Ok(ip)
     }
 
-    /// Connects to the pod's shim, and starts one if there is none.
-    pub(super) async fn ensure_shim(self: &Arc<Self>, pod: &Arc<Pod>) -> Result<(), RuntimeError> {
-        // Two concurrent callers must not both start one.
-        let _guard = pod.starting.lock().await;
-        if pod.removing.load(Ordering::Acquire) {
-            return Err(RuntimeError::Unavailable(format!("pod {} is being removed", pod.uid())));
-        }
-        if pod.released.load(Ordering::Acquire) {
-            return Err(RuntimeError::Refused(format!("pod {} has ended: nothing can start in it", pod.uid())));
-        }
-        if pod.shim().is_some_and(|shim| shim.is_alive()) {
-            return pod.connection(self).await.map(|_| ());
-        }
-        pod.shim_lost(self, "its shim was lost");
+    /// Starts the shim of a pod, and connects to it.
+    async fn start_shim(self: &Arc<Self>, pod: &Arc<Pod>) -> Result<(), RuntimeError> {
         let started = match pod.sandbox.isolation {
             Some(_) => self.fork_shim(pod.uid()).await,
             None => self.spawn_shim(&pod.dir).await,
@@ -197,12 +209,7 @@ impl Inner {
 
     /// Ends and removes a pod. Idempotent: retry after any failure.
     pub(super) async fn remove_sandbox(self: &Arc<Self>, uid: &Uid) -> Result<(), RuntimeError> {
-        let Some(pod) = self.pods.lock().get(uid).cloned() else { return Ok(()) };
-        let guard = pod.starting.clone().lock_owned().await;
-        // A concurrent call may have removed it, and its address may belong to another pod.
-        if !self.pods.lock().contains_key(uid) {
-            return Ok(());
-        }
+        let Some((pod, guard)) = self.lock_pod(uid).await else { return Ok(()) };
         self.stop_pod(&pod, "the pod was removed").await?;
         let (pod_, inner) = (pod.clone(), self.clone());
         let removed = tokio::task::spawn_blocking(move || {
@@ -211,10 +218,7 @@ impl Inner {
             volumes::unmount_all(dir);
             // The record is deleted first. Directories without one are cleaned up at the next
             // start.
-            match fs::remove_file(dir.join(layout::SANDBOX)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => {}
-            }
+            remove_file(&dir.join(layout::SANDBOX))?;
             inner.remove_tree(dir)
         });
         let removed = removed.await.map_err(|e| RuntimeError::Unavailable(e.to_string()))?;
@@ -224,6 +228,12 @@ impl Inner {
             self.addresses.lock().free(pod.sandbox.ip);
         }
         Ok(())
+    }
+
+    /// Ends what is left of a lost pod, so that [`run_sandbox`](Self::run_sandbox) starts it anew.
+    pub(super) async fn reset_sandbox(self: &Arc<Self>, uid: &Uid) -> Result<(), RuntimeError> {
+        let Some((pod, _guard)) = self.lock_pod(uid).await else { return Ok(()) };
+        self.stop_pod(&pod, "its shim was lost").await
     }
 
     /// Ends the shim of a pod and all of its processes; the directories stay. Idempotent: retry
@@ -250,10 +260,8 @@ impl Inner {
     /// Releases the address and other resources of a pod that has ended; its records and logs stay.
     /// Idempotent: retry after any failure.
     pub(super) async fn release_sandbox(self: &Arc<Self>, uid: &Uid) -> Result<(), RuntimeError> {
-        let Some(pod) = self.pods.lock().get(uid).cloned() else { return Ok(()) };
-        let guard = pod.starting.clone().lock_owned().await;
-        // It may have been removed in the meantime.
-        if pod.released.load(Ordering::Acquire) || !self.pods.lock().contains_key(uid) {
+        let Some((pod, guard)) = self.lock_pod(uid).await else { return Ok(()) };
+        if pod.released.load(Ordering::Acquire) {
             return Ok(());
         }
         self.stop_pod(&pod, "the pod has ended").await?;
@@ -289,6 +297,14 @@ async fn wait_until(deadline: Instant, mut condition: impl FnMut() -> bool) -> R
         delay = (delay * 2).min(Duration::from_millis(50));
     }
     Ok(())
+}
+
+/// Removes a file. Succeeds if it is missing.
+fn remove_file(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
 }
 
 fn write_pod(dir: &Path, sandbox: &SandboxFile) -> io::Result<()> {

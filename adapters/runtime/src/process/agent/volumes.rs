@@ -273,8 +273,8 @@ pub(super) fn link(pod: &Path, source: &Path, target: &Path) -> Result<()> {
         Err(_) => return Err(refused("the path exists; without root, a volume can only be linked".to_owned())),
     }
     let record_path = pod.join(layout::LINKS);
-    let mut links: Vec<PathBuf> =
-        record::read_json(&record_path).map_err(|e| unavailable(&record_path, &e))?.unwrap_or_default();
+    // A power failure may leave the record empty.
+    let mut links: Vec<PathBuf> = record::read_json(&record_path).ok().flatten().unwrap_or_default();
     links.push(target.to_owned());
     record::write_json(&record_path, &links, false).map_err(|e| unavailable(&record_path, &e))?;
     if let Some(parent) = target.parent() {

@@ -176,10 +176,7 @@ fn remove_dir(dir: &Path) -> bool {
             remove_dir(&entry.path());
         }
     }
-    match fs::remove_dir(dir) {
-        Ok(()) => true,
-        Err(error) => error.kind() == io::ErrorKind::NotFound,
-    }
+    fs::remove_dir(dir).is_ok() || !dir.exists()
 }
 
 fn kill_process(pid: u32) {

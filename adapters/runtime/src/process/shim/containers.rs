@@ -52,8 +52,13 @@ impl Shim {
             || self.containers.values().map(|c| c.state.order + 1).max().unwrap_or(0),
             |known| known.state.order,
         );
-        self.remove_old_attempts(&launch);
         let dir = layout::attempt_dir(&self.dir, &launch.name, launch.attempt);
+        if dir.join(layout::STARTED).exists() {
+            let message = "the container may have run before its record was lost, and must not start twice";
+            return Err(Failure::CannotRun { message: message.to_owned(), exit_code: 137 });
+        }
+        self.remove_old_attempts(&launch);
+        self.is_initializing = launch.is_init;
         let result = self.start_in(&dir, launch, order);
         if result.is_err() {
             let _ignored = remove_tree(&dir);
@@ -75,6 +80,10 @@ impl Shim {
         // Removes leftovers of an earlier start with the same attempt number.
         let _none = remove_tree(dir);
         fs::create_dir_all(dir).map_err(|e| failed("log directory", e))?;
+        if launch.starts_once {
+            let marked = fs::File::create(dir.join(layout::STARTED)).and_then(|_| fs::File::open(dir)?.sync_all());
+            marked.map_err(|e| failed("record of the start", e))?;
+        }
         let log = LogWriter::create(dir, self.sandbox.log_max_bytes, self.sandbox.log_max_files)
             .map_err(|e| failed("log", e))?;
         let layers = self.prepare_image(&launch)?;

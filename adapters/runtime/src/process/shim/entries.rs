@@ -61,7 +61,9 @@ impl Shim {
             reduce_bounding_set: true,
             no_new_privs: true,
         };
-        let launch = Launch { credentials, image: Some(ImageRoot::default()), working_dir: None, ..first.clone() };
+        // Its end would end all containers, so it gets the lowest score.
+        let image = Some(ImageRoot::default());
+        let launch = Launch { credentials, image, working_dir: None, oom_score: i32::MIN, ..first.clone() };
         let point = self.dir.join(layout::MNT);
         let program = Program {
             launch: &launch,

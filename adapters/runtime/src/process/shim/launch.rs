@@ -7,6 +7,7 @@ use super::isolation::{self, Entry};
 use super::mounts;
 use super::reports::{self, Report};
 use super::stdio::{self, ChildEnds, ParentEnds, StdioKind};
+use crate::process::oom;
 use crate::process::sys::{exec, namespaces, seccomp, signals};
 use crate::process::wire::{Failure, Launch};
 use rustix::process::{Resource, Rlimit, Signal, WaitOptions};
@@ -139,6 +140,7 @@ fn prepare_process(program: &Program<'_>, ends: Option<ChildEnds>, report: &Owne
 /// Joins the cgroups and, in a pod with images, the namespaces. There it returns in another process,
 /// with the result of [`Entry::enter`].
 fn enter_pod(program: &Program<'_>, report: &OwnedFd) -> Result<Option<OwnedFd>, Failure> {
+    oom::set_container_score(program.launch.oom_score);
     for mut file in &program.procs_files {
         step("control group", file.write_all(b"0"))?;
     }

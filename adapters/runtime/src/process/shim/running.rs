@@ -55,11 +55,6 @@ pub(super) struct MainExit {
 }
 
 impl Container {
-    /// Creates the state of a container that ended under an earlier shim.
-    pub(super) fn ended(state: ContainerState) -> Self {
-        Container { state, running: None }
-    }
-
     pub(super) fn outputs(&self) -> impl Iterator<Item = (Stream, BorrowedFd<'_>)> {
         let pipes = self.running.iter().flat_map(|r| [Stream::Out, Stream::Err].into_iter().zip(&r.pipes));
         pipes.filter_map(|(stream, pipe)| Some((stream, pipe.as_ref()?.as_fd())))

@@ -23,6 +23,9 @@ use steersman_domain::Str;
 /// Time that a shim without containers waits for an agent. A restarting agent is back by then.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The same after an init container, whose work would be lost with the namespaces.
+const INITIALIZING_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// Interval between checks for the directory if the shim has no inotify watch.
 const DIRECTORY_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -75,8 +78,12 @@ impl Shim {
         Ok(())
     }
 
+    fn idle_deadline(&self) -> Option<Instant> {
+        self.idle_since.map(|since| since + if self.is_initializing { INITIALIZING_TIMEOUT } else { IDLE_TIMEOUT })
+    }
+
     fn is_finished(&self) -> bool {
-        let idle = self.idle_since.is_some_and(|since| since.elapsed() >= IDLE_TIMEOUT);
+        let idle = self.idle_deadline().is_some_and(|deadline| deadline <= Instant::now());
         (self.shutdown_waiters.is_some() || idle) && self.containers.values().all(|c| c.state.exit.is_some())
     }
 
@@ -148,7 +155,7 @@ impl Shim {
         let commands = commands.chain(self.sessions.values().filter_map(|session| session.attachment()?.deadline));
         let unwatched = self.watch.is_none().then(|| Instant::now() + DIRECTORY_POLL_INTERVAL);
         let commands = commands.chain(self.network.as_ref().and_then(Network::next_deadline));
-        containers.chain(commands).chain(self.idle_since.map(|since| since + IDLE_TIMEOUT)).chain(unwatched).min()
+        containers.chain(commands).chain(self.idle_deadline()).chain(unwatched).min()
     }
 
     fn handle(&mut self, source: &Source, flags: PollFlags) {

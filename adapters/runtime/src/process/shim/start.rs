@@ -3,6 +3,7 @@
 use super::{isolation, network, state};
 use crate::process::claim;
 use crate::process::layout;
+use crate::process::oom;
 use crate::process::record::{self, ProcessId};
 use crate::process::sys::exec;
 use crate::process::wire::{READY, parse_start_report};
@@ -51,6 +52,7 @@ fn become_shim(dir: &Path) -> io::Result<state::Shim> {
         io::Error::new(io::ErrorKind::NotFound, format!("{} has no {}", dir.display(), layout::SANDBOX))
     })?;
     rustix::process::setsid()?;
+    oom::protect_from_oom_killer();
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     rustix::process::set_child_subreaper(rustix::process::Pid::from_raw(1))?;
     // The name in process lists. The current directory shows the pod.

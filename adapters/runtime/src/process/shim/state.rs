@@ -7,7 +7,7 @@ use super::lease::Lease;
 use super::network::Network;
 use super::running::{Container, RunningCommand};
 use super::session::Sessions;
-use crate::process::record::{self, SandboxFile};
+use crate::process::record::SandboxFile;
 use crate::process::sys::signals;
 use crate::process::wire::{Failure, Reply};
 use rustix::fs::inotify;
@@ -47,6 +47,8 @@ pub(super) struct Shim {
     pub(super) lease: Option<Lease>,
     /// Time since when there is neither a container nor a connected agent.
     pub(super) idle_since: Option<Instant>,
+    /// True if the last container that started is an init container.
+    pub(super) is_initializing: bool,
     /// Requests to answer once all containers have ended; set at shutdown.
     pub(super) shutdown_waiters: Option<Vec<ResponseTarget>>,
 }
@@ -64,7 +66,7 @@ impl Shim {
             .and_then(|watch| inotify::add_watch(&watch, ".", inotify::WatchFlags::DELETE).map(|_| watch))
             .ok();
         let binder = Binder::new(sandbox.ip);
-        let mut shim = Shim {
+        Ok(Shim {
             children: signals::child_events()?,
             dir,
             sandbox,
@@ -82,15 +84,9 @@ impl Shim {
             binder,
             lease: None,
             idle_since: None,
+            is_initializing: false,
             shutdown_waiters: None,
-        };
-        for mut state in record::load_containers(&shim.dir) {
-            if state.exit.is_none() {
-                record::record_lost(&shim.dir, &mut state, "the shim that ran this container was lost")?;
-            }
-            shim.containers.insert(state.name.clone(), Container::ended(state));
-        }
-        Ok(shim)
+        })
     }
 
     pub(super) fn next_id(&mut self) -> u64 {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, FullVolume, HealthCheck, HealthMonitor, LogQuery,
     LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream, Runtime, RuntimeError, RuntimeEvent,
-    RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, Unhealthy, VolumeContent,
+    RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::net::UnixListener;
@@ -276,6 +276,16 @@ impl Runtime for MailboxRuntime {
         self.0.inner.prepare_volume(pod, name, content).await
     }
 
+    async fn prepare_volume_with(
+        &self,
+        pod: &Uid,
+        name: &str,
+        content: &VolumeContent,
+        options: &VolumeOptions,
+    ) -> Result<(), RuntimeError> {
+        self.0.inner.prepare_volume_with(pod, name, content, options).await
+    }
+
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {
         self.start(spec, &StartOptions::default()).await
     }
@@ -338,6 +348,11 @@ impl Runtime for MailboxRuntime {
     async fn remove_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
         self.remove_mailbox(pod);
         self.0.inner.remove_sandbox(pod).await
+    }
+
+    async fn reset_sandbox(&self, pod: &Uid) -> Result<(), RuntimeError> {
+        self.remove_mailbox(pod);
+        self.0.inner.reset_sandbox(pod).await
     }
 
     async fn events(&self) -> Box<dyn RuntimeEvents> {

@@ -13,16 +13,17 @@ use steersman_application::pod::{Block, Observation};
 use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxOptions, SandboxSpec};
 use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Pod, RuntimeClass, Service, Str};
 
-/// Creates the sandbox in the runtime of the pod's class.
-pub(in crate::node_agent) async fn run_sandbox(context: Context) {
-    let outcome = try_sandbox(&context).await;
+/// Creates the sandbox in the runtime of the pod's class. `lost` is the runtime that has lost the
+/// last one.
+pub(in crate::node_agent) async fn run_sandbox(context: Context, lost: Option<Arc<dyn Runtime>>) {
+    let outcome = try_sandbox(&context, lost).await;
     if let Err(block) = &outcome {
         context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", block.message.to_string()));
     }
     context.inbox.push(Observation::Sandbox(outcome));
 }
 
-async fn try_sandbox(context: &Context) -> Result<(&'static str, Ipv4Addr), Block> {
+async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Result<(&'static str, Ipv4Addr), Block> {
     let (shared, pod) = (&context.shared, &context.pod);
     let class = &pod.spec.runtime_class_name;
     let handler = if class.is_empty() {
@@ -65,7 +66,15 @@ async fn try_sandbox(context: &Context) -> Result<(&'static str, Ipv4Addr), Bloc
         main_container: main_container(pod),
         lookup: dns_settings(pod, dns.as_deref()),
     };
-    match runtime.run_sandbox_with(&spec, &options).await {
+    let created = async {
+        match lost {
+            Some(lost) if lost.handler() == runtime.handler() => lost.reset_sandbox(&spec.uid).await?,
+            Some(lost) => lost.remove_sandbox(&spec.uid).await?,
+            None => {}
+        }
+        runtime.run_sandbox_with(&spec, &options).await
+    };
+    match created.await {
         Ok(ip) => Ok((runtime.handler(), ip)),
         Err(RuntimeError::Refused(message)) => {
             Err(context.block("CreateContainerConfigError", message, REJECTED_RETRY_INTERVAL))

@@ -10,8 +10,7 @@ use crate::node_agent::source_watches;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
-    ConfigError, EnvInput, container_spec, credential_mount, environment, host_seen_from, image_start_options,
-    start_options,
+    ConfigError, EnvInput, container_spec, credential_mount, environment, host_seen_from, start_options, with_image,
 };
 use steersman_application::pod::{Block, Observation, StartFailure, grace};
 use steersman_domain::ports::{ContainerSpec, Image, RuntimeError, StartOptions};
@@ -52,8 +51,8 @@ pub(in crate::node_agent) async fn start(
     }
     let record = match runtime.start_container_with(&spec, &options).await {
         Ok(record) => record,
-        Err(RuntimeError::NotFound(message)) => {
-            return context.inbox.push(Observation::SandboxLost { message });
+        Err(error @ RuntimeError::NotFound(_)) => {
+            return context.inbox.push(Observation::SandboxLost { message: error.to_string() });
         }
         Err(error) => {
             context.record_event(EventRecord::warning("Failed", &container.name, format!("Error: {error}")));
@@ -145,8 +144,11 @@ async fn prepare(
     for skipped in &environment.skipped {
         context.record_event(EventRecord::warning("InvalidEnvironmentVariableNames", &container.name, skipped.clone()));
     }
-    let options =
-        image.map_or_else(|| Ok(start_options(container)), |image| image_start_options(pod, container, image));
+    let options = start_options(pod, container, &shared.config.capacity);
+    let options = match image {
+        Some(image) => with_image(options, pod, container, image),
+        None => Ok(options),
+    };
     let options = options.map_err(|error| context.block(REASON, error.0, REJECTED_RETRY_INTERVAL))?;
     let spec = container_spec(pod, container, start.attempt, environment, shared.config.pids_limit);
     Ok((spec.map_err(wait_for_sources)?, options))

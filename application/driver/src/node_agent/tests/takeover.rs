@@ -57,18 +57,17 @@ async fn graceful_stop_keeps_objects_and_the_next_agent_starts_them() {
     fixture.stop.send_replace(Stop::StopPods);
     fixture.until_stopped().await;
     fixture.until_line("remove uid-p").await;
-    for name in ["p", "job"] {
+    for (name, phase) in [("p", PodPhase::Running), ("job", PodPhase::Failed)] {
         let pod = fixture.api.pod(name).expect("the object stays");
         let end = pod.status.container_statuses[0].state.terminated.clone().expect("ended");
         assert_eq!((end.reason.as_str(), end.exit_code.0), ("AgentStopped", 143));
-        assert_eq!(pod.status.phase, PodPhase::Running);
+        assert_eq!(pod.status.phase, phase);
     }
     let fixture = fixture.restarted(true).await;
-    for name in ["p", "job"] {
-        let pod = fixture.until(name, |p| p.is_ready()).await;
-        assert_eq!((restarts(&pod), pod.status.phase), (1, PodPhase::Running));
-        assert!(pod.status.container_statuses[0].last_state.terminated.is_some());
-    }
+    let pod = fixture.until("p", |p| p.is_ready()).await;
+    assert_eq!((restarts(&pod), pod.status.phase), (1, PodPhase::Running));
+    assert!(pod.status.container_statuses[0].last_state.terminated.is_some());
+    assert_eq!(restarts(&fixture.api.pod("job").expect("the object stays")), 0);
 }
 
 #[tokio::test]

@@ -28,7 +28,12 @@ impl Worker {
     /// Starts a step.
     pub(super) async fn perform(&mut self, step: Step) {
         match step {
-            Step::RunSandbox => self.spawn(Effect::Sandbox, Box::pin(effects::run_sandbox(self.context()))),
+            Step::RunSandbox => {
+                // All other tasks concern a lost sandbox.
+                self.effects.clear();
+                let lost = self.state.remains.and_then(|handler| self.shared.runtimes.get(handler)).cloned();
+                self.spawn(Effect::Sandbox, Box::pin(effects::run_sandbox(self.context(), lost)));
+            }
             Step::PrepareVolumes => {
                 let Some(runtime) = self.runtime() else { return };
                 self.spawn(Effect::Volumes, Box::pin(effects::prepare_volumes(self.context(), runtime)));
