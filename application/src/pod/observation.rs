@@ -44,6 +44,13 @@ pub enum StartFailure {
 pub enum Observation {
     /// The sandbox was created, with its runtime and the pod IP, or could not be.
     Sandbox(Result<(&'static str, Ipv4Addr), Block>),
+    /// The node can never run the pod, so it has created no sandbox.
+    Rejected {
+        /// The reason of the pod's failure.
+        reason: &'static str,
+        /// Description of the problem.
+        message: String,
+    },
     /// The runtime lost the sandbox.
     SandboxLost {
         /// Message of the runtime.
@@ -166,6 +173,7 @@ impl Observation {
         match self {
             Observation::Exited { record } => Some(record),
             Observation::Sandbox(_)
+            | Observation::Rejected { .. }
             | Observation::SandboxLost { .. }
             | Observation::Volumes(_)
             | Observation::SourcesChanged

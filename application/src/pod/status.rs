@@ -128,8 +128,8 @@ fn running_phase(pod: &Pod, observed: &PodRuntimeState) -> PodPhase {
 /// Returns whether a container is ready: it runs, has started, and its readiness probe succeeds.
 /// Without one, its declared ports must accept connections.
 ///
-/// A stopping container is not ready, unless its pod is being deleted. Then services exclude the
-/// pod anyway, and readiness shows whether it still serves existing connections, as in Kubernetes.
+/// A stopping container is not ready, unless it gets a new image or its pod is being deleted. Then
+/// readiness shows whether it still serves, as in Kubernetes. Services exclude a deleted pod anyway.
 fn is_ready(container: &Container, run: &ContainerRun, deleted: bool) -> bool {
     match &run.phase {
         ContainerPhase::Running(r) => {
@@ -137,7 +137,7 @@ fn is_ready(container: &Container, run: &ContainerRun, deleted: bool) -> bool {
                 Some(_) => r.probes.of(ProbeKind::Readiness).well == Some(true),
                 None => r.ports == Progress::Done || tcp_ports(container).is_empty(),
             };
-            r.has_started(container) && (deleted || !r.stopping) && is_serving
+            r.has_started(container) && (!r.stopping || deleted || r.image != container.image) && is_serving
         }
         ContainerPhase::Waiting { .. } | ContainerPhase::Starting | ContainerPhase::Exited(_) => false,
     }
@@ -296,6 +296,19 @@ fn names(list: &[Str]) -> String {
     format!("[{}]", list.join(" "))
 }
 
+/// Returns the kubelet's message about readiness gates whose condition is not true, if there are any.
+fn closed_gates(pod: &Pod, conditions: &[Condition]) -> Option<String> {
+    let closed = |gate: &Str| match meta::condition(conditions, gate) {
+        None => Some(format!("corresponding condition of pod readiness gate {gate:?} does not exist.")),
+        Some(condition) if condition.is_true() => None,
+        Some(condition) => {
+            Some(format!("the status of pod readiness gate {gate:?} is not \"True\", but {}", condition.status))
+        }
+    };
+    let messages: Vec<String> = pod.spec.readiness_gates().iter().filter_map(closed).collect();
+    (!messages.is_empty()).then(|| messages.join(", "))
+}
+
 fn conditions(pod: &Pod, observed: &PodRuntimeState, status: &mut PodStatus, now: Time) {
     let unready: Vec<Str> = all_containers(pod)
         .filter(|(role, _)| *role != Role::Init)
@@ -325,7 +338,10 @@ fn conditions(pod: &Pod, observed: &PodRuntimeState, status: &mut PodStatus, now
         None if observed.termination.is_some() && !is_deleted(observed) => {
             ((true, "", String::new()), (false, "PodTerminating", "the pod is terminating".to_owned()))
         }
-        None => ((true, "", String::new()), (true, "", String::new())),
+        None => match closed_gates(pod, &status.conditions) {
+            Some(message) => ((true, "", String::new()), (false, "ReadinessGatesNotReady", message)),
+            None => ((true, "", String::new()), (true, "", String::new())),
+        },
     };
     let init = match phase {
         PodPhase::Succeeded => (true, "PodCompleted", String::new()),

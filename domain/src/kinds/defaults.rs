@@ -30,6 +30,9 @@ impl Pod {
                     .for_each(|port| port.host_port = port.container_port);
             }
         }
+        if spec.termination_grace_period_seconds.is_some_and(i64::is_negative) {
+            spec.termination_grace_period_seconds = Some(1);
+        }
         spec.enable_service_links.get_or_insert(true);
         let account = &spec.service_account_name;
         if !account.is_empty()

@@ -1,5 +1,5 @@
-//! Fields of pods that concern only containers: images, namespaces and seccomp. They stay among the
-//! untyped fields and are parsed on demand.
+//! Fields of pods that concern only their node, such as images, namespaces and seccomp. They stay
+//! among the untyped fields and are parsed on demand.
 
 use crate::{Container, DEFAULT_TAG, Extra, ImageReference, PodSpec, Str};
 use serde::Deserialize;
@@ -27,6 +27,8 @@ struct Fields {
     name: Str,
     value: Str,
     r#type: Str,
+    #[serde(rename = "conditionType")]
+    condition_type: Str,
 }
 
 fn parse<T: Default + for<'de> Deserialize<'de>>(extra: &Extra, field: &str) -> T {
@@ -65,6 +67,23 @@ impl PodSpec {
     pub fn image_pull_secrets(&self) -> Vec<Str> {
         let references: Vec<Fields> = parse(&self.extra, IMAGE_PULL_SECRETS);
         references.into_iter().map(|reference| reference.name).filter(|name| !name.is_empty()).collect()
+    }
+
+    /// Returns the condition types in `readinessGates`.
+    pub fn readiness_gates(&self) -> Vec<Str> {
+        let gates: Vec<Fields> = parse(&self.extra, "readinessGates");
+        gates.into_iter().map(|gate| gate.condition_type).collect()
+    }
+
+    /// Returns `os.name`; empty if it is not set.
+    pub fn os_name(&self) -> Str {
+        parse::<Fields>(&self.extra, "os").name
+    }
+
+    /// Returns `securityContext.supplementalGroupsPolicy`; empty if it is not set.
+    pub fn supplemental_groups_policy(&self) -> Str {
+        let policy = self.security_context.as_ref().map(|context| parse(&context.extra, "supplementalGroupsPolicy"));
+        policy.unwrap_or_default()
     }
 
     /// Returns names and values of `securityContext.sysctls`.

@@ -53,7 +53,7 @@ pub(super) fn check(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
         let name = search.strip_suffix('.').unwrap_or(search);
         // A single dot stands for the root domain.
         if search != "." {
-            errors.check_name(&searches.index(at), search, names::subdomain(name));
+            errors.check_name(&searches.index(at), search, search_domain(name));
         }
     }
     for (at, option) in config.options.iter().enumerate() {
@@ -69,8 +69,27 @@ pub(super) fn check(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
+/// Checks a subdomain whose labels may have underscores, except at their end, as in `_sip._tcp`.
+fn search_domain(name: &str) -> names::CheckResult {
+    let plain = |label: &str| label.strip_prefix('_').unwrap_or(label).replace('_', "-");
+    names::subdomain(&name.split('.').map(plain).collect::<Vec<_>>().join("."))
+}
+
 fn address(path: &Path<'_>, text: &str, errors: &mut Errors) {
     if text.parse::<IpAddr>().is_err() {
         errors.invalid(path, text, "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn search_domains_may_have_underscores() {
+        assert_eq!(search_domain("_sip._tcp.abc_d.example.com"), Ok(()));
+        for name in ["_", "__a", "a_.com", "_-a", "a b", "a..b"] {
+            assert!(search_domain(name).is_err(), "{name}");
+        }
     }
 }

@@ -43,7 +43,8 @@ pub(super) fn any_template(template: &crate::PodTemplateSpec, path: &Path<'_>, e
 }
 
 fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
-    let grace = spec.termination_grace_period_seconds.unwrap_or(30);
+    // A negative period in a template becomes 1 in its pods.
+    let grace = spec.termination_grace_period_seconds.map_or(30, |seconds| if seconds < 0 { 1 } else { seconds });
     let mut pod_context = PodContext { volumes: BTreeSet::new(), names: BTreeSet::new(), grace };
     volumes(&spec.volumes, &mut pod_context, &path.field("volumes"), errors);
     if spec.containers.is_empty() {
@@ -55,7 +56,7 @@ fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
     for (at, c) in spec.init_containers.iter().enumerate() {
         container::check(c, true, &mut pod_context, &path.field("initContainers").index(at), errors);
     }
-    errors.not_negative(&path.field("terminationGracePeriodSeconds"), grace);
+    errors.ratcheting(|errors| node_demands(spec, path, errors));
     if let Some(secs) = spec.active_deadline_seconds.filter(|s| !(1..=i64::from(i32::MAX)).contains(s)) {
         errors.invalid(&path.field("activeDeadlineSeconds"), secs, "must be between 1 and 2147483647, inclusive");
     }
@@ -100,6 +101,22 @@ fn spec(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
             container::user_id(Some(*id), &path.field("supplementalGroups").index(at), errors);
         }
         errors.ratcheting(|errors| sysctls(context, &path.field("sysctls"), errors));
+    }
+}
+
+/// Validates readiness gates, the operating system and the policy for groups.
+fn node_demands(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
+    for (at, gate) in spec.readiness_gates().iter().enumerate() {
+        let gates = path.field("readinessGates");
+        errors.check_name(&gates.index(at).field("conditionType"), gate, names::qualified_name(gate));
+    }
+    let os = spec.os_name();
+    if !os.is_empty() {
+        errors.one_of(&path.field("os"), &os, &["linux", "windows"]);
+    }
+    let policy = spec.supplemental_groups_policy();
+    if !policy.is_empty() {
+        errors.one_of(&path.field("securityContext").field("supplementalGroupsPolicy"), &policy, &["Merge", "Strict"]);
     }
 }
 

@@ -118,9 +118,10 @@ fn pods() {
             "spec.containers[1].name: Duplicate value: \"c\"",
         ),
         (
-            json!({"spec": {"terminationGracePeriodSeconds": -1}}),
-            "spec.terminationGracePeriodSeconds: Invalid value: -1",
+            json!({"spec": {"readinessGates": [{"conditionType": "a b"}]}}),
+            "spec.readinessGates[0].conditionType: Invalid value",
         ),
+        (json!({"spec": {"os": {"name": "plan9"}}}), "spec.os: Unsupported value"),
         (json!({"spec": {"activeDeadlineSeconds": 0}}), "spec.activeDeadlineSeconds: Invalid value: 0"),
         (json!({"spec": {"tolerations": [{"operator": "Equal"}]}}), "spec.tolerations[0].operator: Invalid value"),
         (json!({"spec": {"volumes": [{"name": "v"}]}}), "spec.volumes[0]: Required value: must specify a volume type"),

@@ -78,3 +78,28 @@ async fn overhead_comes_from_the_runtime_class() {
         assert!(code == 422 && message.contains("spec.overhead"), "{code} {message}");
     }
 }
+
+#[tokio::test]
+async fn a_node_selector_must_not_contradict_the_runtime_class() {
+    let env = TestEnv::new().await;
+    let scheduling = json!({"nodeSelector": {"pool": "a"}});
+    let class = json!({"metadata": {"name": "pooled"}, "handler": "process", "scheduling": scheduling});
+    env.create(Kind::RuntimeClass, class).await;
+    let spec = |pool: &str| json!({"runtimeClassName": "pooled", "nodeSelector": {"pool": pool, "disk": "fast"}});
+    env.create(Kind::Pod, pod_with("agrees", &spec("a"))).await;
+    let (code, message) = refused(&env, spec("b")).await;
+    assert!(code == 403 && message.contains("pod.spec.nodeSelector[pool] = b"), "{code} {message}");
+}
+
+#[tokio::test]
+async fn a_negative_grace_period_becomes_one_second() {
+    let env = TestEnv::new().await;
+    let spec = json!({"terminationGracePeriodSeconds": -1});
+    let created = env.request("POST", PODS, pod_with("hasty", &spec)).await.json();
+    assert_eq!(created["spec"]["terminationGracePeriodSeconds"], 1, "{created}");
+    let mut again = created;
+    again["spec"]["terminationGracePeriodSeconds"] = json!(-1);
+    again["metadata"]["resourceVersion"] = json!("");
+    let replaced = env.request("PUT", &format!("{PODS}/hasty"), again).await.json();
+    assert_eq!(replaced["spec"]["terminationGracePeriodSeconds"], 1, "{replaced}");
+}

@@ -123,7 +123,9 @@ fn the_security_context_changes_them() {
     let sysctl = json!({"securityContext": {"sysctls": [{"name": "kernel.panic", "value": "0"}]}});
     apply(&k, &[secured("root", json!({"runAsNonRoot": true})), pod("sysctl", sysctl, json!({}))]);
     has(&waiting_message(&k, "root", "CreateContainerConfigError"), "runAsNonRoot");
-    has(&waiting_message(&k, "sysctl", "CreateContainerConfigError"), "forbidden sysctl");
+    let rejected = crate::wait_for_status(&k, "sysctl", |status| status["phase"] == "Failed");
+    assert_eq!(rejected["reason"], "SysctlForbidden");
+    has(&rejected["message"].to_string(), "forbidden sysctl");
 }
 
 #[test]

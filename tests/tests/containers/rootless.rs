@@ -2,7 +2,7 @@
 //! `/dev/net/tun` is open to all, as on common distributions.
 
 use crate::catalog::{packaged, publish_applications};
-use crate::{applications, apply, has, isolation, network, options, pod, pods, waiting_message};
+use crate::{applications, apply, fields, has, isolation, network, options, pod, pods, waiting_message};
 use serde_json::json;
 use steersman_tests::kubectl::Kubectl;
 use steersman_tests::process::write_script;
@@ -55,6 +55,8 @@ fn with_subordinate_ids_pods_are_whole() {
     pods::check_layers(&k);
     pods::check_volumes(&k);
     pods::check_sharing(&k);
+    fields::check_identity(&k);
+    fields::check_devices(&k);
     pods::check_oom_scores(&k);
     k.ok(&["delete", "pods", "--all"]);
     let node = std::fs::read_dir(up.data().path().join("nodes")).unwrap().next().unwrap().unwrap().path();
@@ -89,6 +91,12 @@ fn with_one_id_containers_run_as_root_only() {
 fn the_node_says_what_the_host_lacks() {
     let (_up, k, _dir) = cluster("chmod 600 /dev/net/tun");
     has(&condition(&k, "ContainerNetwork"), "only pods with hostNetwork");
+    // As in a container without privileges.
+    let covered = "mount --bind -o ro /proc/sys /proc/sys";
+    let (_up, k, _dir) = cluster(covered);
+    has(&condition(&k, "Containers"), "cannot mount /proc");
+    let (_up, k, _dir) = cluster(&format!(r#"{covered}; exec /usr/local/bin/steer "$@""#));
+    has(&condition(&k, "ContainerNetwork"), "/proc/sys/net is read-only");
     let (_up, k, _dir) = cluster(&format!(
         "{RANGES}; for name in u g; do cp /bin/false /usr/local/bin/new${{name}}idmap; [ ! -e /usr/bin/newuidmap ] || mount --bind /bin/false /usr/bin/new${{name}}idmap; done"
     ));

@@ -19,6 +19,8 @@ pub(crate) enum HelperTask {
     Remove(PathBuf),
     /// Gives a volume to a pod's `fsGroup`.
     SetGroup { path: PathBuf, group: u32, is_writable: bool },
+    /// Gives a file to a user of containers.
+    SetUser { path: PathBuf, user: u32 },
     /// Tests whether containers can have their mounts, in a directory that does not exist yet.
     Probe(PathBuf),
 }

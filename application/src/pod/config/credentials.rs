@@ -6,18 +6,21 @@
 
 use super::error::ConfigError;
 use super::files::{confined_path, mode_bits};
+use crate::pod::roles::all_containers;
 use crate::service_account::{DEFAULT_LIFETIME, Token, TokenRequest};
 use serde::Deserialize;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use steersman_domain::ports::{CREDENTIALS_KUBECONFIG, CREDENTIALS_VOLUME, Mount, VolumeContent};
+use steersman_domain::ports::{CREDENTIALS_KUBECONFIG, CREDENTIALS_VOLUME, Mount, VolumeContent, VolumeOptions};
 use steersman_domain::{Pod, ServiceAccount, Str, Volume};
 
 const AUTOMOUNT: &str = "automountServiceAccountToken";
 pub(super) const PROJECTION: &str = "serviceAccountToken";
 /// The directory in which clients look for the credentials.
 pub const CREDENTIALS_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// The name of the token in that directory.
+pub const TOKEN_FILE: &str = "token";
 /// The same directory on hosts where `/var/run` is a link.
 const RESOLVED_PATH: &str = "/run/secrets/kubernetes.io/serviceaccount";
 
@@ -40,12 +43,12 @@ pub fn credential_files(pod: &Pod, token: Option<&Token>, host: &str, port: u16)
     // Clients resolve the paths relative to the kubeconfig.
     let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "current-context": "pod",
         "clusters": [{"name": "pod", "cluster": {"server": server, "certificate-authority": "ca.crt"}}],
-        "users": [{"name": "pod", "user": {"tokenFile": "token"}}],
+        "users": [{"name": "pod", "user": {"tokenFile": TOKEN_FILE}}],
         "contexts": [{"name": "pod", "context": {"cluster": "pod", "user": "pod", "namespace": namespace}}]});
     let mut files = vec![file("namespace", namespace)];
     if let Some(token) = token {
         let kubeconfig = file(CREDENTIALS_KUBECONFIG, &kubeconfig.to_string());
-        files.extend([file("token", &token.text), file("ca.crt", &token.authority), kubeconfig]);
+        files.extend([file(TOKEN_FILE, &token.text), file("ca.crt", &token.authority), kubeconfig]);
     }
     // On disk, beside the key of the node: a tmpfs for each pod would slow down every later start.
     VolumeContent::Files { files, secret: false }
@@ -97,9 +100,33 @@ pub fn token_files(pod: &Pod, volume: &Volume) -> Result<Vec<TokenFile>, ConfigE
     projected.sources.iter().filter_map(|source| source.extra.get(PROJECTION)).map(file).collect()
 }
 
+/// Returns the options of a volume with these tokens. As with a kubelet, they belong to the user of
+/// the containers if all have the same.
+pub fn token_options(pod: &Pod, tokens: Vec<PathBuf>) -> VolumeOptions {
+    let of_pod = pod.spec.security_context.as_ref().and_then(|context| context.run_as_user);
+    let mut users = all_containers(pod)
+        .map(|(_, container)| container.security_context.as_ref().and_then(|context| context.run_as_user).or(of_pod));
+    let first = users.next().flatten();
+    let mut options = VolumeOptions::default();
+    options.user = first.filter(|_| users.all(|user| user == first)).and_then(|user| u32::try_from(user).ok());
+    options.private_files = tokens;
+    options
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tokens_belong_to_the_user_of_all_containers() {
+        let user = |of_pod: Option<u32>, of_init: Option<u32>| {
+            let spec = json!({"securityContext": {"runAsUser": of_pod}, "containers": [{}],
+                "initContainers": [{"securityContext": {"runAsUser": of_init}}]});
+            token_options(&serde_json::from_value(json!({"spec": spec})).unwrap(), Vec::new()).user
+        };
+        assert_eq!([user(Some(7), None), user(Some(7), Some(7))], [Some(7); 2]);
+        assert_eq!([user(None, None), user(None, Some(7)), user(Some(7), Some(0))], [None; 3]);
+    }
 
     #[test]
     fn the_mounts_of_a_container_take_precedence() {

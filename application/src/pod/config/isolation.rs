@@ -22,7 +22,7 @@ const SAFE_SYSCTLS: [&str; 12] = [
     "net.ipv4.tcp_wmem",
 ];
 
-/// Returns the namespaces of a pod on a node with these addresses.
+/// Returns the namespaces of a pod on a node with these addresses. The error names a forbidden sysctl.
 pub fn sandbox_options(pod: &Pod, host_ips: &[Str]) -> Result<SandboxOptions, ConfigError> {
     let spec = &pod.spec;
     let mut options = SandboxOptions::default();
@@ -61,6 +61,7 @@ pub fn with_image(
     options.keeps_entrypoint = container.command.is_empty();
     options.no_new_privileges =
         container.security_context.as_ref().and_then(|context| context.allow_privilege_escalation) == Some(false);
+    options.ignores_image_groups = pod.spec.supplemental_groups_policy() == "Strict";
     options.target_container = container.target_container();
     options.is_unconfined = match pod.spec.seccomp_type(container).as_str() {
         "" | "RuntimeDefault" => false,

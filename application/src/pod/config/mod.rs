@@ -18,7 +18,8 @@ mod volumes;
 
 pub use container::{container_spec, start_options};
 pub use credentials::{
-    CREDENTIALS_PATH, TokenFile, account_automounts, credential_files, credential_mount, pod_automounts, token_files,
+    CREDENTIALS_PATH, TOKEN_FILE, TokenFile, account_automounts, credential_files, credential_mount, pod_automounts,
+    token_files, token_options,
 };
 pub use dns::{containers_use_cluster_dns, dns_settings, host_name, uses_cluster_dns};
 pub use downward::has_downward_files;

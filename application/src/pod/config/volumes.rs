@@ -21,6 +21,8 @@ pub struct NodeContext<'a> {
     pub root: Option<&'a Path>,
     /// Default for limits that are not set.
     pub allocatable: &'a Resources,
+    /// True if the pod runs in containers.
+    pub has_images: bool,
 }
 
 /// Returns the content of a volume. The error names a missing object or an unsupported volume type.
@@ -53,7 +55,7 @@ pub fn volume_content(
         return projected(pod, source, sources, context);
     }
     if let Some(host) = &volume.host_path {
-        return host_path(&host.path, &host.kind);
+        return host_path(&host.path, &host.kind, context);
     }
     if volume.claim_of(&pod.metadata.name).is_some() {
         return persistent(bound_volume(pod, volume, sources)?, sources, context);
@@ -116,7 +118,7 @@ fn persistent(
         // Resolved by name instead of the stored path, because the data directory may have moved.
         (Some(root), ..) => Ok(VolumeContent::Persistent { path: root.join(name.as_str()) }),
         (None, Some(local), _) => Ok(VolumeContent::Persistent { path: local.path.as_str().into() }),
-        (None, None, Some(host)) => host_path(&host.path, &host.kind),
+        (None, None, Some(host)) => host_path(&host.path, &host.kind, context),
         (None, None, None) => {
             let kind = spec.extra.iter().next().map_or("no source", |(name, _)| name);
             error(format!("has the unsupported type {kind}: use local or hostPath"))
@@ -167,9 +169,11 @@ fn projected(
 
 /// The type determines whether a missing directory is created. A missing file is created with the
 /// sandbox.
-fn host_path(path: &str, kind: &str) -> Result<VolumeContent, ConfigError> {
+fn host_path(path: &str, kind: &str, context: &NodeContext<'_>) -> Result<VolumeContent, ConfigError> {
     match kind {
-        "" | "Directory" | "File" | "FileOrCreate" | "Socket" | "CharDevice" | "BlockDevice" => {
+        // Container runtimes create the source of a mount.
+        "" => Ok(VolumeContent::Host { path: path.into(), create: context.has_images }),
+        "Directory" | "File" | "FileOrCreate" | "Socket" | "CharDevice" | "BlockDevice" => {
             Ok(VolumeContent::Host { path: path.into(), create: false })
         }
         "DirectoryOrCreate" => Ok(VolumeContent::Host { path: path.into(), create: true }),
@@ -212,7 +216,8 @@ mod tests {
     #[test]
     fn keys_become_files() {
         let made = |v: &Volume| {
-            let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
+            let context =
+                NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default(), has_images: false };
             volume_content(&Pod::default(), v, &sources(), &context)
         };
         let all = VolumeContent::Files {
@@ -235,7 +240,8 @@ mod tests {
     #[test]
     fn other_kinds_are_refused_by_name() {
         let volume: Volume = serde_json::from_str(r#"{"name":"v","nfs":{"path":"/"}}"#).expect("valid");
-        let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
+        let context =
+            NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default(), has_images: false };
         let error =
             volume_content(&Pod::default(), &volume, &Sources::default(), &context).expect_err("cannot be mounted");
         assert!(error.0.contains("nfs"), "{error}");
@@ -243,7 +249,8 @@ mod tests {
 
     #[test]
     fn projected_volumes_hold_the_files_of_all_their_sources() {
-        let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
+        let context =
+            NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default(), has_images: false };
         let pod = json!({"metadata": {"name": "p", "labels": {"b": "2", "a": "x\"y"}}, "spec": {"containers": [
             {"name": "c", "resources": {"limits": {"memory": "64Mi"}}}]}});
         let pod: Pod = serde_json::from_value(pod).expect("a pod");
@@ -301,7 +308,7 @@ b="2""#
             &pod,
             &volume,
             &sources,
-            &NodeContext { node: &"n1".into(), root, allocatable: &Resources::default() },
+            &NodeContext { node: &"n1".into(), root, allocatable: &Resources::default(), has_images: false },
         )
     }
 

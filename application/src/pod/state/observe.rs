@@ -8,6 +8,7 @@ use crate::pod::exits::{INTERRUPTED, container_id, terminated, unknown_exit};
 use crate::pod::observation::{Block, Observation, StartFailure};
 use crate::pod::roles::find_container;
 use crate::pod::step::{Progress, Step, TerminationCause};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 use steersman_domain::ports::ContainerRecord;
 use steersman_domain::{AlwaysI32, ContainerStateTerminated, Pod, Str, Time};
@@ -73,15 +74,10 @@ impl PodRuntimeState {
     /// Applies an observation.
     pub fn observe(&mut self, pod: &Pod, observation: Observation, now: Time) {
         match observation {
-            Observation::Sandbox(Ok((handler, ip))) => {
-                self.sandbox = SandboxState::Ready { handler, ip };
-                self.remains = None;
-                self.volumes = VolumesState::default();
-                self.deadlines.clear(&Deadline::VolumesRetry);
-            }
-            Observation::Sandbox(Err(block)) => {
-                self.deadlines.set(Deadline::SandboxRetry, now.after(block.wait));
-                self.sandbox = SandboxState::Absent { blocked: Some(block) };
+            Observation::Sandbox(outcome) => self.sandbox_created(outcome, now),
+            Observation::Rejected { reason, message } => {
+                self.rejected = Some((reason.into(), format!("Pod was rejected: {message}").into()));
+                self.sandbox = SandboxState::Absent { blocked: None };
             }
             Observation::SandboxLost { message } => self.lose_sandbox(pod, &message, now),
             Observation::Volumes(outcome) => self.volumes_prepared(outcome, now),
@@ -192,6 +188,21 @@ impl PodRuntimeState {
 
     fn handler(&self) -> &'static str {
         self.sandbox.handler().unwrap_or("unknown")
+    }
+
+    fn sandbox_created(&mut self, outcome: Result<(&'static str, Ipv4Addr), Block>, now: Time) {
+        match outcome {
+            Ok((handler, ip)) => {
+                self.sandbox = SandboxState::Ready { handler, ip };
+                self.remains = None;
+                self.volumes = VolumesState::default();
+                self.deadlines.clear(&Deadline::VolumesRetry);
+            }
+            Err(block) => {
+                self.deadlines.set(Deadline::SandboxRetry, now.after(block.wait));
+                self.sandbox = SandboxState::Absent { blocked: Some(block) };
+            }
+        }
     }
 
     fn volumes_prepared(&mut self, outcome: Result<(), Block>, now: Time) {

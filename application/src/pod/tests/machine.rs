@@ -5,7 +5,7 @@ use crate::pod::{Block, Observation, PodRuntimeState, StartFailure, Step, Termin
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use steersman_domain::ports::{ContainerRecord, ExitRecord};
-use steersman_domain::{Pod, PodPhase, PodStatus, ProbeKind, Str, Time, meta};
+use steersman_domain::{Condition, Pod, PodPhase, PodStatus, ProbeKind, Str, Time, meta};
 
 /// A pod and its state, driven manually.
 pub(super) struct Machine {
@@ -138,6 +138,23 @@ fn a_port_that_stays_closed_is_named_by_the_conditions() {
     }
     machine.observe(Observation::PortsOpen { container: "a".into(), attempt: 0 });
     assert!(meta::condition(&machine.status().conditions, "Ready").unwrap().is_true());
+}
+
+#[test]
+fn a_pod_is_ready_only_while_its_gates_are_true() {
+    let mut machine = Machine::new(r#"{"readinessGates":[{"conditionType":"a.io/ok"}],"containers":[{"name":"a"}]}"#);
+    machine.sandbox_ready();
+    machine.started("a", 0);
+    for gate in [None, Some(true), Some(false)] {
+        if let Some(value) = gate {
+            meta::set_condition(&mut machine.status.conditions, Condition::new("a.io/ok", value, "", "", machine.now));
+        }
+        let conditions = &machine.status().conditions;
+        assert!(meta::condition(conditions, "ContainersReady").unwrap().is_true());
+        let ready = meta::condition(conditions, "Ready").unwrap();
+        assert_eq!(ready.is_true(), gate == Some(true));
+        assert!(ready.is_true() || ready.reason == "ReadinessGatesNotReady" && ready.message.contains("\"a.io/ok\""));
+    }
 }
 
 #[test]
@@ -413,7 +430,10 @@ fn image_change_restarts_the_container_regardless_of_policy() {
     spec.image = "new".into();
     machine.pod.spec.containers[0] = steersman_domain::Shared::new(spec);
     assert_eq!(machine.steps(), ["stop a 30"]);
+    let is_ready = |machine: &mut Machine| meta::condition(&machine.status().conditions, "Ready").unwrap().is_true();
+    assert!(is_ready(&mut machine), "the old container still runs");
     assert_eq!(machine.exited("a", 0, 143), ["start a 1"]);
+    assert!(!is_ready(&mut machine));
     assert_eq!(machine.status().container_statuses[0].image.0, "new");
 }
 

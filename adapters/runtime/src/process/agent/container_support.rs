@@ -7,15 +7,23 @@ use crate::image::LocalImages;
 use crate::process::helper::HelperTask;
 use crate::process::id_map::IdMap;
 use crate::process::record::Isolation;
+use rustix::fs::StatVfsMountFlags;
 use std::fs::{self, File};
 use steersman_domain::Condition;
 use steersman_domain::ports::{RuntimeError, SandboxOptions};
 
 const TUN_DEVICE: &str = "/dev/net/tun";
+const NETWORK_SETTINGS: &str = "/proc/sys/net";
 /// Ubuntu's switch that denies user namespaces their capabilities, except by an AppArmor profile.
 const APPARMOR_RESTRICTION: &str = "/proc/sys/kernel/apparmor_restrict_unprivileged_userns";
 
 fn check_network() -> Result<(), String> {
+    if rustix::fs::statvfs(NETWORK_SETTINGS).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY)) {
+        return Err(format!(
+            "only pods with hostNetwork can run: {NETWORK_SETTINGS} is read-only, as in a container: start that with \
+                --privileged"
+        ));
+    }
     File::options().read(true).write(true).open(TUN_DEVICE).map(drop).map_err(|error| {
         format!("only pods with hostNetwork can run: {TUN_DEVICE}: {error}; load the module tun, and give that file the mode 666")
     })

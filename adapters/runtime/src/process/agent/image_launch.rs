@@ -47,7 +47,10 @@ pub(super) async fn prepare(
     let (config, layers) = (&contents.config, &contents.layers);
     let [passwd, groups] = ["/etc/passwd", "/etc/group"].map(|path| accounts::read_file(layers, path));
     let account = accounts::account(config.user.as_deref().unwrap_or_default(), &spec.identity, &passwd, &groups);
-    let account = account.map_err(RuntimeError::Refused)?;
+    let mut account = account.map_err(RuntimeError::Refused)?;
+    if options.ignores_image_groups {
+        account.groups.retain(|group| *group == account.group || spec.identity.supplemental_groups.contains(group));
+    }
     let (mut mounts, mut memory_volumes) = (Vec::new(), Vec::new());
     for mount in &spec.mounts {
         let (mut point, kind) = volume_mount(pod, mount)?;

@@ -143,7 +143,8 @@ fn parse_resolv_conf(text: &str) -> Resolver {
         let words = words.map(Str::from);
         match keyword {
             Some("nameserver") => found.nameservers.extend(words.take(1)),
-            Some("search" | "domain") => found.searches = words.collect(),
+            // systemd-resolved writes a lone dot, on which musl gives up.
+            Some("search" | "domain") => found.searches = words.filter(|domain| *domain != ".").collect(),
             Some("options") => found.options.extend(words),
             _ => {}
         }
@@ -180,6 +181,12 @@ mod tests {
         spec.lookup.host = HostDnsSettings::Nothing;
         spec.lookup.first = Resolver::default();
         assert_eq!(resolv_conf(&spec, host), "nameserver 9.9.9.9\nsearch more\noptions edns0 ndots:2\n");
+    }
+
+    #[test]
+    fn the_root_domain_of_the_host_is_not_searched() {
+        assert_eq!(resolv_conf(&SandboxSpec::default(), "search .\n"), "");
+        assert_eq!(resolv_conf(&SandboxSpec::default(), "search lan .\n"), "search lan\n");
     }
 
     #[test]

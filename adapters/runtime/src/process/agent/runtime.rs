@@ -12,7 +12,7 @@ use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, FullVolume, HealthAction, HealthCheck, HealthMonitor,
     ImageStore, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream, Runtime, RuntimeError,
     RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, StreamTarget,
-    Unhealthy, VolumeContent,
+    Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::sync::mpsc;
@@ -86,12 +86,23 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn prepare_volume(&self, pod: &Uid, name: &str, content: &VolumeContent) -> Result<(), RuntimeError> {
+        self.prepare_volume_with(pod, name, content, &VolumeOptions::default()).await
+    }
+
+    async fn prepare_volume_with(
+        &self,
+        pod: &Uid,
+        name: &str,
+        content: &VolumeContent,
+        options: &VolumeOptions,
+    ) -> Result<(), RuntimeError> {
         let pod = self.inner.pod(pod)?;
+        let options = options.clone();
         let (inner, name, content) = (self.inner.clone(), name.to_owned(), content.clone());
         let prepared = tokio::task::spawn_blocking(move || {
             // Two concurrent updates of one volume would remove each other's files.
             let _guard = pod.volumes.lock();
-            volumes::prepare(&inner, &pod, &name, &content)
+            volumes::prepare(&inner, &pod, &name, &content, &options)
         });
         prepared.await.map_err(|e| RuntimeError::Unavailable(e.to_string()))?
     }

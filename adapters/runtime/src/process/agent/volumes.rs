@@ -12,7 +12,7 @@ use std::fs::{self, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
-use steersman_domain::ports::{RuntimeError, VolumeContent};
+use steersman_domain::ports::{RuntimeError, VolumeContent, VolumeOptions};
 
 /// Symbolic link to the current files. Replacing it updates all files atomically.
 const CURRENT: &str = "..data";
@@ -25,7 +25,13 @@ fn unavailable(path: &Path, error: &io::Error) -> RuntimeError {
 }
 
 /// Creates or updates a volume.
-pub(super) fn prepare(inner: &Inner, pod: &Pod, name: &str, content: &VolumeContent) -> Result<()> {
+pub(super) fn prepare(
+    inner: &Inner,
+    pod: &Pod,
+    name: &str,
+    content: &VolumeContent,
+    options: &VolumeOptions,
+) -> Result<()> {
     if !layout::is_safe_name(name) {
         return Err(RuntimeError::Refused(format!("{name:?} is not a valid volume name")));
     }
@@ -48,7 +54,10 @@ pub(super) fn prepare(inner: &Inner, pod: &Pod, name: &str, content: &VolumeCont
             // open to any user. Secrets are kept in memory if possible.
             let kind = Kind { mode: 0o755, limit_bytes: 0, memory: *secret && inner.privileges.can_mount() };
             create_data_dir(&data, &kind)?;
-            write_files(&data, files, || set_group(inner, pod, &data, false))?;
+            write_files(&data, files, |written| {
+                restrict(inner, pod, written, options)?;
+                set_group(inner, pod, &data, false)
+            })?;
             VolumeFile::Managed { files: true, limit_bytes: 0, pending_memory: None }
         }
         VolumeContent::Persistent { path } => {
@@ -129,6 +138,29 @@ struct Kind {
     memory: bool,
 }
 
+/// Closes the private files in a directory to all but the pod's user and group, if it has either.
+fn restrict(inner: &Inner, pod: &Pod, dir: &Path, options: &VolumeOptions) -> Result<()> {
+    if options.user.is_none() && pod.sandbox.spec.fs_group.is_none() {
+        return Ok(());
+    }
+    let helper = inner.images.as_ref().map(LocalImages::helper).filter(|helper| *helper.ids() != IdMap::Host);
+    for path in options.private_files.iter().map(|file| dir.join(file)) {
+        fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(|e| unavailable(&path, &e))?;
+        let Some(user) = options.user else { continue };
+        let given = match helper {
+            Some(helper) => {
+                helper.run(&HelperTask::SetUser { path: path.clone(), user }, None).map_err(io::Error::other)
+            }
+            None => std::os::unix::fs::lchown(&path, Some(user), None),
+        };
+        // The start of a container says why this node cannot have that user.
+        if let Err(error) = given {
+            tracing::warn!(file = %path.display(), user, %error, "cannot give a token to the user of its pod");
+        }
+    }
+    Ok(())
+}
+
 /// Assigns a volume to the pod's group, if it has one.
 fn set_group(inner: &Inner, pod: &Pod, path: &Path, is_writable: bool) -> Result<()> {
     let Some(group) = pod.sandbox.spec.fs_group else { return Ok(()) };
@@ -182,7 +214,11 @@ fn ensure_host_path(path: &Path, create: bool) -> Result<()> {
 
 /// Writes all files to a new directory and then switches the symbolic link, so that readers see
 /// either all old or all new files.
-fn write_files(data: &Path, files: &[(PathBuf, Vec<u8>, u32)], set_group: impl FnOnce() -> Result<()>) -> Result<()> {
+fn write_files(
+    data: &Path,
+    files: &[(PathBuf, Vec<u8>, u32)],
+    set_owners: impl FnOnce(&Path) -> Result<()>,
+) -> Result<()> {
     let at = |e: io::Error| unavailable(data, &e);
     for (path, ..) in files {
         let plain = !path.as_os_str().is_empty() && path.components().all(|c| matches!(c, Component::Normal(_)));
@@ -207,7 +243,7 @@ fn write_files(data: &Path, files: &[(PathBuf, Vec<u8>, u32)], set_group: impl F
         // Set afterwards, because the umask applies to the mode at creation.
         file.set_permissions(Permissions::from_mode(mode & 0o7777)).map_err(at)?;
     }
-    set_group()?;
+    set_owners(&new_dir)?;
     let temporary = data.join("..data.tmp");
     let _none = fs::remove_file(&temporary);
     std::os::unix::fs::symlink(&name, &temporary).map_err(at)?;
@@ -311,11 +347,11 @@ mod tests {
     fn files_are_replaced_all_at_once() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path();
-        write_files(data, &[file("a", "1", 0o640), file("sub/b", "2", 0o444)], || Ok(())).unwrap();
+        write_files(data, &[file("a", "1", 0o640), file("sub/b", "2", 0o444)], |_| Ok(())).unwrap();
         assert_eq!(fs::read_to_string(data.join("sub/b")).unwrap(), "2");
         assert_eq!(fs::metadata(data.join("a")).unwrap().permissions().mode() & 0o7777, 0o640);
         let held = fs::read_link(data.join(CURRENT)).unwrap();
-        write_files(data, &[file("a", "3", 0o600)], || Ok(())).unwrap();
+        write_files(data, &[file("a", "3", 0o600)], |_| Ok(())).unwrap();
         assert_eq!(fs::read_to_string(data.join("a")).unwrap(), "3");
         assert!(fs::symlink_metadata(data.join("sub")).is_err(), "the link to a deleted file is removed");
         assert!(!data.join(held).exists(), "the old files are gone");
@@ -343,7 +379,7 @@ mod tests {
     fn files_cannot_leave_their_volume() {
         let dir = tempfile::tempdir().unwrap();
         for bad in ["../x", "/x", "", "..data", "a/../../x"] {
-            let error = write_files(dir.path(), &[file(bad, "", 0o644)], || Ok(())).unwrap_err();
+            let error = write_files(dir.path(), &[file(bad, "", 0o644)], |_| Ok(())).unwrap_err();
             assert!(matches!(error, RuntimeError::Refused(_)), "{bad}: {error:?}");
         }
     }

@@ -4,6 +4,9 @@ use super::{Cgroups, Controller, Hierarchy};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// Rounds of moving processes out of a cgroup. One that forks meanwhile leaves its child behind.
+const MAX_MOVES: u32 = 3;
+
 /// The result of the detection.
 #[derive(Clone, Debug, Default)]
 pub(in crate::process) struct Detected {
@@ -27,20 +30,27 @@ struct Tree {
 pub(in crate::process) fn detect(parent: &str) -> Detected {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let current = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    detect_in(&trees(&mounts, &current), parent)
+}
+
+fn detect_in(trees: &[Tree], parent: &str) -> Detected {
     let mut found = Detected::default();
     let mut reasons: Vec<(Controller, String)> = Vec::new();
-    for tree in trees(&mounts, &current) {
-        let result = if tree.unified { detect_v2(&tree, parent) } else { detect_v1(&tree, parent) };
+    for tree in trees {
+        let result = if tree.unified { detect_v2(tree, parent) } else { detect_v1(tree, parent) };
         match result {
             Ok((hierarchy, problems)) => {
                 reasons.extend(problems);
                 found.cgroups.hierarchies.push(hierarchy);
             }
+            Err(reason) if tree.unified => {
+                reasons.extend(Controller::ALL.map(|c| (c, absence(tree, c).unwrap_or_else(|| reason.clone()))));
+            }
             Err(reason) => reasons.extend(tree.controllers.iter().map(|c| (*c, reason.clone()))),
         }
     }
     for controller in Controller::ALL.into_iter().filter(|c| !found.cgroups.can_limit(*c)) {
-        let reason = reasons.iter().rev().find(|(c, _)| *c == controller).map(|(_, reason)| reason.clone());
+        let reason = reasons.iter().find(|(c, _)| *c == controller).map(|(_, reason)| reason.clone());
         found
             .missing
             .push((controller, reason.unwrap_or_else(|| format!("the {controller} controller is not mounted"))));
@@ -118,6 +128,7 @@ fn detect_v1(tree: &Tree, parent: &str) -> Outcome {
 fn detect_v2(tree: &Tree, parent: &str) -> Outcome {
     let mut best: Option<(Hierarchy, Vec<(Controller, String)>)> = None;
     let mut reason = String::new();
+    vacate_namespace_root(tree);
     for candidate in candidates(tree) {
         let root = match create_root(&candidate, parent) {
             Ok(root) => root,
@@ -135,7 +146,7 @@ fn detect_v2(tree: &Tree, parent: &str) -> Outcome {
         for controller in Controller::ALL {
             match enable(&candidate, &root, controller) {
                 Ok(()) => controllers.push(controller),
-                Err(problem) => problems.push((controller, problem)),
+                Err(problem) => problems.push((controller, absence(tree, controller).unwrap_or(problem))),
             }
         }
         let better = best.as_ref().is_none_or(|(h, _)| h.controllers.len() < controllers.len());
@@ -146,7 +157,49 @@ fn detect_v2(tree: &Tree, parent: &str) -> Outcome {
             break;
         }
     }
-    best.ok_or_else(|| format!("cannot create cgroups ({reason}): run steer as root, or delegate a cgroup to it"))
+    best.ok_or_else(|| {
+        format!(
+            "cannot create cgroups ({reason}): run steer as root, or by `systemd-run --user --scope -p Delegate=yes \
+                steer up`; in a container, start that with --privileged"
+        )
+    })
+}
+
+/// Returns why not even the top of a version 2 hierarchy has a controller, if that is so.
+fn absence(tree: &Tree, controller: Controller) -> Option<String> {
+    if lists(&tree.mount.join("cgroup.controllers"), controller) {
+        return None;
+    }
+    Some(match is_host_root(&tree.mount) {
+        true => format!(
+            "the {controller} controller is not available in this kernel: on its command line, replace any \
+                cgroup_disable={controller} by cgroup_enable={controller} (Raspberry Pi: /boot/firmware/cmdline.txt)"
+        ),
+        false => format!("the {controller} controller is not available in this container: enable it on its host"),
+    })
+}
+
+/// Returns whether a file of a cgroup names a controller.
+fn lists(file: &Path, controller: Controller) -> bool {
+    fs::read_to_string(file).is_ok_and(|names| names.split_whitespace().any(|name| name == controller.name()))
+}
+
+/// Moves all processes to a child if this one is in the root of a cgroup namespace, as in a
+/// container. Unlike the root of the host, it cannot pass on controllers while it has processes.
+fn vacate_namespace_root(tree: &Tree) {
+    if tree.current != Path::new("/") || !has_own_processes(&tree.mount) {
+        return;
+    }
+    let child = tree.mount.join("init");
+    if fs::create_dir_all(&child).is_err() {
+        return;
+    }
+    for _ in 0..MAX_MOVES {
+        for pid in fs::read_to_string(tree.mount.join("cgroup.procs")).unwrap_or_default().lines() {
+            // The process may have ended. One that stays is reported with the controllers.
+            let _not_moved = fs::write(child.join("cgroup.procs"), pid);
+        }
+    }
 }
 
 /// Returns whether our processes can be moved there. Version 2 also requires write access to the
@@ -163,16 +216,14 @@ fn enable(candidate: &Path, root: &Path, controller: Controller) -> Result<(), S
     let mut chain: Vec<&Path> = root.ancestors().take_while(|a| a.starts_with(candidate)).collect();
     chain.reverse();
     for group in chain {
-        let available = fs::read_to_string(group.join("cgroup.controllers")).unwrap_or_default();
-        if !available.split_whitespace().any(|c| c == controller.name()) {
+        if !lists(&group.join("cgroup.controllers"), controller) {
             return Err(format!(
                 "the {controller} controller is not available in {}: delegate it (systemd: Delegate=yes)",
                 group.display()
             ));
         }
         let control = group.join("cgroup.subtree_control");
-        let enabled = fs::read_to_string(&control).unwrap_or_default();
-        if !enabled.split_whitespace().any(|c| c == controller.name()) {
+        if !lists(&control, controller) {
             // The kernel would accept `cpu` and `pids`, and then refuse every process below the cgroup.
             if has_own_processes(group) {
                 return Err(format!(
@@ -188,9 +239,14 @@ fn enable(candidate: &Path, root: &Path, controller: Controller) -> Result<(), S
     Ok(())
 }
 
-/// Returns whether a cgroup has processes, unless it is the root of the host, which has no type.
+/// The root of the host is the only cgroup without a type.
+fn is_host_root(group: &Path) -> bool {
+    !group.join("cgroup.type").exists()
+}
+
+/// Returns whether a cgroup has processes, unless it is the root of the host.
 fn has_own_processes(group: &Path) -> bool {
-    group.join("cgroup.type").exists() && fs::read(group.join("cgroup.procs")).is_ok_and(|procs| !procs.is_empty())
+    !is_host_root(group) && fs::read(group.join("cgroup.procs")).is_ok_and(|procs| !procs.is_empty())
 }
 
 #[cfg(test)]
@@ -256,8 +312,29 @@ mod tests {
         }
         let tree = Tree { mount: dir.path().into(), unified: true, controllers: vec![], current: "/".into() };
         let (hierarchy, problems) = detect_v2(&tree, "steersman").unwrap();
+        // The kernel would also remove the process from the root, and the controller would be enabled.
+        assert_eq!(fs::read_to_string(dir.path().join("init/cgroup.procs")).unwrap(), "7");
         assert!(hierarchy.controllers.is_empty() && problems[0].1.contains("processes of its own"), "{problems:?}");
         assert_eq!(fs::read_to_string(dir.path().join("cgroup.subtree_control")).unwrap(), "");
+    }
+
+    #[test]
+    fn missing_controllers_name_their_remedy() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("cgroup.controllers"), "cpu pids").unwrap();
+        let trees = [Tree { mount: dir.path().into(), unified: true, controllers: vec![], current: "/".into() }];
+        let reasons = || detect_in(&trees, "steersman").missing.into_iter().map(|(_, reason)| reason).collect();
+        // Without `cgroup.procs`, nothing can be moved, as for a user in a login session.
+        let unprivileged: Vec<String> = reasons();
+        assert!(unprivileged[0].contains("systemd-run --user --scope"), "{unprivileged:?}");
+        assert!(unprivileged[1].contains("cgroup_disable=memory"), "{unprivileged:?}");
+        fs::write(dir.path().join("cgroup.procs"), "7\n").unwrap();
+        fs::write(dir.path().join("steersman/cgroup.controllers"), "cpu pids").unwrap();
+        let as_root = reasons();
+        assert!(matches!(&as_root[..], [memory] if memory.contains("cgroup_disable=memory")), "{as_root:?}");
+        assert!(!dir.path().join("init").exists(), "the processes of a host stay where they are");
+        fs::write(dir.path().join("cgroup.type"), "domain").unwrap();
+        assert!(reasons().iter().any(|reason| reason.contains("not available in this container")));
     }
 
     #[test]

@@ -32,6 +32,7 @@ fn perform(task: HelperTask) -> Result<(), HelperError> {
         }
         HelperTask::Remove(path) => Ok(remove_tree(&path)?),
         HelperTask::SetGroup { path, group, is_writable } => Ok(fs_group::apply(&path, group, is_writable)?),
+        HelperTask::SetUser { path, user } => Ok(std::os::unix::fs::lchown(path, Some(user), None)?),
         HelperTask::Probe(directory) => Ok(probe_mounts(&directory)?),
     }
 }

@@ -30,7 +30,8 @@ impl WriteBatch<'_> {
         Err(ApiError::Invalid { key: key_of(&Object::Pod(pod.clone())), errors })
     }
 
-    /// Rejects a pod whose RuntimeClass or ServiceAccount does not exist: it would stay pending.
+    /// Rejects a pod whose RuntimeClass or ServiceAccount does not exist, or whose node selector
+    /// contradicts its RuntimeClass: it would stay pending.
     pub(crate) async fn check_references(&mut self, pod: &Pod) -> Result<(), ApiError> {
         let (class, account) = (&pod.spec.runtime_class_name, &pod.spec.service_account_name);
         let missing = |path: &str, name: &str, plural: &str| {
@@ -41,6 +42,7 @@ impl WriteBatch<'_> {
         if !class.is_empty() && !self.is_runtime(class).await? {
             errors.push(missing("spec.runtimeClassName", class, "runtimeclasses"));
         }
+        errors.extend(self.selector_conflicts(pod).await?);
         // The `default` account is created shortly after its namespace.
         let key = Key::new(Kind::ServiceAccount, &pod.metadata.namespace, account);
         if self.api.admits_service_accounts()
@@ -53,6 +55,24 @@ impl WriteBatch<'_> {
             return Ok(());
         }
         Err(ApiError::Forbidden { key: pod.key(), message: errors.join(", ") })
+    }
+
+    /// Describes the labels for which a pod and its RuntimeClass demand different values.
+    async fn selector_conflicts(&mut self, pod: &Pod) -> Result<Vec<String>, ApiError> {
+        let name = &pod.spec.runtime_class_name;
+        let selector = &pod.spec.node_selector;
+        if name.is_empty() || selector.is_empty() {
+            return Ok(Vec::new());
+        }
+        let stored = self.get_cached(&Key::cluster(Kind::RuntimeClass, name)).await?;
+        let scheduling = stored.as_ref().and_then(|stored| stored.typed::<RuntimeClass>()?.scheduling.as_ref());
+        let conflicts = scheduling.iter().flat_map(|rules| rules.node_selector.iter()).filter_map(|(key, demanded)| {
+            let own = selector.get(key).filter(|own| *own != demanded)?;
+            Some(format!(
+                "conflict: RuntimeClass.scheduling.nodeSelector[{key}] = {demanded}; pod.spec.nodeSelector[{key}] = {own}"
+            ))
+        });
+        Ok(conflicts.collect())
     }
 
     /// Returns whether a RuntimeClass has this name, or a node offers a runtime of this name.

@@ -6,7 +6,9 @@ use crate::node_agent::events::EventRecord;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_application::pod::config::{account_automounts, credential_files, host_seen_from, pod_automounts};
+use steersman_application::pod::config::{
+    TOKEN_FILE, account_automounts, credential_files, host_seen_from, pod_automounts, token_options,
+};
 use steersman_application::service_account::{POD_LIFETIME, Token, TokenRequest, account_of};
 use steersman_domain::ServiceAccount;
 use steersman_domain::ports::{CREDENTIALS_VOLUME, Runtime};
@@ -59,7 +61,8 @@ pub(in crate::node_agent) async fn keep_credentials(
         // A refusal keeps the last token, which may still be valid.
         if token.is_some() || !is_written {
             let files = credential_files(pod, token.as_ref(), host, *port);
-            match runtime.prepare_volume(&pod.metadata.uid, CREDENTIALS_VOLUME, &files).await {
+            let options = token_options(pod, token.iter().map(|_| TOKEN_FILE.into()).collect());
+            match runtime.prepare_volume_with(&pod.metadata.uid, CREDENTIALS_VOLUME, &files, &options).await {
                 Ok(()) => ready.send_modify(|ready| *ready = true),
                 Err(error) => {
                     let message = format!("cannot write the service account token: {error}");

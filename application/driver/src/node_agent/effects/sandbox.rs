@@ -16,14 +16,48 @@ use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Pod, RuntimeClass, Service, 
 /// Creates the sandbox in the runtime of the pod's class. `lost` is the runtime that has lost the
 /// last one.
 pub(in crate::node_agent) async fn run_sandbox(context: Context, lost: Option<Arc<dyn Runtime>>) {
-    let outcome = try_sandbox(&context, lost).await;
-    if let Err(block) = &outcome {
-        context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", block.message.to_string()));
-    }
-    context.inbox.push(Observation::Sandbox(outcome));
+    let observation = match try_sandbox(&context, lost).await {
+        Ok(sandbox) => Observation::Sandbox(Ok(sandbox)),
+        Err(NoSandbox::Blocked(block)) => {
+            context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", block.message.to_string()));
+            Observation::Sandbox(Err(block))
+        }
+        Err(NoSandbox::Rejected { reason, message }) => {
+            context.record_event(EventRecord::warning(reason, "", message.clone()));
+            Observation::Rejected { reason, message }
+        }
+    };
+    context.inbox.push(observation);
 }
 
-async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Result<(&'static str, Ipv4Addr), Block> {
+/// Reason why a pod has no sandbox.
+enum NoSandbox {
+    /// The attempt is repeated.
+    Blocked(Block),
+    /// The pod fails.
+    Rejected { reason: &'static str, message: String },
+}
+
+impl From<Block> for NoSandbox {
+    fn from(block: Block) -> Self {
+        NoSandbox::Blocked(block)
+    }
+}
+
+/// Rejects a pod for Windows on another system, and the other way round.
+fn check_system(context: &Context) -> Result<(), NoSandbox> {
+    let config = &context.shared.config;
+    let system = config.labels.get("kubernetes.io/os").unwrap_or(&config.node_info.operating_system);
+    let wanted = context.pod.spec.os_name();
+    if wanted.is_empty() || (wanted == "windows") == (*system == "windows") {
+        return Ok(());
+    }
+    let message = format!("spec.os.name is {wanted:?}, but node {} has the system {system:?}", config.node_name);
+    Err(NoSandbox::Rejected { reason: "PodOSNotSupported", message })
+}
+
+/// Returns the runtime of the pod's class.
+async fn find_runtime(context: &Context) -> Result<&Arc<dyn Runtime>, Block> {
     let (shared, pod) = (&context.shared, &context.pod);
     let class = &pod.spec.runtime_class_name;
     let handler = if class.is_empty() {
@@ -44,14 +78,20 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
         );
         return Err(context.block("ContainerCreating", message, DEPENDENCY_RETRY_INTERVAL));
     };
+    Ok(runtime)
+}
+
+async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Result<(&'static str, Ipv4Addr), NoSandbox> {
+    let Context { shared, pod, .. } = context;
+    check_system(context)?;
+    let runtime = find_runtime(context).await?;
     let hostname =
         host_name(pod).map_err(|message| context.block("ContainerCreating", message, REJECTED_RETRY_INTERVAL))?;
     let (options, uses_dns) = match runtime.images() {
         Some(_) => (sandbox_options(pod, &shared.config.host_ips), containers_use_cluster_dns(pod)),
         None => (Ok(SandboxOptions::default()), uses_cluster_dns(pod)),
     };
-    let options =
-        options.map_err(|error| context.block("CreateContainerConfigError", error.0, REJECTED_RETRY_INTERVAL))?;
+    let options = options.map_err(|error| NoSandbox::Rejected { reason: "SysctlForbidden", message: error.0 })?;
     let dns = if uses_dns { cluster_dns(context).await? } else { None };
     let spec = SandboxSpec {
         uid: pod.metadata.uid.clone(),
@@ -77,10 +117,10 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
     match created.await {
         Ok(ip) => Ok((runtime.handler(), ip)),
         Err(RuntimeError::Refused(message)) => {
-            Err(context.block("CreateContainerConfigError", message, REJECTED_RETRY_INTERVAL))
+            Err(context.block("CreateContainerConfigError", message, REJECTED_RETRY_INTERVAL).into())
         }
         Err(error @ (RuntimeError::CannotRun { .. } | RuntimeError::NotFound(_) | RuntimeError::Unavailable(_))) => {
-            Err(context.block("ContainerCreating", error.to_string(), RETRY_INTERVAL))
+            Err(context.block("ContainerCreating", error.to_string(), RETRY_INTERVAL).into())
         }
     }
 }

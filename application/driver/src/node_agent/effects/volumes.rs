@@ -7,7 +7,7 @@ use crate::node_agent::source_watches;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_application::pod::config::{NodeContext, local_volume, token_files, volume_content};
+use steersman_application::pod::config::{NodeContext, local_volume, token_files, token_options, volume_content};
 use steersman_application::pod::{Block, Observation};
 use steersman_domain::Key;
 use steersman_domain::ports::{Runtime, RuntimeError, VolumeContent};
@@ -45,7 +45,9 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
         }
     }
     let root = shared.directories.as_ref().map(|directories| directories.root());
-    let node_context = NodeContext { node: &shared.config.node_name, root, allocatable: &shared.config.allocatable() };
+    let allocatable = &shared.config.allocatable();
+    let has_images = runtime.images().is_some();
+    let node_context = NodeContext { node: &shared.config.node_name, root, allocatable, has_images };
     let mut renewals = Vec::new();
     for volume in &context.pod.spec.volumes {
         let failed = |message: String, wait| {
@@ -53,7 +55,9 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
         };
         let mut content =
             volume_content(pod, volume, &sources, &node_context).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?;
-        for file in token_files(pod, volume).map_err(|e| failed(e.0, REJECTED_RETRY_INTERVAL))? {
+        let tokens = token_files(pod, volume).map_err(|e| failed(e.0, REJECTED_RETRY_INTERVAL))?;
+        let options = token_options(pod, tokens.iter().map(|file| file.path.clone()).collect());
+        for file in tokens {
             let token = shared.client.request_token(&file.request).await.map_err(|error| match error {
                 ApiError::Unavailable(_) | ApiError::Late(_) | ApiError::NotFound(_) => {
                     failed(format!("failed to fetch token: {error}"), RETRY_INTERVAL)
@@ -74,7 +78,7 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
             (None, _) => Ok(()),
         };
         let prepared = match ensured {
-            Ok(()) => runtime.prepare_volume(&pod.metadata.uid, &volume.name, &content).await,
+            Ok(()) => runtime.prepare_volume_with(&pod.metadata.uid, &volume.name, &content, &options).await,
             Err(error) => Err(error),
         };
         prepared.map_err(|error| match error {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use steersman_application::pod::config::pod_automounts;
 use steersman_application::pod::{ContainerPhase, Observation, Step, TerminationCause};
 use steersman_domain::ports::Runtime;
-use steersman_domain::{Container, ProbeKind, Shared as Sub, Str};
+use steersman_domain::{Container, ProbeKind, Shared as Sub, Str, Time};
 use tokio::sync::watch;
 
 /// Probes whose failure restarts a container. They do not apply to a terminating pod.
@@ -69,25 +69,7 @@ impl Worker {
                 let timeout = until.since(self.shared.clock.now());
                 self.spawn(Effect::Drain, Box::pin(effects::drain(self.context(), timeout)));
             }
-            Step::Stop { container, attempt, deadline } => {
-                let (Some(runtime), Some(spec), Some(ip)) =
-                    (self.runtime(), self.container(&container), self.state.sandbox.ip())
-                else {
-                    return;
-                };
-                // A running postStart hook ends with its container.
-                self.effects.remove(&Effect::Start(container.clone()));
-                self.effects.remove(&Effect::Ports(container.clone()));
-                // Readiness of a terminating pod is probed until it is gone.
-                let probes = if self.state.termination.is_some() { RESTART_PROBES } else { &ProbeKind::ALL };
-                self.stop_probes(&container, probes);
-                let (sender, kill_time) = watch::channel(deadline);
-                self.kill_times.insert(container.clone(), sender);
-                let reason = self.stop_reason(&container);
-                let target = effects::ContainerTarget { runtime, ip, container: spec, attempt };
-                let task = effects::stop(self.context(), target, reason, kill_time);
-                self.spawn(Effect::Stop(container), Box::pin(task));
-            }
+            Step::Stop { container, attempt, deadline } => self.stop(container, attempt, deadline),
             Step::RemoveSandbox { handler } => match self.shared.runtimes.get(handler).cloned() {
                 Some(runtime) => {
                     // All other tasks concern the sandbox that is now removed.
@@ -118,6 +100,25 @@ impl Worker {
         self.effects.remove(&Effect::Stop(name.clone()));
         let task = effects::start(self.context(), start, self.credentials.clone());
         self.spawn(Effect::Start(name.clone()), Box::pin(task));
+    }
+
+    fn stop(&mut self, container: Str, attempt: u32, deadline: Time) {
+        let (Some(runtime), Some(spec), Some(ip)) =
+            (self.runtime(), self.container(&container), self.state.sandbox.ip())
+        else {
+            return;
+        };
+        // A running postStart hook ends with its container.
+        self.effects.remove(&Effect::Start(container.clone()));
+        self.effects.remove(&Effect::Ports(container.clone()));
+        // Readiness is probed until the container has ended.
+        self.stop_probes(&container, RESTART_PROBES);
+        let (sender, kill_time) = watch::channel(deadline);
+        self.kill_times.insert(container.clone(), sender);
+        let reason = self.stop_reason(&container);
+        let target = effects::ContainerTarget { runtime, ip, container: spec, attempt };
+        let task = effects::stop(self.context(), target, reason, kill_time);
+        self.spawn(Effect::Stop(container), Box::pin(task));
     }
 
     /// Maintains the credentials for the API while the pod has a sandbox and has not ended.

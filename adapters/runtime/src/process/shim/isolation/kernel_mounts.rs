@@ -2,6 +2,7 @@
 
 use super::tree::{INERT, READ_ONLY, Tree, attach_to, copy, copy_of_host, create, is_directory};
 use crate::process::sys::namespaces::add_mount_attributes;
+use rustix::fs::{FileType, Stat};
 use rustix::io::Errno;
 use rustix::mount::MountAttrFlags;
 use std::io;
@@ -54,6 +55,26 @@ fn attach_instance(root: &Tree, kind: &str, path: &str, attributes: MountAttrFla
 /// owner. Writes to the device are still possible.
 fn device(path: &str) -> io::Result<OwnedFd> {
     copy_of_host(path, READ_ONLY)
+}
+
+/// Makes the default devices usable in a volume whose mount allows none. `source` is its path on the
+/// host, and `target` that in the root.
+pub(super) fn allow_default_devices(root: &Tree, source: &Path, target: &Path) -> io::Result<()> {
+    let number =
+        |stat: Stat| (FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice).then_some(stat.st_rdev);
+    let number_at = |path: &Path| root.open(path).and_then(rustix::fs::fstat).ok().and_then(number);
+    let is_device = number_at(target).is_some();
+    for default in DEVICES {
+        let path = match Path::new(default).strip_prefix(source) {
+            _ if is_device => target.to_owned(),
+            Ok(below) => target.join(below),
+            Err(_) => continue,
+        };
+        if number_at(&path).is_some_and(|found| rustix::fs::stat(default).ok().and_then(number) == Some(found)) {
+            root.attach(device(default)?, &path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Covers each path that exists with a mount.

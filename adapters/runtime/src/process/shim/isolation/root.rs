@@ -5,10 +5,12 @@ use super::tree::{self, INERT, READ_ONLY, Tree};
 use super::{implied, kernel_mounts};
 use crate::process::id_map::is_in_user_namespace;
 use crate::process::shim::mounts::{check_target, open_source};
+use crate::process::sys::exec;
 use crate::process::sys::namespaces::{add_mount_attributes, unshare};
 use crate::process::wire::{Failure, ImageRoot, Launch};
 use rustix::fs::{Mode, OFlags};
 use rustix::mount::{MountAttrFlags, MountFlags, MountPropagationFlags, UnmountFlags};
+use rustix::process::WaitOptions;
 use rustix::thread::UnshareFlags;
 use std::ffi::CString;
 use std::fmt::Display;
@@ -83,6 +85,10 @@ fn volumes(root: &Tree, launch: &Launch, is_privileged: bool) -> Result<Vec<Owne
         let target = mount.target.display();
         let volume = step(&target, tree::copy(open_source(mount)?, "", attributes))?;
         step(&target, root.attach(&volume, &mount.target))?;
+        if !is_privileged {
+            let source = mount.source.join(&mount.sub_path);
+            step(&target, kernel_mounts::allow_default_devices(root, &source, &mount.target))?;
+        }
         read_only.extend(mount.read_only.then_some(volume));
     }
     Ok(read_only)
@@ -136,5 +142,20 @@ pub(in crate::process::shim) fn probe_mounts(directory: &Path) -> io::Result<()>
         changed.map_err(explain("mount_setattr (Linux 5.12) is not available"))
     });
     let _collected_later = fs::remove_dir_all(directory);
-    checked
+    checked.and_then(|()| probe_proc())
+}
+
+/// Tests whether a new PID namespace can have its own `/proc`. The kernel denies that to a user
+/// namespace if the existing one is partly covered.
+fn probe_proc() -> io::Result<()> {
+    unshare(UnshareFlags::NEWPID)?;
+    if exec::fork()? == exec::Fork::Child {
+        exec::exit_now(i32::from(tree::create("proc", &[], INERT).is_err()));
+    }
+    match rustix::process::wait(WaitOptions::empty())?.and_then(|(_, status)| status.exit_status()) {
+        Some(0) => Ok(()),
+        _ => Err(io::Error::other(
+            "cannot mount /proc, since parts of it are covered, as in a container: start that with --privileged",
+        )),
+    }
 }

@@ -1,0 +1,77 @@
+//! Fields of pods that a node treats as a kubelet does.
+
+use crate::{apply, cluster, has, pod, shell, start, try_shell, wait_for_status, wait_until_ready};
+use serde_json::json;
+use steersman_tests::kubectl::Kubectl;
+
+/// Checks the modes and owners of tokens, and the groups of a user.
+pub(crate) fn check_identity(k: &Kubectl) {
+    let sources = json!([{"serviceAccountToken": {"path": "token"}}]);
+    let volumes = json!([{"name": "v", "projected": {"sources": sources}}]);
+    let mounts = json!({"volumeMounts": [{"name": "v", "mountPath": "/v"}]});
+    // The image puts its user 70 into the group 71.
+    let cases = [
+        ("anyone", json!({}), "644 0 0", "0"),
+        ("user", json!({"runAsUser": 70}), "600 70 0", "70 71"),
+        ("group", json!({"fsGroup": 9}), "640 0 9", "0 9"),
+        ("strict", json!({"runAsUser": 70, "fsGroup": 9, "supplementalGroupsPolicy": "Strict"}), "640 70 9", "70 9"),
+    ];
+    let pods = cases
+        .each_ref()
+        .map(|(name, context, ..)| pod(name, json!({"securityContext": context, "volumes": volumes}), mounts.clone()));
+    start(k, &pods);
+    for (name, _, owner, groups) in cases {
+        for token in ["/v/token", "/var/run/secrets/kubernetes.io/serviceaccount/token"] {
+            assert_eq!(shell(k, name, &format!("test -r {token} && stat -Lc '%a %u %g' {token}")), owner, "{name}");
+        }
+        assert_eq!(shell(k, name, "id -G"), groups, "{name}");
+    }
+}
+
+/// Checks that volumes of the host allow the default devices, and no others.
+pub(crate) fn check_devices(k: &Kubectl) {
+    let volumes = json!([{"name": "one", "hostPath": {"path": "/dev/urandom"}}, {"name": "all", "hostPath": {"path": "/dev"}},
+        {"name": "other", "hostPath": {"path": "/dev/net/tun"}}]);
+    let mounts = json!([{"name": "one", "mountPath": "/dev/random"}, {"name": "all", "mountPath": "/host"},
+        {"name": "other", "mountPath": "/tun"}]);
+    start(k, &[pod("devices", json!({"volumes": volumes}), json!({"volumeMounts": mounts}))]);
+    assert_eq!(shell(k, "devices", "head -qc 4 /dev/random /host/zero | wc -c"), "8");
+    for path in ["/tun", "/host/net/tun"] {
+        has(&try_shell(k, "devices", &format!("true < {path}")).stderr, "Permission denied");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn tokens_groups_and_host_paths_are_those_of_a_kubelet() {
+    let (_up, k) = cluster();
+    check_identity(&k);
+    check_devices(&k);
+    let host = tempfile::tempdir().unwrap();
+    let absent = host.path().join("absent/deep");
+    let volumes = json!([{"name": "v", "hostPath": {"path": absent}}]);
+    start(&k, &[pod("made", json!({"volumes": volumes}), json!({"volumeMounts": [{"name": "v", "mountPath": "/v"}]}))]);
+    shell(&k, "made", "touch /v/file");
+    assert!(absent.join("file").exists());
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_node_rejects_pods_and_waits_for_readiness_gates() {
+    let (_up, k) = cluster();
+    let gated = pod("gated", json!({"readinessGates": [{"conditionType": "example.com/ok"}]}), json!({}));
+    let windows = pod("windows", json!({"os": {"name": "windows"}}), json!({}));
+    apply(&k, &[gated, windows]);
+    assert_eq!(wait_for_status(&k, "windows", |status| status["phase"] == "Failed")["reason"], "PodOSNotSupported");
+    let wait_until_closed = || wait_for_status(&k, "gated", |status| status.to_string().contains("GatesNotReady"));
+    let set_gate = |value: &str| {
+        let patch = json!({"status": {"conditions": [{"type": "example.com/ok", "status": value}]}});
+        k.ok(&["patch", "pod", "gated", "--subresource=status", "--patch", &patch.to_string()]);
+    };
+    wait_until_closed();
+    set_gate("True");
+    wait_until_ready(&k, "gated");
+    set_gate("False");
+    wait_until_closed();
+    k.ok(&["delete", "pods", "--all"]);
+}
