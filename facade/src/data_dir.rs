@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use steersman_domain::container_network::process_subnet;
 use steersman_runtime::AddressRange;
+use steersman_store::Reserve;
 
 /// Number of clusters per host: the number of address blocks.
 const MAX_CLUSTERS: u16 = 64;
@@ -112,6 +113,7 @@ impl DataDir {
             }
             std::thread::sleep(RETRY_INTERVAL);
         }
+        Reserve::new(path.join(Reserve::FILE)).prepare_start();
         let write = |lock: &mut File| {
             lock.set_len(0)?;
             lock.rewind()?;

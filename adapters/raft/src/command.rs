@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use steersman_domain::ports::Txn;
 use steersman_domain::{Kind, Revision};
-use steersman_store::KeyRing;
+use steersman_store::{KeyRing, Reserve};
 pub(crate) use text::push_fmt;
 use text::{operation_text, read, write, write_list};
 
@@ -160,6 +160,17 @@ impl Command {
             *operations = Some(read(self.text(), None)?);
         }
         Ok(())
+    }
+
+    /// Returns whether the command may use the last space of a disk: it frees resources, or lets a
+    /// leader start its controllers.
+    pub(crate) fn may_use_reserve(&self) -> bool {
+        let is_needed = |(_, operation): &ProposedOperation| match operation {
+            Operation::Commit(txns) => txns.iter().any(Reserve::admits),
+            Operation::SetTerm(_) => true,
+            Operation::Compact(_) | Operation::RotateKey(_) | Operation::HostEntry(_) => false,
+        };
+        self.ensure_decoded().is_ok() && self.0.operations.lock().iter().flatten().any(is_needed)
     }
 
     /// Returns the operations to apply. The first call takes the decoded form; later calls decode

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
+use steersman_store::Reserve;
 
 /// Blocking disk work.
 pub type Work = Box<dyn FnOnce() + Send>;
@@ -75,6 +76,11 @@ pub trait Disk: Send + Sync + 'static {
     /// Returns the free space in bytes.
     fn free_space(&self) -> io::Result<u64>;
 
+    /// Returns the space that is set aside for the log, if there is any.
+    fn reserve(&self) -> Option<&Reserve> {
+        None
+    }
+
     /// Runs blocking work on another thread.
     fn spawn_blocking(&self, queue: IoQueue, work: Work);
 
@@ -106,6 +112,7 @@ pub struct LocalDisk {
     /// Locked until the file is closed or the process exits.
     lock: File,
     closed: AtomicBool,
+    reserve: Option<Reserve>,
 }
 
 impl std::fmt::Debug for LocalDisk {
@@ -151,7 +158,13 @@ impl LocalDisk {
         let (log, snapshots, old_entries) =
             (spawn_worker("raft-log", 0)?, spawn_worker("raft-images", NICE)?, spawn_worker("raft-past", 0)?);
         let (path, open, closed) = (path.to_owned(), Mutex::default(), AtomicBool::new(false));
-        Ok(LocalDisk { path, open, log, snapshots, old_entries, lock, closed })
+        Ok(LocalDisk { path, open, log, snapshots, old_entries, lock, closed, reserve: None })
+    }
+
+    /// Lets the log use a reserve when the disk is full.
+    #[must_use]
+    pub fn with_reserve(self, reserve: Reserve) -> Self {
+        LocalDisk { reserve: Some(reserve), ..self }
     }
 
     /// Returns the file for writing.
@@ -246,6 +259,10 @@ impl Disk for LocalDisk {
     fn free_space(&self) -> io::Result<u64> {
         let disk = rustix::fs::statvfs(&self.path)?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    fn reserve(&self) -> Option<&Reserve> {
+        self.reserve.as_ref()
     }
 
     fn spawn_blocking(&self, queue: IoQueue, work: Work) {

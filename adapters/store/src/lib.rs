@@ -16,6 +16,7 @@ mod lines;
 mod memory;
 mod migration_backup;
 mod migration_error;
+mod reserve;
 mod signal;
 mod single_member;
 #[cfg(feature = "sql")]
@@ -30,6 +31,7 @@ pub use lines::JournalError;
 pub use memory::{InitialState, MemoryStore, Replica, ReplicaSnapshot, SnapshotReader};
 pub use migration_backup::{save_before_migration, write_whole};
 pub use migration_error::MigrationBackupError;
+pub use reserve::Reserve;
 pub use single_member::SingleMemberGroup;
 #[cfg(feature = "postgres")]
 pub use sql::DatabaseGroup;

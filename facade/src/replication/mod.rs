@@ -31,7 +31,7 @@ use steersman_http::{ApiService, ClientError, JoinToken, join_servers};
 use steersman_raft::{
     Disk as _, Host, LocalDisk, Member, MemberError, MemberId, Peer, PeerKeys, Settings, Timing, TlsPeers,
 };
-use steersman_store::{InitialState, KeyRing};
+use steersman_store::{InitialState, KeyRing, Reserve};
 
 /// Folder of the Raft log and its snapshots.
 const RAFT_DIR: &str = "raft";
@@ -231,6 +231,7 @@ pub(crate) async fn open(
     let peer_keys = issue_certificate(path, id)?;
     let dir = path.join(RAFT_DIR);
     let disk = LocalDisk::open(&dir).map_err(|source| GroupError::Io { path: dir, source })?;
+    let disk = disk.with_reserve(Reserve::new(path.join(Reserve::FILE)));
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
     let unusable = |source| GroupError::Io { path: path.join(PEERS_DIR), source };
     let peer = Peer { name: local.name.clone(), address: local.address.clone() };

@@ -4,6 +4,7 @@
 use super::TIMEOUT;
 use super::durability::{Backend, check_durability, client};
 use std::collections::BTreeSet;
+use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,6 +108,37 @@ async fn check_full_disk(backend: Backend, words: &str) {
     assert!(made.insert("map-more".into()) && names(&admin).await.contains("map-more"), "space is free again: {last}");
     let up = backend.restart(up, || {});
     assert_eq!(names(&client(&up)).await, made, "exactly the acknowledged writes exist");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn deletions_and_a_restart_work_on_a_full_disk() {
+    for backend in [Backend::Raft, Backend::Sqlite] {
+        let disk = Disk::new(96);
+        let up = backend.start(&disk.path());
+        let k = up.kubectl();
+        for name in ["first", "second"] {
+            k.ok(&["create", "deployment", name, "--image", "none", "--", "sleep", "600"]);
+            k.ok(&["rollout", "status", "deployment", name]);
+        }
+        let mut ballast = std::fs::File::create(disk.path().join("ballast")).expect("made");
+        let mut fill = || {
+            for size in [1 << 20, 1024] {
+                while ballast.write_all(&vec![1; size]).and_then(|()| ballast.sync_all()).is_ok() {}
+            }
+        };
+        let delete = |up: &SteerUp, name: &str| {
+            let k = up.kubectl();
+            k.ok(&["delete", "deployment", name]);
+            let pods = || k.ok(&["get", "pods", "--selector", &format!("app={name}"), "--output", "name"]);
+            until(TIMEOUT, "its pod is gone", || pods().is_empty(), pods);
+        };
+        fill();
+        delete(&up, "first");
+        let up = backend.restart(up, &mut fill);
+        fill();
+        delete(&up, "second");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use steersman_store::KeyRing;
+use steersman_store::{KeyRing, Reserve};
 
 /// Errors that make a log unusable. Its files stay unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -246,7 +246,10 @@ impl Segments {
                 "writing the log failed ({reason}): it accepts nothing more until a restart"
             )));
         }
-        let written = self.try_write(records);
+        let mut written = self.try_write(records);
+        while written.as_ref().is_err_and(is_full) && self.disk.reserve().is_some_and(Reserve::release) {
+            written = self.try_write(records);
+        }
         if let Some(error) = written.as_ref().err().filter(|error| !is_full(error)) {
             self.failure = Some(error.to_string());
         }

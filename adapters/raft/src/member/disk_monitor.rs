@@ -14,8 +14,8 @@ use std::time::Duration;
 /// Check interval. The log grows by less than a segment in between.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Minimum free disk space, in bytes, for a leader to accept commands. The rest is reserved for
-/// votes and commands in flight.
+/// Minimum free disk space, in bytes, for a leader to accept all commands. The rest is kept for
+/// votes, commands in flight, and deletions.
 const MIN_FREE_BYTES: u64 = 32 << 20;
 
 impl Member {
@@ -40,13 +40,16 @@ impl Member {
         let server = &self.0.settings.peer.name;
         match (self.0.disk_full.swap(full, Ordering::Relaxed), full) {
             (false, true) => {
-                tracing::error!(%server, "less than 32 MB of disk space left on this server: writes resume once space \
-                    is freed")
+                tracing::error!(%server, "less than 32 MB of disk space left on this server: only deletions are \
+                    accepted until space is freed")
             }
             (true, false) => tracing::warn!(%server, "this server has enough disk space again"),
             (false, false) | (true, true) => {}
         }
         log.retry();
+        if let Some(reserve) = self.0.settings.disk.reserve() {
+            reserve.fill();
+        }
         if !self.is_only_voter() {
             // Restarted members query the commit index, even after a restart of this member. Errors
             // of the log are reported elsewhere.

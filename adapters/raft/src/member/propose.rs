@@ -152,7 +152,8 @@ impl Member {
 
     /// Proposes commands as the leader. Returns once all are applied or one has failed.
     pub(crate) async fn propose_as_leader(&self, commands: Vec<Command>) -> RaftResponse {
-        if self.0.disk_full.load(Ordering::Relaxed) {
+        let is_admitted = || !self.0.log.is_full() && commands.iter().any(Command::may_use_reserve);
+        if self.0.disk_full.load(Ordering::Relaxed) && !is_admitted() {
             let name = &self.0.settings.peer.name;
             return RaftResponse::DiskFull(format!(
                 "the disk of {name} has no space left: writes are rejected until some is freed"

@@ -9,6 +9,7 @@ use super::log::{COLUMNS, EncodedObjects, Log, LogError, REENCRYPT_BATCH, Row, r
 use crate::keys::KeyRing;
 use crate::memory::{InitialState, State, TimedChange};
 use crate::migration_backup::save_before_migration;
+use crate::reserve::{Reserve, admits_put};
 use async_trait::async_trait;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteLockingMode, SqliteRow};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _};
@@ -17,6 +18,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::ports::Change;
 use steersman_domain::{Revision, Time};
 
 /// SQLite `application_id` of a Steersman store: `Ster`.
@@ -57,6 +59,7 @@ pub(super) struct Sqlite {
     keys: KeyRing,
     /// True if everything that existed at the start is checkpointed.
     checkpointed: bool,
+    reserve: Reserve,
 }
 
 /// Meaning of an SQLite result code, from the lowest byte of an extended one.
@@ -114,12 +117,15 @@ pub(super) async fn open(path: &Path, keys: KeyRing) -> Result<(Sqlite, LoadedSt
     created.map_err(|error| SqlError::Unavailable { place: location.0.clone(), what: error.to_string() })?;
     let mut connection = options(path).connect().await.map_err(|error| location.map_error(&error))?;
     let format = detect_format(&mut connection, &location).await?;
+    let reserve = Reserve::new(path.with_added_extension(Reserve::FILE));
+    reserve.prepare_start();
     migrate_schema(&mut connection, &location, path, format, &keys).await?;
     let sealed_by = sealed_by(&mut connection, &location, &keys).await?;
     let loaded = read(&mut connection, &location, &keys).await?;
     let first = keys.ready()?;
     let checkpointed = checkpoint(&mut connection).await.map_err(|error| location.map_error(&error))?;
-    let mut log = Sqlite { connection, location: location.0, inserts: inserts(), wal_bytes: 0, keys, checkpointed };
+    let mut log =
+        Sqlite { connection, location: location.0, inserts: inserts(), wal_bytes: 0, keys, checkpointed, reserve };
     if loaded.is_stale() || sealed_by != first {
         log.reencrypt_all().await?;
     }
@@ -399,7 +405,10 @@ impl Sqlite {
         }
         self.wal_bytes = 0;
         match checkpoint(&mut self.connection).await {
-            Ok(true) => self.checkpointed = true,
+            Ok(true) => {
+                self.checkpointed = true;
+                self.reserve.fill();
+            }
             // Later commits can stay in the write-ahead log for now.
             Ok(false) if self.checkpointed => {}
             Ok(false) => {
@@ -412,11 +421,8 @@ impl Sqlite {
         }
         Ok(())
     }
-}
 
-#[async_trait]
-impl Log for Sqlite {
-    async fn append(&mut self, changes: &[TimedChange]) -> Result<(), LogError> {
+    async fn try_append(&mut self, changes: &[TimedChange]) -> Result<(), LogError> {
         // Before the commit, so that a failed checkpoint never hides a durable commit.
         self.checkpoint_if_due().await?;
         if let Err(error) = self.insert_all(changes).await {
@@ -426,11 +432,39 @@ impl Log for Sqlite {
         Ok(())
     }
 
-    async fn set_term(&mut self, term: u64) -> Result<(), LogError> {
+    async fn try_set_term(&mut self, term: u64) -> Result<(), LogError> {
         self.checkpoint_if_due().await?;
         let update = sqlx::query("UPDATE head SET term = ?").bind(signed(term));
         let updated = self.connection.execute(update).await;
         updated.map(drop).map_err(|error| self.write_error(&error))
+    }
+}
+
+fn may_use_reserve(timed: &TimedChange) -> bool {
+    match &timed.change {
+        Change::Put { before, after } => admits_put(&after.key, &after.object, before.is_none()),
+        Change::Delete { .. } => true,
+    }
+}
+
+#[async_trait]
+impl Log for Sqlite {
+    async fn append(&mut self, changes: &[TimedChange]) -> Result<(), LogError> {
+        loop {
+            match self.try_append(changes).await {
+                Err(LogError::Refused(_)) if changes.iter().any(may_use_reserve) && self.reserve.release() => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn set_term(&mut self, term: u64) -> Result<(), LogError> {
+        loop {
+            match self.try_set_term(term).await {
+                Err(LogError::Refused(_)) if self.reserve.release() => {}
+                result => return result,
+            }
+        }
     }
 
     async fn set_oldest(&mut self, oldest: Revision, time: Time) -> Result<(), LogError> {
