@@ -8,6 +8,7 @@
 //! | [`autoscaling`] | how many replicas a workload needs |
 //! | [`healing`] | what happens to failing pods and lost nodes |
 //! | [`pod`] | what a node agent does next for one of its pods |
+//! | [`eviction`] | when a node is short of resources, and which pod it ends |
 //! | [`service_account`] | what a token claims |
 //! | [`storage`] | which volume a claim gets |
 //!
@@ -19,6 +20,8 @@
 pub mod autoscaling;
 pub mod client;
 pub mod controllers;
+#[doc(hidden)]
+pub mod eviction;
 pub mod healing;
 mod lookup;
 #[doc(hidden)]

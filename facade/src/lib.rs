@@ -122,6 +122,7 @@ pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEven
 pub use live::{OsEntropy, SystemClock, TokioSpawner};
 pub use network::PathError;
 pub use steersman_application::controllers::cluster::housekeeping::Retention;
+pub use steersman_application::eviction::{EvictionSettings, EvictionThreshold, InvalidThreshold};
 pub use steersman_application::healing::RecoveryRules;
 pub use steersman_application::scheduling::Rebalancing;
 pub use steersman_application::snapshot::Snapshot;

@@ -52,8 +52,8 @@ pub fn next(pod: &Pod, observed: &PodRuntimeState, now: Time) -> Step {
     }
 }
 
-/// Grace period of a pod that exceeds a limit, as in Kubernetes.
-const EVICTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// Grace period of an evicted pod, as in Kubernetes.
+pub(super) const EVICTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Returns the grace period of a regular termination.
 pub fn grace(pod: &Pod) -> Duration {

@@ -153,9 +153,9 @@ pub enum Observation {
     Released(Result<(), String>),
     /// The final status is written, and the object is deleted if requested.
     Reported,
-    /// The pod exceeds a limit.
+    /// The pod exceeds a limit, or its node is short of a resource.
     Evicted {
-        /// Description of the exceeded limit.
+        /// Description of the cause.
         message: Str,
     },
     /// The object was deleted.

@@ -11,6 +11,7 @@ use super::outcome::{can_start_over, final_phase, was_interrupted};
 use super::roles::{Role, all_containers, find_container, policy, tcp_ports};
 use super::state::{PodRuntimeState, SandboxState};
 use super::step::{Progress, TerminationCause};
+use crate::eviction::is_pressure_message;
 use steersman_domain::meta::{self, set_condition};
 use steersman_domain::{
     AlwaysBool, AlwaysI32, AlwaysStr, Condition, Container, ContainerState, ContainerStateRunning,
@@ -65,6 +66,12 @@ pub fn status(pod: &Pod, previous: &PodStatus, observed: &PodRuntimeState, host_
         status.message = SHUTDOWN_MESSAGE.into();
         let disruption = Condition::new("DisruptionTarget", true, OWN_DISRUPTION, SHUTDOWN_MESSAGE, now);
         set_condition(&mut status.conditions, disruption);
+    }
+    if let Some(message) = observed.evicted.as_ref().filter(|message| is_pressure_message(message)) {
+        set_condition(
+            &mut status.conditions,
+            Condition::new("DisruptionTarget", true, OWN_DISRUPTION, message.clone(), now),
+        );
     }
     status
 }

@@ -119,9 +119,10 @@ fn stop_one(observed: &PodRuntimeState, name: &Str, kill: Time, now: Time, until
     may_stop.then(|| Step::Stop { container: name.clone(), attempt: run.attempt, deadline: kill })
 }
 
-/// Releases the resources of a terminated pod after its status is written; the address comes last.
+/// Releases the resources of a terminated pod after its status is written; the address comes last. An
+/// evicted pod does not wait for the write, which a full disk may prevent.
 pub(super) fn release(pod: &Pod, observed: &PodRuntimeState, now: Time, mut until: Earliest) -> Step {
-    if !pod.is_terminal() || observed.any_alive() {
+    if !(pod.is_terminal() || observed.evicted.is_some()) || observed.any_alive() {
         return until.wait();
     }
     let Some(handler) = observed.sandbox.handler() else { return until.wait() };

@@ -3,7 +3,9 @@
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
-use super::{ContainerStdio, HealthMonitor, Image, ImageStore, MetricsSource, PodStream, StreamRequest};
+use super::{
+    ContainerStdio, DiskUsage, Headroom, HealthMonitor, Image, ImageStore, MetricsSource, PodStream, StreamRequest,
+};
 use crate::{Condition, Map, Str, Time, Uid};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -507,9 +509,27 @@ pub trait Runtime: HealthMonitor + MetricsSource {
     }
 
     /// Returns the volumes on disk that exceed their size limit, as far as known. It is called
-    /// regularly and returns immediately. The default implementation measures none.
+    /// regularly and returns immediately. A runtime with [`Self::disk_usage`] needs none.
     async fn full_volumes(&self) -> Vec<FullVolume> {
         Vec::new()
+    }
+
+    /// Returns the resources that the host has left. It is called every second. The default is `None`:
+    /// the node is then short of memory only if its pods use more than is allocatable.
+    async fn headroom(&self) -> Option<Headroom> {
+        None
+    }
+
+    /// Returns the ephemeral storage that a pod uses. It may read many directories. `None`, the
+    /// default: the pod is unknown, or not measured.
+    async fn disk_usage(&self, _pod: &Uid) -> Option<DiskUsage> {
+        None
+    }
+
+    /// Returns the number of processes and threads of a pod. `None`, the default: the pod is unknown, or
+    /// not measured.
+    async fn task_count(&self, _pod: &Uid) -> Option<u64> {
+        None
     }
 
     /// Stops a container. It sends SIGTERM, and repeats it to processes that outlive the first one.

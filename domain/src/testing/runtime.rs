@@ -114,6 +114,8 @@ impl Suite<'_> {
         }
         self.runtime.release_sandbox(&"nobody".into()).await.expect("unknown pods are fine");
         assert_eq!(self.list().await.len(), 1, "only the named sandbox is removed");
+        assert_eq!(self.runtime.disk_usage(&"a".into()).await, None, "a removed pod has no files");
+        assert_eq!(self.runtime.task_count(&"a".into()).await, None, "a removed pod has no processes");
     }
 
     async fn check_start(&self) {

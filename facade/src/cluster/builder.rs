@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::controllers::cluster::housekeeping::Retention;
+use steersman_application::eviction::EvictionSettings;
 use steersman_application::scheduling::Rebalancing;
 use steersman_domain::Str;
 use steersman_domain::ports::Store;
@@ -48,6 +49,7 @@ pub struct ClusterBuilder {
     pub(super) metrics: Metrics,
     pub(super) runtimes: Option<Vec<Str>>,
     pub(super) images: ImageSettings,
+    pub(super) eviction: EvictionSettings,
     pub(super) healing: Healing,
     pub(super) rebalancing: Option<Rebalancing>,
     pub(super) retention: Retention,
@@ -94,6 +96,7 @@ impl ClusterBuilder {
             metrics: Metrics::default(),
             runtimes: None,
             images: ImageSettings::default(),
+            eviction: EvictionSettings::default(),
             healing: Healing::default(),
             rebalancing: None,
             retention: Retention::default(),
@@ -287,6 +290,13 @@ impl ClusterBuilder {
     #[must_use]
     pub fn images(mut self, settings: ImageSettings) -> Self {
         self.images = settings;
+        self
+    }
+
+    /// Sets when the nodes in this process evict pods, and what they reserve for the host.
+    #[must_use]
+    pub fn eviction(mut self, settings: EvictionSettings) -> Self {
+        self.eviction = settings;
         self
     }
 

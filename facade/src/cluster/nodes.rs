@@ -148,6 +148,7 @@ pub(super) async fn start_nodes(
         metrics: options.metrics.clone(),
         runtimes: options.runtimes.clone(),
         images: options.images.clone(),
+        eviction: options.eviction.clone(),
         max_pods: options.max_pods,
         program_name: options.program_name.clone(),
         api_server: cluster.endpoint.as_ref().map(|endpoint| {

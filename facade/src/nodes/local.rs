@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::Client;
+use steersman_application::eviction::EvictionSettings;
 use steersman_domain::container_network::container_subnet;
 use steersman_domain::ledger::Resources;
 use steersman_domain::meter::Meters;
@@ -69,6 +70,7 @@ pub(crate) struct NodePorts {
     /// Runtimes that the nodes may offer. `None`: all that they support.
     pub(crate) runtimes: Option<Vec<Str>>,
     pub(crate) images: ImageSettings,
+    pub(crate) eviction: EvictionSettings,
     /// Maximum number of pods per node. `None`: 110, as in Kubernetes.
     pub(crate) max_pods: Option<u16>,
     /// Name by which pods run this program. `None`: its file name.
@@ -273,7 +275,7 @@ impl NodePorts {
                 agent
             }
             None => {
-                let (capacity, reserved) = machine::share_of_machine(share.parts, disk, self.max_pods);
+                let (capacity, reserved) = machine::share_of_machine(share.parts, disk, self.max_pods, &self.eviction);
                 self.config(&share.name, capacity, reserved)
             }
         };
@@ -331,7 +333,8 @@ impl NodePorts {
             directories: node.directories,
         };
         // Created before the node can get requests.
-        let first = Agent::new(config.clone(), ports.clone());
+        let eviction = self.eviction.clone();
+        let first = Agent::new(config.clone(), ports.clone()).with_eviction(eviction.clone());
         let first_logs: Arc<dyn LogSource> = Arc::new(first.logs());
         let logs = self.logs.clone();
         logs.register(&name, first_logs.clone());
@@ -353,7 +356,7 @@ impl NodePorts {
                 tracing::error!(node = %name, ?pause, "a node agent panicked: restarting it, its pods keep running");
                 ports.clock.sleep(pause).await;
                 pause = (pause * 2).min(MAX_BACKOFF);
-                agent = Agent::new(config.clone(), ports.clone());
+                agent = Agent::new(config.clone(), ports.clone()).with_eviction(eviction.clone());
                 source = Arc::new(agent.logs());
                 logs.register(&name, source.clone());
             }

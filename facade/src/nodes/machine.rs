@@ -4,19 +4,25 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
+use steersman_application::eviction::EvictionSettings;
 use steersman_domain::NodeSystemInfo;
 use steersman_domain::ledger::Resources;
 
 /// Maximum number of pods per node, the Kubernetes default.
 const DEFAULT_MAX_PODS: i64 = 110;
-/// Memory reserved for the control plane and the system, in bytes.
+/// Minimum memory reserved for the control plane and the system, in bytes.
 const RESERVED_MEMORY: i64 = 128 << 20;
-/// Divisor for the reserved part of the file system: a tenth, which a kubelet keeps free, too.
+/// Divisor for the minimum reserved part of the file system: a tenth, which a kubelet keeps free, too.
 const RESERVED_STORAGE: i64 = 10;
 
 /// Returns the capacity and the reserved resources of one of `nodes` equal parts of this machine.
 /// `disk` is a directory on the file system that pods write to.
-pub(crate) fn share_of_machine(nodes: u16, disk: &Path, max_pods: Option<u16>) -> (Resources, Resources) {
+pub(crate) fn share_of_machine(
+    nodes: u16,
+    disk: &Path,
+    max_pods: Option<u16>,
+    eviction: &EvictionSettings,
+) -> (Resources, Resources) {
     let nodes = i64::from(nodes.max(1));
     let cores = std::thread::available_parallelism().map_or(1, |n| i64::try_from(n.get()).unwrap_or(1));
     let memory = meminfo("MemTotal:").unwrap_or(1 << 30) / nodes;
@@ -28,9 +34,12 @@ pub(crate) fn share_of_machine(nodes: u16, disk: &Path, max_pods: Option<u16>) -
         pods: max_pods.map_or(DEFAULT_MAX_PODS, i64::from),
         ..Resources::default()
     };
+    let machine = Resources { memory_bytes: memory * nodes, storage_bytes: storage_bytes * nodes, ..capacity.clone() };
+    let configured = eviction.reserved(&machine);
     let reserved = Resources {
-        memory_bytes: RESERVED_MEMORY.min(memory / 10),
-        storage_bytes: storage_bytes / RESERVED_STORAGE,
+        cpu_milli: configured.cpu_milli / nodes,
+        memory_bytes: (configured.memory_bytes / nodes).max(RESERVED_MEMORY.min(memory / 10)),
+        storage_bytes: (configured.storage_bytes / nodes).max(storage_bytes / RESERVED_STORAGE),
         ..Resources::default()
     };
     (capacity, reserved)
@@ -160,14 +169,16 @@ mod tests {
 
     #[test]
     fn parts_add_up_to_no_more_than_the_machine() {
-        let part = |nodes| share_of_machine(nodes, Path::new("/"), None);
+        let mut eviction = EvictionSettings::default();
+        eviction.system_reserved.cpu_milli = 300;
+        let part = |nodes| share_of_machine(nodes, Path::new("/"), None, &eviction);
         let (whole, _) = part(1);
         let (third, reserved) = part(3);
         assert!(whole.memory_bytes > 0 && whole.cpu_milli >= 1000);
         assert!(third.memory_bytes * 3 <= whole.memory_bytes && third.cpu_milli * 3 <= whole.cpu_milli);
-        assert!(reserved.memory_bytes < third.memory_bytes);
+        assert!(reserved.memory_bytes < third.memory_bytes && reserved.cpu_milli == 100);
         assert!(whole.storage_bytes > 0 && reserved.storage_bytes < third.storage_bytes);
-        assert_eq!((whole.pods, super::share_of_machine(1, Path::new("/"), Some(200)).0.pods), (110, 200));
+        assert_eq!((whole.pods, super::share_of_machine(1, Path::new("/"), Some(200), &eviction).0.pods), (110, 200));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_application::eviction::EvictionSettings;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{Str, Time};
@@ -82,6 +83,8 @@ pub struct NodeSettings {
     pub runtimes: Option<Vec<String>>,
     /// Access to registries, and the place of images.
     pub images: ImageSettings,
+    /// Thresholds of eviction, and resources for the host.
+    pub eviction: EvictionSettings,
 }
 
 /// The reason why a node did not join. Nothing is left running.
@@ -248,6 +251,7 @@ impl JoinedNode {
             runtimes: settings.runtimes.map(|handlers| handlers.into_iter().map(Str::from).collect()),
             images: settings.images,
             max_pods: settings.max_pods,
+            eviction: settings.eviction,
             program_name: settings.program_name.map(Str::from),
             api_server: host_and_port(&options.server),
         };

@@ -11,6 +11,7 @@ mod image;
 mod isolation;
 mod network;
 mod pods;
+mod pressure;
 mod pulls;
 mod recovery;
 mod registry;

@@ -58,6 +58,7 @@ fn with_subordinate_ids_pods_are_whole() {
     fields::check_identity(&k);
     fields::check_devices(&k);
     pods::check_oom_scores(&k);
+    crate::pressure::check_storage_limits(&k);
     k.ok(&["delete", "pods", "--all"]);
     let node = std::fs::read_dir(up.data().path().join("nodes")).unwrap().next().unwrap().unwrap().path();
     let is_empty = || std::fs::read_dir(node.join("containers/pods")).unwrap().count() == 0;

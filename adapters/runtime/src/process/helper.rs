@@ -3,6 +3,7 @@
 
 use super::id_map::IdMap;
 use crate::tree_removal::remove_tree;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
 use std::fs::File;
@@ -17,6 +18,8 @@ pub(crate) enum HelperTask {
     Unpack { into: PathBuf, diff_id: String },
     /// Removes a directory tree.
     Remove(PathBuf),
+    /// Returns the size of a directory tree.
+    Measure(PathBuf),
     /// Gives a volume to a pod's `fsGroup`.
     SetGroup { path: PathBuf, group: u32, is_writable: bool },
     /// Gives a file to a user of containers.
@@ -59,6 +62,11 @@ impl Helper {
 
     /// Runs a task, and blocks until it has ended.
     pub(crate) fn run(&self, task: &HelperTask, input: Option<File>) -> Result<(), HelperError> {
+        self.query(task, input)
+    }
+
+    /// Runs a task, and returns its result.
+    pub(crate) fn query<T: DeserializeOwned>(&self, task: &HelperTask, input: Option<File>) -> Result<T, HelperError> {
         let (program, args) = self.shim.split_first().ok_or_else(|| HelperError::Failed("no shim command".into()))?;
         let mut command = Command::new(program);
         command.args(args).arg("task").arg(serde_json::to_string(task).map_err(io::Error::from)?);

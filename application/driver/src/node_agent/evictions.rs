@@ -1,26 +1,220 @@
-//! Evicts pods whose disk-backed volumes exceed their size limit, like a kubelet, before they fill
-//! the node's disk.
+//! Protects the host from its pods: measures what it has left, and evicts pods when that is too little
+//! or when they exceed their storage limits. `steersman_application::eviction` decides. Nothing here
+//! waits for the API.
 
+use super::registry::PodView;
 use super::shared::Shared;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::eviction::{
+    EvictionSettings, PressureMonitor, Shortage, Signal, choose_victim, exceeded_limit, has_storage_limit,
+    volume_message,
+};
 use steersman_application::pod::Observation;
-use steersman_domain::Pod;
-use steersman_domain::ports::FullVolume;
+use steersman_domain::Uid;
+use steersman_domain::ports::{Headroom, Runtime, TreeSize};
 
-/// Evicts the pods for which the runtimes report an exceeded limit.
-pub(super) async fn evict_over_limit(shared: &Shared) {
-    for runtime in shared.runtimes.values() {
-        for full in runtime.full_volumes().await {
-            if let (Some(view), Some(inbox)) = (shared.registry.view(&full.pod), shared.registry.inbox(&full.pod)) {
-                inbox.push(Observation::Evicted { message: message(&view.pod, &full).into() });
-            }
+/// Interval between measurements of a host. Each reads a few counters of the kernel.
+const HOST_INTERVAL: Duration = Duration::from_secs(1);
+/// Reading the directories of pods takes at most one part in this many of the time.
+const SCAN_DIVISOR: u32 = 10;
+/// Maximum wait for the end of an evicted pod, as in the kubelet.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
+const CLEANUP_INTERVAL: Duration = Duration::from_millis(250);
+
+struct Evictor {
+    shared: Arc<Shared>,
+    monitor: PressureMonitor,
+    has_reserved_memory: bool,
+    /// Earliest time of the next check of storage limits.
+    limits_due: Duration,
+    /// Earliest time of the next search for disk space, after one that found none.
+    disk_due: Duration,
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(shared: Arc<Shared>, settings: EvictionSettings) {
+    let mut evictor = Evictor {
+        has_reserved_memory: settings.system_reserved.memory_bytes > 0,
+        monitor: PressureMonitor::new(settings),
+        limits_due: Duration::ZERO,
+        disk_due: Duration::ZERO,
+        shared: shared.clone(),
+    };
+    // Without a host, only the usage of pods changes anything.
+    let interval = if evictor.headroom().await.is_some() { HOST_INTERVAL } else { shared.config.usage_interval };
+    loop {
+        if !evictor.evict_one().await {
+            shared.clock.sleep(interval).await;
         }
     }
 }
 
-/// Returns the kubelet's eviction message, including its trailing space.
-fn message(pod: &Pod, full: &FullVolume) -> String {
-    let volume = pod.spec.volumes.iter().find(|volume| volume.name == full.volume);
-    let limit = volume.and_then(|volume| volume.empty_dir.as_ref()?.size_limit.as_ref());
-    let limit = limit.map_or_else(String::new, |limit| limit.as_str().to_owned());
-    format!("Usage of EmptyDir volume \"{}\" exceeds the limit \"{limit}\". ", full.volume)
+impl Evictor {
+    /// Evicts the most urgent pod, if there is one, and waits for its end.
+    async fn evict_one(&mut self) -> bool {
+        for shortage in self.measure().await {
+            let is_evicted = match shortage.signal {
+                Signal::Disk | Signal::Inodes => self.relieve_disk(shortage.signal).await,
+                _ => self.relieve(&shortage).await,
+            };
+            if is_evicted {
+                return true;
+            }
+        }
+        let started = self.shared.clock.monotonic();
+        if started >= self.limits_due {
+            self.enforce_limits().await;
+            self.limits_due = self.next_scan(started);
+        }
+        false
+    }
+
+    fn next_scan(&self, started: Duration) -> Duration {
+        let took = self.shared.clock.monotonic().saturating_sub(started);
+        started + self.shared.config.usage_interval.max(took * SCAN_DIVISOR)
+    }
+
+    async fn headroom(&self) -> Option<Headroom> {
+        for runtime in self.shared.runtimes.values() {
+            if let Some(headroom) = runtime.headroom().await {
+                return Some(headroom);
+            }
+        }
+        None
+    }
+
+    /// Returns the current shortages, and publishes the conditions.
+    async fn measure(&mut self) -> Vec<Shortage> {
+        let headroom = self.headroom().await;
+        let allocatable = self.shared.config.allocatable().memory_bytes.unsigned_abs();
+        // Without a reservation, pods may use whatever their host has.
+        let is_bounded = allocatable > 0 && (self.has_reserved_memory || headroom.is_none());
+        let used: u64 = if is_bounded { self.memory_usage().await.values().sum() } else { 0 };
+        let now = self.shared.clock.monotonic();
+        let shortages = self.monitor.observe(&headroom.unwrap_or_default(), used.saturating_sub(allocatable), now);
+        let pressure = self.monitor.pressure(now);
+        self.shared.pressure.send_if_modified(|known| std::mem::replace(known, pressure) != pressure);
+        shortages
+    }
+
+    async fn memory_usage(&self) -> BTreeMap<Uid, u64> {
+        let mut usage = BTreeMap::new();
+        for runtime in self.shared.runtimes.values() {
+            for reading in runtime.usage().await {
+                usage.insert(reading.pod, reading.containers.iter().filter_map(|c| c.memory_bytes).sum());
+            }
+        }
+        usage
+    }
+
+    /// Returns the pods that have a sandbox, with their runtimes.
+    fn pods(&self) -> Vec<(PodView, &dyn Runtime)> {
+        let views =
+            self.shared.registry.all().into_iter().filter_map(|(inbox, _)| self.shared.registry.view(inbox.uid()));
+        views.filter_map(|view| self.shared.runtimes.get(view.handler?).map(|runtime| (view, &**runtime))).collect()
+    }
+
+    /// Removes unused images and the logs of ended pods, and evicts a pod if that is not enough.
+    async fn relieve_disk(&mut self, signal: Signal) -> bool {
+        let started = self.shared.clock.monotonic();
+        if started < self.disk_due {
+            return false;
+        }
+        for store in self.shared.runtimes.values().filter_map(|runtime| runtime.images()) {
+            super::image_collection::collect(&*store).await;
+        }
+        // Other pods keep their exit records until their status is written.
+        let has_ended = |view: &PodView| view.pod.is_terminal() || is_evicted(view) && view.status.phase.is_terminal();
+        if self.shortage_of(signal).await.is_some() {
+            for (view, runtime) in self.pods().into_iter().filter(|(view, _)| has_ended(view)) {
+                if let Err(error) = runtime.remove_sandbox(&view.pod.metadata.uid).await {
+                    tracing::warn!(pod = %view.pod.metadata.name, %error, "cannot remove the files of an ended pod");
+                }
+            }
+        }
+        let Some(shortage) = self.shortage_of(signal).await else { return false };
+        let is_relieved = self.relieve(&shortage).await;
+        if !is_relieved {
+            self.disk_due = self.next_scan(started);
+        }
+        is_relieved
+    }
+
+    async fn shortage_of(&mut self, signal: Signal) -> Option<Shortage> {
+        self.measure().await.into_iter().find(|shortage| shortage.signal == signal)
+    }
+
+    /// Evicts the first pod of the ranking, and waits for its end. Returns false if there is none.
+    async fn relieve(&self, shortage: &Shortage) -> bool {
+        let memory = self.memory_usage().await;
+        let mut pods = self.pods();
+        pods.retain(|(view, _)| is_running(view));
+        let mut usage = Vec::new();
+        for (view, runtime) in &pods {
+            let uid = &view.pod.metadata.uid;
+            let on_disk = async |part: fn(TreeSize) -> u64| Some(part(runtime.disk_usage(uid).await?.total()));
+            let used = match shortage.signal {
+                Signal::Disk => on_disk(|size| size.bytes).await,
+                Signal::Inodes => on_disk(|size| size.inodes).await,
+                Signal::Pids => runtime.task_count(uid).await,
+                _ => memory.get(uid).copied(),
+            };
+            usage.extend(used.map(|used| (&*view.pod, used)));
+        }
+        let Some((victim, message)) = choose_victim(shortage, &usage) else { return false };
+        let uid = &victim.metadata.uid;
+        self.evict(uid, message);
+        if let Some((_, runtime)) = pods.iter().find(|(view, _)| view.pod.metadata.uid == *uid) {
+            self.wait_for_release(*runtime, uid).await;
+        }
+        true
+    }
+
+    /// Waits until a pod has freed its resources. Before that, a measurement would evict the next one.
+    async fn wait_for_release(&self, runtime: &dyn Runtime, pod: &Uid) {
+        let deadline = self.shared.clock.monotonic() + CLEANUP_TIMEOUT;
+        while self.shared.clock.monotonic() < deadline {
+            self.shared.clock.sleep(CLEANUP_INTERVAL).await;
+            let sandboxes = runtime.sandboxes().await;
+            if sandboxes.is_ok_and(|all| all.iter().all(|sandbox| sandbox.released || sandbox.spec.uid != *pod)) {
+                return;
+            }
+        }
+    }
+
+    async fn enforce_limits(&self) {
+        for (view, runtime) in self.pods().into_iter().filter(|(view, _)| is_running(view)) {
+            let uid = &view.pod.metadata.uid;
+            if has_storage_limit(&view.pod)
+                && let Some(message) = runtime.disk_usage(uid).await.and_then(|usage| exceeded_limit(&view.pod, &usage))
+            {
+                self.evict(uid, message);
+            }
+        }
+        for runtime in self.shared.runtimes.values() {
+            for full in runtime.full_volumes().await {
+                if let Some(view) = self.shared.registry.view(&full.pod).filter(is_running) {
+                    self.evict(&full.pod, volume_message(&view.pod, &full.volume));
+                }
+            }
+        }
+    }
+
+    fn evict(&self, pod: &Uid, message: String) {
+        if let (Some(view), Some(inbox)) = (self.shared.registry.view(pod), self.shared.registry.inbox(pod)) {
+            let meta = &view.pod.metadata;
+            tracing::warn!(namespace = %meta.namespace, pod = %meta.name, "evicting a pod: {}", message.trim_end());
+            inbox.push(Observation::Evicted { message: message.into() });
+        }
+    }
+}
+
+fn is_evicted(view: &PodView) -> bool {
+    view.status.reason == "Evicted"
+}
+
+fn is_running(view: &PodView) -> bool {
+    !view.status.phase.is_terminal() && !is_evicted(view)
 }

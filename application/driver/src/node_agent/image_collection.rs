@@ -12,13 +12,18 @@ const COLLECTION_INTERVAL: Duration = Duration::from_secs(300);
 pub(super) async fn run(shared: Arc<Shared>, store: Arc<dyn ImageStore>) {
     loop {
         shared.clock.sleep(COLLECTION_INTERVAL).await;
-        match store.collect_garbage().await {
-            Ok(removed) => {
-                for image in removed {
-                    tracing::info!(image = %image.name, "removed an unused image because the disk is nearly full");
-                }
+        collect(&*store).await;
+    }
+}
+
+/// Removes unused images if the disk is nearly full.
+pub(super) async fn collect(store: &dyn ImageStore) {
+    match store.collect_garbage().await {
+        Ok(removed) => {
+            for image in removed {
+                tracing::info!(image = %image.name, "removed an unused image because the disk is nearly full");
             }
-            Err(error) => tracing::warn!(%error, "cannot collect unused images"),
         }
+        Err(error) => tracing::warn!(%error, "cannot collect unused images"),
     }
 }

@@ -58,6 +58,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::Client;
+use steersman_application::eviction::EvictionSettings;
 pub use steersman_application::pod::config::expand;
 use steersman_application::pod::{Observation, grace};
 use steersman_domain::Uid;
@@ -119,10 +120,11 @@ impl std::fmt::Debug for AgentPorts {
     }
 }
 
-/// The agent of one node. One process can hold hundreds: each has five tasks, plus one per pod.
+/// The agent of one node. One process can hold hundreds: each has six tasks, plus one per pod.
 pub struct Agent {
     shared: Arc<Shared>,
     panic_monitor: Arc<PanicMonitor>,
+    eviction: EvictionSettings,
 }
 
 impl std::fmt::Debug for Agent {
@@ -160,11 +162,18 @@ impl Agent {
             sources: Arc::new(SourceWatches::new(client.clone(), clock.clone(), spawner.clone())),
             registry: Arc::new(Registry::default()),
             fence: LeaseFence::new(clock.clone()),
+            pressure: watch::Sender::default(),
             client,
             clock,
             spawner,
         };
-        Agent { panic_monitor, shared: Arc::new(shared) }
+        Agent { panic_monitor, shared: Arc::new(shared), eviction: EvictionSettings::default() }
+    }
+
+    /// Sets when the agent evicts pods. [`AgentConfig::reserved`] must include their reservation.
+    #[must_use]
+    pub fn with_eviction(self, eviction: EvictionSettings) -> Self {
+        Agent { eviction, ..self }
     }
 
     /// Returns access to the logs of the agent's pods; valid while it runs.
@@ -192,12 +201,15 @@ impl Agent {
             |store| shared.spawner.spawn("agent-images", Box::pin(image_collection::run(shared.clone(), store)));
         let _collections: Vec<_> =
             shared.runtimes.values().filter_map(|runtime| runtime.images()).map(collect).collect();
+        let evictions =
+            shared.spawner.spawn("agent-evictions", Box::pin(evictions::run(shared.clone(), self.eviction.clone())));
         let request = tokio::select! {
             biased;
             request = stop_requested(&mut stop) => request,
             () = self.panic_monitor.panicked() => return Ended::Panicked,
             never = pods::run(Arc::clone(shared)) => match never {},
         };
+        drop(evictions);
         if request != Stop::LeavePods {
             tokio::select! {
                 biased;

@@ -2,7 +2,6 @@
 //! Labels, taints and `unschedulable` set by operators are preserved.
 
 use super::config::{AgentConfig, resource_list};
-use super::evictions;
 use super::lease_fence::Renewal;
 use super::shared::Shared;
 use super::usage::Sampler;
@@ -26,7 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) fn desired_node(
     config: &AgentConfig,
     handlers: &[&'static str],
-    runtime_conditions: &[Condition],
+    conditions: &[Condition],
     directories: Option<&Path>,
     existing: Option<&Node>,
     now: Time,
@@ -52,14 +51,14 @@ pub(super) fn desired_node(
         Some(root) => drop(node.metadata.annotations.insert(VOLUMES_DIRECTORY, root.into())),
         None => drop(node.metadata.annotations.remove(VOLUMES_DIRECTORY)),
     }
-    node.status = desired_status(config, handlers, runtime_conditions, &node.status, now);
+    node.status = desired_status(config, handlers, conditions, &node.status, now);
     node
 }
 
 fn desired_status(
     config: &AgentConfig,
     handlers: &[&'static str],
-    runtime_conditions: &[Condition],
+    conditions: &[Condition],
     existing: &NodeStatus,
     now: Time,
 ) -> NodeStatus {
@@ -71,19 +70,8 @@ fn desired_status(
     status.daemon_endpoints.kubelet_endpoint.port = config.traffic_port.into();
     status.runtime_handlers =
         handlers.iter().map(|&h| NodeRuntimeHandler { name: h.into(), ..NodeRuntimeHandler::default() }).collect();
-    let pressure = [
-        Condition::new(
-            "MemoryPressure",
-            false,
-            "KubeletHasSufficientMemory",
-            "the node has sufficient memory available",
-            now,
-        ),
-        Condition::new("DiskPressure", false, "KubeletHasNoDiskPressure", "the node has no disk pressure", now),
-        Condition::new("PIDPressure", false, "KubeletHasSufficientPID", "the node has sufficient PID available", now),
-    ];
     let ready = Condition::new("Ready", true, "KubeletReady", "the agent is posting ready status", now);
-    for mut condition in pressure.into_iter().chain(runtime_conditions.iter().cloned()).chain([ready]) {
+    for mut condition in conditions.iter().cloned().chain([ready]) {
         condition.last_transition_time = condition.last_transition_time.or(Some(now));
         let kind = condition.kind.clone();
         set_condition(&mut status.conditions, condition);
@@ -155,7 +143,7 @@ struct NodeTaskState {
     lease: Option<Arc<Lease>>,
     /// Time of the last status write, by the monotonic clock.
     status_at: Option<Duration>,
-    /// Revision of the node and conditions of the runtimes at the last check that found nothing to
+    /// Revision of the node and its conditions at the last check that found nothing to
     /// write.
     unchanged: Option<(Revision, Vec<Condition>)>,
     sampler: Sampler,
@@ -164,6 +152,7 @@ struct NodeTaskState {
 /// Registers the node, then renews its lease and status. Never returns.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut state = NodeTaskState::default();
+    let mut pressure = shared.pressure.subscribe();
     loop {
         let limit = lease_duration(state.lease.as_deref()) / RENEWALS_PER_LEASE;
         let result = {
@@ -195,7 +184,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 RETRY_INTERVAL.min(shared.config.lease_interval)
             }
         };
-        shared.clock.sleep(wait).await;
+        // The taint must be in place before the replacement of an evicted pod is scheduled.
+        tokio::select! {
+            biased;
+            _ = pressure.changed() => {}
+            () = shared.clock.sleep(wait) => {}
+        }
     }
 }
 
@@ -207,7 +201,6 @@ async fn heartbeat(shared: &Shared, state: &mut NodeTaskState) -> Result<(), Api
     let duration = lease_duration(Some(&lease));
     state.lease = Some(lease);
     shared.fence.record_renewal(Renewal { sent_at, duration }, &shared.registry, &shared.runtimes).await;
-    evictions::evict_over_limit(shared).await;
     Ok(())
 }
 
@@ -228,7 +221,8 @@ async fn sync_node(shared: &Shared, state: &mut NodeTaskState) -> Result<Arc<Nod
         Err(error) => return Err(error),
     };
     let (existing, revision) = existing.unzip();
-    let (mut conditions, mut handlers) = (Vec::new(), Vec::new());
+    let mut conditions = Vec::from(shared.pressure.borrow().conditions());
+    let mut handlers = Vec::new();
     for (handler, runtime) in &shared.runtimes {
         conditions.extend(runtime.conditions().await);
         handlers.extend(runtime.is_available().await.then_some(*handler));

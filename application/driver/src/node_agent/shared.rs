@@ -13,8 +13,10 @@ use crate::spawner::Spawner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_application::client::Client;
+use steersman_application::eviction::Pressure;
 use steersman_domain::Pod;
 use steersman_domain::ports::{Clock, Entropy, MetricsSource, Runtime};
+use tokio::sync::watch;
 
 /// Runtimes by handler.
 pub(super) type Runtimes = BTreeMap<&'static str, Arc<dyn Runtime>>;
@@ -33,6 +35,7 @@ pub(super) struct Shared {
     pub(super) sources: Arc<SourceWatches>,
     pub(super) registry: Arc<Registry>,
     pub(super) fence: LeaseFence,
+    pub(super) pressure: watch::Sender<Pressure>,
 }
 
 impl Shared {

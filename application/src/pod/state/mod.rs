@@ -97,7 +97,7 @@ pub struct Termination {
 pub struct PodRuntimeState {
     /// Reason and message if the pod was not admitted. It fails without running.
     pub rejected: Option<(Str, Str)>,
-    /// Message if the pod exceeds a limit. It fails, and its object and logs stay.
+    /// Message if the pod is evicted. It fails, and its object and logs stay.
     pub evicted: Option<Str>,
     /// When the agent accepted the pod.
     pub(super) started_at: Option<Time>,

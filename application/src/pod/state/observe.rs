@@ -5,6 +5,7 @@ use super::{PodRuntimeState, SandboxState, Termination, VolumesState};
 use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Running};
 use crate::pod::deadlines::Deadline;
 use crate::pod::exits::{INTERRUPTED, container_id, terminated, unknown_exit};
+use crate::pod::next::EVICTION_GRACE_PERIOD;
 use crate::pod::observation::{Block, Observation, StartFailure};
 use crate::pod::roles::find_container;
 use crate::pod::step::{Progress, Step, TerminationCause};
@@ -132,7 +133,11 @@ impl PodRuntimeState {
                     end.report = Progress::Done;
                 }
             }
-            Observation::Evicted { message } => self.evicted = self.evicted.take().or(Some(message)),
+            Observation::Evicted { message } => {
+                self.evicted.get_or_insert(message);
+                // It may already terminate, with a long grace period.
+                self.shorten(now.after(EVICTION_GRACE_PERIOD), now);
+            }
             Observation::Gone => self.begin_termination(TerminationCause::Gone, now),
             Observation::StopRequested { grace } => self.stop_requested(now.after(grace), now),
         }
@@ -159,7 +164,7 @@ impl PodRuntimeState {
         self.deadlines.set(Deadline::ExitReports, at.after(EXIT_REPORT_TIMEOUT));
     }
 
-    fn begin_termination(&mut self, cause: TerminationCause, deadline: Time) {
+    pub(super) fn begin_termination(&mut self, cause: TerminationCause, deadline: Time) {
         let continued =
             self.termination.as_ref().filter(|end| end.cause != TerminationCause::DeadlineExceeded || self.any_alive());
         let drain = match continued {

@@ -6,7 +6,7 @@ use crate::pod::backoff;
 use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Running};
 use crate::pod::exits::{INTERRUPTED, STATUS_UNKNOWN, container_id, terminated, unknown_exit};
 use crate::pod::roles::{Role, all_containers, policy};
-use crate::pod::step::Progress;
+use crate::pod::step::{Progress, TerminationCause};
 use steersman_domain::ports::{ContainerRecord, SandboxRecord};
 use steersman_domain::{Container, ContainerStateTerminated, ContainerStatus, Pod, RestartPolicy, Time};
 
@@ -28,6 +28,12 @@ impl PodRuntimeState {
             state.sandbox = SandboxState::Ready { handler, ip: record.ip };
             if record.released {
                 state.release = Progress::Done;
+            }
+            // Only an eviction releases a sandbox before the final status is written.
+            if record.released && !pod.is_terminal() {
+                state.evicted =
+                    Some("The node evicted the pod, and restarted before it could report the cause. ".into());
+                state.begin_termination(TerminationCause::DeadlineExceeded, now);
             }
         }
         let ephemeral = pod.spec.ephemeral_containers();

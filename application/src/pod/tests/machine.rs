@@ -163,12 +163,26 @@ fn evicted_pod_fails_and_keeps_its_object() {
     machine.sandbox_ready();
     machine.started("a", 0);
     assert_eq!(machine.observe(Observation::Evicted { message: "too much".into() })[0], "begin DeadlineExceeded 1");
-    machine.exited("a", 0, 143);
+    let steps = machine.exited("a", 0, 143);
+    assert!(steps.iter().any(|step| step.starts_with("release")), "it waits for no write: {steps:?}");
     let status = machine.status();
     assert_eq!(
         (status.phase, status.reason.as_str(), status.message.as_str()),
         (PodPhase::Failed, "Evicted", "too much")
     );
+}
+
+#[test]
+fn eviction_that_was_not_reported_survives_a_restart() {
+    let pod = Machine::new(ONE).pod;
+    let ip = std::net::Ipv4Addr::LOCALHOST;
+    let record =
+        steersman_domain::ports::SandboxRecord { spec: Default::default(), ip, released: true, containers: vec![] };
+    let now = Time::from_secs(1);
+    let state = PodRuntimeState::restore(&pod, Some(("process", &record)), now);
+    assert_eq!(next(&pod, &state, now), Step::Wait { until: None });
+    let status = status(&pod, &pod.status, &state, &[], now);
+    assert_eq!((status.phase, status.reason.as_str()), (PodPhase::Failed, "Evicted"));
 }
 
 const PROBED: &str = r#"{"terminationGracePeriodSeconds": 30, "containers":[{"name":"a","ports":[{"containerPort":80}],

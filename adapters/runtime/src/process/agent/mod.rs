@@ -37,10 +37,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use steersman_domain::Uid;
 use steersman_domain::container_network::is_container_address;
-use steersman_domain::ports::{FullVolume, RuntimeError, RuntimeEvent};
+use steersman_domain::ports::{RuntimeError, RuntimeEvent};
 use template::Template;
 use tokio::sync::{OnceCell, mpsc};
-use tokio::task::JoinHandle;
 
 /// The process runtime: runs pods as operating-system processes. Clones are cheap and share the
 /// same runtime. Dropping it leaves the pods running.
@@ -69,8 +68,6 @@ struct Inner {
     template: tokio::sync::Mutex<Option<Template>>,
     /// `Ok` if binds can be rewritten or, with images, if containers can run. Probed once.
     probed: OnceCell<Result<(), String>>,
-    /// The running check of volume sizes, which reads directories of any size.
-    volume_check: Mutex<Option<JoinHandle<Vec<FullVolume>>>>,
     /// True if the missing enforcement of limits was logged: once per node, not per container.
     warned: AtomicBool,
 }
@@ -114,7 +111,6 @@ impl ProcessRuntime {
             images,
             template: tokio::sync::Mutex::default(),
             probed: OnceCell::new(),
-            volume_check: Mutex::default(),
             warned: AtomicBool::new(false),
             pods_dir,
             config,

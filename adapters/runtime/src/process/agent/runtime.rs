@@ -1,18 +1,18 @@
 //! The implementation of the runtime port.
 
-use super::pod::{Pod, unexpected};
+use super::pod::unexpected;
 use super::{ProcessRuntime, image_launch, launch, logs, network, streams, volumes};
-use crate::process::usage;
 use crate::process::wire::{Reply, Request, millis};
+use crate::process::{cgroup, disk_usage, headroom, usage};
 use async_trait::async_trait;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use steersman_domain::ports::{
-    ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, FullVolume, HealthAction, HealthCheck, HealthMonitor,
-    ImageStore, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream, Runtime, RuntimeError,
-    RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, StreamTarget,
-    Unhealthy, VolumeContent, VolumeOptions,
+    ContainerRecord, ContainerSpec, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
+    HealthMonitor, ImageStore, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream, Runtime,
+    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions, StreamRequest,
+    StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::sync::mpsc;
@@ -143,19 +143,20 @@ impl Runtime for ProcessRuntime {
         }
     }
 
-    async fn full_volumes(&self) -> Vec<FullVolume> {
-        let finished = {
-            let mut running = self.inner.volume_check.lock();
-            if running.as_ref().is_some_and(|task| !task.is_finished()) {
-                return Vec::new();
-            }
-            let pods: Vec<_> = self.inner.pods.lock().values().cloned().collect();
-            running.replace(tokio::task::spawn_blocking(move || full_volumes(&pods)))
-        };
-        match finished {
-            Some(task) => task.await.unwrap_or_default(),
-            None => Vec::new(),
-        }
+    async fn headroom(&self) -> Option<Headroom> {
+        let inner = self.inner.clone();
+        tokio::task::spawn_blocking(move || headroom::measure(&inner.pods_dir)).await.ok()
+    }
+
+    async fn disk_usage(&self, pod: &Uid) -> Option<DiskUsage> {
+        let pod = self.inner.pod(pod).ok()?;
+        let helper = self.inner.images.as_ref().map(|images| images.helper().clone());
+        tokio::task::spawn_blocking(move || disk_usage::of_pod(&pod.dir, helper.as_ref())).await.ok()
+    }
+
+    async fn task_count(&self, pod: &Uid) -> Option<u64> {
+        let groups = cgroup::pod_groups(&self.inner.pod(pod).ok()?.sandbox.cgroups, pod.as_str());
+        groups.iter().find_map(|(dir, _)| std::fs::read_to_string(dir.join("pids.current")).ok()?.trim().parse().ok())
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {
@@ -238,15 +239,6 @@ impl Runtime for ProcessRuntime {
         self.inner.subscribers.lock().push(sender);
         Box::new(Subscription { receiver })
     }
-}
-
-fn full_volumes(pods: &[Arc<Pod>]) -> Vec<FullVolume> {
-    let of_pod = |pod: &Arc<Pod>| {
-        let uid = pod.uid().clone();
-        let full = volumes::over_limit(&pod.dir).into_iter();
-        full.map(move |(volume, used_bytes)| FullVolume { pod: uid.clone(), volume: volume.into(), used_bytes })
-    };
-    pods.iter().flat_map(of_pod).collect()
 }
 
 /// Receives all events since its creation.

@@ -10,7 +10,7 @@ use crate::process::{fs_group, layout};
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
 use steersman_domain::ports::{RuntimeError, VolumeContent, VolumeOptions};
 
@@ -93,35 +93,6 @@ pub(super) fn find(pod: &Path, name: &str) -> Result<(PathBuf, VolumeFile)> {
         VolumeFile::Host { path } => path.clone(),
     };
     Ok((path, file))
-}
-
-/// Returns the volumes of a pod that exceed their size limit, with their size.
-pub(super) fn over_limit(pod: &Path) -> Vec<(String, u64)> {
-    let limited = |entry: fs::DirEntry| match record::read_json(&entry.path().join(layout::VOLUME)) {
-        Ok(Some(VolumeFile::Managed { limit_bytes, .. })) if limit_bytes > 0 => {
-            let used = disk_usage(&entry.path().join(layout::VOLUME_DATA));
-            (used > limit_bytes).then_some((entry.file_name().into_string().ok()?, used))
-        }
-        _ => None,
-    };
-    fs::read_dir(pod.join(layout::VOLUMES)).into_iter().flatten().flatten().filter_map(limited).collect()
-}
-
-/// Returns the disk usage of a directory tree in bytes. Symbolic links are not followed.
-fn disk_usage(dir: &Path) -> u64 {
-    let (mut used, mut next) = (0_u64, vec![dir.to_owned()]);
-    while let Some(path) = next.pop() {
-        // Entries that were deleted in the meantime use no space.
-        for entry in fs::read_dir(path).into_iter().flatten().flatten() {
-            let Ok(meta) = entry.metadata() else { continue };
-            // The kernel counts blocks of 512 bytes, independent of the file system.
-            used = used.saturating_add(meta.blocks().saturating_mul(512));
-            if meta.is_dir() {
-                next.push(entry.path());
-            }
-        }
-    }
-    used
 }
 
 fn make_dir(path: &Path, mode: u32) -> Result<()> {
@@ -355,24 +326,6 @@ mod tests {
         assert_eq!(fs::read_to_string(data.join("a")).unwrap(), "3");
         assert!(fs::symlink_metadata(data.join("sub")).is_err(), "the link to a deleted file is removed");
         assert!(!data.join(held).exists(), "the old files are gone");
-    }
-
-    #[test]
-    fn volumes_over_their_limit_are_found() {
-        let pod = tempfile::tempdir().unwrap();
-        for (name, limit_bytes) in [("full", 10_000), ("roomy", 1 << 20), ("endless", 0)] {
-            let dir = pod.path().join(layout::VOLUMES).join(name);
-            fs::create_dir_all(dir.join("data/deep")).unwrap();
-            fs::write(dir.join("data/deep/file"), vec![1; 50_000]).unwrap();
-            record::write_json(
-                &dir.join(layout::VOLUME),
-                &VolumeFile::Managed { files: false, limit_bytes, pending_memory: None },
-                false,
-            )
-            .unwrap();
-        }
-        let found = over_limit(pod.path());
-        assert!(matches!(&found[..], [(name, used)] if name == "full" && *used >= 50_000), "{found:?}");
     }
 
     #[test]

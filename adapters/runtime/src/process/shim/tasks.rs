@@ -2,12 +2,13 @@
 
 use super::isolation::probe_mounts;
 use crate::image::unpack::unpack;
-use crate::process::fs_group;
 use crate::process::helper::{HelperError, HelperTask};
 use crate::process::id_map::{IdMap, is_in_user_namespace};
+use crate::process::{disk_usage, fs_group};
 use crate::tree_removal::remove_tree;
 use std::ffi::OsStr;
 use std::io;
+use steersman_domain::ports::TreeSize;
 
 /// Performs a task in JSON, and prints its result in JSON.
 pub(super) fn run(task: &OsStr) -> io::Result<()> {
@@ -16,9 +17,10 @@ pub(super) fn run(task: &OsStr) -> io::Result<()> {
     io::Write::flush(&mut io::stdout())
 }
 
-fn perform(task: HelperTask) -> Result<(), HelperError> {
+fn perform(task: HelperTask) -> Result<Option<TreeSize>, HelperError> {
     IdMap::detect().enter()?;
-    match task {
+    let done = match task {
+        HelperTask::Measure(path) => return Ok(Some(disk_usage::of_tree(&path, None).0)),
         HelperTask::Unpack { into, diff_id } => {
             let attribute = if is_in_user_namespace() { "user.overlay.opaque" } else { "trusted.overlay.opaque" };
             unpack(io::stdin().lock(), &into, &diff_id, attribute).map_err(|error| match error.kind() {
@@ -34,5 +36,6 @@ fn perform(task: HelperTask) -> Result<(), HelperError> {
         HelperTask::SetGroup { path, group, is_writable } => Ok(fs_group::apply(&path, group, is_writable)?),
         HelperTask::SetUser { path, user } => Ok(std::os::unix::fs::lchown(path, Some(user), None)?),
         HelperTask::Probe(directory) => Ok(probe_mounts(&directory)?),
-    }
+    };
+    done.map(|()| None)
 }

@@ -15,9 +15,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{
-    ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, FullVolume, HealthCheck, HealthMonitor, LogQuery,
-    LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream, Runtime, RuntimeError, RuntimeEvent,
-    RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, Unhealthy, VolumeContent, VolumeOptions,
+    ContainerRecord, ContainerSpec, DiskUsage, ExecOutput, ExitRecord, FullVolume, Headroom, HealthCheck,
+    HealthMonitor, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream, Runtime,
+    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, Unhealthy,
+    VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::net::UnixListener;
@@ -300,6 +301,18 @@ impl Runtime for MailboxRuntime {
 
     async fn full_volumes(&self) -> Vec<FullVolume> {
         self.0.inner.full_volumes().await
+    }
+
+    async fn headroom(&self) -> Option<Headroom> {
+        self.0.inner.headroom().await
+    }
+
+    async fn disk_usage(&self, pod: &Uid) -> Option<DiskUsage> {
+        self.0.inner.disk_usage(pod).await
+    }
+
+    async fn task_count(&self, pod: &Uid) -> Option<u64> {
+        self.0.inner.task_count(pod).await
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {

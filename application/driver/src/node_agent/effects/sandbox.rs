@@ -11,7 +11,7 @@ use steersman_application::pod::config::{
 };
 use steersman_application::pod::{Block, Observation};
 use steersman_domain::ports::{OWN_PREFIX, Runtime, RuntimeError, SandboxOptions, SandboxSpec};
-use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Pod, RuntimeClass, Service, Str};
+use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Pod, PodPhase, RuntimeClass, Service, Str};
 
 /// Creates the sandbox in the runtime of the pod's class. `lost` is the runtime that has lost the
 /// last one.
@@ -59,6 +59,12 @@ fn check_system(context: &Context) -> Result<(), NoSandbox> {
 /// Returns the runtime of the pod's class.
 async fn find_runtime(context: &Context) -> Result<&Arc<dyn Runtime>, Block> {
     let (shared, pod) = (&context.shared, &context.pod);
+    // A kubelet fails such a pod. Its controller would then replace it at once, again and again.
+    let obstacle = shared.pressure.borrow().obstacle(pod).filter(|_| pod.status.phase == PodPhase::Pending);
+    if let Some(condition) = obstacle {
+        let message = format!("node {} has {condition}: the pod starts when that ends", shared.config.node_name);
+        return Err(context.block("ContainerCreating", message, DEPENDENCY_RETRY_INTERVAL));
+    }
     let class = &pod.spec.runtime_class_name;
     let handler = if class.is_empty() {
         shared.config.default_runtime.clone()

@@ -1,6 +1,7 @@
 //! `steer agent`: a node that joins a cluster.
 
 use crate::out;
+use crate::server::eviction_flags::EvictionFlags;
 use crate::server::image_flags::ImageFlags;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, PROGRAM, metrics, seconds};
 use crate::server::stop::PodShutdown;
@@ -11,7 +12,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman::http::JoinToken;
-use steersman::{ImageSettings, JoinedNode, NodeOptions, NodeSettings};
+use steersman::{EvictionSettings, ImageSettings, JoinedNode, NodeOptions, NodeSettings};
 
 /// The arguments of `agent`.
 #[derive(Args)]
@@ -60,6 +61,8 @@ pub(crate) struct Agent {
     node_runtimes: Vec<String>,
     #[command(flatten)]
     images: ImageFlags,
+    #[command(flatten)]
+    eviction: EvictionFlags,
 }
 
 impl std::fmt::Debug for Agent {
@@ -95,6 +98,7 @@ pub(crate) struct AgentOptions {
     pub(crate) max_pods: u16,
     pub(crate) runtimes: Vec<String>,
     pub(crate) images: ImageSettings,
+    pub(crate) eviction: EvictionSettings,
     /// Fate of the pods when the agent stops.
     pub(crate) pods: PodShutdown,
 }
@@ -155,6 +159,7 @@ impl Agent {
             max_pods,
             runtimes: self.node_runtimes,
             images: self.images.settings()?,
+            eviction: self.eviction.settings(),
             pods,
         })
     }
@@ -183,6 +188,7 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
     let mut settings = NodeSettings::default();
     settings.max_pods = Some(options.max_pods);
     (settings.runtimes, settings.images) = (Some(options.runtimes), options.images);
+    settings.eviction = options.eviction;
     settings.program_name = Some(PROGRAM.to_owned());
     stop::block_on(async move |mut stop| {
         let joined = tokio::select! {

@@ -8,6 +8,7 @@ mod state;
 
 use crate::client::{Api, ClientFlags};
 use crate::commands::apply;
+use crate::server::eviction_flags::{self, EvictionFlags};
 use crate::server::image_flags::{self, ImageFlags};
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, Serve, ServeOptions, metrics};
 use crate::server::stop::PodShutdown;
@@ -19,7 +20,7 @@ use follow::{FollowOptions, Source};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
-use steersman::{Cluster, ImageSettings, Leftovers, Provisioner, RecoveryRules};
+use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
 
 /// The arguments of `up`.
 #[derive(Debug, Args)]
@@ -75,6 +76,8 @@ pub(crate) struct Up {
     #[command(flatten)]
     images: ImageFlags,
     #[command(flatten)]
+    eviction: EvictionFlags,
+    #[command(flatten)]
     serve: Serve,
 }
 
@@ -90,6 +93,7 @@ pub(crate) struct UpOptions {
     /// Runtimes of the nodes, out of `container`, `process` and `task`.
     pub(crate) runtimes: Vec<String>,
     pub(crate) images: ImageSettings,
+    pub(crate) eviction: EvictionSettings,
     /// One of [`METRICS_SOURCES`].
     pub(crate) metrics_source: String,
     /// Number of simulated nodes, 0 to 10,000.
@@ -144,6 +148,7 @@ impl Up {
             node_restarts,
             runtimes,
             images,
+            eviction: self.eviction.settings(),
             metrics_source,
             simulated_nodes,
             max_pods,
@@ -182,12 +187,14 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
     let flags = ["--metrics-source", source, "--max-pods", &max_pods, "--node-runtimes", &runtimes.join(",")]
         .map(OsString::from);
     let flags = flags.into_iter().chain(image_flags::to_flags(&options.images));
+    let flags = flags.chain(eviction_flags::to_flags(&options.eviction));
     let agent = [program.into(), "agent".into()].into_iter().chain(flags).collect::<Vec<OsString>>();
     stop::block_on(async move |mut stop| {
         let (in_process, provisioned) = options.nodes;
         let builder = builder
             .max_pods(options.max_pods)
             .images(options.images.clone())
+            .eviction(options.eviction.clone())
             .nodes(in_process)
             .provisioned_nodes(provisioned, Provisioner::Processes(agent));
         let builder = builder.simulated_nodes(options.simulated_nodes);
