@@ -2,6 +2,7 @@
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
+use super::Statistics;
 use crate::{Str, Uid};
 
 /// Resource usage of a container.
@@ -48,5 +49,10 @@ pub trait MetricsSource: Send + Sync + 'static {
     /// measured.
     async fn machine(&self) -> Option<MachineReading> {
         None
+    }
+
+    /// Returns further counters of a running container. The default implementation measures none.
+    async fn statistics(&self, _pod: &Uid, _container: &str) -> Statistics {
+        Statistics::new()
     }
 }

@@ -21,6 +21,7 @@ mod repository;
 mod runtime;
 mod scheduler;
 mod spawner;
+mod statistics;
 mod store;
 mod streams;
 
@@ -55,6 +56,7 @@ pub use repository::*;
 pub use runtime::*;
 pub use scheduler::*;
 pub use spawner::*;
+pub use statistics::*;
 pub use store::*;
 pub use streams::*;
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use steersman_domain::Str;
 use steersman_domain::ports::NodeProvisioner;
 use steersman_http::auth::pki::Authority;
-use steersman_http::tunnel::TunnelKeys;
+use steersman_http::tunnel::{Reviewer, TunnelKeys};
 use steersman_runtime::AddressRange;
 
 /// Returns the names of the nodes of this process, and of the provisioned ones.
@@ -85,16 +85,17 @@ async fn start_provisioned(
 async fn start_data_path(
     authority: &Arc<Authority>,
     core: &Core,
-    names: &[Str],
+    cluster: &Cluster,
     address: IpAddr,
     port: u16,
     remote_range: AddressRange,
     certificates: &mut Certificates,
 ) -> Result<DataPath, StartError> {
+    let names = &cluster.names;
     let nodes: Vec<&str> = names.iter().map(Str::as_str).collect();
     let identity = authority.node(&nodes)?;
     let keys = Arc::new(TunnelKeys::new(authority.certificate(), &identity)?);
-    let (renewed, issuer, owned_names) = (keys.clone(), authority.clone(), names.to_vec());
+    let (renewed, issuer, owned_names) = (keys.clone(), authority.clone(), names.clone());
     certificates.add("node", &identity.certificate, move || {
         let nodes: Vec<&str> = owned_names.iter().map(Str::as_str).collect();
         let identity = issuer.node(&nodes).map_err(|error| error.to_string())?;
@@ -102,9 +103,11 @@ async fn start_data_path(
         Ok(identity.certificate)
     });
     let options = PathOptions {
-        nodes: names.to_vec(),
+        nodes: names.clone(),
         address,
         port,
+        agents: core.logs.clone(),
+        reviewer: Reviewer::Local(cluster.service.clone()),
         remote_range,
         keys,
         fingerprint: authority.fingerprint(),
@@ -127,7 +130,7 @@ pub(super) async fn start_nodes(
     if let (Some(data_dir), Some(authority), [_, ..]) = (&cluster.data_dir, &cluster.authority, &names[..]) {
         let remote_range = data_dir.addresses.remote_range();
         let path =
-            start_data_path(authority, core, &names, host, options.tunnel_port, remote_range, certificates).await?;
+            start_data_path(authority, core, cluster, host, options.tunnel_port, remote_range, certificates).await?;
         core.meters.add_of_node(&names[0], path.proxy().clone());
         cluster.data_path = Some(path);
     }
@@ -142,7 +145,7 @@ pub(super) async fn start_nodes(
         functions: Some(cluster.functions.clone()),
         mailboxes: Mailboxes { board: cluster.functions.board.clone(), remote: None, open: None },
         meters: core.meters.clone(),
-        proxy: cluster.data_path.as_ref().map(|path| (path.proxy().clone(), path.port())),
+        proxy: cluster.data_path.as_ref().map(|path| (path.proxy().clone(), path.ports())),
         default_runtime: core.config.default_runtime.clone(),
         usage_window: options.autoscaling.window,
         metrics: options.metrics.clone(),

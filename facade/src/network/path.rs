@@ -1,5 +1,5 @@
 //! The data path of one process: its proxy with separate threads, the loop that updates it, the
-//! lock on the virtual addresses, and the tunnel endpoint for other nodes.
+//! lock on the virtual addresses, and the ports of its nodes for tunnels and monitoring.
 
 use super::naming::{DnsNames, StandInAddresses};
 use super::peers::{Peers, accept_tunnel};
@@ -7,6 +7,7 @@ use super::proxy_lock::ProxyLock;
 use super::threads::ProxyThreads;
 use super::{LocalNodeNames, Network};
 use crate::live::spawn;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -14,7 +15,8 @@ use std::sync::Arc;
 use steersman_application::client::Client;
 use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{CLUSTER_DOMAIN, Str};
-use steersman_http::tunnel::{TunnelKeys, serve_tunnel};
+use steersman_driver::api::logs::LogRegistry;
+use steersman_http::tunnel::{Monitoring, Reviewer, TunnelKeys, serve_node};
 use steersman_runtime::AddressRange;
 use steersman_runtime::dns::{DnsServer, Zone};
 use steersman_runtime::proxy::{Proxy, ProxyConfig};
@@ -52,8 +54,11 @@ pub(crate) struct PathOptions {
     pub(crate) nodes: Vec<Str>,
     /// IP address by which other nodes reach them.
     pub(crate) address: IpAddr,
-    /// Port for traffic from other nodes. 0 picks a free one.
+    /// Port for monitoring and for traffic from other nodes. 0 picks a free one for each node.
     pub(crate) port: u16,
+    /// The agents of the nodes, and the server that admits monitors to them.
+    pub(crate) agents: Arc<LogRegistry>,
+    pub(crate) reviewer: Reviewer,
     /// Range of local stand-in addresses for pods on other hosts, as first address and count.
     pub(crate) remote_range: AddressRange,
     pub(crate) keys: Arc<TunnelKeys>,
@@ -67,7 +72,7 @@ pub(crate) struct PathOptions {
 /// A running data path. Dropping it ends it at once.
 pub(crate) struct DataPath {
     proxy: Arc<Proxy>,
-    port: u16,
+    ports: BTreeMap<Str, u16>,
     loops: Vec<JoinHandle<()>>,
     _threads: ProxyThreads,
 }
@@ -79,21 +84,21 @@ impl DataPath {
     /// When the address is unavailable.
     pub(crate) async fn start(options: PathOptions) -> Result<Self, PathError> {
         let threads = ProxyThreads::start().map_err(PathError::Threads)?;
-        let address = SocketAddr::new(options.address, options.port);
-        let failed = |source| PathError::Listen { address, source };
-        let listener = std::net::TcpListener::bind(address).map_err(failed)?;
-        listener.set_nonblocking(true).map_err(failed)?;
-        let port = listener.local_addr().map_err(failed)?.port();
+        let listeners = listen(&options, &threads)?;
         let peers = Arc::new(Peers::new(options.keys.clone()));
-        let (proxy, reports, listener) = {
+        let (proxy, reports) = {
             let _context = threads.handle().enter();
             let (proxy, reports) = Proxy::standby(ProxyConfig::default(), peers.clone());
-            (Arc::new(proxy), reports, TcpListener::from_std(listener).map_err(failed)?)
+            (Arc::new(proxy), reports)
         };
-        let inbound = proxy.clone();
-        let tunnel = threads
-            .handle()
-            .spawn(serve_tunnel(listener, options.keys, move |call| accept_tunnel(inbound.clone(), call)));
+        let ports = options.nodes.iter().cloned().zip(listeners.iter().map(|(_, port)| *port).cycle()).collect();
+        let mut loops = Vec::new();
+        for (node, (listener, _)) in options.nodes.iter().zip(listeners) {
+            let inbound = proxy.clone();
+            let tunnel = move |call| accept_tunnel(inbound.clone(), call);
+            let pages = Arc::new(Monitoring::new(node, options.agents.clone(), options.reviewer.clone()));
+            loops.push(threads.handle().spawn(serve_node(listener, options.keys.clone(), tunnel, Some(pages))));
+        }
         let resolving = threads.handle().spawn(DnsServer::start(Zone::new(CLUSTER_DOMAIN), Path::new(RESOLV_CONF)));
         let server = resolving.await.map_err(io::Error::other).flatten().map_err(PathError::Names)?;
         let network = Network {
@@ -113,7 +118,8 @@ impl DataPath {
             // Held until this task is aborted.
             std::future::pending::<()>().await;
         });
-        Ok(DataPath { proxy, port, loops: vec![tunnel, locking, spawn(network.run())], _threads: threads })
+        loops.extend([locking, spawn(network.run())]);
+        Ok(DataPath { proxy, ports, loops, _threads: threads })
     }
 
     /// Returns the proxy.
@@ -121,9 +127,9 @@ impl DataPath {
         &self.proxy
     }
 
-    /// Returns the port for traffic from other nodes.
-    pub(crate) fn port(&self) -> u16 {
-        self.port
+    /// Returns the port of each node.
+    pub(crate) fn ports(&self) -> BTreeMap<Str, u16> {
+        self.ports.clone()
     }
 
     /// Closes all listeners and connections. Returns when they are closed.
@@ -133,6 +139,21 @@ impl DataPath {
         }
         self.proxy.shutdown().await;
     }
+}
+
+/// Returns a listener with its port for each node, since a monitor tells nodes apart by their ports.
+/// A fixed port is shared, because a firewall may admit no other.
+fn listen(options: &PathOptions, threads: &ProxyThreads) -> Result<Vec<(TcpListener, u16)>, PathError> {
+    let _context = threads.handle().enter();
+    let address = SocketAddr::new(options.address, options.port);
+    let bind = |_| {
+        let listener = std::net::TcpListener::bind(address)?;
+        listener.set_nonblocking(true)?;
+        let port = listener.local_addr()?.port();
+        Ok((TcpListener::from_std(listener)?, port))
+    };
+    let count = if options.port == 0 { options.nodes.len() } else { 1 };
+    (0..count).map(bind).collect::<io::Result<_>>().map_err(|source| PathError::Listen { address, source })
 }
 
 impl Drop for DataPath {

@@ -7,6 +7,7 @@ use crate::network::ProxyDrain;
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
 use crate::simulation::SimulatedNode;
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,9 @@ use steersman_driver::node_agent::{
 use steersman_runtime::AddressRange;
 use steersman_runtime::proxy::Proxy;
 use steersman_runtime::task::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
-use steersman_runtime::{Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessRuntime};
+use steersman_runtime::{
+    Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessMetrics, ProcessRuntime,
+};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -60,8 +63,8 @@ pub(crate) struct NodePorts {
     pub(crate) mailboxes: Mailboxes,
     /// Metrics of this process.
     pub(crate) meters: Meters,
-    /// The proxy of this process, and its port for traffic from other nodes.
-    pub(crate) proxy: Option<(Arc<Proxy>, u16)>,
+    /// The proxy of this process, and the port of each node for traffic from other nodes.
+    pub(crate) proxy: Option<(Arc<Proxy>, BTreeMap<Str, u16>)>,
     pub(crate) default_runtime: Str,
     /// Window over which usage is averaged.
     pub(crate) usage_window: Duration,
@@ -281,7 +284,7 @@ impl NodePorts {
         };
         agent.addresses = vec![node_address("InternalIP", share.address.clone()), hostname];
         agent.host_ips = vec![share.address];
-        agent.traffic_port = self.proxy.as_ref().map_or(0, |(_, port)| *port);
+        agent.traffic_port = self.proxy.as_ref().and_then(|(_, ports)| ports.get(&share.name).copied()).unwrap_or(0);
         agent.node_info = machine::system_info(env!("CARGO_PKG_VERSION"));
         agent
     }
@@ -335,7 +338,7 @@ impl NodePorts {
         // Created before the node can get requests.
         let eviction = self.eviction.clone();
         let first = Agent::new(config.clone(), ports.clone()).with_eviction(eviction.clone());
-        let first_logs: Arc<dyn LogSource> = Arc::new(first.logs());
+        let first_logs: Arc<dyn LogSource> = log_source(&first);
         let logs = self.logs.clone();
         logs.register(&name, first_logs.clone());
         let task = spawn(async move {
@@ -357,7 +360,7 @@ impl NodePorts {
                 ports.clock.sleep(pause).await;
                 pause = (pause * 2).min(MAX_BACKOFF);
                 agent = Agent::new(config.clone(), ports.clone()).with_eviction(eviction.clone());
-                source = Arc::new(agent.logs());
+                source = log_source(&agent);
                 logs.register(&name, source.clone());
             }
         });
@@ -379,6 +382,10 @@ fn link_program(data_dir: &Path, shim: &[OsString], name: &str) -> Option<PathBu
     let _none = std::fs::remove_file(&link);
     std::os::unix::fs::symlink(program, link).ok()?;
     Some(dir)
+}
+
+fn log_source(agent: &Agent) -> Arc<dyn LogSource> {
+    Arc::new(agent.logs().with_process_metrics(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION")))))
 }
 
 fn node_address(kind: &str, address: Str) -> NodeAddress {

@@ -26,7 +26,7 @@ use steersman_domain::{Str, Time};
 use steersman_driver::api::logs::LogRegistry;
 use steersman_driver::node_agent::Stop;
 use steersman_http::auth::pki::{Identity, PkiError, fingerprint, validity, write_private};
-use steersman_http::tunnel::TunnelKeys;
+use steersman_http::tunnel::{Reviewer, TunnelKeys};
 use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig, join_cluster, keep_renewed};
 use steersman_runtime::{ImageSettings, OpenError, ProcessMetrics};
 use tokio::runtime::Handle;
@@ -194,8 +194,7 @@ impl JoinedNode {
         let data_dir = DataDir::open(&options.data_dir)?;
         let addresses = data_dir.addresses()?;
         // A node that has joined keeps its name when the host name changes.
-        let stored = || stored_name(&data_dir).unwrap_or_else(machine::node_name);
-        let name = options.name.clone().unwrap_or_else(stored);
+        let name = options.name.clone().or_else(|| stored_name(&data_dir)).unwrap_or_else(machine::node_name);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let config = load_or_join(&options, &data_dir, &name, clock.now()).await?;
         let failed = |source| JoinError::Client { server: options.server.clone(), source };
@@ -208,10 +207,13 @@ impl JoinedNode {
         };
         let identity = config.identity.clone().ok_or_else(|| corrupt(&data_dir))?;
         let keys = Arc::new(TunnelKeys::new(&config.authority, &identity)?);
+        let logs = Arc::new(LogRegistry::default());
         let path = DataPath::start(PathOptions {
             nodes: vec![name.as_str().into()],
             address,
             port: options.tunnel_port,
+            agents: logs.clone(),
+            reviewer: Reviewer::Remote(RemoteClient::clone(&client)),
             remote_range: addresses.remote_range(),
             keys: keys.clone(),
             fingerprint: fingerprint(&config.authority),
@@ -223,7 +225,6 @@ impl JoinedNode {
         let expiries = CertificateExpiries::new(clock.clone());
         expiries.put("node", &identity.certificate);
         let meters = meters(&path, &expiries);
-        let logs = Arc::new(LogRegistry::default());
         let renewal =
             Renewal { file: data_dir.path().join(CREDENTIALS_FILE), node: name.clone(), config, keys, expiries };
         let (mailboxes, workers) = mailboxes(&client, &name, clock.clone(), entropy.clone());
@@ -244,7 +245,7 @@ impl JoinedNode {
             spawner: TokioSpawner::new(Handle::current()),
             function_spawner: TokioSpawner::new(Handle::current()),
             logs,
-            proxy: Some((path.proxy().clone(), path.port())),
+            proxy: Some((path.proxy().clone(), path.ports())),
             default_runtime: "process".into(),
             usage_window: options.usage_window,
             metrics: options.metrics,

@@ -8,6 +8,7 @@ mod durability;
 mod faults;
 mod hosts;
 mod leave_pods;
+mod node_pages;
 mod postgres;
 mod power;
 mod prometheus;

@@ -83,10 +83,11 @@ async fn log_options_are_passed_through() {
 }
 
 #[tokio::test]
-async fn unsupported_subresources_return_an_error() {
+async fn the_proxy_of_a_node_asks_its_agent() {
     let env = bound().await;
     let response = env.get("/api/v1/nodes/n/proxy/metrics").await;
-    assert!(response.json()["message"].as_str().is_some_and(|m| m.contains("not supported")), "{:?}", response.bytes);
+    assert!(response.failure(501, "NotImplemented").contains("node n serves no metrics"));
+    env.get("/api/v1/nodes/none/proxy/metrics").await.failure(404, "NotFound");
 }
 
 #[tokio::test]

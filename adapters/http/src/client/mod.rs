@@ -7,6 +7,7 @@
 
 mod connection;
 mod join;
+mod monitoring;
 mod paths;
 pub(crate) mod peers;
 mod renew;
@@ -18,7 +19,7 @@ mod token;
 mod watch;
 
 use crate::auth::pki::Identity;
-use crate::node::log_relay::decode_log_request;
+use crate::node::log_relay::{decode_log_request, decode_page_request};
 use crate::node::stream_relay::decode_stream_request;
 use crate::wire::body::Body;
 use bytes::{Bytes, BytesMut};
@@ -221,7 +222,7 @@ impl RemoteClient {
     /// connection closes, and returns the reason. Each has its own task.
     pub async fn serve_logs(&self, node: &str, source: Arc<dyn LogSource>) -> ApiError {
         let path = format!("/apis/steersman.io/v1/nodes/{node}/logs");
-        let mut body = match self.send(Method::GET, &format!("{path}?streams=true"), Body::empty()).await {
+        let mut body = match self.send(Method::GET, &format!("{path}?streams=true&pages=true"), Body::empty()).await {
             Ok(response) if response.status() == StatusCode::OK => response.into_body(),
             Ok(response) => return ApiError::Unavailable(format!("the server accepts no logs: {}", response.status())),
             Err(error) => return error,
@@ -256,10 +257,16 @@ impl RemoteClient {
     }
 
     async fn serve_log_request(&self, line: &[u8], source: &dyn LogSource, node: &str, path: &str) {
-        let Some((id, pod, query)) = decode_log_request(line) else { return };
+        let (id, body) = match (decode_log_request(line), decode_page_request(line)) {
+            (Some((id, pod, query)), _) => (id, source.logs(node, &pod, query).await.map(log_body)),
+            (_, Some((id, page))) => {
+                (id, source.page(node, page).await.map(|page| Body::whole(json!(page).to_string())))
+            }
+            (None, None) => return,
+        };
         let request = Request::builder().method(Method::POST).uri(self.0.uri(&format!("{path}/{id}")));
-        let request = match source.logs(node, &pod, query).await {
-            Ok(log) => request.header(header::CONTENT_TYPE, "application/octet-stream").body(log_body(log)),
+        let request = match body {
+            Ok(body) => request.header(header::CONTENT_TYPE, "application/octet-stream").body(body),
             Err(error) => {
                 let code = if matches!(error, ApiError::Unavailable(_)) { 503 } else { 400 };
                 let status = json!({"message": error.to_string(), "code": code}).to_string();
@@ -268,7 +275,7 @@ impl RemoteClient {
         };
         let Ok(request) = request else { return };
         if let Err(error) = self.0.send(request).await {
-            tracing::debug!(%error, pod = %pod, "sending a log failed");
+            tracing::debug!(%error, "sending a log or a page failed");
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Endpoints of node agents: logs, metrics and messages. Agents listen on no port, so they open all
-//! connections.
+//! Endpoints of node agents: logs, metrics and messages. Agents open all connections, so that a
+//! server need not reach them.
 
 use crate::node::links::accept_link;
+use crate::node::log_relay::Features;
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::error::{Failure, json_response, success};
@@ -27,7 +28,8 @@ impl Call<'_> {
         };
         match (self.method, id) {
             (&Method::GET, None) => {
-                let requests = relay.listen(node, self.query.flag("streams")?, self.service.stopping());
+                let features = Features { streams: self.query.flag("streams")?, pages: self.query.flag("pages")? };
+                let requests = relay.listen(node, features, self.service.stopping());
                 Ok(streaming_response("application/json", requests))
             }
             (&Method::POST, Some(id)) => {

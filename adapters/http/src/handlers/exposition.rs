@@ -3,14 +3,15 @@
 
 use crate::service::{ApiService, Call};
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
-use http::{HeaderMap, HeaderValue, Response, header};
+use crate::wire::error::{Failure, bytes_response};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, prometheus_text, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use std::fmt;
 use steersman_application::client::ApiError;
+use steersman_domain::meter::MetricsSnapshot;
 use steersman_domain::ports::{Family, FamilyKind, Labels, Meter, Page, Series, Value};
 
 /// Text format of the response.
@@ -46,10 +47,14 @@ impl Call<'_> {
     pub(crate) async fn exposition(&self) -> Result<Response<Body>, Failure> {
         let with_pods = self.query.optional_flag("pods")?.unwrap_or(true);
         let format = TextFormat::negotiate(self.headers);
-        let mut response = Response::new(Body::whole(self.service.render_metrics(format, with_pods).await?));
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
-        Ok(response)
+        Ok(bytes_response(StatusCode::OK, format.content_type(), self.service.render_metrics(format, with_pods).await?))
     }
+}
+
+/// Returns metrics in the format that the headers of a request accept.
+pub(super) fn metrics_response(headers: &HeaderMap, metrics: MetricsSnapshot) -> Response<Body> {
+    let format = TextFormat::negotiate(headers);
+    bytes_response(StatusCode::OK, format.content_type(), encode_meters(format, [Box::new(metrics) as Box<dyn Meter>]))
 }
 
 impl ApiService {

@@ -22,6 +22,7 @@ pub(crate) mod log;
 pub(crate) mod members;
 pub(crate) mod message;
 pub(crate) mod metrics;
+pub(crate) mod node_proxy;
 mod openapi;
 pub(crate) mod patch;
 pub(crate) mod proxy;

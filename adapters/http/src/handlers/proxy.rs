@@ -15,8 +15,6 @@ use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::ports::StreamTarget;
 use steersman_domain::{Endpoints, Key, Kind, Pod, Service};
 
-/// Number of segments in `api/v1/namespaces/NAMESPACE/pods/NAME/proxy`.
-const PREFIX_SEGMENTS: usize = 7;
 /// Maximum endpoints of a service that are examined for one request.
 const MAX_CANDIDATES: usize = 16;
 
@@ -25,14 +23,14 @@ static TURN: AtomicUsize = AtomicUsize::new(0);
 
 /// The name in a path: `[scheme:]name[:port]`.
 #[derive(Debug, PartialEq, Eq)]
-struct Target<'a> {
+pub(super) struct Target<'a> {
     is_https: bool,
-    name: &'a str,
-    port: &'a str,
+    pub(super) name: &'a str,
+    pub(super) port: &'a str,
 }
 
 impl<'a> Target<'a> {
-    fn parse(text: &'a str) -> Option<Self> {
+    pub(super) fn parse(text: &'a str) -> Option<Self> {
         let (scheme, name, port) = match text.split(':').collect::<Vec<_>>()[..] {
             [name] => ("", name, ""),
             [name, port] => ("", name, port),
@@ -45,7 +43,10 @@ impl<'a> Target<'a> {
 
 /// Returns what follows `/proxy/` in a path, as the client has encoded it.
 pub(super) fn path_below_proxy(uri: &Uri) -> Option<&str> {
-    uri.path().trim_start_matches('/').splitn(PREFIX_SEGMENTS + 1, '/').nth(PREFIX_SEGMENTS)
+    let path = uri.path().trim_start_matches('/');
+    // The segments of `api/v1/nodes/NAME/proxy`, or of `api/v1/namespaces/NAMESPACE/pods/NAME/proxy`.
+    let prefix = if path.starts_with("api/v1/nodes/") { 5 } else { 7 };
+    path.splitn(prefix + 1, '/').nth(prefix)
 }
 
 fn unavailable(message: String) -> Failure {
@@ -68,6 +69,9 @@ impl Call<'_> {
     /// Forwards a request to a pod, or to a ready pod of a service.
     pub(crate) async fn proxy(&self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         self.check_streams_allowed()?;
+        if address.kind == Kind::Node {
+            return self.node_proxy(address).await;
+        }
         let Key { kind, namespace, name: id } = address.partial_key();
         let noun = if kind == Kind::Pod { "pod" } else { "service" };
         let target =

@@ -1,6 +1,6 @@
 //! Logs of pods on remote nodes. The agent opens one long request, on which it receives log
-//! requests as lines. It responds to each with a request whose body is the log. Agents therefore
-//! listen on no port.
+//! requests as lines. It responds to each with a request whose body is the log, so a server
+//! need not reach its agents. The node's pages for monitoring take the same way.
 
 use super::stream_relay::{PendingLinks, RemoteStreams};
 use crate::wire::body::Body;
@@ -17,6 +17,7 @@ use steersman_application::client::ApiError;
 use steersman_domain::ports::{LogQuery, LogStream, PodStream, RuntimeError, StreamRequest};
 use steersman_domain::{Key, Kind, Time, Uid};
 use steersman_driver::api::logs::{LogRegistry, LogSource};
+use steersman_driver::api::logs::{NodePage, PageContent};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// Timeout for an agent to start its response.
@@ -25,6 +26,15 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_PENDING_LOG_REQUESTS: usize = 64;
 /// Buffered chunks of a log for a slow reader. Beyond that the agent waits.
 const MAX_BUFFERED_CHUNKS: usize = 8;
+/// Maximum size of a page: about ten times that of a node with a thousand containers.
+const MAX_PAGE_BYTES: usize = 64 << 20;
+
+/// What an agent serves beside logs. Agents of earlier releases serve less.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Features {
+    pub(crate) streams: bool,
+    pub(crate) pages: bool,
+}
 
 type Chunks = mpsc::Receiver<Bytes>;
 type OpenResult = Result<Chunks, ApiError>;
@@ -60,11 +70,12 @@ impl LogRelay {
     }
 
     /// Registers the logs of a node and returns the log requests to its agent as the lines of a
-    /// body. It ends when `stopping` becomes true. `has_streams`: the agent also opens streams into pods.
-    pub(crate) fn listen(self: Arc<Self>, node: &str, has_streams: bool, stopping: watch::Receiver<bool>) -> Body {
+    /// body. It ends when `stopping` becomes true.
+    pub(crate) fn listen(self: Arc<Self>, node: &str, features: Features, stopping: watch::Receiver<bool>) -> Body {
         let (sender, requests) = mpsc::channel(MAX_PENDING_LOG_REQUESTS);
-        let streams = has_streams.then(|| RemoteStreams::new(sender.clone()));
-        let source: Arc<dyn LogSource> = Arc::new(RemoteLogs { relay: self.clone(), requests: sender, streams });
+        let streams = features.streams.then(|| RemoteStreams::new(sender.clone()));
+        let source: Arc<dyn LogSource> =
+            Arc::new(RemoteLogs { relay: self.clone(), requests: sender, streams, has_pages: features.pages });
         self.registry.register(node, source.clone());
         let agent = AgentConnection { relay: self, node: node.to_owned(), source, requests };
         Body::stream(stream::unfold((agent, stopping), |(mut agent, mut stopping)| async move {
@@ -112,24 +123,52 @@ struct RemoteLogs {
     requests: mpsc::Sender<Bytes>,
     /// `None` for an agent of an earlier release.
     streams: Option<RemoteStreams>,
+    has_pages: bool,
+}
+
+impl RemoteLogs {
+    /// Sends the line for a new ID, and returns the body of the agent's response.
+    async fn request(&self, node: &str, line: impl FnOnce(&str) -> Bytes) -> OpenResult {
+        let id = self.relay.next_id.fetch_add(1, Ordering::Relaxed).to_string();
+        let (reply, opened) = oneshot::channel();
+        self.relay.add_pending(node, &id, reply);
+        let _guard = PendingGuard { relay: &self.relay, node, id: &id };
+        let lost = || {
+            ApiError::Unavailable(format!(
+                "the agent of node {node} did not respond: its logs and metrics are unavailable"
+            ))
+        };
+        if self.requests.try_send(line(&id)).is_err() {
+            return Err(lost());
+        }
+        match tokio::time::timeout(RESPONSE_TIMEOUT, opened).await {
+            Ok(Ok(opened)) => opened,
+            Ok(Err(_)) | Err(_) => Err(lost()),
+        }
+    }
 }
 
 #[async_trait::async_trait]
 impl LogSource for RemoteLogs {
     async fn logs(&self, node: &str, pod: &Key, query: LogQuery) -> Result<Box<dyn LogStream>, ApiError> {
-        let id = self.relay.next_id.fetch_add(1, Ordering::Relaxed).to_string();
-        let (reply, opened) = oneshot::channel();
-        self.relay.add_pending(node, &id, reply);
-        let _guard = PendingGuard { relay: &self.relay, node, id: &id };
-        let lost =
-            || ApiError::Unavailable(format!("the agent of node {node} did not respond: its logs are unavailable"));
-        if self.requests.try_send(encode_log_request(&id, pod, &query)).is_err() {
-            return Err(lost());
+        Ok(Box::new(RemoteLog(self.request(node, |id| encode_log_request(id, pod, &query)).await?)))
+    }
+
+    async fn page(&self, node: &str, page: NodePage) -> Result<PageContent, ApiError> {
+        if !self.has_pages {
+            let message = format!("the agent of node {node} is too old to serve metrics: update steer on that node");
+            return Err(ApiError::NotSupported(message));
         }
-        match tokio::time::timeout(RESPONSE_TIMEOUT, opened).await {
-            Ok(Ok(opened)) => Ok(Box::new(RemoteLog(opened?))),
-            Ok(Err(_)) | Err(_) => Err(lost()),
+        let mut chunks = self.request(node, |id| format!("{}\n", json!({"id": id, "page": page})).into()).await?;
+        let mut bytes = Vec::new();
+        while bytes.len() < MAX_PAGE_BYTES
+            && let Ok(Some(chunk)) = tokio::time::timeout(RESPONSE_TIMEOUT, chunks.recv()).await
+        {
+            bytes.extend_from_slice(&chunk);
         }
+        serde_json::from_slice(&bytes).map_err(|error| {
+            ApiError::Unavailable(format!("the agent of node {node} sent an incomplete page: {error}"))
+        })
     }
 
     async fn open_stream(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
@@ -174,6 +213,12 @@ pub(crate) fn decode_log_request(line: &[u8]) -> Option<(String, Key, LogQuery)>
         limit_bytes: value["limitBytes"].as_u64(),
     };
     Some((text("id")?.to_owned(), Key::new(Kind::Pod, text("namespace")?, text("name")?), query))
+}
+
+/// Decodes the request for a page, with its ID.
+pub(crate) fn decode_page_request(line: &[u8]) -> Option<(String, NodePage)> {
+    let mut value: Value = serde_json::from_slice(line).ok()?;
+    Some((value["id"].as_str()?.to_owned(), serde_json::from_value(value["page"].take()).ok()?))
 }
 
 /// Guard that unregisters the agent when its request ends.

@@ -1,5 +1,5 @@
-//! Metrics that the agents of joined nodes push. Agents listen on no port, so they push every few
-//! seconds, and `/metrics` exposes the series with a label for the node.
+//! Metrics that the agents of joined nodes push. They push every few seconds, and the server's
+//! `/metrics` exposes the series with a label for the node.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -328,6 +328,13 @@ static ENDPOINTS: &[Endpoint] = &[
         handler: |call, path, body| Box::pin(async move { call.push_metrics(path.get("node"), body).await }),
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/nodes/{node}/access"],
+        methods: POST,
+        access: Access::NODE,
+        label: ["steersman.io", "v1", "nodes", "access"],
+        handler: |call, path, body| Box::pin(async move { call.review_node_access(path.get("node"), body).await }),
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/nodes/{node}/messages"],
         methods: POST,
         access: Access::NODE,

@@ -180,18 +180,7 @@ pub(crate) fn find(address: &Address, method: &Method) -> Result<&'static Subres
         Some(row) if has_method(row.methods, method) => Ok(row),
         _ if is_listed(address) => Err(Failure::method_not_allowed()),
         _ if address.wire.custom().is_some() => Err(ApiError::NotFound(address.partial_key()).into()),
-        _ => Err(missing(address)),
-    }
-}
-
-/// Returns the error for a subresource that does not exist here, with an alternative if Kubernetes
-/// has it.
-fn missing(address: &Address) -> Failure {
-    match (address.kind, address.subresource.as_str()) {
-        (Kind::Node, "proxy") => Failure::not_supported(
-            "nodes/proxy is not supported: agents listen on no port; read their metrics at /metrics",
-        ),
-        _ => Failure::no_such_path(),
+        _ => Err(Failure::no_such_path()),
     }
 }
 

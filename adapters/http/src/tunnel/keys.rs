@@ -58,7 +58,8 @@ fn configs(roots: &Arc<RootCertStore>, identity: &Identity) -> Result<Configs, P
     let chain = chain.map_err(|e| fail(&e))?;
     let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).map_err(|e| fail(&e))?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).allow_unauthenticated().build();
     let mut server = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| fail(&e))?
@@ -71,7 +72,8 @@ fn configs(roots: &Arc<RootCertStore>, identity: &Identity) -> Result<Configs, P
         .with_root_certificates(roots.clone())
         .with_client_auth_cert(chain, key)
         .map_err(|e| fail(&e))?;
-    server.alpn_protocols = vec![b"h2".to_vec()];
+    // Tunnels offer only HTTP/2, and need a certificate. Monitors offer both, and may have a token.
+    server.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
     client.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Configs { server: Arc::new(server), client: Arc::new(client) })
 }

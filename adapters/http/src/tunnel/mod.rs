@@ -1,12 +1,13 @@
 //! Traffic between nodes: one HTTP/2 connection with mutual TLS per pair of nodes, with a `CONNECT`
 //! stream for each connection to a pod. Both ends present a node certificate of this cluster, and
-//! other peers are rejected.
+//! other peers are rejected. Clients of HTTP/1.1 get the node's pages for [`Monitoring`] instead.
 //!
 //! Tunnels only transport bytes. A handler accepts or rejects each stream; this module knows
 //! neither services nor pods.
 
 mod client;
 mod keys;
+mod monitoring;
 mod server;
 mod stream;
 
@@ -16,7 +17,8 @@ mod tests;
 pub use client::{OpenFailure, TunnelClient};
 use http::{HeaderMap, HeaderValue};
 pub use keys::TunnelKeys;
-pub use server::{Call, serve_tunnel};
+pub use monitoring::{Monitoring, Reviewer};
+pub use server::{Call, serve_node, serve_tunnel};
 use std::net::SocketAddrV4;
 pub use stream::TunnelStream;
 

@@ -2,6 +2,7 @@
 //! handler.
 
 use super::keys::TunnelKeys;
+use super::monitoring::Monitoring;
 use super::stream::TunnelStream;
 use super::{CONNECTION_WINDOW, MAX_STREAMS, STREAM_WINDOW, TunnelTarget};
 use crate::auth::pki::{self, Peer};
@@ -75,6 +76,15 @@ where
     F: Fn(Call) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = ()> + Send + 'static,
 {
+    serve_node(listener, keys, handler, None).await;
+}
+
+/// Serves tunnels as [`serve_tunnel`] does, and on the same port the pages of the node.
+pub async fn serve_node<F, A>(listener: TcpListener, keys: Arc<TunnelKeys>, handler: F, pages: Option<Arc<Monitoring>>)
+where
+    F: Fn(Call) -> A + Clone + Send + Sync + 'static,
+    A: Future<Output = ()> + Send + 'static,
+{
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
@@ -83,9 +93,11 @@ where
         let Ok(permit) = permits.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, from)) => {
-                let (keys, handler) = (keys.clone(), handler.clone());
+                let keys = keys.clone();
+                let handler = handler.clone();
+                let pages = pages.clone();
                 connections.spawn(async move {
-                    if let Err(error) = serve_connection(stream, &keys, handler).await {
+                    if let Err(error) = serve_connection(stream, &keys, handler, pages).await {
                         tracing::debug!(%error, %from, "tunnel closed with an error");
                     }
                     drop(permit);
@@ -99,7 +111,12 @@ where
     }
 }
 
-async fn serve_connection<F, A>(stream: TcpStream, keys: &TunnelKeys, handler: F) -> Result<(), AnyError>
+async fn serve_connection<F, A>(
+    stream: TcpStream,
+    keys: &TunnelKeys,
+    handler: F,
+    pages: Option<Arc<Monitoring>>,
+) -> Result<(), AnyError>
 where
     F: Fn(Call) -> A,
     A: Future<Output = ()> + Send + 'static,
@@ -108,8 +125,12 @@ where
     let acceptor = TlsAcceptor::from(keys.configs().server);
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let peer = certificate.and_then(|c| pki::peer(c)).ok_or("the client certificate has no name")?;
-    require_node(&peer)?;
+    let peer = certificate.and_then(|c| pki::peer(c));
+    if let Some(pages) = pages.filter(|_| stream.get_ref().1.alpn_protocol() != Some(b"h2")) {
+        pages.serve(stream, peer).await;
+        return Ok(());
+    }
+    require_node(&peer.ok_or("the client has no certificate with a name")?)?;
     let mut builder = h2::server::Builder::new();
     builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
     builder.max_concurrent_streams(MAX_STREAMS);

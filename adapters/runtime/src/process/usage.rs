@@ -2,8 +2,11 @@
 //! processes. Memory is the kubelet's working set: charged memory without inactive files. Sources:
 //! the kernel's `cgroup-v1/memory`, `cgroup-v1/cpuacct` and `cgroup-v2`, and proc(5).
 
+mod statistics;
+
 use super::cgroup::{Cgroups, pod_groups};
 use super::config::UsageSource;
+pub(super) use statistics::statistics;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,13 +1,16 @@
 //! Pod logs: the port to the node agents, and validation of log requests.
 
+mod pages;
+
 use super::Api;
+pub use pages::{NodePage, PageContent};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use steersman_application::client::{ApiError, Client};
 use steersman_domain::ports::{LogQuery, LogStream, PodStream, StreamRequest};
 use steersman_domain::{Container, ContainerStatus, Key, Pod, Shared, Str, Time};
 
-/// Reads the logs of the pods on a node, and opens streams into them.
+/// Reads the logs of the pods on a node, opens streams into them, and reads the node's pages.
 #[async_trait::async_trait]
 pub trait LogSource: Send + Sync + 'static {
     /// Opens a log. Pod, container and attempt are already validated. Returns `Unavailable` if the
@@ -18,6 +21,12 @@ pub trait LogSource: Send + Sync + 'static {
     /// implementation refuses all streams.
     async fn open_stream(&self, node: &str, _pod: &Key, _request: &StreamRequest) -> Result<PodStream, ApiError> {
         Err(ApiError::NotSupported(format!("node {node} supports neither exec, attach nor port-forward")))
+    }
+
+    /// Returns a page for monitoring, or `Unavailable` if the node agent is unreachable. The default
+    /// implementation has none.
+    async fn page(&self, node: &str, _page: NodePage) -> Result<PageContent, ApiError> {
+        Err(ApiError::NotSupported(format!("node {node} serves no metrics")))
     }
 }
 
@@ -48,6 +57,11 @@ impl LogRegistry {
             sources.remove(node);
         }
     }
+
+    fn connected(&self, node: &str) -> Result<Arc<dyn LogSource>, ApiError> {
+        let source = self.sources.read().unwrap_or_else(PoisonError::into_inner).get(node).cloned();
+        source.ok_or_else(|| ApiError::Unavailable(format!("the agent of node {node} is not connected")))
+    }
 }
 
 #[async_trait::async_trait]
@@ -63,11 +77,11 @@ impl LogSource for LogRegistry {
     }
 
     async fn open_stream(&self, node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-        let source = self.sources.read().unwrap_or_else(PoisonError::into_inner).get(node).cloned();
-        match source {
-            Some(source) => source.open_stream(node, pod, request).await,
-            None => Err(ApiError::Unavailable(format!("the agent of node {node} is not connected"))),
-        }
+        self.connected(node)?.open_stream(node, pod, request).await
+    }
+
+    async fn page(&self, node: &str, page: NodePage) -> Result<PageContent, ApiError> {
+        self.connected(node)?.page(node, page).await
     }
 }
 

@@ -3,16 +3,26 @@
 use super::registry::PodView;
 use super::shared::Shared;
 use crate::api::logs::LogSource;
+use crate::api::logs::{NodePage, PageContent};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_domain::ports::{LogQuery, LogStream, PodStream, RuntimeError, StreamRequest};
+use steersman_domain::ports::{LogQuery, LogStream, Meter, PodStream, RuntimeError, StreamRequest};
 use steersman_domain::{ContainerStatus, Key, Pod, Str, Uid};
 
 /// Logs of one agent's pods, for the log registry of the API.
 #[derive(Clone)]
 pub struct AgentLogs {
     pub(super) shared: Arc<Shared>,
+    pub(super) process: Option<Arc<dyn Meter>>,
+}
+
+impl AgentLogs {
+    /// Adds the metrics of the agent's process to the node's `/metrics`.
+    #[must_use]
+    pub fn with_process_metrics(self, process: Arc<dyn Meter>) -> Self {
+        AgentLogs { process: Some(process), ..self }
+    }
 }
 
 impl std::fmt::Debug for AgentLogs {
@@ -73,6 +83,10 @@ impl LogSource for AgentLogs {
 
     async fn open_stream(&self, _node: &str, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
         super::streams::open(&self.shared, pod, request).await
+    }
+
+    async fn page(&self, _node: &str, page: NodePage) -> Result<PageContent, ApiError> {
+        Ok(super::statistics::page(&self.shared, self.process.as_deref(), page).await)
     }
 }
 

@@ -27,6 +27,7 @@ mod probes;
 mod registry;
 mod shared;
 mod source_watches;
+mod statistics;
 mod streams;
 mod traffic;
 mod usage;
@@ -161,6 +162,8 @@ impl Agent {
             writes: Arc::new(WriteQueue::default()),
             sources: Arc::new(SourceWatches::new(client.clone(), clock.clone(), spawner.clone())),
             registry: Arc::new(Registry::default()),
+            last_usage: std::sync::Mutex::default(),
+            disks: watch::Sender::default(),
             fence: LeaseFence::new(clock.clone()),
             pressure: watch::Sender::default(),
             client,
@@ -178,7 +181,7 @@ impl Agent {
 
     /// Returns access to the logs of the agent's pods; valid while it runs.
     pub fn logs(&self) -> AgentLogs {
-        AgentLogs { shared: Arc::clone(&self.shared) }
+        AgentLogs { shared: Arc::clone(&self.shared), process: None }
     }
 
     /// Returns the pods of the agent, ordered by uid.

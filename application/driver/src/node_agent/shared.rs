@@ -7,15 +7,17 @@ use super::events::EventRecord;
 use super::lease_fence::LeaseFence;
 use super::registry::Registry;
 use super::source_watches::SourceWatches;
+use super::statistics::DiskScan;
 use super::traffic::TrafficDrain;
 use super::write_queue::WriteQueue;
 use crate::spawner::Spawner;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use steersman_application::client::Client;
 use steersman_application::eviction::Pressure;
 use steersman_domain::Pod;
 use steersman_domain::ports::{Clock, Entropy, MetricsSource, Runtime};
+use steersman_domain::usage::NodeUsage;
 use tokio::sync::watch;
 
 /// Runtimes by handler.
@@ -34,6 +36,9 @@ pub(super) struct Shared {
     pub(super) writes: Arc<WriteQueue>,
     pub(super) sources: Arc<SourceWatches>,
     pub(super) registry: Arc<Registry>,
+    /// The usage within the last completed window.
+    pub(super) last_usage: Mutex<Option<NodeUsage>>,
+    pub(super) disks: watch::Sender<DiskScan>,
     pub(super) fence: LeaseFence,
     pub(super) pressure: watch::Sender<Pressure>,
 }

@@ -3,6 +3,7 @@
 
 use super::shared::Shared;
 use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::time::Duration;
 use steersman_domain::ports::{MachineReading, MetricsSource, PodReading};
 use steersman_domain::usage::{ContainerUsage, MachineUsage, NodeUsage, PodUsage};
@@ -76,12 +77,14 @@ impl Sampler {
             memory_bytes: now.memory_bytes,
         });
         let window_ms = u64::try_from(window.as_millis()).unwrap_or(u64::MAX);
-        Some(NodeUsage { at: MicroTime(shared.clock.now()), window_ms, machine, pods })
+        let usage = Some(NodeUsage { at: MicroTime(shared.clock.now()), window_ms, machine, pods });
+        shared.last_usage.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&usage);
+        usage
     }
 }
 
 /// Reads the cumulative usage of pods and machine from the configured source.
-async fn read(shared: &Shared) -> (Vec<PodReading>, Option<MachineReading>) {
+pub(super) async fn read(shared: &Shared) -> (Vec<PodReading>, Option<MachineReading>) {
     if let Some(source) = &shared.metrics {
         return (source.usage().await, source.machine().await);
     }

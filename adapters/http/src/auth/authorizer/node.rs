@@ -60,6 +60,7 @@ pub(super) fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
         }
         Some(Kind::PersistentVolume) => authorize_volume(node, attrs, is_read),
         Some(Kind::Node) => match attrs.verb {
+            _ if matches!(attrs.subresource, "proxy" | "metrics" | "stats") => denied("a node may not monitor nodes"),
             _ if is_read => Verdict::Allowed,
             "create" if attrs.name.is_empty() || is_self => Verdict::Allowed,
             "update" | "patch" if is_self => Verdict::Allowed,

@@ -55,7 +55,7 @@ pub(super) const KINDS: &[Kind] = &[
         short_names: &["no"],
         namespaced: false,
         type_name: "core.v1.Node",
-        subresources: &[status("", "v1", "Node")],
+        subresources: &[connect("proxy", "NodeProxyOptions", PROXY_VERBS), status("", "v1", "Node")],
         ..CORE
     },
     Kind {

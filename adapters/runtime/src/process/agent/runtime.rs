@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
     HealthMonitor, ImageStore, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream, Runtime,
-    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions, StreamRequest,
-    StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
+    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions, Statistics,
+    StreamRequest, StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::sync::mpsc;
@@ -45,6 +45,12 @@ impl MetricsSource for ProcessRuntime {
             return None;
         }
         tokio::task::spawn_blocking(usage::machine).await.ok()?
+    }
+
+    async fn statistics(&self, pod: &Uid, container: &str) -> Statistics {
+        let Ok(pod) = self.inner.pod(pod) else { return Statistics::new() };
+        let Some(container) = pod.container(container).filter(|c| c.exit.is_none()) else { return Statistics::new() };
+        tokio::task::spawn_blocking(move || usage::statistics(&pod.sandbox, &container)).await.unwrap_or_default()
     }
 }
 

@@ -17,8 +17,8 @@ use std::time::Duration;
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskUsage, ExecOutput, ExitRecord, FullVolume, Headroom, HealthCheck,
     HealthMonitor, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream, Runtime,
-    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, StreamRequest, Unhealthy,
-    VolumeContent, VolumeOptions,
+    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, Statistics, StreamRequest,
+    Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::net::UnixListener;
@@ -237,6 +237,10 @@ impl MetricsSource for MailboxRuntime {
 
     async fn machine(&self) -> Option<MachineReading> {
         self.0.inner.machine().await
+    }
+
+    async fn statistics(&self, pod: &Uid, container: &str) -> Statistics {
+        self.0.inner.statistics(pod, container).await
     }
 }
 

@@ -1,0 +1,51 @@
+//! The disk usage of pods for `/stats/summary`. Reading their directories can take long, so requests
+//! share a scan, and take the former one if it does.
+
+use crate::node_agent::shared::Shared;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_domain::ports::DiskUsage;
+use steersman_domain::{Time, Uid};
+
+/// Maximum wait for a scan: well within the timeout of a scrape.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+/// Scans take at most one part in this many of the time.
+const SCAN_DIVISOR: u32 = 10;
+
+/// The last completed scan.
+#[derive(Clone, Debug, Default)]
+pub(in crate::node_agent) struct DiskScan {
+    pub(super) at: Time,
+    pub(super) pods: Arc<BTreeMap<Uid, DiskUsage>>,
+    /// Earliest time of the next one by the monotonic clock.
+    next: Duration,
+    is_running: bool,
+}
+
+/// Starts a scan if one is due, and returns the latest.
+pub(super) async fn latest(shared: &Arc<Shared>) -> DiskScan {
+    let now = shared.clock.monotonic();
+    if shared.disks.send_if_modified(|scan| now >= scan.next && !std::mem::replace(&mut scan.is_running, true)) {
+        shared.spawner.spawn("agent-disks", Box::pin(scan(Arc::clone(shared), now))).detach();
+    }
+    let mut scans = shared.disks.subscribe();
+    tokio::select! {
+        biased;
+        _ = scans.wait_for(|scan| !scan.is_running) => {}
+        () = shared.clock.sleep(MAX_WAIT) => {}
+    }
+    shared.disks.borrow().clone()
+}
+
+async fn scan(shared: Arc<Shared>, started: Duration) {
+    let mut pods = BTreeMap::new();
+    for (inbox, _) in shared.registry.all() {
+        let uid = inbox.uid();
+        if let Some(runtime) = shared.registry.view(uid).and_then(|view| shared.runtimes.get(view.handler?)) {
+            pods.extend(runtime.disk_usage(uid).await.map(|usage| (uid.clone(), usage)));
+        }
+    }
+    let next = started + shared.clock.monotonic().saturating_sub(started) * SCAN_DIVISOR;
+    shared.disks.send_replace(DiskScan { at: shared.clock.now(), pods: Arc::new(pods), next, is_running: false });
+}
