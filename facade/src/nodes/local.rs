@@ -9,7 +9,9 @@ use crate::options::metrics::Metrics;
 use crate::simulation::SimulatedNode;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::io;
 use std::net::Ipv4Addr;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -218,6 +220,7 @@ impl NodePorts {
         let path = self.images.directory.as_deref().unwrap_or(data_dir).to_owned();
         let images = images.map_err(|source| OpenError::Directory { path, source })?;
         let (data_dir, pod_subnet) = (processes.data_dir.join(CONTAINERS_DIR), container_subnet(processes.pod_subnet));
+        share_logs(&data_dir).map_err(|source| OpenError::Directory { path: data_dir.clone(), source })?;
         let config = ProcessConfig { data_dir, pod_subnet, ..processes.clone() };
         Ok(Some((Arc::new(ProcessRuntime::open_for_containers(config, images.clone()).await?), images)))
     }
@@ -382,6 +385,17 @@ fn link_program(data_dir: &Path, shim: &[OsString], name: &str) -> Option<PathBu
     let _none = std::fs::remove_file(&link);
     std::os::unix::fs::symlink(program, link).ok()?;
     Some(dir)
+}
+
+/// Makes the directory `log` of the containers that of the node, so that collectors also see the
+/// logs of its processes.
+fn share_logs(containers: &Path) -> io::Result<()> {
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(containers)?;
+    std::fs::create_dir_all(containers.with_file_name("log"))?;
+    match std::os::unix::fs::symlink("../log", containers.join("log")) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
 }
 
 fn log_source(agent: &Agent) -> Arc<dyn LogSource> {

@@ -6,6 +6,7 @@
 mod applications;
 mod archives;
 mod catalog;
+mod collectors;
 mod fields;
 mod image;
 mod isolation;

@@ -55,6 +55,7 @@ fn with_subordinate_ids_pods_are_whole() {
     pods::check_layers(&k);
     pods::check_volumes(&k);
     pods::check_sharing(&k);
+    crate::collectors::check_collector(&k);
     fields::check_identity(&k);
     fields::check_devices(&k);
     pods::check_oom_scores(&k);

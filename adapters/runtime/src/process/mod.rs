@@ -26,6 +26,7 @@ mod id_map;
 mod identity;
 mod layout;
 mod log_format;
+mod node_logs;
 mod nodes;
 mod oom;
 mod pid1;

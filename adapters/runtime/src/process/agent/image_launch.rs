@@ -4,7 +4,7 @@ use super::accounts::{self, Account};
 use super::launch::{DEFAULT_PATH, container_id, distinct_variables, refuse, volume_mount};
 use super::low_ports::remap_api_port;
 use super::pod::Pod;
-use super::{Inner, lookup};
+use super::{Inner, log_mounts, lookup};
 use crate::image::LocalImages;
 use crate::image::manifest::RunConfig;
 use crate::process::id_map::IdMap;
@@ -61,6 +61,7 @@ pub(super) async fn prepare(
         // Kubernetes accepts a relative path, and published charts have them.
         mounts.push(MountPoint { target: Path::new("/").join(&point.target), ..point });
     }
+    log_mounts::add(&pod.dir, &mut mounts).map_err(|error| RuntimeError::Unavailable(format!("/var/log: {error}")))?;
     let is_free = |path: &Path| !mounts.iter().any(|mount| path.starts_with(&mount.target));
     let volumes =
         config.volumes.iter().flatten().map(|(path, _)| Path::new("/").join(path)).filter(|p| is_free(p)).collect();

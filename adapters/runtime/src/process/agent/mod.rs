@@ -7,6 +7,7 @@ mod connection;
 mod container_support;
 mod image_launch;
 mod launch;
+mod log_mounts;
 mod log_reader;
 mod logs;
 mod lookup;

@@ -7,6 +7,7 @@ use super::volumes;
 use crate::process::cgroup;
 use crate::process::claim;
 use crate::process::layout;
+use crate::process::node_logs::PodLogs;
 use crate::process::record::{self, Isolation, SandboxFile};
 use crate::process::wire::Request;
 use std::fs;
@@ -216,6 +217,7 @@ impl Inner {
             let (_guard, _volumes, dir) = (guard, pod_.volumes.lock(), &pod_.dir);
             volumes::remove_links(dir);
             volumes::unmount_all(dir);
+            PodLogs::new(dir, &pod_.sandbox.spec).remove();
             // The record is deleted first. Directories without one are cleaned up at the next
             // start.
             remove_file(&dir.join(layout::SANDBOX))?;

@@ -71,6 +71,9 @@ pub(super) fn prepare(
             VolumeFile::Host { path: path.clone() }
         }
         VolumeContent::Host { path, create } => {
+            let logs = inner.images.as_ref().map_or(Ok(None), |_| super::log_mounts::redirect(&pod.dir, path));
+            let logs = logs.map_err(|e| unavailable(path, &e))?;
+            let path = logs.as_ref().unwrap_or(path);
             ensure_host_path(path, *create)?;
             VolumeFile::Host { path: path.clone() }
         }

@@ -13,7 +13,8 @@ use super::stdio::StdioKind;
 use super::{termination, tree};
 use crate::process::cgroup::{self, Group};
 use crate::process::layout;
-use crate::process::log_format::Stream;
+use crate::process::log_format::{self, Stream};
+use crate::process::node_logs::PublishedLog;
 use crate::process::record::{self, ContainerState};
 use crate::process::wire::{Failure, Launch, Reply};
 use crate::tree_removal::remove_tree;
@@ -21,7 +22,7 @@ use rustix::process::WaitOptions;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use steersman_domain::ports::ExitRecord;
 
@@ -130,7 +131,7 @@ impl Shim {
             group,
             _layers: layers,
             dir: dir.clone(),
-            log,
+            log: self.publish_log(log, dir, &state),
             pipes: started.ends.outputs,
             input: started.ends.input,
             waiters: Vec::new(),
@@ -141,6 +142,16 @@ impl Shim {
         self.containers
             .insert(state.name.clone(), Container { state: state.clone(), running: Some(Box::new(running)) });
         Ok(state)
+    }
+
+    /// Shows a new log to collectors. The container runs without that too.
+    fn publish_log(&self, mut log: LogWriter, dir: &Path, state: &ContainerState) -> LogWriter {
+        match PublishedLog::create(&self.dir, &self.sandbox.spec, &state.name, state.attempt, &log_format::file(dir, 0))
+        {
+            Ok(published) => log.published = Some(published),
+            Err(error) => drop(writeln!(io::stderr(), "cannot link the log of {} for collectors: {error}", state.name)),
+        }
+        log
     }
 
     /// Adds the CPU request of a starting container to the weight of the pod.

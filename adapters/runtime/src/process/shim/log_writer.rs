@@ -1,6 +1,7 @@
 //! Writes the output of a container to its log files, and rotates them when they are full.
 
 use crate::process::log_format::{self, MAX_ENTRY, Stream};
+use crate::process::node_logs::PublishedLog;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -18,6 +19,8 @@ pub(super) struct LogWriter {
     /// The incomplete last line of each stream.
     unfinished: [Vec<u8>; 2],
     clock: LineClock,
+    /// The entry for collectors, which follows each rotation.
+    pub(super) published: Option<PublishedLog>,
 }
 
 /// Gives each line a unique, increasing timestamp. Readers use it to distinguish lines and to resume
@@ -52,6 +55,7 @@ impl LogWriter {
             max_files: max_files.max(1),
             unfinished: [Vec::new(), Vec::new()],
             clock: LineClock::default(),
+            published: None,
         })
     }
 
@@ -110,6 +114,8 @@ impl LogWriter {
         // If the new file cannot be created, the old one grows. That is better than losing output.
         if let Ok(file) = open(&self.dir, next) {
             (self.file, self.sequence, self.size) = (file, next, 0);
+            // The next rotation tries again.
+            let _full = self.published.as_ref().map(|entry| entry.rotate(&log_format::file(&self.dir, next)));
             if let Some(old) = next.checked_sub(u64::from(self.max_files)) {
                 let _gone = fs::remove_file(log_format::file(&self.dir, old));
             }

@@ -1,0 +1,72 @@
+//! Shows the logs of the node to containers that mount the host's `/var/log`, without writing there:
+//! a host can have several nodes, and their user may not be root.
+
+use crate::process::node_logs::{self, CONTAINERS, PODS, VAR_LOG};
+use crate::process::wire::MountPoint;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The directory below the node's logs that stands in for a `/var/log` without mount points.
+const STAND_IN: &str = "host";
+
+/// Returns the path in the node's logs for `/var/log/pods`, `/var/log/containers` and what is below.
+pub(super) fn redirect(pod: &Path, path: &Path) -> io::Result<Option<PathBuf>> {
+    let Ok(below) = path.strip_prefix(VAR_LOG) else { return Ok(None) };
+    let Some(part) = [PODS, CONTAINERS].into_iter().find(|part| below.starts_with(part)) else { return Ok(None) };
+    let root = node_logs::root(pod);
+    node_logs::make_dir(&root.join(part))?;
+    Ok(Some(root.join(below)))
+}
+
+/// Adds the node's logs to each mount that contains their place.
+pub(super) fn add(pod: &Path, mounts: &mut Vec<MountPoint>) -> io::Result<()> {
+    add_within(Path::new(VAR_LOG), &node_logs::root(pod), mounts)
+}
+
+fn add_within(var_log: &Path, root: &Path, mounts: &mut Vec<MountPoint>) -> io::Result<()> {
+    let given = mounts.clone();
+    for (at, mount) in given.iter().enumerate() {
+        let source = mount.source.join(&mount.sub_path);
+        if mount.source == var_log && [PODS, CONTAINERS].iter().any(|part| mount.sub_path.starts_with(part)) {
+            mounts[at].source = root.to_owned();
+        }
+        let Ok(below) = var_log.strip_prefix(&source) else { continue };
+        let mut entries = Vec::new();
+        if ![PODS, CONTAINERS].iter().all(|part| fs::symlink_metadata(var_log.join(part)).is_ok_and(|m| m.is_dir())) {
+            // A mount of more, such as the host's root, is not a collector's, and stays exact.
+            if source != var_log {
+                continue;
+            }
+            entries = stand_in(var_log, &root.join(STAND_IN))?;
+            mounts[at] = MountPoint { source: root.join(STAND_IN), sub_path: PathBuf::new(), ..mount.clone() };
+        }
+        for part in [PODS, CONTAINERS] {
+            node_logs::make_dir(&root.join(part))?;
+            entries.push(root.join(part));
+        }
+        for source in entries {
+            let target = mount.target.join(below).join(source.file_name().unwrap_or_default());
+            let covers =
+                |other: &MountPoint| target.starts_with(&other.target) && !mount.target.starts_with(&other.target);
+            if !given.iter().any(covers) {
+                mounts.push(MountPoint { source, sub_path: PathBuf::new(), target, ..mount.clone() });
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Prepares the stand-in, and returns the files and directories of the host to mount in it.
+fn stand_in(var_log: &Path, directory: &Path) -> io::Result<Vec<PathBuf>> {
+    node_logs::make_dir(directory)?;
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(var_log)?.flatten().filter(|e| e.file_name() != PODS && e.file_name() != CONTAINERS) {
+        match fs::read_link(entry.path()) {
+            // It exists after the first start. A mount would show its target, which may be anywhere.
+            Ok(target) => drop(std::os::unix::fs::symlink(target, directory.join(entry.file_name()))),
+            Err(_) => entries.push(entry.path()),
+        }
+    }
+    Ok(entries)
+}
