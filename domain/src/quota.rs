@@ -75,7 +75,12 @@ pub fn is_counted(kind: Kind, namespace: &str) -> bool {
 pub fn same(old: &Object, new: &Object) -> bool {
     match (old, new) {
         (Object::Pod(old), Object::Pod(new)) => {
-            let mut containers = old.spec.containers.iter().zip(&new.spec.containers);
+            let mut containers = old
+                .spec
+                .containers
+                .iter()
+                .zip(&new.spec.containers)
+                .chain(old.spec.init_containers.iter().zip(&new.spec.init_containers));
             is_released(old) == is_released(new)
                 && old.spec.active_deadline_seconds.is_some() == new.spec.active_deadline_seconds.is_some()
                 && containers.all(|(old, new)| Shared::ptr_eq(old, new) || old.resources == new.resources)

@@ -18,6 +18,7 @@ mod path;
 mod placement;
 mod pod;
 mod quota;
+mod resize;
 mod service;
 mod sets;
 mod storage;
@@ -209,6 +210,17 @@ pub fn validate_ephemeral_update(new: &crate::Pod, old: &crate::Pod) -> Vec<Fiel
     let mut errors = Errors::default();
     ephemeral::update(new, old, &mut errors);
     errors.strict.append(&mut errors.ratcheting);
+    errors.strict
+}
+
+/// Returns the validation errors of an update that changes only the resources of a pod's containers.
+pub fn validate_resize(new: &crate::Pod, old: &crate::Pod) -> Vec<FieldError> {
+    let mut tolerated = Errors::default();
+    pod::check(old, &mut tolerated);
+    let mut errors = Errors::default();
+    pod::check(new, &mut errors);
+    resize::update(new, old, &mut errors);
+    errors.strict.extend(errors.ratcheting.into_iter().filter(|error| !tolerated.ratcheting.contains(error)));
     errors.strict
 }
 

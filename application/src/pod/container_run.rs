@@ -119,6 +119,8 @@ pub struct ContainerRun {
     pub(super) image_id: Str,
     /// The state to show while a starting container lacks its image.
     pub(super) missing_image: Option<Block>,
+    /// True if the running attempt must make way for one with other resources.
+    pub(super) is_resized: bool,
     /// True if all its attempts were in an earlier sandbox.
     pub(super) is_outdated: bool,
 }
@@ -134,6 +136,7 @@ impl ContainerRun {
             crashes: 0,
             image_id: Str::default(),
             missing_image: None,
+            is_resized: false,
             is_outdated: false,
         }
     }
@@ -186,6 +189,7 @@ impl ContainerRun {
             ContainerPhase::Waiting { blocked } => blocked.clone().filter(concerns_image),
             ContainerPhase::Starting | ContainerPhase::Running(_) | ContainerPhase::Exited(_) => None,
         };
+        self.is_resized = false;
         self.attempt = attempt;
         self.attempt_started = false;
         self.phase = ContainerPhase::Starting;

@@ -24,6 +24,7 @@ pub fn merge(fresh: &PodStatus, ours: &PodStatus) -> PodStatus {
             None => merged.conditions.push(condition.clone()),
         }
     }
+    super::resize::merge_conditions(&mut merged.conditions, &ours.conditions);
     merged.nominated_node_name = fresh.nominated_node_name.clone();
     merged.extra = fresh.extra.clone();
     merged.set_ephemeral_container_statuses(&ours.ephemeral_container_statuses());

@@ -130,7 +130,7 @@ fn next_container_step(
         ContainerPhase::Starting => None,
         ContainerPhase::Running(r) => {
             let failed_probe = r.unwell();
-            if failed_probe.is_some() || r.image != container.image && role != Role::Init {
+            if failed_probe.is_some() || run.is_resized || r.image != container.image && role != Role::Init {
                 let may_stop = deadlines.has_passed(&Deadline::StopRetry(name.clone()), now, until);
                 return (!r.stopping && may_stop).then(|| Step::Stop {
                     container: name.clone(),

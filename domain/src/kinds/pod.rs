@@ -453,8 +453,17 @@ impl Pod {
     /// Returns the resources that the pod uses on its node: the sum over containers or the largest
     /// init container, whichever is larger. Sidecars and the runtime overhead count in addition.
     /// The pod count is one. Source: Kubernetes "Resource sharing within containers".
+    /// During a resize, the former requests count as long as the node holds them.
     pub fn requests(&self) -> Resources {
-        let of = |c: &Container| Resources::of_container(c);
+        self.sum_requests(|container| self.held_by(container))
+    }
+
+    /// Returns the [`requests`](Self::requests) of the spec alone.
+    pub fn desired_requests(&self) -> Resources {
+        self.sum_requests(Resources::of_container)
+    }
+
+    fn sum_requests(&self, of: impl Fn(&Container) -> Resources) -> Resources {
         let mut sidecars = Resources::default();
         let mut init_peak = Resources::default();
         for c in &self.spec.init_containers {

@@ -532,6 +532,15 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         None
     }
 
+    /// Changes the CPU and memory of a running container; its `pids_limit` stays. Fails if it uses
+    /// more memory than the new limit. The default implementation refuses.
+    async fn resize_container(&self, _pod: &Uid, _name: &str, _limits: &Limits) -> Result<(), RuntimeError> {
+        let handler = self.handler();
+        Err(RuntimeError::Refused(format!(
+            "the runtime {handler} cannot resize in place: set a resizePolicy that restarts"
+        )))
+    }
+
     /// Stops a container. It sends SIGTERM, and repeats it to processes that outlive the first one.
     /// After `grace`, or immediately if zero, it sends SIGKILL to all remaining processes. Returns
     /// the exit state once all processes have ended. A second call with a shorter grace period

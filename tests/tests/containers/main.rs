@@ -16,6 +16,7 @@ mod pressure;
 mod pulls;
 mod recovery;
 mod registry;
+mod resize;
 mod rootless;
 mod runtime;
 

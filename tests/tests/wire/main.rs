@@ -18,6 +18,7 @@ mod lists;
 mod objects;
 mod patches;
 mod pods;
+mod resize;
 mod responses;
 mod revisions;
 mod stored;

@@ -155,8 +155,7 @@ impl Call<'_> {
         self.guard_escalation(&object).await?;
         self.guard_change(address, &object, Some(&stored.object))?;
         set_owners(&mut object, &after)?;
-        let is_for_ephemeral_containers = address.subresource == "ephemeralcontainers";
-        let tracker = ApplyTracker { before, after, is_for_ephemeral_containers };
+        let tracker = ApplyTracker { before, after, subresource: &address.subresource };
         self.commit_update(address, object, &apply.options, &tracker).await
     }
 

@@ -122,6 +122,12 @@ static SUBRESOURCES: &[Subresource] = &[
         handler: |call, address, body| Box::pin(part(call, address, body)),
     },
     Subresource {
+        name: "resize",
+        owners: Owners::Listed,
+        methods: &[Method::GET, Method::HEAD, Method::PUT, Method::PATCH],
+        handler: |call, address, body| Box::pin(part(call, address, body)),
+    },
+    Subresource {
         name: "explain",
         owners: Owners::All,
         methods: GET,

@@ -102,6 +102,10 @@ impl FieldTracker for UpdateTracker<'_> {
         self.0.is_some_and(|address| address.subresource == "ephemeralcontainers")
     }
 
+    fn is_for_resize(&self) -> bool {
+        self.0.is_some_and(|address| address.subresource == "resize")
+    }
+
     fn track(&self, update: TrackedUpdate<'_>, new: &mut Object) {
         let TrackedUpdate { old, part, manager, now } = update;
         let old = &old.object;
@@ -130,15 +134,19 @@ impl FieldTracker for UpdateTracker<'_> {
 }
 
 /// Stores the owners that an apply has computed.
-pub(crate) struct ApplyTracker {
+pub(crate) struct ApplyTracker<'a> {
     pub(crate) before: ManagedFields,
     pub(crate) after: ManagedFields,
-    pub(crate) is_for_ephemeral_containers: bool,
+    pub(crate) subresource: &'a str,
 }
 
-impl FieldTracker for ApplyTracker {
+impl FieldTracker for ApplyTracker<'_> {
     fn is_for_ephemeral_containers(&self) -> bool {
-        self.is_for_ephemeral_containers
+        self.subresource == "ephemeralcontainers"
+    }
+
+    fn is_for_resize(&self) -> bool {
+        self.subresource == "resize"
     }
 
     fn track(&self, update: TrackedUpdate<'_>, new: &mut Object) {

@@ -54,7 +54,11 @@ impl Writer<'_> {
                 child.retain(|element, _| element == "f:ephemeralContainers");
                 true
             }
-            _ if self.subresource == "ephemeralcontainers" => false,
+            "f:spec" if self.subresource == "resize" => {
+                restrict_to_resources(child);
+                true
+            }
+            _ if matches!(self.subresource, "ephemeralcontainers" | "resize") => false,
             "f:apiVersion" | "f:kind" => false,
             "f:metadata" => {
                 child.is_member = false;
@@ -69,4 +73,18 @@ impl Writer<'_> {
             _ => !is_status,
         });
     }
+}
+
+/// Keeps the resources and resize policies of containers in the fields of a pod's spec.
+fn restrict_to_resources(spec: &mut FieldSet) {
+    spec.is_member = false;
+    spec.retain(|element, list| {
+        list.is_member = false;
+        list.retain(|_, container| {
+            container.is_member = false;
+            container.retain(|field, _| matches!(field, "f:resources" | "f:resizePolicy"));
+            true
+        });
+        matches!(element, "f:containers" | "f:initContainers")
+    });
 }

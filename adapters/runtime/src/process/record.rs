@@ -120,6 +120,9 @@ pub(super) struct ContainerState {
     pub(super) started_at_micros: i64,
     /// Index of the container in the order of first starts.
     pub(super) order: u32,
+    /// True if its shim knows the request `Resize`. Earlier ones would close the connection.
+    #[serde(default)]
+    pub(super) is_resizable: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) exit: Option<ExitRecord>,
 }

@@ -51,6 +51,11 @@ pub(super) enum Request {
         name: Str,
         grace_ms: u64,
     },
+    /// Changes the limits of a running container that is resizable.
+    Resize {
+        name: Str,
+        limits: Limits,
+    },
     Exec {
         name: Str,
         command: Vec<String>,

@@ -5,6 +5,7 @@ use crate::spawner::SpawnHandle;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use steersman_application::pod::Observation;
+use steersman_domain::ledger::Resources;
 use steersman_domain::{Key, Pod, PodStatus, Uid};
 use tokio::sync::Notify;
 
@@ -80,6 +81,23 @@ impl Registry {
             entry.view = view;
         }
         self.changed.notify_waiters();
+    }
+
+    /// Gives a pod other resources if `check` accepts the requests of all others. It holds the lock,
+    /// so that two pods cannot get the same resources.
+    pub(super) fn allocate<E>(&self, pod: &Arc<Pod>, check: impl FnOnce(&Resources) -> Result<(), E>) -> Result<(), E> {
+        let mut pods = self.lock();
+        let mut others = Resources::default();
+        for (_, entry) in
+            pods.entries.iter().filter(|(uid, e)| **uid != pod.metadata.uid && !e.view.status.phase.is_terminal())
+        {
+            others.add(&entry.view.pod.requests());
+        }
+        check(&others)?;
+        if let Some(entry) = pods.entries.get_mut(&pod.metadata.uid) {
+            entry.view.pod = Arc::clone(pod);
+        }
+        Ok(())
     }
 
     /// Returns the state of a pod for log readers.

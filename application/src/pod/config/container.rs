@@ -84,7 +84,7 @@ fn numeric_id(field: &str, id: i64) -> Result<u32, ConfigError> {
         .map_err(|_| ConfigError(format!("{field}: {id} is not a valid user or group id: use 0 to 4294967295")))
 }
 
-fn limits(container: &Container, pids_limit: i64) -> Limits {
+pub(in crate::pod) fn limits(container: &Container, pids_limit: i64) -> Limits {
     let amounts = &container.resources;
     let limit = |name: &str| amounts.limits.get(name);
     let cpu_request = amounts.requests.get("cpu").or(limit("cpu"));

@@ -16,6 +16,7 @@ mod service_env;
 mod sources;
 mod volumes;
 
+pub(super) use container::limits;
 pub use container::{container_spec, start_options};
 pub use credentials::{
     CREDENTIALS_PATH, TOKEN_FILE, TokenFile, account_automounts, credential_files, credential_mount, pod_automounts,

@@ -144,6 +144,13 @@ impl PodRuntimeState {
         self.termination.as_ref().and_then(|_| self.deadlines.at(&Deadline::Kill))
     }
 
+    /// Has a running container restarted for its resize, which does not count as a crash.
+    pub fn restart(&mut self, name: &str) {
+        if let Some(run) = self.containers.get_mut(name) {
+            run.is_resized = true;
+        }
+    }
+
     /// Returns the state of a container.
     pub fn run(&self, name: &str) -> Option<&ContainerRun> {
         self.containers.get(name)

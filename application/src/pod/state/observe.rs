@@ -304,19 +304,20 @@ impl PodRuntimeState {
             return;
         }
         let mut end = terminated(handler, record, exit);
-        let mut image_changed = false;
+        let mut is_replaced = false;
         if let ContainerPhase::Running(r) = &run.phase {
             end.container_id = r.id.clone();
             end.started_at = Some(r.started_at);
             let image = find_container(pod, &record.name).map(|(_, c)| &c.image);
-            image_changed = r.stopping && !terminating && image.is_some_and(|image| *image != r.image);
+            is_replaced =
+                r.stopping && !terminating && (run.is_resized || image.is_some_and(|image| *image != r.image));
         }
         if stopped {
             end.reason = INTERRUPTED.into();
         }
         self.deadlines.after_exit(&record.name, run.record_exit(end));
-        if image_changed {
-            // Stopped to run a new image, which is not a crash.
+        if is_replaced {
+            // Stopped to run a new image or with other resources, which is not a crash.
             run.crashes = 0;
             run.schedule_restart();
         }

@@ -93,6 +93,7 @@ pub(super) const KINDS: &[Kind] = &[
             Subresource { name: "log", group: "", version: "v1", kind: "Pod", verbs: &["get"] },
             connect("portforward", "PodPortForwardOptions", &["create", "get"]),
             connect("proxy", "PodProxyOptions", PROXY_VERBS),
+            Subresource { name: "resize", group: "", version: "v1", kind: "Pod", verbs: GET_PUT_PATCH },
             status("", "v1", "Pod"),
         ],
         ..CORE

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskUsage, ExecOutput, ExitRecord, Headroom, HealthAction, HealthCheck,
-    HealthMonitor, ImageStore, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream, Runtime,
-    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions, Statistics,
-    StreamRequest, StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
+    HealthMonitor, ImageStore, Limits, LogQuery, LogStream, MachineReading, MetricsSource, PodReading, PodStream,
+    Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxOptions, SandboxRecord, SandboxSpec, StartOptions,
+    Statistics, StreamRequest, StreamTarget, Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::sync::mpsc;
@@ -163,6 +163,19 @@ impl Runtime for ProcessRuntime {
     async fn task_count(&self, pod: &Uid) -> Option<u64> {
         let groups = cgroup::pod_groups(&self.inner.pod(pod).ok()?.sandbox.cgroups, pod.as_str());
         groups.iter().find_map(|(dir, _)| std::fs::read_to_string(dir.join("pids.current")).ok()?.trim().parse().ok())
+    }
+
+    async fn resize_container(&self, pod: &Uid, name: &str, limits: &Limits) -> Result<(), RuntimeError> {
+        let pod = self.inner.pod(pod)?;
+        if pod.container(name).is_some_and(|container| !container.is_resizable) {
+            let message =
+                "an earlier release of steer has started it: set a resizePolicy that restarts, or recreate the pod";
+            return Err(RuntimeError::Refused(message.to_owned()));
+        }
+        match pod.request(&self.inner, Request::Resize { name: name.into(), limits: *limits }).await? {
+            Reply::Done => Ok(()),
+            other => Err(unexpected(&other)),
+        }
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {

@@ -1,5 +1,7 @@
 //! The cgroups of one container, one in each hierarchy of the host.
 
+mod resize;
+
 use super::{Cgroups, Controller, Hierarchy};
 use std::fs::{self, File, OpenOptions};
 use std::io;

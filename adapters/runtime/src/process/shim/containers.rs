@@ -120,6 +120,7 @@ impl Shim {
             start_time: record::ProcessStat::read(started.pid).map_or(0, |stat| stat.start_time),
             started_at_micros,
             order,
+            is_resizable: true,
             exit: None,
         };
         if let Some(binds) = started.binds {
@@ -155,7 +156,7 @@ impl Shim {
     }
 
     /// Adds the CPU request of a starting container to the weight of the pod.
-    fn raise_weight(&self, request_milli: i64) {
+    pub(super) fn raise_weight(&self, request_milli: i64) {
         let total = request_milli.saturating_add(self.cpu_requests());
         if let Err(error) = cgroup::set_pod_weight(&self.sandbox.cgroups, self.sandbox.spec.uid.as_str(), total) {
             // A wrong weight is better than no pod. This goes to the shim's own log.

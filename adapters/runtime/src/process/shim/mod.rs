@@ -16,6 +16,7 @@ mod mounts;
 mod network;
 mod probe;
 mod reports;
+mod resize;
 mod running;
 mod server;
 mod session;

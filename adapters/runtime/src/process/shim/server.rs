@@ -257,6 +257,10 @@ impl Shim {
                 self.reply(waiter, reply);
             }
             Request::Stop { name, grace_ms } => self.stop(waiter, &name, Duration::from_millis(grace_ms)),
+            Request::Resize { name, limits } => {
+                let reply = self.resize(&name, limits).map_or_else(Reply::Failed, |()| Reply::Done);
+                self.reply(waiter, reply);
+            }
             Request::Exec { name, command, timeout_ms } => {
                 let timeout = Duration::from_millis(timeout_ms);
                 if let Err(failure) = self.run_command(waiter, &name, command, timeout) {

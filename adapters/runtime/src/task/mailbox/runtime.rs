@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{
     ContainerRecord, ContainerSpec, DiskUsage, ExecOutput, ExitRecord, FullVolume, Headroom, HealthCheck,
-    HealthMonitor, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream, Runtime,
-    RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, Statistics, StreamRequest,
-    Unhealthy, VolumeContent, VolumeOptions,
+    HealthMonitor, Limits, LogQuery, LogStream, MachineReading, Messenger, MetricsSource, PodReading, PodStream,
+    Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord, SandboxSpec, StartOptions, Statistics,
+    StreamRequest, Unhealthy, VolumeContent, VolumeOptions,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::net::UnixListener;
@@ -317,6 +317,10 @@ impl Runtime for MailboxRuntime {
 
     async fn task_count(&self, pod: &Uid) -> Option<u64> {
         self.0.inner.task_count(pod).await
+    }
+
+    async fn resize_container(&self, pod: &Uid, name: &str, limits: &Limits) -> Result<(), RuntimeError> {
+        self.0.inner.resize_container(pod, name, limits).await
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {

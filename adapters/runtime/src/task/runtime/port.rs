@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{
     ContainerReading, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, HealthAction, HealthCheck, HealthMonitor,
-    LogQuery, LogStream, MetricsSource, PodReading, PodStream, Runtime, RuntimeError, RuntimeEvent, RuntimeEvents,
-    SandboxRecord, SandboxSpec, StreamRequest, StreamTarget, Unhealthy, VolumeContent,
+    Limits, LogQuery, LogStream, MetricsSource, PodReading, PodStream, Runtime, RuntimeError, RuntimeEvent,
+    RuntimeEvents, SandboxRecord, SandboxSpec, StreamRequest, StreamTarget, Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, Uid};
 use tokio::sync::mpsc;
@@ -112,6 +112,11 @@ impl Runtime for TaskRuntime {
     async fn start_container(&self, spec: &ContainerSpec) -> Result<ContainerRecord, RuntimeError> {
         let prepared = self.prepare(spec)?;
         self.start(spec, prepared)
+    }
+
+    /// Functions have no limits to change.
+    async fn resize_container(&self, _: &Uid, _: &str, _: &Limits) -> Result<(), RuntimeError> {
+        Ok(())
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {

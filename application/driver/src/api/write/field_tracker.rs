@@ -28,6 +28,12 @@ pub trait FieldTracker: Send + Sync {
     fn is_for_ephemeral_containers(&self) -> bool {
         false
     }
+
+    /// Returns whether the update is one of a pod's subresource `resize`. It changes only the
+    /// resources of containers, and no other update can.
+    fn is_for_resize(&self) -> bool {
+        false
+    }
 }
 
 impl Api {

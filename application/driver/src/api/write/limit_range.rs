@@ -30,7 +30,7 @@ impl WriteBatch<'_> {
 
     /// Rejects a pod or claim that violates a limit range of its namespace.
     pub(crate) async fn check_limits(&mut self, old: Option<&Object>, new: &Object) -> Result<(), ApiError> {
-        // The requests of a pod do not change after creation.
+        // The requests of a pod change only by a resize, which is checked as a new pod.
         if !matches!((old, new), (None, Object::Pod(_)) | (_, Object::PersistentVolumeClaim(_))) {
             return Ok(());
         }

@@ -20,5 +20,6 @@ pub(crate) mod open_ledger;
 pub(crate) mod parts;
 pub(crate) mod perform;
 pub(crate) mod quota;
+mod resize;
 pub(crate) mod service;
 pub(crate) mod update;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part};
 use steersman_domain::dynamic::{Dynamic, builtin};
-use steersman_domain::{Key, Kind, Object};
+use steersman_domain::{Key, Kind, Object, ObjectMeta};
 
 /// Returns whether an object has a `generation`.
 pub(crate) fn has_generation(key: &Key) -> bool {
@@ -124,13 +124,17 @@ pub(crate) fn keep_only_ephemeral_containers(new: &mut Object, old: &Object) {
         if new.spec.ephemeral_containers() != old.spec.ephemeral_containers() {
             Arc::make_mut(&mut merged).spec.copy_ephemeral_containers(&new.spec);
         }
-        // A server-side apply has already computed the owners.
-        if let Some(fields) = new.metadata.extra.get("managedFields")
-            && let Ok(fields) = serde_json::value::RawValue::from_string(fields.to_owned())
-        {
-            Arc::make_mut(&mut merged).metadata.extra.insert("managedFields", fields);
-        }
+        copy_managed_fields(&mut Arc::make_mut(&mut merged).metadata, &new.metadata);
         *new = merged;
+    }
+}
+
+/// Keeps the owners that a server-side apply has already computed.
+pub(super) fn copy_managed_fields(to: &mut ObjectMeta, from: &ObjectMeta) {
+    if let Some(fields) = from.extra.get("managedFields")
+        && let Ok(fields) = serde_json::value::RawValue::from_string(fields.to_owned())
+    {
+        to.extra.insert("managedFields", fields);
     }
 }
 

@@ -4,16 +4,34 @@ use super::bind::uid_mismatch_message;
 use super::create::{TOLERATED_TAINTS, add_missing_tolerations, immutable, merge_string_data, set_lease_duration};
 use super::field_tracker::TrackedUpdate;
 use super::node_port;
-use super::parts;
 use super::service::preserve_cluster_ip;
+use super::{parts, resize};
 use crate::api::write::batch::{MODIFIED, Plan, WriteBatch};
 use crate::api::write::keys::{key_of, set_revision};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Part};
-use steersman_domain::validate::{FieldError, FieldErrorKind, validate_ephemeral_update, validate_update};
+use steersman_domain::validate::{
+    FieldError, FieldErrorKind, validate_ephemeral_update, validate_resize, validate_update,
+};
 use steersman_domain::{Job, Object, ObjectMeta, Pod, ResourceQuotaStatus, Stored, Time};
 
+/// The fields of a pod's spec that an update may change. Other kinds have only the usual ones.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fields {
+    Usual,
+    EphemeralContainers,
+    Resources,
+}
+
 impl WriteBatch<'_> {
+    fn fields(&self) -> Fields {
+        match self.field_tracker {
+            Some(tracker) if tracker.is_for_ephemeral_containers() => Fields::EphemeralContainers,
+            Some(tracker) if tracker.is_for_resize() => Fields::Resources,
+            Some(_) | None => Fields::Usual,
+        }
+    }
+
     /// Replaces a part of an object. An update without changes creates no revision. An update that
     /// removes the last finalizer of a terminating object deletes it.
     pub(crate) async fn plan_update(&mut self, mut new: Object, part: Part) -> Result<Plan, ApiError> {
@@ -23,8 +41,7 @@ impl WriteBatch<'_> {
         }
         let old = self.get_existing(&key).await?;
         check_preconditions(&old, new.meta())?;
-        let is_ephemeral = self.field_tracker.is_some_and(|tracker| tracker.is_for_ephemeral_containers());
-        complete(&mut new, &old.object, part, is_ephemeral)?;
+        complete(&mut new, &old.object, part, self.fields())?;
         set_revision(&mut new, old.revision);
         let mut errors = merge_meta(new.meta_mut(), old.object.meta());
         match (&mut new, &old.object) {
@@ -50,7 +67,7 @@ impl WriteBatch<'_> {
         if new == old.object {
             return Ok(Plan::Unchanged(old));
         }
-        errors.extend(validate(&new, &old.object, is_ephemeral));
+        errors.extend(validate(&new, &old.object, self.fields()));
         if !errors.is_empty() {
             return Err(ApiError::Invalid { key, errors });
         }
@@ -68,11 +85,12 @@ impl WriteBatch<'_> {
         let mut preconditions = Vec::new();
         let quota = self.open_quota_ledger(Some(&old.object), Some(&new), &mut preconditions).await?;
         if part == Part::Main {
-            self.check_limits(Some(&old.object), &new).await?;
+            self.check_limits(Some(&old.object).filter(|_| self.fields() != Fields::Resources), &new).await?;
             self.admit_to_quotas(quota, Some(&old.object), &new)?;
         }
         let ledger = match (&mut new, &old.object) {
             (Object::Pod(new), Object::Pod(old)) if new.is_terminal() => self.release_pod(old).await?,
+            (Object::Pod(new), Object::Pod(old)) => self.recount_pod(new, old).await?,
             (Object::Service(new), Object::Service(old)) if part == Part::Main => {
                 self.reallocate(Arc::make_mut(new), old).await?
             }
@@ -85,9 +103,11 @@ impl WriteBatch<'_> {
 }
 
 /// Completes an update with what it cannot change or may omit.
-fn complete(new: &mut Object, old: &Object, part: Part, is_ephemeral: bool) -> Result<(), ApiError> {
-    if is_ephemeral {
-        parts::keep_only_ephemeral_containers(new, old);
+fn complete(new: &mut Object, old: &Object, part: Part, fields: Fields) -> Result<(), ApiError> {
+    match fields {
+        Fields::Usual => {}
+        Fields::EphemeralContainers => parts::keep_only_ephemeral_containers(new, old),
+        Fields::Resources => resize::keep_only_resources(new, old),
     }
     parts::merge_other_parts(new, old, part)?;
     if part == Part::Main {
@@ -96,9 +116,10 @@ fn complete(new: &mut Object, old: &Object, part: Part, is_ephemeral: bool) -> R
     Ok(())
 }
 
-fn validate(new: &Object, old: &Object, is_ephemeral: bool) -> Vec<FieldError> {
-    match (new, old) {
-        (Object::Pod(new), Object::Pod(old)) if is_ephemeral => validate_ephemeral_update(new, old),
+fn validate(new: &Object, old: &Object, fields: Fields) -> Vec<FieldError> {
+    match (new, old, fields) {
+        (Object::Pod(new), Object::Pod(old), Fields::EphemeralContainers) => validate_ephemeral_update(new, old),
+        (Object::Pod(new), Object::Pod(old), Fields::Resources) => validate_resize(new, old),
         _ => validate_update(new, old),
     }
 }

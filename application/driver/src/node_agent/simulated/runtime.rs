@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_domain::ports::{
     Clock, ContainerReading, ContainerRecord, ContainerSpec, ExecOutput, ExitRecord, HealthCheck, HealthMonitor,
-    LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvent, RuntimeEvents, SandboxRecord,
-    SandboxSpec, Unhealthy, VolumeContent,
+    Limits, LogQuery, LogStream, MetricsSource, PodReading, Runtime, RuntimeError, RuntimeEvent, RuntimeEvents,
+    SandboxRecord, SandboxSpec, Unhealthy, VolumeContent,
 };
 use steersman_domain::{Condition, Str, Time, Uid};
 use tokio::sync::{mpsc, watch};
@@ -342,6 +342,10 @@ impl Runtime for SimulatedRuntime {
             None => sandbox.containers.push(container),
         }
         Ok(record)
+    }
+
+    async fn resize_container(&self, pod: &Uid, name: &str, _: &Limits) -> Result<(), RuntimeError> {
+        self.running(pod, name).map(drop)
     }
 
     async fn stop_container(&self, pod: &Uid, name: &str, grace: Duration) -> Result<ExitRecord, RuntimeError> {

@@ -2,6 +2,7 @@
 //! itself, but ensures the order: a dead process is first reported to the proxies, then applied to
 //! the state, then written to the status.
 
+mod resize;
 mod steps;
 
 use super::context::Context;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::pod::config::has_downward_files;
 use steersman_application::pod::{
-    Observation, PodRuntimeState, Step, TerminationCause, back_off_event, deletion_grace, merge, next, status,
+    Observation, PodRuntimeState, Resize, Step, TerminationCause, back_off_event, deletion_grace, merge, next, status,
     update_transition_times, was_overwritten,
 };
 use steersman_domain::{Pod, PodStatus, ProbeKind, Str, Time, meta};
@@ -39,8 +40,10 @@ enum Effect {
 pub(super) struct Worker {
     shared: Arc<Shared>,
     inbox: Arc<Inbox>,
+    /// The pod with the resources that the node has allocated to it.
     pod: Arc<Pod>,
     state: PodRuntimeState,
+    resize: Resize,
     effects: BTreeMap<Effect, SpawnHandle>,
     /// State of the credentials for the API, if the pod can have any.
     credentials: Option<CredentialsReady>,
@@ -69,11 +72,13 @@ impl Worker {
     pub(super) fn new(shared: Arc<Shared>, inbox: Arc<Inbox>, pod: Arc<Pod>, state: PodRuntimeState) -> Self {
         let status = pod.status.clone();
         let clocks = (shared.clock.now(), shared.clock.monotonic());
+        let (resize, pod) = Resize::restore(&pod, clocks.0);
         Worker {
             shared,
             inbox,
             pod,
             state,
+            resize,
             effects: BTreeMap::new(),
             credentials: None,
             kill_times: BTreeMap::new(),
@@ -90,13 +95,14 @@ impl Worker {
         loop {
             let now = self.now();
             self.keep_credentials();
+            self.resize(now).await;
             if self.state.termination.is_some() {
                 self.inbox.begin_termination();
             }
             match next(&self.pod, &self.state, now) {
                 Step::Wait { until } => {
                     self.publish().await;
-                    let until = until.into_iter().chain(self.overwrite_at).min();
+                    let until = until.into_iter().chain(self.overwrite_at).chain(self.resize.retry_at()).min();
                     self.wait(until).await;
                 }
                 Step::Done => break,
@@ -168,7 +174,7 @@ impl Worker {
         let grace = deletion_grace(&pod);
         let shorter =
             pod.metadata.is_deleting() && (!self.pod.metadata.is_deleting() || grace < deletion_grace(&self.pod));
-        self.pod = pod;
+        self.pod = self.resize.update(pod, &self.pod);
         if shorter && self.state.termination.as_ref().is_some_and(|end| end.cause == TerminationCause::Deleted) {
             let now = self.shared.clock.now();
             self.state.shorten(now.after(grace), now);
@@ -223,7 +229,11 @@ impl Worker {
 
     fn current_status(&self) -> PodStatus {
         let now = self.shared.clock.now();
-        status(&self.pod, &self.status, &self.state, &self.shared.config.host_ips, now)
+        let mut status = status(&self.pod, &self.status, &self.state, &self.shared.config.host_ips, now);
+        if !self.status.phase.is_terminal() {
+            self.resize.report(&self.pod, &self.state, &mut status, now);
+        }
+        status
     }
 
     /// Queues the status if it changed.

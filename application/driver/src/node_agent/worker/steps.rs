@@ -17,7 +17,7 @@ use tokio::sync::watch;
 const RESTART_PROBES: &[ProbeKind] = &[ProbeKind::Startup, ProbeKind::Liveness];
 
 impl Worker {
-    fn runtime(&self) -> Option<Arc<dyn Runtime>> {
+    pub(super) fn runtime(&self) -> Option<Arc<dyn Runtime>> {
         self.state.sandbox.handler().and_then(|h| self.shared.runtimes.get(h)).cloned()
     }
 
@@ -95,6 +95,7 @@ impl Worker {
         else {
             return;
         };
+        self.resize.record_enacted(&container);
         let start = effects::ContainerTarget { runtime, ip, container, attempt };
         self.effects.remove(&Effect::Ports(name.clone()));
         self.effects.remove(&Effect::Stop(name.clone()));

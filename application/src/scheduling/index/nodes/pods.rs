@@ -54,7 +54,7 @@ impl Nodes {
         if !ledger::counts(pod) {
             return self.remove_pod(&pod.key());
         }
-        // The resources of a pod never change, so most updates move nothing.
+        // The resources of a pod rarely change, so most updates move nothing.
         if let Some(slot) = self.slot(&pod.key())
             && let Some(bound) = &mut self.bound[slot as usize]
             && bound.pod.metadata.uid == pod.metadata.uid
@@ -62,6 +62,7 @@ impl Nodes {
             && bound.pod.metadata.labels == pod.metadata.labels
             && bound.pod.metadata.is_deleting() == pod.metadata.is_deleting()
             && controller(&bound.pod) == controller(pod)
+            && bound.pod.has_same_requests(pod)
         {
             bound.pod = pod.clone();
             self.infos[bound.node as usize].clear_victim_candidates();

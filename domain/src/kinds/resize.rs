@@ -1,0 +1,106 @@
+//! Changes of the resources of a running pod. The spec has the desired resources. The status of a
+//! container has those that its node has allocated, and those that it runs with.
+
+use crate::ledger::Resources;
+use crate::{Container, ContainerStatus, Extra, Map, Pod, Quantity, ResourceRequirements, Str, meta};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::to_raw_value;
+
+/// The condition of a pod whose node has not allocated the desired resources.
+pub const RESIZE_PENDING: &str = "PodResizePending";
+/// The reason of [`RESIZE_PENDING`] if they exceed the whole node.
+pub const RESIZE_INFEASIBLE: &str = "Infeasible";
+/// The condition of a pod whose containers do not have the allocated resources yet.
+pub const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
+/// The resources that can change.
+pub const RESIZABLE: [&str; 2] = ["cpu", "memory"];
+
+const POLICY: &str = "resizePolicy";
+
+/// An entry of `resizePolicy`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ResizePolicy {
+    pub(crate) resource_name: Str,
+    pub(crate) restart_policy: Str,
+}
+
+fn parse<T: DeserializeOwned>(extra: &Extra, field: &str) -> Option<T> {
+    serde_json::from_str(extra.get(field)?).ok()
+}
+
+impl Container {
+    pub(crate) fn resize_policy(&self) -> Vec<ResizePolicy> {
+        parse(&self.extra, POLICY).unwrap_or_default()
+    }
+
+    /// Returns whether its `resizePolicy` demands a restart for the change from other resources.
+    pub fn restarts_after(&self, before: &ResourceRequirements) -> bool {
+        let now = &self.resources;
+        let differs = |name: &str| {
+            now.requests.get(name) != before.requests.get(name) || now.limits.get(name) != before.limits.get(name)
+        };
+        self.resize_policy().iter().any(|p| p.restart_policy == "RestartContainer" && differs(&p.resource_name))
+    }
+
+    /// Replaces the resources and the `resizePolicy` by those of another container.
+    pub fn copy_resources(&mut self, from: &Container) {
+        self.resources = from.resources.clone();
+        match from.extra.entries().find(|(name, _)| *name == POLICY) {
+            Some((_, raw)) => self.extra.insert(POLICY, raw.to_owned()),
+            None => self.extra.remove(POLICY),
+        }
+    }
+}
+
+impl ContainerStatus {
+    /// Returns the resources that the container runs with, if its node reports them.
+    pub fn resources(&self) -> Option<ResourceRequirements> {
+        parse(&self.extra, "resources")
+    }
+
+    /// Sets the allocated requests, and the resources that the container runs with.
+    pub fn set_resources(&mut self, allocated: &Map<Quantity>, enacted: &ResourceRequirements) {
+        if let Some(Ok(raw)) = (!allocated.is_empty()).then(|| to_raw_value(allocated)) {
+            self.extra.insert("allocatedResources", raw);
+        }
+        if let Ok(raw) = to_raw_value(enacted) {
+            self.extra.insert("resources", raw);
+        }
+    }
+}
+
+impl Pod {
+    /// Returns whether the resources of the spec may differ from those on the node.
+    fn may_be_resizing(&self) -> bool {
+        let status = &self.status;
+        !status.container_statuses.is_empty()
+            && (status.observed_generation < self.metadata.generation
+                || status.conditions.iter().any(|c| c.kind == RESIZE_PENDING || c.kind == RESIZE_IN_PROGRESS))
+    }
+
+    /// Returns the requests that a container holds on its node. During a resize these are the larger
+    /// of the old and the new ones, unless the new ones can never be granted.
+    pub(crate) fn held_by(&self, container: &Container) -> Resources {
+        let desired = Resources::of_container(container);
+        let Some(status) = self.may_be_resizing().then(|| self.status.container(&container.name)).flatten() else {
+            return desired;
+        };
+        let Some(enacted) = status.resources() else { return desired };
+        let mut held = Resources::of_container(&Container { resources: enacted, ..Container::default() });
+        held.max_with(&Resources::of_list(
+            &parse::<Map<Quantity>>(&status.extra, "allocatedResources").unwrap_or_default(),
+        ));
+        if meta::condition(&self.status.conditions, RESIZE_PENDING).is_none_or(|c| c.reason != RESIZE_INFEASIBLE) {
+            held.max_with(&desired);
+        }
+        held
+    }
+
+    /// Returns whether another version of this pod has the same [`requests`](Pod::requests).
+    pub fn has_same_requests(&self, other: &Pod) -> bool {
+        self.metadata.generation == other.metadata.generation && !self.may_be_resizing() && !other.may_be_resizing()
+            || self.requests() == other.requests()
+    }
+}
