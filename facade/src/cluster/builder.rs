@@ -34,6 +34,7 @@ pub struct ClusterBuilder {
     pub(super) tunnel_port: u16,
     pub(super) nodes: u16,
     pub(super) max_pods: Option<u16>,
+    pub(super) pod_max_pids: Option<u32>,
     pub(super) simulated_nodes: u16,
     pub(super) provisioned: Option<(u16, Provisioner)>,
     pub(super) declared: Vec<SimulatedNode>,
@@ -81,6 +82,7 @@ impl ClusterBuilder {
             tunnel_port: 0,
             nodes: 1,
             max_pods: None,
+            pod_max_pids: None,
             simulated_nodes: 0,
             provisioned: None,
             declared: Vec::new(),
@@ -212,6 +214,14 @@ impl ClusterBuilder {
     #[must_use]
     pub fn max_pods(mut self, pods: u16) -> Self {
         self.max_pods = Some(pods);
+        self
+    }
+
+    /// Limits the number of processes and threads in each container on the nodes of this process. By
+    /// default 4,096; 0 is no limit.
+    #[must_use]
+    pub fn pod_max_pids(mut self, pids: u32) -> Self {
+        self.pod_max_pids = Some(pids);
         self
     }
 

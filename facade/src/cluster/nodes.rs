@@ -153,6 +153,7 @@ pub(super) async fn start_nodes(
         images: options.images.clone(),
         eviction: options.eviction.clone(),
         max_pods: options.max_pods,
+        pod_max_pids: options.pod_max_pids,
         program_name: options.program_name.clone(),
         api_server: cluster.endpoint.as_ref().map(|endpoint| {
             let api = local_address(endpoint.listener.address);

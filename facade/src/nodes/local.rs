@@ -36,9 +36,11 @@ use steersman_runtime::{
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-/// Maximum number of processes and threads per container: far more than programs need, and far less
+/// Default limit of processes and threads per container: more than most programs need, and far less
 /// than would stall a machine.
-const MAX_PIDS: i64 = 4096;
+const DEFAULT_MAX_PIDS: u32 = 4096;
+/// The highest limit that the kernel accepts.
+const HIGHEST_MAX_PIDS: u32 = 1 << 22;
 
 /// The directory of a node's containers, within that of its processes.
 pub(super) const CONTAINERS_DIR: &str = "containers";
@@ -78,6 +80,8 @@ pub(crate) struct NodePorts {
     pub(crate) eviction: EvictionSettings,
     /// Maximum number of pods per node. `None`: 110, as in Kubernetes.
     pub(crate) max_pods: Option<u16>,
+    /// Maximum number of processes and threads per container; 0: no limit.
+    pub(crate) pod_max_pids: Option<u32>,
     /// Name by which pods run this program. `None`: its file name.
     pub(crate) program_name: Option<Str>,
     /// Host and port of the API for pods.
@@ -198,7 +202,7 @@ impl NodePorts {
         let functions = self.functions(&share.name, addresses.functions(share.index), Some(scratch));
         let others: Vec<_> = functions.into_iter().chain(self.simulated(&share)).collect();
         let mut agent = self.machine_config(share, data_dir);
-        agent.pids_limit = MAX_PIDS;
+        agent.pids_limit = self.pod_max_pids.unwrap_or(DEFAULT_MAX_PIDS).min(HIGHEST_MAX_PIDS).into();
         let traffic: Arc<dyn TrafficDrain> = match &self.proxy {
             Some((proxy, _)) => Arc::new(ProxyDrain(proxy.clone())),
             None => Arc::new(NoTraffic),

@@ -74,6 +74,8 @@ pub struct NodeOptions {
 pub struct NodeSettings {
     /// Maximum number of pods. `None`: 110, as in Kubernetes.
     pub max_pods: Option<u16>,
+    /// See [`crate::ClusterBuilder::pod_max_pids`].
+    pub pod_max_pids: Option<u32>,
     /// See [`crate::ClusterBuilder::program_name`].
     pub program_name: Option<String>,
     /// Declared resources and labels of the node, which replace those of the machine. Its name is
@@ -251,6 +253,7 @@ impl JoinedNode {
             metrics: options.metrics,
             runtimes: settings.runtimes.map(|handlers| handlers.into_iter().map(Str::from).collect()),
             images: settings.images,
+            pod_max_pids: settings.pod_max_pids,
             max_pods: settings.max_pods,
             eviction: settings.eviction,
             program_name: settings.program_name.map(Str::from),

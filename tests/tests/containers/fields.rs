@@ -1,8 +1,9 @@
 //! Fields of pods that a node treats as a kubelet does.
 
-use crate::{apply, cluster, has, pod, shell, start, try_shell, wait_for_status, wait_until_ready};
+use crate::{apply, cluster, has, options, pod, shell, start, try_shell, wait_for_status, wait_until_ready};
 use serde_json::json;
 use steersman_tests::kubectl::Kubectl;
+use steersman_tests::steer::SteerUp;
 
 /// Checks the modes and owners of tokens, and the groups of a user.
 pub(crate) fn check_identity(k: &Kubectl) {
@@ -74,4 +75,22 @@ fn the_node_rejects_pods_and_waits_for_readiness_gates() {
     set_gate("False");
     wait_until_closed();
     k.ok(&["delete", "pods", "--all"]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_limit_of_processes_is_a_setting_of_all_nodes() {
+    let up = SteerUp::start_with(options(&["--pod-max-pids", "6000", "--nodes", "2", "--node-name", "n"]));
+    let k = up.kubectl();
+    for node in ["n-1", "n-2"] {
+        crate::eventually(crate::TIMEOUT, node, || {
+            let output = k.run(&["get", "node", node]);
+            if output.status == Some(0) { Ok(()) } else { Err(output.to_string()) }
+        });
+        start(&k, &[pod(node, json!({"nodeName": node}), json!({}))]);
+        assert_eq!(
+            shell(&k, node, "cat /sys/fs/cgroup/pids.max /sys/fs/cgroup/pids/pids.max 2> /dev/null; true"),
+            "6000"
+        );
+    }
 }

@@ -3,7 +3,7 @@
 use crate::out;
 use crate::server::eviction_flags::EvictionFlags;
 use crate::server::image_flags::ImageFlags;
-use crate::server::settings::{MAX_PODS, METRICS_SOURCES, PROGRAM, metrics, seconds};
+use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, PROGRAM, metrics, seconds};
 use crate::server::stop::PodShutdown;
 use crate::server::{notify, stop};
 use anyhow::Context as _;
@@ -54,6 +54,9 @@ pub(crate) struct Agent {
     /// Maximum number of pods on this node
     #[arg(long, value_name = "N", default_value_t = MAX_PODS, value_parser = clap::value_parser!(u16).range(1..=254))]
     max_pods: u16,
+    /// Maximum number of processes and threads in each container; 0 for no limit
+    #[arg(long, value_name = "N", default_value_t = POD_MAX_PIDS, value_parser = clap::value_parser!(u32).range(..=1 << 22))]
+    pod_max_pids: u32,
     /// Runtimes of this node, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',', default_values = ["container", "process"],
           value_parser = ["container", "process"])]
@@ -96,6 +99,7 @@ pub(crate) struct AgentOptions {
     /// One of [`METRICS_SOURCES`].
     pub(crate) metrics_source: String,
     pub(crate) max_pods: u16,
+    pub(crate) pod_max_pids: u32,
     pub(crate) runtimes: Vec<String>,
     pub(crate) images: ImageSettings,
     pub(crate) eviction: EvictionSettings,
@@ -157,6 +161,7 @@ impl Agent {
             metrics_source,
             machine_parts,
             max_pods,
+            pod_max_pids: self.pod_max_pids,
             runtimes: self.node_runtimes,
             images: self.images.settings()?,
             eviction: self.eviction.settings(),
@@ -186,6 +191,7 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
         metrics: metrics(&options.metrics_source),
     };
     let mut settings = NodeSettings::default();
+    settings.pod_max_pids = Some(options.pod_max_pids);
     settings.max_pods = Some(options.max_pods);
     (settings.runtimes, settings.images) = (Some(options.runtimes), options.images);
     settings.eviction = options.eviction;

@@ -142,6 +142,9 @@ pub(crate) const PROGRAM: &str = "steer";
 /// Default maximum number of pods per node, as in Kubernetes.
 pub(crate) const MAX_PODS: u16 = 110;
 
+/// Default maximum number of processes and threads per container, as in the library.
+pub(crate) const POD_MAX_PIDS: u32 = 4096;
+
 /// Command-line names of the [`Metrics`] sources.
 pub(crate) const METRICS_SOURCES: [&str; 4] = ["runtimes", "control-groups", "processes", "off"];
 

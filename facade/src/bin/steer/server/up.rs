@@ -10,7 +10,7 @@ use crate::client::{Api, ClientFlags};
 use crate::commands::apply;
 use crate::server::eviction_flags::{self, EvictionFlags};
 use crate::server::image_flags::{self, ImageFlags};
-use crate::server::settings::{MAX_PODS, METRICS_SOURCES, Serve, ServeOptions, metrics};
+use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, ServeOptions, metrics};
 use crate::server::stop::PodShutdown;
 use crate::server::{notify, stop};
 use crate::{dashboard, files, local, out};
@@ -67,6 +67,9 @@ pub(crate) struct Up {
     /// Maximum number of pods per node
     #[arg(long, value_name = "N", default_value_t = MAX_PODS, value_parser = clap::value_parser!(u16).range(1..=254))]
     max_pods: u16,
+    /// Maximum number of processes and threads in each container; 0 for no limit
+    #[arg(long, value_name = "N", default_value_t = POD_MAX_PIDS, value_parser = clap::value_parser!(u32).range(..=1 << 22))]
+    pod_max_pids: u32,
     /// Port on the host's address for traffic from other nodes to pods; 0 picks a free one
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     tunnel_port: u16,
@@ -99,6 +102,7 @@ pub(crate) struct UpOptions {
     /// Number of simulated nodes, 0 to 10,000.
     pub(crate) simulated_nodes: u16,
     pub(crate) max_pods: u16,
+    pub(crate) pod_max_pids: u32,
     pub(crate) tunnel_port: u16,
     /// Name of the first node, and prefix of the others.
     pub(crate) name: Option<String>,
@@ -152,6 +156,7 @@ impl Up {
             metrics_source,
             simulated_nodes,
             max_pods,
+            pod_max_pids: self.pod_max_pids,
             tunnel_port,
             name,
             wait,
@@ -188,10 +193,12 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
         .map(OsString::from);
     let flags = flags.into_iter().chain(image_flags::to_flags(&options.images));
     let flags = flags.chain(eviction_flags::to_flags(&options.eviction));
+    let flags = flags.chain([format!("--pod-max-pids={}", options.pod_max_pids).into()]);
     let agent = [program.into(), "agent".into()].into_iter().chain(flags).collect::<Vec<OsString>>();
     stop::block_on(async move |mut stop| {
         let (in_process, provisioned) = options.nodes;
         let builder = builder
+            .pod_max_pids(options.pod_max_pids)
             .max_pods(options.max_pods)
             .images(options.images.clone())
             .eviction(options.eviction.clone())
