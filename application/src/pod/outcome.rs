@@ -2,9 +2,9 @@
 
 use super::container_run::{ContainerPhase, ContainerRun};
 use super::exits::INTERRUPTED;
-use super::roles::{Role, all_containers, policy};
+use super::roles::{Role, all_containers, policy, starts_once};
 use super::state::PodRuntimeState;
-use steersman_domain::{Pod, PodPhase, RestartPolicy};
+use steersman_domain::{Pod, PodPhase};
 
 /// Returns the final phase of the pod, `Succeeded` or `Failed`, once no container except sidecars
 /// will run.
@@ -35,7 +35,7 @@ pub(super) fn final_phase(pod: &Pod, observed: &PodRuntimeState) -> Option<PodPh
 
 /// Returns the containers that start at most once.
 fn single_runs<'a>(pod: &'a Pod, observed: &'a PodRuntimeState) -> impl Iterator<Item = &'a ContainerRun> {
-    let single = all_containers(pod).filter(|(role, _)| policy(pod, *role) == RestartPolicy::Never);
+    let single = all_containers(pod).filter(|(role, _)| starts_once(pod, *role));
     single.filter_map(|(_, container)| observed.run(&container.name))
 }
 

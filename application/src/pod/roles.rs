@@ -1,5 +1,6 @@
 //! The containers of a pod and their roles.
 
+use steersman_domain::healing::{COMPAT, HEALING};
 use steersman_domain::{Container, Pod, Protocol, RestartPolicy};
 
 /// Role of a container in its pod.
@@ -45,6 +46,13 @@ pub(super) fn policy(pod: &Pod, role: Role) -> RestartPolicy {
         (Role::Ephemeral, _) | (Role::Init, RestartPolicy::Never) => RestartPolicy::Never,
         (Role::Init, RestartPolicy::Always | RestartPolicy::OnFailure) => RestartPolicy::OnFailure,
     }
+}
+
+/// Returns whether a container must not run again after an interruption. Pods of the earlier systems
+/// use `Never` only to make exits final, and continue after a restart of their node.
+pub(super) fn starts_once(pod: &Pod, role: Role) -> bool {
+    let continues = pod.metadata.annotations.get(HEALING).is_some_and(|mode| *mode == COMPAT);
+    role == Role::Ephemeral || policy(pod, role) == RestartPolicy::Never && !continues
 }
 
 /// Returns the declared TCP ports of a container.

@@ -6,12 +6,12 @@ use super::error::ConfigError;
 use super::expand::expand;
 use super::files::confined_path;
 use super::oom_score::oom_score;
-use crate::pod::roles::{Role, find_container, init_role, policy};
+use crate::pod::roles::{Role, find_container, init_role, starts_once};
 use std::cell::Cell;
 use std::path::PathBuf;
 use steersman_domain::ledger::Resources;
 use steersman_domain::ports::{ContainerSpec, Identity, Limits, Mount, StartOptions, TerminationMessage};
-use steersman_domain::{Container, Pod, Quantity, RestartPolicy, VolumeMount};
+use steersman_domain::{Container, Pod, Quantity, VolumeMount};
 
 /// Returns the specification of one attempt. Commands and arguments are expanded with the
 /// environment.
@@ -43,7 +43,7 @@ pub fn container_spec(
 pub fn start_options(pod: &Pod, container: &Container, capacity: &Resources) -> StartOptions {
     let mut options = StartOptions::default();
     let role = find_container(pod, &container.name).map_or(Role::Ephemeral, |(role, _)| role);
-    options.starts_once = policy(pod, role) == RestartPolicy::Never;
+    options.starts_once = starts_once(pod, role);
     options.oom_score = oom_score(pod, container, role, capacity.memory_bytes);
     options.termination_message = TerminationMessage {
         path: PathBuf::from(container.termination_message_path.as_str()),

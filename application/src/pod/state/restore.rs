@@ -5,10 +5,10 @@ use super::{PodRuntimeState, SandboxState};
 use crate::pod::backoff;
 use crate::pod::container_run::{ContainerPhase, ContainerRun, ProbeStates, Running};
 use crate::pod::exits::{INTERRUPTED, STATUS_UNKNOWN, container_id, terminated, unknown_exit};
-use crate::pod::roles::{Role, all_containers, policy};
+use crate::pod::roles::{Role, all_containers, starts_once};
 use crate::pod::step::{Progress, TerminationCause};
 use steersman_domain::ports::{ContainerRecord, SandboxRecord};
-use steersman_domain::{Container, ContainerStateTerminated, ContainerStatus, Pod, RestartPolicy, Time};
+use steersman_domain::{Container, ContainerStateTerminated, ContainerStatus, Pod, Time};
 
 impl PodRuntimeState {
     /// Returns the recovered state of a pod.
@@ -91,7 +91,7 @@ fn adopt(
 }
 
 fn may_restart(pod: &Pod, role: Role) -> bool {
-    !pod.is_terminal() && policy(pod, role) != RestartPolicy::Never
+    !pod.is_terminal() && !starts_once(pod, role)
 }
 
 /// Recovers a container without a record in the runtime from its status.
