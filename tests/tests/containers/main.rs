@@ -10,6 +10,7 @@ mod collectors;
 mod fields;
 mod image;
 mod isolation;
+mod monitoring;
 mod network;
 mod pods;
 mod pressure;

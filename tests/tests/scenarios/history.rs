@@ -237,6 +237,14 @@ fn amounts(of: &Resources) -> [i64; 4] {
 
 fn check_capacity(before: Option<&NodeLedger>, after: &NodeLedger, step: &Step<'_>) {
     let Some(node) = step.state.get::<Node>(&after.metadata.name) else { return };
+    // The ledger also counts a resize that the node has not granted.
+    let is_resized = |pod: &Pod| {
+        let enacted = |name: &str| pod.status.container(name)?.resources();
+        pod.spec.containers.iter().any(|c| enacted(&c.name).is_some_and(|enacted| enacted != c.resources))
+    };
+    if step.state.0.pods_on(&after.metadata.name).any(|pod| is_resized(pod)) {
+        return;
+    }
     let old = before.map(|l| amounts(&l.allocated)).unwrap_or_default();
     let capacity = amounts(&Resources::of_list(&node.status.allocatable));
     for (at, new) in amounts(&after.allocated).into_iter().enumerate() {

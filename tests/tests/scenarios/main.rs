@@ -20,6 +20,7 @@ mod previews;
 mod priorities;
 mod probes;
 mod replication;
+mod resize;
 mod rollouts;
 mod scheduling;
 mod scripts;

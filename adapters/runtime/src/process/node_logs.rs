@@ -127,3 +127,59 @@ impl PublishedLog {
         fs::hard_link(file, &self.0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(dir: &Path) -> Vec<String> {
+        let mut names: Vec<_> =
+            fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+        names.sort();
+        names
+    }
+
+    fn publish(pod: &Path, spec: &SandboxSpec, attempt: u32) -> (PublishedLog, PathBuf) {
+        let dir = layout::attempt_dir(pod, "app", attempt);
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("0.log"), format!("attempt {attempt}")).unwrap();
+        (PublishedLog::create(pod, spec, "app", attempt, &dir.join("0.log")).unwrap(), dir)
+    }
+
+    fn spec(name: &str, uid: &str) -> SandboxSpec {
+        SandboxSpec { uid: uid.into(), namespace: "shop".into(), name: name.into(), ..SandboxSpec::default() }
+    }
+
+    #[test]
+    fn entries_follow_rotations_restarts_and_removal() {
+        let data = tempfile::tempdir().unwrap();
+        let pod = data.path().join("pods/u1");
+        let files = data.path().join("log/pods/shop_web_u1/app");
+        let links = data.path().join("log/containers");
+        let (log, dir) = publish(&pod, &spec("web", "u1"), 0);
+        for text in ["second", "third"] {
+            fs::write(dir.join(text), text).unwrap();
+            log.rotate(&dir.join(text)).unwrap();
+        }
+        assert_eq!(["0.log", "0.log.1"].map(|name| fs::read_to_string(files.join(name)).unwrap()), ["third", "second"]);
+        publish(&pod, &spec("web", "u1"), 1);
+        fs::remove_dir_all(dir).unwrap();
+        publish(&pod, &spec("web", "u1"), 2);
+        assert_eq!(names(&files), ["1.log", "2.log"]);
+        assert_eq!(names(&links).len(), 2);
+
+        publish(&data.path().join("pods/u2"), &spec("web", "u2"), 0);
+        PodLogs::new(&pod, &spec("web", "u1")).remove();
+        assert_eq!(names(&data.path().join("log/pods")), ["shop_web_u2"]);
+        let targets: Vec<_> = names(&links).iter().map(|name| fs::read_link(links.join(name)).unwrap()).collect();
+        assert_eq!(targets, [Path::new("/var/log/pods/shop_web_u2/app/0.log")]);
+    }
+
+    #[test]
+    fn the_longest_name_of_a_pod_is_shortened() {
+        let data = tempfile::tempdir().unwrap();
+        publish(&data.path().join("pods/u1"), &spec(&"n".repeat(253), "u1"), 0);
+        assert!(names(&data.path().join("log/pods"))[0].ends_with("n_u1"));
+        assert!(names(&data.path().join("log/containers"))[0].contains("n_shop_app-"));
+    }
+}

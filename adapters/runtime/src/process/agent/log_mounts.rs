@@ -70,3 +70,50 @@ fn stand_in(var_log: &Path, directory: &Path) -> io::Result<Vec<PathBuf>> {
     }
     Ok(entries)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the mounts for those given as source, subpath and target, below a temporary root.
+    fn mounts(host: &[&str], given: &[(&str, &str, &str)]) -> Vec<String> {
+        let dir = tempfile::tempdir().unwrap();
+        let var_log = dir.path().join("var/log");
+        host.iter().for_each(|name| fs::create_dir_all(var_log.join(name)).unwrap());
+        let point = |(source, sub_path, target): &(&str, &str, &str)| MountPoint {
+            source: dir.path().join(source),
+            sub_path: sub_path.into(),
+            target: target.into(),
+            read_only: true,
+            placeholder: false,
+        };
+        let mut mounts = given.iter().map(point).collect();
+        add_within(&var_log, &dir.path().join("node"), &mut mounts).unwrap();
+        assert_eq!(fs::read_dir(var_log).unwrap().count(), host.len(), "the host is unchanged");
+        assert!(mounts.iter().all(|mount| mount.read_only));
+        let show = |mount: &MountPoint| {
+            let source: PathBuf = mount.source.strip_prefix(dir.path()).unwrap().join(&mount.sub_path).iter().collect();
+            format!("{} {}", source.display(), mount.target.display())
+        };
+        mounts.iter().map(show).collect()
+    }
+
+    #[test]
+    fn logs_are_mounted_on_the_directories_of_the_host() {
+        let shown = mounts(&["pods", "containers"], &[("var", "", "/v")]);
+        assert_eq!(shown, ["var /v", "node/pods /v/log/pods", "node/containers /v/log/containers"]);
+    }
+
+    #[test]
+    fn a_stand_in_has_the_entries_of_a_host_without_them() {
+        let shown = mounts(&["journal"], &[("var", "log", "/l"), ("other", "", "/l/containers")]);
+        assert_eq!(shown, ["node/host /l", "other /l/containers", "var/log/journal /l/journal", "node/pods /l/pods"]);
+        assert_eq!(mounts(&["journal"], &[("var", "", "/v")]), ["var /v"]);
+    }
+
+    #[test]
+    fn only_the_subpaths_of_pods_lead_to_the_node() {
+        let shown = mounts(&["app"], &[("var/log", "pods", "/p"), ("var/log", "app", "/a")]);
+        assert_eq!(shown, ["node/pods /p", "var/log/app /a"]);
+    }
+}
