@@ -76,6 +76,12 @@ impl TrafficDrain for ProxyDrain {
             tracing::debug!(%pod, connections = open.connections, "connections were still open after the drain");
         }
     }
+
+    async fn drain_requests(&self, pod: &Uid, deadline: Duration) {
+        if tokio::time::timeout(deadline, self.0.drain(&pod_uid(pod)).quiet()).await.is_err() {
+            tracing::debug!(%pod, "requests were still in flight after the drain");
+        }
+    }
 }
 
 /// The objects that determine the proxy's tables.

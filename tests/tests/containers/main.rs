@@ -7,6 +7,7 @@ mod applications;
 mod archives;
 mod catalog;
 mod collectors;
+mod draining;
 mod fields;
 mod image;
 mod isolation;

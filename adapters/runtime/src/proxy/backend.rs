@@ -1,12 +1,13 @@
 //! Pods and their endpoints, with their connections.
 //!
-//! A [`Pod`] is shared by all Services that list it. It has the number of connections and the
+//! A [`Pod`] is shared by all Services that list it. It has the connections and the
 //! draining flag under one lock, so that no connection is missed by a drain. A [`Backend`] is that
 //! pod behind one Service port.
 
+use super::activity::Activity;
 use super::spec::{Endpoint, PodUid};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,16 +22,21 @@ pub(super) struct Pod {
     drained: AtomicBool,
     /// Wakes relays when this pod or one of its backends starts draining.
     pub(super) changed: Notify,
-    idle: Notify,
+    /// Wakes drains when a connection ends or becomes less busy.
+    pub(super) calmer: Notify,
 }
 
 #[derive(Debug, Default)]
 struct PodState {
-    active: usize,
+    /// Open and connecting connections by number.
+    connections: HashMap<u64, Arc<Mutex<Activity>>>,
+    next_connection: u64,
     drained: bool,
     down_until: Option<Instant>,
     /// Addresses on this node at which the pod serves Services.
     addresses: BTreeSet<SocketAddrV4>,
+    /// Those of them that a Service has declared as HTTP.
+    http_addresses: BTreeSet<SocketAddrV4>,
 }
 
 impl PodState {
@@ -42,7 +48,7 @@ impl PodState {
 impl Pod {
     pub(super) fn new(uid: PodUid) -> Self {
         let (state, drained) = (Mutex::default(), AtomicBool::new(false));
-        Self { uid, state, drained, changed: Notify::new(), idle: Notify::new() }
+        Self { uid, state, drained, changed: Notify::new(), calmer: Notify::new() }
     }
 
     /// Rejects new connections. When this returns, all existing ones are counted.
@@ -78,21 +84,12 @@ impl Pod {
 
     /// Returns the number of open and connecting connections.
     pub(super) fn active(&self) -> usize {
-        self.state.lock().active
+        self.state.lock().connections.len()
     }
 
-    /// Completes when there are no open or connecting connections.
-    pub(super) async fn idle(&self) {
-        loop {
-            let mut idle = std::pin::pin!(self.idle.notified());
-            // Registered before the count is read, so that the end of the last connection is not
-            // missed.
-            idle.as_mut().enable();
-            if self.active() == 0 {
-                return;
-            }
-            idle.await;
-        }
+    /// Returns the state of the busiest connection, if there is one.
+    pub(super) fn busiest(&self) -> Option<Activity> {
+        self.state.lock().connections.values().map(|activity| *activity.lock()).max()
     }
 
     /// Records an address on this node at which the pod listens.
@@ -104,22 +101,13 @@ impl Pod {
         self.state.lock().addresses.contains(&address)
     }
 
-    fn try_acquire(&self, now: Instant) -> bool {
-        let mut state = self.state.lock();
-        let accepts = state.accepts_connections(now);
-        state.active += usize::from(accepts);
-        accepts
+    /// Records that the pod speaks HTTP at an address on this node.
+    pub(super) fn add_http_address(&self, address: SocketAddrV4) {
+        self.state.lock().http_addresses.insert(address);
     }
 
-    fn release(&self) {
-        let left = {
-            let mut state = self.state.lock();
-            state.active = state.active.saturating_sub(1);
-            state.active
-        };
-        if left == 0 {
-            self.idle.notify_waiters();
-        }
+    pub(super) fn speaks_http_on(&self, address: SocketAddrV4) -> bool {
+        self.state.lock().http_addresses.contains(&address)
     }
 }
 
@@ -172,7 +160,7 @@ impl Backend {
         if self.retired.load(Ordering::Acquire) {
             return None;
         }
-        ConnectionGuard::acquire(&self.pod, now).map(|guard| Lease { backend: self.clone(), _guard: guard })
+        ConnectionGuard::acquire(&self.pod, now).map(|guard| Lease { backend: self.clone(), guard })
     }
 }
 
@@ -180,24 +168,43 @@ impl Backend {
 #[derive(Debug)]
 pub(super) struct Lease {
     pub(super) backend: Arc<Backend>,
-    _guard: ConnectionGuard,
+    pub(super) guard: ConnectionGuard,
 }
 
 /// Counts as a connection of the pod until it is dropped.
 #[derive(Debug)]
 pub(super) struct ConnectionGuard {
     pod: Arc<Pod>,
+    number: u64,
+    activity: Arc<Mutex<Activity>>,
 }
 
 impl ConnectionGuard {
     /// Counts a connection on the pod. Returns `None` if the pod accepts none.
     pub(super) fn acquire(pod: &Arc<Pod>, now: Instant) -> Option<Self> {
-        pod.try_acquire(now).then(|| Self { pod: pod.clone() })
+        let mut state = pod.state.lock();
+        if !state.accepts_connections(now) {
+            return None;
+        }
+        let number = state.next_connection;
+        state.next_connection += 1;
+        let activity = Arc::new(Mutex::new(Activity::Expected));
+        state.connections.insert(number, activity.clone());
+        Some(Self { pod: pod.clone(), number, activity })
+    }
+
+    /// Records what the connection is doing now.
+    pub(super) fn set(&self, activity: Activity) {
+        let before = std::mem::replace(&mut *self.activity.lock(), activity);
+        if activity < before && self.pod.is_drained() {
+            self.pod.calmer.notify_waiters();
+        }
     }
 }
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.pod.release();
+        self.pod.state.lock().connections.remove(&self.number);
+        self.pod.calmer.notify_waiters();
     }
 }

@@ -1,5 +1,6 @@
 //! A client connection from accept to close: choose an endpoint, connect, relay.
 
+use super::activity::{Activity, Sender};
 use super::backend::{Backend, Lease};
 use super::bind::tune_for_loopback;
 use super::port::Port;
@@ -43,7 +44,7 @@ pub(super) async fn serve(mut client: TcpStream, from: Ipv4Addr, port: Arc<Port>
             Ok(connected) => connected,
             Err(tried) => return reject(client, &port, tried, true).await,
         };
-        match http::relay::copy(&mut client, &mut endpoint, &lease.backend, &port.counters.relayed).await {
+        match http::relay::copy(&mut client, &mut endpoint, &lease, &port.counters.relayed).await {
             Ok(http::relay::End::Closed) => break,
             Ok(http::relay::End::BetweenRequests) => {}
             Err(_) => return reset(&client, &endpoint),
@@ -56,11 +57,19 @@ pub(super) async fn serve(mut client: TcpStream, from: Ipv4Addr, port: Arc<Port>
 }
 
 async fn serve_bytes(mut client: TcpStream, from: Ipv4Addr, port: &Port) {
-    let (_lease, mut endpoint) = match dial(port, from).await {
+    let (lease, mut endpoint) = match dial(port, from).await {
         Ok(connected) => connected,
         Err(tried) => return reject(client, port, tried, false).await,
     };
-    if relay::copy(&mut client, &mut endpoint, &port.counters.relayed).await.is_err() {
+    lease.guard.set(Activity::connected());
+    let on_bytes = |sender, data: &[u8]| {
+        lease.guard.set(Activity::after_bytes(sender));
+        match sender {
+            Sender::Client => port.counters.relayed.add_in(data.len()),
+            Sender::Endpoint => port.counters.relayed.add_out(data.len()),
+        }
+    };
+    if relay::copy(&mut client, &mut endpoint, on_bytes).await.is_err() {
         reset(&client, &endpoint);
     }
 }

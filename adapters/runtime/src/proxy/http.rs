@@ -6,6 +6,7 @@
 //! unchanged and untracked, which is always safe.
 
 mod body;
+pub(super) mod observer;
 pub(super) mod relay;
 
 use body::Body;

@@ -1,12 +1,13 @@
 //! Connections from the proxies of other nodes to pods on this node.
 //!
 //! They are counted before the connect, and rejected once the pod drains, like those of local
-//! clients. So this proxy alone decides when a terminating pod has no connections left, however
+//! clients. So this proxy alone decides when a terminating pod has no requests left, however
 //! many hosts send traffic to it.
 
+use super::activity::Activity;
 use super::backend::{ConnectionGuard, Pod};
 use super::connection::connect;
-use super::metrics::RelayedBytes;
+use super::http::observer::Observer;
 use super::relay;
 use super::server::Proxy;
 use super::shared::halted;
@@ -51,12 +52,17 @@ pub struct InboundConnection {
     socket: Socket,
     halt: watch::Receiver<bool>,
     idle: Duration,
-    _guard: ConnectionGuard,
     _permit: OwnedSemaphorePermit,
 }
 
 enum Socket {
-    Tcp(TcpStream),
+    Tcp {
+        socket: TcpStream,
+        guard: ConnectionGuard,
+        /// Follows the messages, if the port is declared as HTTP.
+        http: Option<Observer>,
+    },
+    /// Datagrams are not counted on the pod, since the end of an exchange is unknown.
     Udp(UdpSocket),
 }
 
@@ -72,8 +78,12 @@ impl InboundConnection {
         let relayed = async {
             match &mut self.socket {
                 // The proxy of the client's node counts the bytes.
-                Socket::Tcp(socket) => {
-                    if relay::copy(&mut stream, socket, &RelayedBytes::default()).await.is_err() {
+                Socket::Tcp { socket, guard, http } => {
+                    let on_bytes = |sender, data: &[u8]| match http {
+                        Some(observer) => guard.set(observer.observe(sender, data)),
+                        None => guard.set(Activity::after_bytes(sender)),
+                    };
+                    if relay::copy(&mut stream, socket, on_bytes).await.is_err() {
                         // An error of one side must reach the other as a reset.
                         let _ = socket.set_zero_linger();
                     }
@@ -103,14 +113,14 @@ impl Proxy {
         let guard = ConnectionGuard::acquire(&pod, tokio::time::Instant::now())
             .ok_or(InboundError::NotServing(target.clone()))?;
         let not_accepted = |reason: String| InboundError::NotAccepted { target: target.clone(), reason };
-        let dial = timeout(self.shared.config.dial_timeout, dial(target)).await;
+        let dial = timeout(self.shared.config.dial_timeout, dial(&pod, guard, target)).await;
         let socket = match dial {
             Ok(Ok(socket)) => socket,
             Ok(Err(error)) => return Err(not_accepted(error.to_string())),
             Err(_) => return Err(not_accepted("the connect timed out".into())),
         };
         let (halt, idle) = (self.shared.halt.subscribe(), self.shared.config.udp_idle);
-        Ok(InboundConnection { socket, halt, idle, _guard: guard, _permit: permit })
+        Ok(InboundConnection { socket, halt, idle, _permit: permit })
     }
 
     /// Returns the pod once a Service lists it with this address on this node.
@@ -127,9 +137,16 @@ impl Proxy {
     }
 }
 
-async fn dial(target: &Target) -> io::Result<Socket> {
+async fn dial(pod: &Pod, guard: ConnectionGuard, target: &Target) -> io::Result<Socket> {
     match target.protocol {
-        Protocol::Tcp => connect(target.address).await.map(Socket::Tcp),
+        Protocol::Tcp => {
+            let socket = connect(target.address).await?;
+            let http = pod.speaks_http_on(target.address).then(Observer::default);
+            if http.is_none() {
+                guard.set(Activity::connected());
+            }
+            Ok(Socket::Tcp { socket, guard, http })
+        }
         Protocol::Udp => crate::pod_sockets::connect_udp(target.address).await.map(Socket::Udp),
     }
 }

@@ -7,7 +7,7 @@
 //! - **Retries:** a failed connect is retried on another endpoint before any byte is sent.
 //! - **Draining:** a connection is counted on its endpoint before the connect starts, so a
 //!   [`Drain`] misses none. On HTTP ports, a draining endpoint closes keep-alive connections after
-//!   a complete response.
+//!   a complete response. [`Drain::quiet`] waits for requests in flight, and not for idle connections.
 //! - **Other nodes:** their pods are reached through a [`Tunnel`], and [`Proxy::accept_inbound`] accepts
 //!   connections from their proxies.
 //!
@@ -15,6 +15,7 @@
 //! know the addresses or keys of other nodes. It reports problems as [`PortReport`], and the caller
 //! writes the Events.
 
+mod activity;
 mod backend;
 mod balance;
 mod bind;

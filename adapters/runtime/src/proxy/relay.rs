@@ -2,7 +2,7 @@
 //! connections of a worker thread share a scratch buffer. A connection allocates memory only for
 //! bytes that the other side does not accept yet.
 
-use super::metrics::RelayedBytes;
+use super::activity::Sender;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
@@ -101,7 +101,7 @@ impl Flow {
         cx: &mut Context<'_>,
         from: &mut (impl AsyncRead + Unpin),
         to: &mut (impl AsyncWrite + Unpin),
-        on_bytes: impl Fn(usize),
+        mut on_bytes: impl FnMut(&[u8]),
     ) -> Poll<io::Result<()>> {
         loop {
             ready!(self.poll_flush(cx, to))?;
@@ -112,26 +112,31 @@ impl Flow {
                 let mut buffer = ReadBuf::new(scratch);
                 ready!(Pin::new(&mut *from).poll_read(cx, &mut buffer))?;
                 self.ended = buffer.filled().is_empty();
-                on_bytes(buffer.filled().len());
+                on_bytes(buffer.filled());
                 Poll::Ready(self.send(cx, to, buffer.filled()))
             }))?;
         }
     }
 }
 
-/// Copies in both directions until both have ended, with half-close, and counts the bytes.
+/// Copies in both directions until both have ended, with half-close. `on_bytes` sees the result of
+/// every read, which is empty at the end of a stream.
 ///
 /// # Errors
 /// The first error of either side. The connection is unusable then.
-pub(super) async fn copy<C, E>(client: &mut C, endpoint: &mut E, relayed: &RelayedBytes) -> io::Result<()>
+pub(super) async fn copy<C, E>(
+    client: &mut C,
+    endpoint: &mut E,
+    mut on_bytes: impl FnMut(Sender, &[u8]),
+) -> io::Result<()>
 where
     C: AsyncRead + AsyncWrite + Unpin,
     E: AsyncRead + AsyncWrite + Unpin,
 {
     let (mut up, mut down) = (Flow::default(), Flow::default());
     poll_fn(|cx| {
-        let up = up.poll_copy(cx, client, endpoint, |bytes| relayed.add_in(bytes))?;
-        let down = down.poll_copy(cx, endpoint, client, |bytes| relayed.add_out(bytes))?;
+        let up = up.poll_copy(cx, client, endpoint, |data| on_bytes(Sender::Client, data))?;
+        let down = down.poll_copy(cx, endpoint, client, |data| on_bytes(Sender::Endpoint, data))?;
         if up.is_ready() && down.is_ready() { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
     .await

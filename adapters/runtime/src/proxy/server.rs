@@ -294,7 +294,11 @@ fn configure(port: &Port, port_spec: &PortSpec, spec: &ServiceSpec, pods: &mut P
     port.set_http(port_spec.app_protocol == Some(AppProtocol::Http));
     let mut table = port.table.lock();
     table.set_affinity(spec.session_affinity);
-    table.update(&port_spec.endpoints, |endpoint| pods.for_endpoint(endpoint))
+    let pods_removed = table.update(&port_spec.endpoints, |endpoint| pods.for_endpoint(endpoint));
+    for endpoint in port_spec.endpoints.iter().filter(|endpoint| port.is_http() && endpoint.node.is_none()) {
+        pods.for_endpoint(endpoint).add_http_address(endpoint.address);
+    }
+    pods_removed
 }
 
 impl Meter for Proxy {

@@ -18,6 +18,12 @@ pub trait TrafficDrain: Send + Sync + 'static {
     /// Returns when no proxy opens new connections to the pod and its open ones are closed, or when
     /// the deadline has passed. New connections stay blocked. Cancel-safe.
     async fn drain(&self, pod: &Uid, deadline: Duration);
+
+    /// Like [`drain`](Self::drain), but waits only for requests in flight: idle connections stay
+    /// open. The default is for proxies that cannot tell them apart.
+    async fn drain_requests(&self, pod: &Uid, deadline: Duration) {
+        self.drain(pod, deadline).await;
+    }
 }
 
 /// For nodes without traffic to pods: every method returns immediately.

@@ -3,7 +3,8 @@
 //! request is pending.
 
 use super::{Exchange, Scan};
-use crate::proxy::backend::Backend;
+use crate::proxy::activity::{Activity, Sender};
+use crate::proxy::backend::Lease;
 use crate::proxy::metrics::RelayedBytes;
 use crate::proxy::relay::{Flow, with_scratch};
 use crate::proxy::tunnel::Upstream;
@@ -65,6 +66,7 @@ struct Relay<'a> {
     exchange: Exchange,
     up: Side,
     down: Side,
+    lease: &'a Lease,
     relayed: &'a RelayedBytes,
 }
 
@@ -90,6 +92,7 @@ impl Relay<'_> {
                     edited: None
                 })
             )?;
+            self.record(Sender::Client);
         }
     }
 
@@ -98,8 +101,8 @@ impl Relay<'_> {
         cx: &mut Context<'_>,
         from: &mut (impl AsyncRead + Unpin),
         to: &mut (impl AsyncWrite + Unpin),
-        backend: &Backend,
     ) -> Poll<io::Result<()>> {
+        let backend = &self.lease.backend;
         loop {
             ready!(self.down.flow.poll_flush(cx, to))?;
             if self.down.flow.ended {
@@ -109,6 +112,14 @@ impl Relay<'_> {
             ready!(
                 self.down.poll_step(cx, from, to, relayed, |data| exchange.on_response(data, backend.is_draining()))
             )?;
+            self.record(Sender::Endpoint);
+        }
+    }
+
+    /// Treats a connection that is no longer HTTP, such as a WebSocket, like any unknown protocol.
+    fn record(&self, sender: Sender) {
+        if self.exchange.is_opaque() {
+            self.lease.guard.set(Activity::after_bytes(sender));
         }
     }
 
@@ -136,17 +147,20 @@ pub(in crate::proxy) enum End {
 pub(in crate::proxy) async fn copy(
     client: &mut TcpStream,
     endpoint: &mut Upstream,
-    backend: &Backend,
+    lease: &Lease,
     relayed: &RelayedBytes,
 ) -> io::Result<End> {
-    let mut relay = Relay { exchange: Exchange::default(), up: Side::default(), down: Side::default(), relayed };
+    let backend = &lease.backend;
+    // Between requests, too: this function then leaves a draining endpoint at once.
+    lease.guard.set(Activity::Request);
+    let mut relay = Relay { exchange: Exchange::default(), up: Side::default(), down: Side::default(), lease, relayed };
     let mut changed = pin!(backend.pod.changed.notified());
     poll_fn(|cx| {
         // Registered before the draining flag is read, so that no change is missed.
         while changed.as_mut().poll(cx).is_ready() {
             changed.set(backend.pod.changed.notified());
         }
-        let down = relay.poll_down(cx, endpoint, client, backend)?;
+        let down = relay.poll_down(cx, endpoint, client)?;
         let up = relay.poll_up(cx, client, endpoint)?;
         let end = match down {
             // An untracked protocol may use half-close. HTTP servers do not.

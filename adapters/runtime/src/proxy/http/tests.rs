@@ -1,4 +1,5 @@
 use super::*;
+use crate::proxy::activity::{Activity, Sender};
 
 const GET: &[u8] = b"GET / HTTP/1.1\r\nHost: shop\r\n\r\n";
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
@@ -160,4 +161,14 @@ fn a_connection_is_reusable_until_either_side_sends_close() {
     let (_, closing) = respond(&[GET], OK, true);
     assert!(!closing.is_reusable());
     assert!(!with_requests(&[GET]).is_reusable(), "a response is pending");
+}
+
+#[test]
+fn an_observer_follows_heads_that_arrive_in_parts() {
+    let mut observer = observer::Observer::default();
+    assert_eq!(observer.observe(Sender::Client, b"GET / HT"), Activity::Request);
+    assert_eq!(observer.observe(Sender::Client, b"TP/1.1\r\n\r\n"), Activity::Request);
+    assert_eq!(observer.observe(Sender::Endpoint, b"HTTP/1.1 200 OK\r\nContent-Le"), Activity::Request);
+    assert_eq!(observer.observe(Sender::Endpoint, b"ngth: 2\r\n\r\nh"), Activity::Request);
+    assert_eq!(observer.observe(Sender::Endpoint, b"i"), Activity::Expected);
 }

@@ -1,4 +1,6 @@
 use super::*;
+use crate::proxy::activity::{Activity, Sender};
+use crate::proxy::backend::{ConnectionGuard, Pod};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_are_replaced_under_load_without_a_lost_connection() {
@@ -81,4 +83,43 @@ async fn an_endpoint_listed_as_draining_takes_no_connection() {
     }
     proxy.apply(&net.service([0])).unwrap();
     assert_eq!(request(net.vip()).await.unwrap().0, 0);
+}
+
+#[tokio::test]
+async fn an_idle_connection_is_not_awaited_and_stays_open() {
+    let net = Net(24);
+    let _pod = net.echo_pod(0).await;
+    let proxy = start(&net.service([0]));
+    let (_, mut stream) = request(net.vip()).await.unwrap();
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(1)).await;
+    assert_eq!(quiet_after(&proxy.drain(&uid(0))).await, Some(Duration::ZERO));
+    tokio::time::resume();
+    stream.write_u8(7).await.unwrap();
+    assert_eq!(within("the echo", stream.read_u8()).await.unwrap(), 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unknown_protocol_is_awaited_until_its_response_and_below_two_seconds() {
+    let pod = Arc::new(Pod::new(uid(0)));
+    let connection = ConnectionGuard::acquire(&pod, Instant::now()).unwrap();
+    pod.drain();
+    let drain = Drain { pod };
+    connection.set(Activity::after_bytes(Sender::Client));
+    let (waited, ()) = tokio::join!(quiet_after(&drain), async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        connection.set(Activity::after_bytes(Sender::Endpoint));
+    });
+    assert_eq!(waited, Some(Duration::from_millis(1500)));
+    let chatter = async {
+        loop {
+            connection.set(Activity::after_bytes(Sender::Client));
+            tokio::time::sleep(Duration::from_millis(70)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = chatter => {}
+        waited = quiet_after(&drain) => assert_eq!(waited, Some(Duration::from_millis(1800))),
+    }
 }

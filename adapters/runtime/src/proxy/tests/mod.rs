@@ -17,6 +17,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -38,6 +39,12 @@ async fn within<T>(label: &str, future: impl Future<Output = T>) -> T {
         Ok(value) => value,
         Err(_) => panic!("{label} took longer than {DEADLINE:?}"),
     }
+}
+
+/// Returns how long a drain waits for requests on the paused clock; `None`: more than an hour.
+async fn quiet_after(drain: &Drain) -> Option<Duration> {
+    let start = Instant::now();
+    tokio::time::timeout(Duration::from_secs(3600), drain.quiet()).await.ok().map(|()| start.elapsed())
 }
 
 /// A /24 with a Service: virtual IP .1, pods from .10 up.

@@ -124,3 +124,30 @@ async fn datagrams_reach_pods_of_another_node() {
     eventually(|| metrics(&near).active, |active| *active == 0).await;
     assert_eq!((metrics(&near).connections, metrics(&near).refused), (1, 0));
 }
+
+#[tokio::test]
+async fn http_requests_are_awaited_on_either_node_and_upgraded_connections_are_not() {
+    let net = Net(63);
+    let listener = TcpListener::bind(net.pod(0)).await.unwrap();
+    let (near, far) = nodes(&ProxyConfig::default());
+    near.apply(&with_remote_pods(net.http([0]), &[0])).unwrap();
+    far.apply(&net.http([0])).unwrap();
+    let mut client = TcpStream::connect(net.vip()).await.unwrap();
+    let get = b"GET / HTTP/1.1\r\nHost: shop\r\n\r\n";
+    client.write_all(get).await.unwrap();
+    let (mut served, _) = within("the dial", listener.accept()).await.unwrap();
+    within("the request", served.read_exact(&mut vec![0; get.len()])).await.unwrap();
+    let drains = [near.drain(&uid(0)), far.drain(&uid(0))];
+    tokio::time::pause();
+    for drain in &drains {
+        assert_eq!(quiet_after(drain).await, None);
+    }
+    tokio::time::resume();
+    let switch = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n";
+    served.write_all(switch).await.unwrap();
+    within("the response", client.read_exact(&mut vec![0; switch.len()])).await.unwrap();
+    for drain in &drains {
+        within("the drain", drain.quiet()).await;
+        assert_eq!(drain.active(), 1);
+    }
+}

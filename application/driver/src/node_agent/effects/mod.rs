@@ -2,6 +2,7 @@
 //! worker's inbox.
 
 mod credentials;
+mod drain;
 mod image;
 mod sandbox;
 mod start;
@@ -9,7 +10,8 @@ mod stop;
 mod volumes;
 
 pub(super) use credentials::{CredentialsReady, keep_credentials};
-pub(super) use sandbox::{drain, release_sandbox, remove_sandbox, run_sandbox};
+pub(super) use drain::drain;
+pub(super) use sandbox::{release_sandbox, remove_sandbox, run_sandbox};
 pub(super) use start::start;
 use std::net::Ipv4Addr;
 use std::sync::Arc;

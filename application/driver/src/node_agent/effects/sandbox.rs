@@ -1,4 +1,4 @@
-//! The sandbox of a pod: created, drained, removed, released.
+//! The sandbox of a pod: created, removed, released.
 
 use crate::node_agent::context::{Context, DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL, RETRY_INTERVAL};
 use crate::node_agent::events::EventRecord;
@@ -153,18 +153,6 @@ fn main_container(pod: &Pod) -> Str {
     let named = pod.metadata.annotations.get("kubectl.kubernetes.io/default-container");
     let named = named.filter(|name| pod.spec.containers.iter().any(|c| c.name == **name)).cloned();
     named.or_else(|| pod.spec.containers.first().map(|c| c.name.clone())).unwrap_or_default()
-}
-
-/// Removes the pod from all proxies and waits for its connections to close.
-pub(in crate::node_agent) async fn drain(context: Context, timeout: Duration) {
-    let clock = &context.shared.clock;
-    tokio::select! {
-        biased;
-        () = context.shared.traffic.drain(&context.pod.metadata.uid, timeout) => {}
-        // The port must return by then. The timeout guards against an implementation that hangs.
-        () = clock.sleep(timeout.saturating_add(Duration::from_secs(1))) => {}
-    }
-    context.inbox.push(Observation::Drained);
 }
 
 /// Removes the sandbox with all its containers.

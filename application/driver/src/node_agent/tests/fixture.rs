@@ -179,6 +179,14 @@ impl TrafficDrain for JournalTraffic {
     async fn drain(&self, pod: &Uid, deadline: Duration) {
         self.0.record(format!("drain {pod} {}s", deadline.as_secs()));
     }
+
+    /// The pod `busy` has a request that never ends.
+    async fn drain_requests(&self, pod: &Uid, deadline: Duration) {
+        self.0.record(format!("drain requests {pod} {}s", deadline.as_secs()));
+        if pod.as_str() == "uid-busy" {
+            std::future::pending::<()>().await;
+        }
+    }
 }
 
 /// An agent with its environment.

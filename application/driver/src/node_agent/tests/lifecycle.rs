@@ -46,7 +46,7 @@ async fn termination_is_ordered_and_deletes_the_object_last() {
     fixture.delete_pod("p", None);
     fixture.until_gone("p").await;
     let at = |line: &str| fixture.journal.position(line);
-    assert!(at("drain uid-p 10s") < at("exec a bye"));
+    assert!(at("drain requests uid-p 10s") < at("exec a bye"));
     assert!(at("exec a bye") < at("stop a 20s"));
     assert!(at("stop b 20s") < at("remove uid-p"));
     let last = fixture.api.history("p").pop().expect("a last status");
