@@ -409,3 +409,50 @@ fn a_pod_that_never_had_a_node_can_be_deleted_and_so_can_its_namespace() {
         |_| {},
     );
 }
+
+#[test]
+fn a_job_that_ignores_disruptions_survives_an_eviction_a_taint_and_a_lost_node() {
+    check(
+        Setup { life: |_| SimulatedLife { term_code: 143, ..SimulatedLife::default() }, ..Setup::default() },
+        async |env| {
+            let rules = json!([{"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]}]);
+            env.create(job("sleep", json!({"backoffLimit": 0, "podFailurePolicy": {"rules": rules}}))).await;
+            let successor = async |former: &Pod| {
+                let running = |state: &State| {
+                    let is_new = |pod: &Pod| pod.is_ready() && pod.metadata.uid != former.metadata.uid;
+                    state.all::<Pod>().find(|pod| is_new(pod)).cloned()
+                };
+                let has_started = |state: &State| running(state).is_some();
+                running(&env.within(Duration::from_secs(600), "another pod runs", has_started).await).expect("it runs")
+            };
+            let pod = successor(&Pod::default()).await;
+            env.api.evict(&pod.key(), &DeleteOptions::default()).await.expect("evicted");
+            let pod = successor(&pod).await;
+            let taints = json!([{"key": "repair", "effect": "NoExecute"}]);
+            env.edit(Kind::Node, &pod.spec.node_name, |node| node["spec"]["taints"] = taints.clone()).await;
+            let pod = successor(&pod).await;
+            env.kill_agent(&pod.spec.node_name);
+            env.delete(Kind::Node, &pod.spec.node_name, Propagation::Background).await;
+            let pod = successor(&pod).await;
+            env.api.delete(&pod.key(), &DeleteOptions::default()).await.expect("deleted");
+            let state = wait_for_finish(env).await;
+            let job = state.get::<Job>("work").expect("there");
+            assert_eq!(job_condition(job, "Failed").0, "BackoffLimitExceeded", "a plain deletion is no disruption");
+            assert_eq!(job.status.failed, 1);
+        },
+        |history| {
+            let mut reasons = Vec::new();
+            history.each(|step| {
+                if let Change::Put { after, .. } = step.change
+                    && let Object::Pod(pod) = &after.object
+                    && let Some(target) = condition(&pod.status.conditions, "DisruptionTarget")
+                {
+                    assert!(pod.metadata.is_deleting());
+                    reasons.push(target.reason.to_string());
+                }
+            });
+            reasons.dedup();
+            assert_eq!(reasons, ["EvictionByEvictionAPI", "DeletionByTaintManager", "DeletionByPodGC"]);
+        },
+    );
+}

@@ -258,6 +258,10 @@ impl Api {
 
     async fn perform_writes(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
         match options.atomic {
+            true if writes.iter().any(|write| matches!(write, Write::Evict(..))) => writes
+                .iter()
+                .map(|_| Err(ApiError::NotSupported("an eviction needs its own transaction".into())))
+                .collect(),
             true => crate::api::write::atomic_write::perform(self, writes, options).await,
             false if writes.iter().any(crate::api::write::atomic_write::needs_own_transaction) => {
                 Box::pin(crate::api::write::atomic_write::perform_independent(self, writes, options)).await

@@ -10,6 +10,7 @@ mod queue;
 mod quota_waits;
 mod reason_log;
 
+use crate::api::write::disruption::CONTROLLERS;
 use crate::background_write::BackgroundWrite;
 #[doc(hidden)]
 pub use crate::controllers::ReasonLog as Whys;
@@ -62,7 +63,7 @@ async fn list_and_watch(host: &mut ControllerHost, client: &dyn Client, clock: &
         if pass.is_empty() {
             continue;
         }
-        let options = WriteOptions { field_manager: "controllers".into(), ..WriteOptions::default() };
+        let options = WriteOptions { field_manager: CONTROLLERS.into(), ..WriteOptions::default() };
         let results = match pass.writes.is_empty() {
             true => Vec::new(),
             false => event_writer.run_alongside(client.write(pass.writes.clone(), &options)).await,

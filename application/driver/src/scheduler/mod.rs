@@ -17,6 +17,7 @@ pub use self::pass::{Group, Pass};
 pub use self::phase::{Outcome, Phase, WaitReason};
 pub use self::queue::{Queue, QueueLengths};
 pub use self::records::{DetailedRecord, Record, Records};
+use crate::api::write::disruption::SCHEDULER;
 use crate::background_write::BackgroundWrite;
 use crate::node_agent::LEASE_NAMESPACE;
 use std::future::pending;
@@ -77,7 +78,7 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
             drain(core, stream).await?;
         }
         let pass = core.pass();
-        let options = WriteOptions { field_manager: "scheduler".into(), ..WriteOptions::default() };
+        let options = WriteOptions { field_manager: SCHEDULER.into(), ..WriteOptions::default() };
         if pass.decisions.is_empty() {
             let moves = core.moves();
             if !moves.is_empty() {

@@ -72,7 +72,7 @@ pub(crate) struct WriteBatch<'a> {
     pub(crate) api: &'a Api,
     pub(crate) now: Time,
     /// Author of the writes.
-    author: Str,
+    pub(super) author: Str,
     pub(crate) field_manager: Str,
     pub(crate) field_tracker: Option<&'a dyn FieldTracker>,
     /// True if create operations first check if the name exists. Set only after the store reported

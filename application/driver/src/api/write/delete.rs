@@ -5,6 +5,7 @@
 
 use super::bind::uid_mismatch_message;
 use super::bootstrap::SYSTEM_NAMESPACES;
+use super::disruption::Deletion;
 use super::update::is_removable;
 use crate::api::write::batch::{Plan, WriteBatch};
 use crate::api::write::keys::unchanged;
@@ -23,7 +24,12 @@ const FOREGROUND: &str = "foregroundDeletion";
 
 impl WriteBatch<'_> {
     /// Deletes an object, or marks it for deletion.
-    pub(crate) async fn plan_delete(&mut self, key: &Key, options: &DeleteOptions) -> Result<Plan, ApiError> {
+    pub(crate) async fn plan_delete(
+        &mut self,
+        key: &Key,
+        options: &DeleteOptions,
+        deletion: Deletion,
+    ) -> Result<Plan, ApiError> {
         if !key.is_served() {
             return Err(ApiError::BadRequest(format!("{} objects are managed by the server", key.kind)));
         }
@@ -34,6 +40,11 @@ impl WriteBatch<'_> {
             return Err(ApiError::Forbidden { key: key.clone(), message });
         }
         let mut new = old.object.clone();
+        if let Object::Pod(pod) = &mut new
+            && let Some(disrupted) = self.disrupted(pod, deletion).await?
+        {
+            *pod = Arc::new(disrupted);
+        }
         mark_deleted(&mut new, options, self.now);
         if is_removable(&new) {
             return self.plan_removal(old).await;

@@ -2,6 +2,7 @@
 //! transaction, so that two evictions never use one allowance. Source of the rules: Kubernetes
 //! `pkg/registry/core/pod/storage/eviction.go`.
 
+use super::atomic_write;
 use crate::api::Api;
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Part, Selection, Write, WriteOptions, only};
@@ -35,6 +36,9 @@ impl Api {
         options: &DeleteOptions,
         write_options: &WriteOptions,
     ) -> Result<Arc<Stored>, ApiError> {
+        let atomic =
+            WriteOptions { atomic: true, dry_run: options.dry_run || write_options.dry_run, ..write_options.clone() };
+        let commit = |writes| Box::pin(atomic_write::perform(self, writes, &atomic));
         for _ in 0..MAX_ATTEMPTS {
             let stored = self.get(key).await?;
             let Some(pod) = stored.typed::<Pod>() else {
@@ -42,7 +46,7 @@ impl Api {
             };
             let charged = match self.budget_of(pod).await? {
                 BudgetCoverage::Uncovered => {
-                    return only(self.write(vec![Write::Delete(key.clone(), options.clone())], write_options).await);
+                    return only(commit(vec![Write::Evict(key.clone(), options.clone())]).await);
                 }
                 BudgetCoverage::PodPending => None,
                 BudgetCoverage::Covered(budget) => {
@@ -55,7 +59,7 @@ impl Api {
                 let at = options.resource_version.or(Some(stored.revision));
                 let delete = DeleteOptions { resource_version: at, ..options.clone() };
                 let uid_matches = options.uid.as_ref().is_none_or(|uid| *uid == pod.metadata.uid);
-                match only(self.write(vec![Write::Delete(key.clone(), delete)], write_options).await) {
+                match only(commit(vec![Write::Evict(key.clone(), delete)]).await) {
                     Err(ApiError::Conflict { .. }) if uid_matches && options.resource_version.is_none() => continue,
                     result => return result,
                 }
@@ -64,10 +68,9 @@ impl Api {
             delete.uid.get_or_insert_with(|| pod.metadata.uid.clone());
             let writes = vec![
                 Write::Update(Object::PodDisruptionBudget(Arc::new(charged)), Part::Status),
-                Write::Delete(key.clone(), delete),
+                Write::Evict(key.clone(), delete),
             ];
-            let atomic = WriteOptions { atomic: true, dry_run: options.dry_run, ..write_options.clone() };
-            let mut results = self.write(writes, &atomic).await.into_iter();
+            let mut results = commit(writes).await.into_iter();
             match (results.next(), results.next()) {
                 (Some(Ok(_)), Some(deleted)) => return deleted,
                 // If the budget changed, retry with the new one. Otherwise the pod caused the

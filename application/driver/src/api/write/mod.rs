@@ -8,6 +8,7 @@ pub(crate) mod bind;
 pub(crate) mod bootstrap;
 pub(crate) mod create;
 pub(crate) mod delete;
+pub(crate) mod disruption;
 pub(crate) mod evict;
 pub(crate) mod field_tracker;
 pub(crate) mod idempotency;

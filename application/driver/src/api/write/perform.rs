@@ -6,6 +6,7 @@
 //! They then succeed, or fail with an error that the caller can act on.
 
 use super::batch::{PendingWrite, Plan, WriteBatch, WriteResult};
+use super::disruption::Deletion;
 use crate::api::read::freshness::Freshness;
 use crate::api::{Api, FieldTracker};
 use std::sync::Arc;
@@ -103,8 +104,9 @@ pub(crate) async fn plan(batch: &mut WriteBatch<'_>, write: Write) -> Result<Pla
         Write::Create(object) => batch.plan_create(object).await,
         Write::Replace(object, uid) => batch.plan_replace(object, &uid).await,
         Write::Update(object, part) => batch.plan_update(object, part).await,
-        Write::Delete(key, options) => batch.plan_delete(&key, &options).await,
-        Write::Evict(..) => Err(ApiError::NotSupported("an eviction needs its own transaction".into())),
+        Write::Delete(key, options) => batch.plan_delete(&key, &options, Deletion::Plain).await,
+        // Only `Api::evict_as` sends it here, after it has checked the budget.
+        Write::Evict(key, options) => batch.plan_delete(&key, &options, Deletion::Eviction).await,
         Write::Bind { pod, uid, node } => batch.plan_bind(&pod, &uid, &node).await,
     }
 }

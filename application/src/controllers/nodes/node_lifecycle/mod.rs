@@ -25,6 +25,8 @@ use crate::healing::DefaultHealer;
 use crate::snapshot::Snapshot;
 use ages::TaintAges;
 use eviction::NodeEviction;
+#[doc(hidden)]
+pub use eviction::eviction_time;
 pub use heartbeat_tracker::{HeartbeatTracker, ListenGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -17,8 +17,10 @@ pub(super) enum FailureEffect {
 /// Returns the effect of a failed pod.
 pub(super) fn effect(job: &Job, pod: &Pod) -> FailureEffect {
     let rules = job.spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules).enumerate();
-    // The policy applies to terminated pods only.
-    for (at, rule) in rules.filter(|_| pod.status.phase == PodPhase::Failed) {
+    // The policy applies to terminated pods only. No agent reports the end of a pod whose node is
+    // lost: it is deleted without a grace period.
+    let has_ended = pod.status.phase == PodPhase::Failed || pod.metadata.deletion_grace_period_seconds == Some(0);
+    for (at, rule) in rules.filter(|_| has_ended) {
         let Some(message) = matched(rule, pod) else { continue };
         return match rule.action.as_str() {
             "Ignore" => FailureEffect::Ignored,
