@@ -105,6 +105,8 @@ pub(crate) mod replication;
 mod servers;
 pub mod simulation;
 
+#[doc(hidden)]
+pub use crate::backups::VolumeArchives;
 pub use crate::backups::{Backup, BackupFolder, Backups};
 pub use crate::nodes::leftovers::{Leftovers, LeftoversError};
 pub use crate::nodes::provisioned::Provisioner;

@@ -1,14 +1,22 @@
 //! Directories of volume claims on a node's disk.
 
+#[cfg(test)]
+mod archive_tests;
+pub(crate) mod pack;
+mod transfer;
+pub(crate) mod unpack;
+
 use crate::image::LocalImages;
 use crate::process::helper::Helper;
 use crate::tree_removal::remove_tree;
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use steersman_domain::ports::{RuntimeError, VolumeDirectories, is_directory_name};
+use std::sync::Arc;
+use steersman_domain::ports::{PodStream, RuntimeError, VolumeDirectories, is_directory_name};
 
 /// Returns the size in bytes of the file system of a directory, or `None` if it is unknown.
 pub fn disk_size(directory: &Path) -> Option<u64> {
@@ -22,6 +30,8 @@ pub fn disk_size(directory: &Path) -> Option<u64> {
 pub struct Directories {
     root: PathBuf,
     helper: Option<Helper>,
+    /// Held while a volume is unpacked.
+    restoring: Arc<Mutex<()>>,
 }
 
 impl Directories {
@@ -31,14 +41,21 @@ impl Directories {
     /// When the root cannot be created.
     pub fn open(root: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(root)?;
-        Ok(Directories { root: root.canonicalize()?, helper: None })
+        Ok(Directories { root: root.canonicalize()?, helper: None, restoring: Arc::default() })
     }
 
-    /// Allows the removal of files that containers have written. Without root, they belong to other
+    /// Gives access to the files that containers have written. Without root, they belong to other
     /// users.
     #[must_use]
     pub fn for_containers(self, images: &LocalImages) -> Self {
         Directories { helper: Some(images.helper().clone()), ..self }
+    }
+
+    fn path(&self, name: &str) -> Result<PathBuf, RuntimeError> {
+        match is_directory_name(name) {
+            true => Ok(self.root.join(name)),
+            false => Err(RuntimeError::Refused(format!("{name:?} is not a valid directory name for a claim"))),
+        }
     }
 
     async fn run_blocking(
@@ -46,10 +63,7 @@ impl Directories {
         name: &str,
         operation: impl FnOnce(&Path) -> io::Result<bool> + Send + 'static,
     ) -> Result<bool, RuntimeError> {
-        if !is_directory_name(name) {
-            return Err(RuntimeError::Refused(format!("{name:?} is not a valid directory name for a claim")));
-        }
-        let path = self.root.join(name);
+        let path = self.path(name)?;
         let task = tokio::task::spawn_blocking(move || {
             operation(&path).map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", path.display())))
         });
@@ -83,6 +97,30 @@ impl VolumeDirectories for Directories {
             helper.map_or_else(|| remove_tree(path), |helper| helper.remove_tree(path)).map(|()| true)
         };
         self.run_blocking(name, remove).await.map(drop)
+    }
+
+    async fn list(&self) -> Result<Vec<String>, RuntimeError> {
+        let root = self.root.clone();
+        let listed = tokio::task::spawn_blocking(move || fs::read_dir(root)?.collect::<io::Result<Vec<_>>>()).await;
+        let entries = listed.map_err(io::Error::from).flatten();
+        let entries =
+            entries.map_err(|error| RuntimeError::Unavailable(format!("{}: {error}", self.root.display())))?;
+        let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
+        let mut names: Vec<String> = names.filter(|name| is_directory_name(name)).collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    async fn pack(&self, name: &str) -> Result<PodStream, RuntimeError> {
+        transfer::open(self.path(name)?, transfer::save)
+    }
+
+    async fn unpack(&self, name: &str) -> Result<PodStream, RuntimeError> {
+        let Directories { helper, restoring, .. } = self.clone();
+        transfer::open(self.path(name)?, move |path, socket| {
+            let _only_one = restoring.lock();
+            transfer::restore(helper.as_ref(), path, socket)
+        })
     }
 }
 

@@ -8,8 +8,8 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::time::Duration;
 use steersman_domain::container_network::is_container_address;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamInput, StreamOutput, StreamReceiver, StreamSender};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpSocket, TcpStream};
 
 /// Maximum bytes of one read.
@@ -78,10 +78,11 @@ async fn dial(ip: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
     connect_within(ip, (ip, port).into()).await
 }
 
-struct Input(OwnedWriteHalf);
+/// The input of a stream that ends in a socket.
+pub(crate) struct Input<W>(pub(crate) W);
 
 #[async_trait]
-impl StreamSender for Input {
+impl<W: AsyncWrite + Send + Unpin> StreamSender for Input<W> {
     async fn send(&mut self, input: StreamInput) {
         let _reported_by_output = match input {
             StreamInput::Data(bytes) => self.0.write_all(&bytes).await,

@@ -1,6 +1,7 @@
 //! A directory of backups, with names such as
 //! `scheduled-a-6443-20260105T080000.000Z.state.gz`.
 
+use super::archives::{VolumeArchives, remove_if_present};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -13,7 +14,7 @@ use steersman_domain::{MicroTime, Time};
 use steersman_store::write_whole;
 
 /// File extension of backups.
-const EXTENSION: &str = ".state.gz";
+pub(super) const EXTENSION: &str = ".state.gz";
 /// First bytes of every gzip file.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
@@ -92,7 +93,8 @@ impl BackupFolder {
         Ok(all)
     }
 
-    /// Removes all but the newest `retention` backups of a series, and returns the removed ones.
+    /// Removes all but the newest `retention` backups of a series with their volumes, and returns the
+    /// removed ones.
     ///
     /// # Errors
     /// When the directory cannot be read, or a file cannot be removed.
@@ -100,7 +102,10 @@ impl BackupFolder {
         let series = sanitize(series);
         let mut old: Vec<Backup> = self.list()?.into_iter().filter(|backup| backup.series == series).collect();
         old.truncate(old.len().saturating_sub(retention));
-        old.iter().try_for_each(|backup| fs::remove_file(&backup.path))?;
+        for backup in &old {
+            remove_if_present(VolumeArchives::of(&backup.path).path())?;
+            fs::remove_file(&backup.path)?;
+        }
         Ok(old)
     }
 

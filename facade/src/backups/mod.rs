@@ -6,16 +6,23 @@
 //!
 //! - [`folder`]: files, names and retention.
 //! - [`schedule`]: the task that writes backups, and its metrics.
+//! - [`archives`]: the files of volumes, which `steer backup save --volumes` adds.
+//! - [`volume_restore`]: the task that brings them back to their nodes.
 //!
 //! [`ClusterBuilder::restore_state`](crate::ClusterBuilder::restore_state) restores one.
 
+mod archives;
 mod folder;
 mod schedule;
+mod volume_restore;
 
+pub use archives::VolumeArchives;
+pub(crate) use archives::remove_if_present;
 pub use folder::{Backup, BackupFolder};
 pub(crate) use schedule::BackupTask;
 use std::path::PathBuf;
 use steersman_domain::cron::{Cron, CronError};
+pub(crate) use volume_restore::{PENDING, VolumeRestore};
 
 /// Schedule and retention of backups.
 ///

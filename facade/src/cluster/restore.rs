@@ -3,6 +3,8 @@
 use super::backup::service_address;
 use super::old_state::OldState;
 use super::{ClusterBuilder, DataDirLease, StartError, Storage, storage};
+use crate::DataDirError;
+use crate::backups::{PENDING, remove_if_present};
 #[cfg(feature = "raft")]
 use crate::replication;
 use steersman_domain::Time;
@@ -42,6 +44,7 @@ impl ClusterBuilder {
         if let Storage::Postgres(url) = &self.storage {
             let old = format!("steersman_before_{}", now.to_string().replace(['-', ':'], "").to_lowercase());
             let former = steersman_store::SqlStore::replace_postgres(url, keys, &initial, &old).await?;
+            discard_pending_volumes(data_dir.as_ref())?;
             return Ok(Restored { former: former.then(|| format!("schema {old}")), others: Vec::new() });
         }
         #[cfg(feature = "sqlite")]
@@ -54,6 +57,7 @@ impl ClusterBuilder {
             old.undo()?;
             return Err(error);
         }
+        discard_pending_volumes(data_dir.as_ref())?;
         let former = old.finish()?.map(|dir| dir.display().to_string());
         Ok(Restored { former, others })
     }
@@ -74,4 +78,10 @@ impl ClusterBuilder {
         let _unused = keys;
         Vec::new()
     }
+}
+
+/// Removes the archives that an earlier restore has left for the server. They belong to another state.
+fn discard_pending_volumes(data_dir: Option<&DataDirLease>) -> Result<(), StartError> {
+    let Some(path) = data_dir.map(|data_dir| data_dir.dir.path().join(PENDING)) else { return Ok(()) };
+    Ok(remove_if_present(&path).map_err(|source| DataDirError::Io { path, source })?)
 }

@@ -16,7 +16,7 @@ use super::storage::is_replicated;
 use super::storage::{self, OpenStore, Opener};
 use super::{ApiListener, Cluster, ClusterBuilder, DataDirLease, StartError};
 use crate::Handle;
-use crate::backups::{BackupFolder, BackupTask, Backups};
+use crate::backups::{BackupFolder, BackupTask, Backups, PENDING, VolumeRestore};
 use crate::certificates::Certificates;
 use crate::functions::Functions;
 use crate::live::{OsEntropy, SystemClock, TokioSpawner, spawn};
@@ -123,7 +123,9 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         data_dir,
     };
     watch_servers(&mut cluster, &core);
+    let volumes = prepare_volume_restore(&mut cluster, &core).await;
     start_nodes(&mut cluster, &core, &options, &mut certificates).await?;
+    cluster.loops.extend(volumes.map(|restore| spawn(restore.run())));
     cluster.loops.push(spawn(certificates.run()));
     cluster.loops.extend(access.map(|access| spawn(access.run(&core))));
     start_backups(cluster, &core, &options, &server)
@@ -143,6 +145,15 @@ fn watch_servers(cluster: &mut Cluster, core: &Core) {
     let conditions =
         HealthMonitor { consensus: core.consensus.clone(), membership, clock: core.clock.clone(), service };
     cluster.loops.push(spawn(conditions.watch()));
+}
+
+/// Returns the restore of a backup's volumes if any are left, after it has blocked their pods.
+async fn prepare_volume_restore(cluster: &mut Cluster, core: &Core) -> Option<VolumeRestore> {
+    let directory = Some(cluster.data_dir.as_ref()?.dir.path().join(PENDING)).filter(|path| path.exists())?;
+    let task =
+        VolumeRestore { directory, client: core.client(), service: cluster.service.clone(), clock: core.clock.clone() };
+    Box::pin(task.prepare()).await;
+    Some(task)
 }
 
 /// Starts scheduled backups, if configured.

@@ -5,6 +5,7 @@
 
 mod applications;
 mod archives;
+mod backups;
 mod catalog;
 mod collectors;
 mod draining;

@@ -1,5 +1,7 @@
 //! Scheduled backups, and restores into every store, also after an interruption.
 
+mod volumes;
+
 use super::TIMEOUT;
 use super::servers::{Backend, server_token};
 use std::path::Path;

@@ -32,7 +32,8 @@ fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8], description: &str) -> Resu
 
 impl Call<'_> {
     /// `GET` returns the text of all objects, with readable Secrets if the query has
-    /// `secrets=plain`. `POST` moves them to another store.
+    /// `secrets=plain`, or the files of one volume with `volume=NAME`. `POST` moves the objects to
+    /// another store.
     pub(crate) async fn state(self, body: Body) -> Result<Response<Body>, Failure> {
         let is_move = *self.method == Method::POST;
         if !self.service.is_admin(self.user).await? {
@@ -45,6 +46,9 @@ impl Call<'_> {
             let body = body.read().await?;
             admin.move_to(&parse_body::<MoveRequest>(&body, "store to move to")?.to).await.map_err(failure)?;
             return Ok(self.json(StatusCode::CREATED, &json!({})));
+        }
+        if !self.query.get("volume").is_empty() {
+            return self.volume_archive(self.query.get("volume")).await;
         }
         let secrets = match self.query.get("secrets") {
             "" | "encrypted" => SavedSecrets::Encrypted,

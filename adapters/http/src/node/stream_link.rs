@@ -46,9 +46,33 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
 struct Open {
-    namespace: Str,
-    name: Str,
+    #[serde(flatten)]
+    subject: Subject,
     request: StreamRequest,
+}
+
+/// The object that a stream leads to. Releases without streams of volumes cannot decode the second.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Subject {
+    Pod { namespace: Str, name: Str },
+    Volume { volume: Str },
+}
+
+impl Subject {
+    fn of(key: &Key) -> Self {
+        match key.kind {
+            Kind::PersistentVolume => Subject::Volume { volume: key.name.clone() },
+            _ => Subject::Pod { namespace: key.namespace.clone(), name: key.name.clone() },
+        }
+    }
+
+    fn key(&self) -> Key {
+        match self {
+            Subject::Pod { namespace, name } => Key::new(Kind::Pod, namespace, name),
+            Subject::Volume { volume } => Key::cluster(Kind::PersistentVolume, volume),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -201,7 +225,7 @@ fn failure(frame: Option<Frame>) -> Failed {
 impl StreamLink {
     /// Opens a stream through the other side.
     pub(crate) async fn open(mut self, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
-        let open = Open { namespace: pod.namespace.clone(), name: pod.name.clone(), request: request.clone() };
+        let open = Open { subject: Subject::of(pod), request: request.clone() };
         let open = serde_json::to_vec(&open).ok().filter(|json| json.len() <= MAX_PAYLOAD_BYTES);
         self.writer.write(OPEN, &open.ok_or_else(|| ApiError::BadRequest("the command is too long".into()))?).await;
         match self.reader.read_first().await {
@@ -222,11 +246,10 @@ impl StreamLink {
     {
         let StreamLink { writer, mut reader, mut is_open } = self;
         let first = reader.read_first().await.filter(|frame| frame.kind == OPEN);
-        let Some(Open { namespace, name, request }) = first.and_then(|f| serde_json::from_slice(&f.payload).ok())
-        else {
+        let Some(Open { subject, request }) = first.and_then(|f| serde_json::from_slice(&f.payload).ok()) else {
             return writer.fail(false, "this version of steer does not know the requested stream".into()).await;
         };
-        let PodStream { mut input, mut output } = match open(Key::new(Kind::Pod, &namespace, &name), request).await {
+        let PodStream { mut input, mut output } = match open(subject.key(), request).await {
             Ok(stream) => stream,
             Err(error) => return writer.fail(matches!(error, ApiError::Unavailable(_)), error.to_string()).await,
         };

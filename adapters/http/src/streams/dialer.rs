@@ -5,7 +5,7 @@ use crate::service::ApiService;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{PodStream, StreamInput, StreamRequest, StreamSender, StreamTarget};
-use steersman_domain::{Key, Kind, Pod, Str, Uid};
+use steersman_domain::{Key, Kind, PersistentVolume, Pod, Str, Uid};
 use steersman_driver::api::streams::node_of;
 use tokio::sync::mpsc;
 
@@ -31,6 +31,17 @@ impl Dialer {
     pub(crate) fn new(service: &ApiService, pod: &Pod) -> Result<Self, ApiError> {
         let key = Key::new(Kind::Pod, &pod.metadata.namespace, &pod.metadata.name);
         Ok(Dialer { service: service.clone(), node: node_of(pod)?.clone(), key, uid: pod.metadata.uid.clone() })
+    }
+
+    /// Creates a dialer for the files of a volume.
+    ///
+    /// # Errors
+    /// If no node has provisioned it.
+    pub(crate) fn for_volume(service: &ApiService, volume: &PersistentVolume) -> Result<Self, ApiError> {
+        let key = Key::cluster(Kind::PersistentVolume, &volume.metadata.name);
+        let foreign = || ApiError::BadRequest(format!("volume {} was not provisioned by a node", key.name));
+        let node = volume.made_by().ok_or_else(foreign)?.clone();
+        Ok(Dialer { service: service.clone(), node, key, uid: volume.metadata.uid.clone() })
     }
 
     pub(crate) fn pod_name(&self) -> &str {

@@ -18,3 +18,4 @@ pub(crate) mod ports;
 pub(crate) mod proxy;
 pub(crate) mod socket;
 pub(crate) mod spdy;
+pub(crate) mod volume;

@@ -4,7 +4,11 @@
 //! A finalizer on the volume records that the directory exists. So an empty directory never
 //! replaces a lost one, and no volume is removed before its directory.
 
+mod stray;
+pub(super) mod transfer;
+
 use super::registry::Registry;
+use crate::api::streams::RESTORING;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +16,7 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Part, Selection, WriteOptions};
 use steersman_domain::ports::{Change, Clock, RuntimeError, Scope, VolumeDirectories};
 use steersman_domain::selector::{Requirement, Selector};
-use steersman_domain::{DIRECTORY, Key, Kind, Object, PersistentVolume, Revision, Str, VOLUME_NODE};
+use steersman_domain::{DIRECTORY, Key, Kind, Object, PersistentVolume, Revision, Stored, Str, VOLUME_NODE};
 
 /// Delay before a retry if the API is unreachable or a directory cannot be removed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -55,6 +59,12 @@ impl ClaimDirectories {
         let name = &volume.metadata.name;
         let mut volume = Arc::clone(volume);
         for _ in 0..MAX_ATTEMPTS {
+            if let Some(progress) = volume.metadata.annotations.get(RESTORING) {
+                return Err(RuntimeError::Unavailable(format!(
+                    "volume {name} is being restored from a backup ({progress}); removing its annotation {RESTORING} \
+                     cancels that"
+                )));
+            }
             if volume.metadata.has_finalizer(DIRECTORY) {
                 let lost = || {
                     let path = self.directories.root().join(name.as_str());
@@ -109,7 +119,13 @@ impl ClaimDirectories {
         page.items.iter().filter_map(|stored| stored.typed()).for_each(|volume| track(volume, &mut terminating));
         let after: Revision = page.revision;
         let mut changes = self.client.watch(selection, after).await?;
+        // The time at which stray directories are reported next.
+        let mut report_at = Some(self.clock.monotonic());
         loop {
+            if report_at.is_some_and(|at| at <= self.clock.monotonic()) {
+                let has_stray = stray::report(self, selection).await?;
+                report_at = has_stray.then(|| self.clock.monotonic() + stray::REPORT_INTERVAL);
+            }
             let mut failed = false;
             for volume in std::mem::take(&mut terminating).into_values() {
                 if let Err(error) = self.remove(registry, &volume).await {
@@ -118,10 +134,12 @@ impl ClaimDirectories {
                     failed = true;
                 }
             }
-            let retry_timer = async {
-                match failed {
-                    true => self.clock.sleep(RETRY_INTERVAL).await,
-                    false => std::future::pending().await,
+            let wake_at = report_at;
+            let timer = async {
+                match (failed, wake_at) {
+                    (true, _) => self.clock.sleep(RETRY_INTERVAL).await,
+                    (false, Some(at)) => self.clock.sleep(at.saturating_sub(self.clock.monotonic())).await,
+                    (false, None) => std::future::pending().await,
                 }
             };
             tokio::select! {
@@ -130,8 +148,11 @@ impl ClaimDirectories {
                     if let Change::Put { after, .. } = &change && let Some(volume) = after.typed() {
                         track(volume, &mut terminating);
                     }
+                    if leaves_directory(&change) {
+                        report_at = Some(self.clock.monotonic());
+                    }
                 },
-                () = retry_timer => {}
+                () = timer => {}
             }
         }
     }
@@ -157,6 +178,15 @@ impl ClaimDirectories {
             Ok(_) | Err(ApiError::NotFound(_)) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
+    }
+}
+
+/// Returns whether a change may leave a directory without a volume: a deletion, or the end of a restore.
+fn leaves_directory(change: &Change) -> bool {
+    let is_restoring = |stored: &Stored| stored.object.meta().annotations.contains_key(RESTORING);
+    match change {
+        Change::Put { before, after } => before.as_deref().is_some_and(is_restoring) && !is_restoring(after),
+        Change::Delete { .. } => true,
     }
 }
 

@@ -2,11 +2,14 @@
 
 use super::shared::Shared;
 use steersman_application::client::ApiError;
-use steersman_domain::Key;
 use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
+use steersman_domain::{Key, Kind};
 
 /// Opens a stream in the runtime of the pod.
 pub(super) async fn open(shared: &Shared, pod: &Key, request: &StreamRequest) -> Result<PodStream, ApiError> {
+    if pod.kind == Kind::PersistentVolume {
+        return super::claim_directories::transfer::open(shared, pod, request).await;
+    }
     let not_running = || {
         ApiError::BadRequest(match request.target.container() {
             Some(container) => format!("container {container:?} in pod {:?} is not running", pod.name),

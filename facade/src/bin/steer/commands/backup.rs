@@ -1,13 +1,19 @@
 //! `steer backup`: saves, lists, prunes and restores backups.
 
-use crate::client::ClientFlags;
+mod download;
+mod node_names;
+mod volumes;
+
+use crate::client::{Api, ClientFlags};
 use crate::commands::state::{StoreOptions, download_state};
 use crate::{config, local, out};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use download::Source;
 use std::path::{Path, PathBuf};
 use steersman::domain::ports::{Clock as _, SavedSecrets, SavedState};
-use steersman::{BackupFolder, Backups, Cluster, ClusterBuilder, StateFile, Storage, SystemClock};
+use steersman::{BackupFolder, Backups, Cluster, ClusterBuilder, StateFile, Storage, SystemClock, VolumeArchives};
+use volumes::{Volume, print_list, volumes_of};
 
 /// Subcommands of `backup`.
 #[derive(Debug, Subcommand)]
@@ -40,6 +46,9 @@ pub(crate) struct Save {
     /// Prefix of the file name
     #[arg(long, value_name = "NAME", default_value = "on-demand")]
     name: String,
+    /// Also save the files of the volumes that nodes have provisioned for claims
+    #[arg(long)]
+    volumes: bool,
     /// Directory of backups. Default: as in the settings, or `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
@@ -68,6 +77,9 @@ pub(crate) struct Restore {
     /// Name from `steer backup list`, or path of a saved state
     #[arg(value_name = "NAME|FILE")]
     backup: PathBuf,
+    /// Restore only the objects, and leave the files of volumes as they are
+    #[arg(long)]
+    without_volumes: bool,
     /// Directory of backups. Default: as in the settings, or `backups` in the data directory
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<PathBuf>,
@@ -111,7 +123,12 @@ impl BackupDirArgs {
     }
 }
 
-async fn save_backup(Save { name, backup_dir, client, place: store_options }: Save) -> anyhow::Result<()> {
+async fn save_backup(Save { name, volumes, backup_dir, client, place: store_options }: Save) -> anyhow::Result<()> {
+    let source = match (volumes, store_options.is_set()) {
+        (false, _) => None,
+        (true, false) => Some(Source::Running(Api::new(&client)?)),
+        (true, true) => Some(Source::Stopped(local::data_dir(store_options.data_dir.clone())?)),
+    };
     let dir = resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?;
     let state: SavedState = match store_options.is_set() {
         true => store_options.stopped_cluster()?.save_state(SavedSecrets::Encrypted).await?,
@@ -122,10 +139,19 @@ async fn save_backup(Save { name, backup_dir, client, place: store_options }: Sa
     };
     let text: Vec<_> = state.collect();
     // Detects an interrupted download.
-    let objects = StateFile::read(&String::from_utf8(text.concat())?)?.objects.len();
+    let state = StateFile::read(&String::from_utf8(text.concat())?)?;
     let saved = dir.save(&name, SystemClock::new().now(), Box::new(text.into_iter()));
     let saved = saved.with_context(|| format!("writing to {}", dir.path().display()))?;
-    out::println(format!("{objects} objects saved to {}", saved.path.display()))
+    out::println(format!("{} objects saved to {}", state.objects.len(), saved.path.display()))?;
+    let volumes = volumes_of(&state)?;
+    let Some(source) = source else {
+        print_list(
+            "the files of volumes are not included; --volumes saves those that nodes have provisioned",
+            &volumes,
+        );
+        return Ok(());
+    };
+    download::save_all(&source, volumes, &VolumeArchives::of(&saved.path)).await
 }
 
 fn list(dir: &BackupFolder) -> anyhow::Result<()> {
@@ -133,16 +159,22 @@ fn list(dir: &BackupFolder) -> anyhow::Result<()> {
     if all.is_empty() {
         return out::println(format!("no backups in {}", dir.path().display()));
     }
-    let titles = ["NAME", "SIZE", "CREATED", "LOCATION"].map(str::to_owned).to_vec();
+    let titles = ["NAME", "SIZE", "CREATED", "LOCATION", "VOLUMES"].map(str::to_owned).to_vec();
     let rows = all.iter().map(|backup| {
         vec![
             backup.name().to_owned(),
             backup.size.to_string(),
             backup.time.to_string(),
             backup.path.display().to_string(),
+            count_archives(&VolumeArchives::of(&backup.path)).to_string(),
         ]
     });
     out::print_escaped(&out::columns(&std::iter::once(titles).chain(rows).collect::<Vec<_>>(), false))
+}
+
+fn count_archives(archives: &VolumeArchives) -> usize {
+    let files = std::fs::read_dir(archives.path()).into_iter().flatten().flatten();
+    files.filter(|file| file.path().extension().is_some_and(|extension| extension == "gz")).count()
 }
 
 fn prune_series(prune: &Prune) -> anyhow::Result<()> {
@@ -179,7 +211,9 @@ fn resolve_file(backup: &Path, dir: &BackupFolder) -> PathBuf {
     if is_name { dir.path().join(backup) } else { backup.to_owned() }
 }
 
-async fn restore_cluster(Restore { backup, backup_dir, place: store_options }: Restore) -> anyhow::Result<()> {
+async fn restore_cluster(
+    Restore { backup, without_volumes, backup_dir, place: store_options }: Restore,
+) -> anyhow::Result<()> {
     let file = resolve_file(&backup, &resolve_backup_dir(backup_dir.as_ref(), store_options.data_dir.as_ref())?);
     anyhow::ensure!(
         !matches!(file.try_exists(), Ok(false)),
@@ -188,7 +222,26 @@ async fn restore_cluster(Restore { backup, backup_dir, place: store_options }: R
     );
     let context = || file.display().to_string();
     let state = StateFile::read(&BackupFolder::read(&file).with_context(context)?).with_context(context)?;
+    let archives = VolumeArchives::of(&file);
+    let is_included =
+        |volume: &Volume| !without_volumes && volume.node.is_some() && archives.file(&volume.name).exists();
+    let (included, others): (Vec<_>, Vec<_>) = volumes_of(&state)?.into_iter().partition(is_included);
+    for volume in &included {
+        let archive = archives.file(&volume.name);
+        volumes::verify(volume, &archive).with_context(|| {
+            format!("{} is damaged: move it away to restore the rest, or use --without-volumes", archive.display())
+        })?;
+    }
     let restored = cluster_builder(&store_options)?.restore_state(&state, SystemClock::new().now()).await?;
+    let data_dir = local::data_dir(store_options.data_dir.clone())?;
+    if !included.is_empty() {
+        archives.stage(included.iter().map(|volume| volume.name.as_str()), &data_dir).with_context(|| {
+            format!(
+                "the objects are restored, but not the volumes: make room in {}, and restore again",
+                data_dir.display()
+            )
+        })?;
+    }
     let (objects, time) = (state.objects.len(), state.time);
     out::println(format!("restored {objects} objects as of {time}; start the server again"))?;
     if let Some(former) = restored.former {
@@ -201,6 +254,9 @@ async fn restore_cluster(Restore { backup, backup_dir, place: store_options }: R
             restored.others.join(", ")
         ))?;
     }
+    node_names::keep(&state, &data_dir)?;
+    print_list("after its start, the server copies these volumes to their nodes; their pods wait for that", &included);
+    print_list("the files of these volumes are not included; they stay as they are, or missing", &others);
     Ok(())
 }
 

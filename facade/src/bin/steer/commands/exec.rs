@@ -13,9 +13,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 const STDIN: u8 = 0;
-const STDOUT: u8 = 1;
+pub(super) const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
-const RESULT: u8 = 3;
+pub(super) const RESULT: u8 = 3;
 const RESIZE: u8 = 4;
 
 /// The arguments of `exec`.
@@ -133,7 +133,7 @@ async fn print_output(mut receiver: ChannelReceiver) -> anyhow::Result<ExitCode>
     }
 }
 
-fn exit_code(status: &Value) -> anyhow::Result<ExitCode> {
+pub(super) fn exit_code(status: &Value) -> anyhow::Result<ExitCode> {
     let cause = status["details"]["causes"][0]["message"].as_str().unwrap_or_default();
     match (status["status"].as_str(), status["reason"].as_str()) {
         (Some("Success"), _) => Ok(ExitCode::SUCCESS),

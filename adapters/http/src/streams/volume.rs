@@ -1,0 +1,39 @@
+//! The files of volumes, for backups.
+
+use crate::service::{ApiService, Call};
+use crate::streams::channels::V5;
+use crate::streams::command::Command;
+use crate::streams::dialer::Dialer;
+use crate::streams::socket::Upgrade;
+use crate::wire::body::Body;
+use crate::wire::error::Failure;
+use http::Response;
+use steersman_application::client::{ApiError, Client as _};
+use steersman_domain::ports::{PodStream, StdioOptions};
+use steersman_domain::{Key, Kind, PersistentVolume, Str};
+use steersman_driver::api::streams::VolumeTransfer;
+
+impl Call<'_> {
+    /// Sends the archive of a volume over a WebSocket, like the output and exit code of a command.
+    pub(crate) async fn volume_archive(&self, name: &str) -> Result<Response<Body>, Failure> {
+        self.check_streams_allowed()?;
+        let stored = self.api().get(&Key::cluster(Kind::PersistentVolume, name)).await?;
+        let volume = stored.typed::<PersistentVolume>().ok_or_else(Failure::no_such_path)?;
+        let command = Command {
+            dialer: Dialer::for_volume(self.service, volume)?,
+            container: Str::default(),
+            words: Some(VolumeTransfer::Save.command()),
+            stdio: StdioOptions { stdout: true, ..StdioOptions::default() },
+        };
+        let upgrade = Upgrade::of(self.headers, self.extensions)?;
+        let protocol = upgrade.negotiate(&[V5])?;
+        Ok(upgrade
+            .accept(protocol, self.service.stopping(), move |messages| command.over_websocket(protocol, messages)))
+    }
+}
+
+/// Opens the stream that restores a volume, through the server that its node is connected to.
+#[doc(hidden)]
+pub async fn open_volume_restore(service: &ApiService, volume: &PersistentVolume) -> Result<PodStream, ApiError> {
+    Dialer::for_volume(service, volume)?.open(VolumeTransfer::Restore.target()).await
+}

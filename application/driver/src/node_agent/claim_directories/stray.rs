@@ -1,0 +1,72 @@
+//! Reports directories that belong to no volume: those of retained volumes that were deleted, and
+//! those that a restore has left or replaced. They may hold the only copy of data, so they stay.
+
+use super::{ClaimDirectories, options};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::{ApiError, Selection};
+use steersman_domain::{Event, EventSource, Kind, Object, ObjectMeta, ObjectReference, names};
+
+/// Interval between reports, so that the Event does not expire while directories are left.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
+/// Maximum number of names in a report.
+const MAX_NAMES: usize = 10;
+
+/// Reports the stray directories of a node in the log and by an Event. Returns whether there are any.
+/// `volumes` selects the volumes of the node.
+pub(super) async fn report(claims: &ClaimDirectories, volumes: &Selection) -> Result<bool, ApiError> {
+    // Read first, since a directory is made after its volume.
+    let mut stray = claims.directories.list().await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot list the directories of volumes");
+        Vec::new()
+    });
+    if !stray.is_empty() {
+        let volumes = claims.client.list(volumes).await?.items;
+        stray.retain(|name| !volumes.iter().any(|volume| volume.key.name == name.as_str()));
+    }
+    if stray.is_empty() {
+        return Ok(false);
+    }
+    let more = match stray.len().saturating_sub(MAX_NAMES) {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    stray.truncate(MAX_NAMES);
+    let message = format!(
+        "directories in {} belong to no volume: {}{more}; delete them when their files are no longer needed",
+        claims.root().display(),
+        stray.join(", ")
+    );
+    tracing::warn!(node = %claims.node, "{message}");
+    if let Err(error) = claims.client.create(event(claims, message), &options()).await {
+        tracing::debug!(%error, "cannot record the stray directories");
+    }
+    Ok(true)
+}
+
+fn event(claims: &ClaimDirectories, message: String) -> Object {
+    let node = &claims.node;
+    let now = claims.clock.now();
+    Object::Event(Arc::new(Event {
+        metadata: ObjectMeta {
+            name: names::generated(node, &format!(".{:016x}", now.micros())).into(),
+            namespace: "default".into(),
+            ..ObjectMeta::default()
+        },
+        // As with a kubelet, the name of the node stands in for its UID.
+        involved_object: ObjectReference {
+            kind: Kind::Node.info().kind.into(),
+            name: node.clone(),
+            uid: node.as_str().into(),
+            ..ObjectReference::default()
+        },
+        reason: "StrayVolumeDirectories".into(),
+        message: message.into(),
+        source: EventSource { component: "kubelet".into(), host: node.clone(), ..EventSource::default() },
+        first_timestamp: Some(now.truncated()),
+        last_timestamp: Some(now.truncated()),
+        count: 1,
+        kind: "Warning".into(),
+        ..Event::default()
+    }))
+}

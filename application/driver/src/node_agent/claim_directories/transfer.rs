@@ -1,0 +1,49 @@
+//! Opens the streams that save and restore the node's volumes.
+
+use crate::api::streams::{RESTORING, VolumeTransfer, mounts};
+use crate::node_agent::registry::PodView;
+use crate::node_agent::shared::Shared;
+use steersman_application::client::ApiError;
+use steersman_domain::ports::{PodStream, RuntimeError, StreamRequest};
+use steersman_domain::{Key, PersistentVolume};
+
+/// Opens a stream from or to the directory of a volume.
+pub(in crate::node_agent) async fn open(
+    shared: &Shared,
+    key: &Key,
+    request: &StreamRequest,
+) -> Result<PodStream, ApiError> {
+    let node = &shared.config.node_name;
+    let name = &key.name;
+    let refused = |reason: &str| ApiError::BadRequest(format!("volume {name} on node {node}: {reason}"));
+    let stored = shared.client.get(key).await?;
+    let volume = stored.typed::<PersistentVolume>().filter(|volume| volume.made_by() == Some(node));
+    let (Some(volume), Some(claims)) = (volume, &shared.directories) else {
+        return Err(refused("this node did not provision it"));
+    };
+    let is_restoring = volume.metadata.annotations.contains_key(RESTORING);
+    let opened = match (VolumeTransfer::of(&request.target), is_restoring) {
+        (None, _) => return Err(refused("this version of steer does not know the requested stream")),
+        (Some(VolumeTransfer::Save), true) => return Err(refused("its restore is not complete")),
+        (Some(VolumeTransfer::Save), false) => claims.directories.pack(name).await,
+        // Only the annotation keeps pods from starting meanwhile.
+        (Some(VolumeTransfer::Restore), false) => return Err(refused("it is not marked for a restore")),
+        (Some(VolumeTransfer::Restore), true) => {
+            let mut pods = shared.registry.all().into_iter().filter_map(|(inbox, _)| shared.registry.view(inbox.uid()));
+            if let Some(view) = pods.find(|view| runs_with(view, volume)) {
+                return Err(ApiError::Unavailable(format!("pod {} still uses it", view.pod.metadata.name)));
+            }
+            claims.directories.unpack(name).await
+        }
+    };
+    opened.map_err(|error| match error {
+        RuntimeError::Unavailable(message) => ApiError::Unavailable(format!("node {node}: {message}")),
+        error => refused(&error.to_string()),
+    })
+}
+
+/// Returns whether a pod has the claim of a volume, and a running container.
+fn runs_with(view: &PodView, volume: &PersistentVolume) -> bool {
+    let mut containers = view.status.init_container_statuses.iter().chain(&view.status.container_statuses);
+    mounts(&view.pod, volume) && containers.any(|container| container.state.running.is_some())
+}
