@@ -143,7 +143,7 @@ async fn connect(
         Err(elapsed) => Err(elapsed.into()),
     };
     let stream = stream.map_err(|error| format!("dial tcp {host}:{port}: {}", error.to_string().to_lowercase()))?;
-    let stream = connector.connect(name, stream).await.map_err(|error| format!("tls: {error}"))?;
+    let stream = connector.connect(name, stream).await.map_err(|error| format!("tls: {}", tls::explain(&error)))?;
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
     // It ends when the server closes it, or with its sender.
     tokio::spawn(connection);

@@ -2,6 +2,7 @@
 
 use crate::catalog::busybox;
 use crate::image::{Layer, gzip, zstd};
+use crate::registry::{Registry, Response};
 use crate::{apply, cluster, has, pod, shell, start, wait_until_ready, waiting_message};
 use serde_json::json;
 use std::io::Write as _;
@@ -96,4 +97,29 @@ fn a_loaded_image_runs_without_a_registry() {
 
     image(up.data().path(), &["remove", "myapp:dev", "myapp"], b"").unwrap();
     has(&shell(&k, "early", "cat /etc/group"), "extra");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn without_home_the_directory_of_the_service_and_the_account_of_the_user_are_found() {
+    let registry = Registry::start();
+    let name = registry.push("private:1", &crate::image::Image::default().with(Layer::new().file("a", "1")));
+    registry.filter(|request, response| match request.header("authorization") {
+        "Basic YTpi" => response,
+        _ => Response::error(401, "").header("www-authenticate: Basic"),
+    });
+    let host = tempfile::tempdir().unwrap();
+    let write = |path: &str, text: String| {
+        std::fs::create_dir_all(host.path().join(path).parent().unwrap()).unwrap();
+        std::fs::write(host.path().join(path), text).unwrap();
+    };
+    write("passwd", format!("root:x:0:0::{}/home:/bin/sh\n", host.path().display()));
+    write("home/.docker/config.json", json!({"auths": {registry.host(): {"auth": "YTpi"}}}).to_string());
+    write("lib/steersman/lock", String::new());
+    let script = r#"mount --bind passwd /etc/passwd && mount --bind lib /var/lib && exec env -i "$0" image pull "$1""#;
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", script]).arg(binary()).arg(&name).current_dir(host.path());
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(image(&host.path().join("lib/steersman"), &["list", "-o", "name"], b""), Ok(format!("{name}\n")));
 }

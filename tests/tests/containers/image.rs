@@ -61,6 +61,12 @@ impl Layer {
         self.entry(EntryType::Symlink, path, 0o777, 0, target.as_bytes())
     }
 
+    /// Adds a PAX header for the next entry.
+    pub(crate) fn records(mut self, records: &[(&str, &[u8])]) -> Self {
+        self.0.append_pax_extensions(records.iter().copied()).unwrap();
+        self
+    }
+
     pub(crate) fn tar(self) -> Vec<u8> {
         self.0.into_inner().unwrap()
     }
@@ -71,6 +77,8 @@ impl Layer {
 pub(crate) struct Image {
     /// The field `config` of its configuration.
     pub(crate) run: Value,
+    /// The system and architecture that its configuration names in place of those of the tests.
+    pub(crate) platform: Option<(&'static str, &'static str)>,
     pub(crate) diff_ids: Vec<String>,
     pub(crate) blobs: Vec<Vec<u8>>,
 }
@@ -81,7 +89,7 @@ pub(crate) fn architecture() -> &'static str {
 
 impl Image {
     pub(crate) fn with(self, layer: Layer) -> Self {
-        self.with_packed(layer, <[u8]>::to_vec)
+        self.with_tar(layer.tar())
     }
 
     pub(crate) fn with_packed(mut self, layer: Layer, pack: fn(&[u8]) -> Vec<u8>) -> Self {
@@ -91,13 +99,20 @@ impl Image {
         self
     }
 
+    pub(crate) fn with_tar(mut self, tar: Vec<u8>) -> Self {
+        self.diff_ids.push(digest(&tar));
+        self.blobs.push(tar);
+        self
+    }
+
     pub(crate) fn running(self, run: Value) -> Self {
         Image { run, ..self }
     }
 
     pub(crate) fn config(&self) -> Vec<u8> {
         let rootfs = json!({"type": "layers", "diff_ids": self.diff_ids});
-        json!({"os": "linux", "architecture": architecture(), "config": self.run, "rootfs": rootfs}).to_string().into()
+        let (os, architecture) = self.platform.unwrap_or(("linux", architecture()));
+        json!({"os": os, "architecture": architecture, "config": self.run, "rootfs": rootfs}).to_string().into()
     }
 
     pub(crate) fn manifest(&self) -> Vec<u8> {

@@ -84,7 +84,8 @@ pub(crate) fn check_layers(k: &Kubectl) {
     let lower = Layer::new().file("a/gone", "").file("a/kept", "old").file("b/hidden", "").file("tmp/x", "");
     let upper =
         Layer::new().file("a/.wh.gone", "").file("a/kept", "new").file("b/.wh..wh..opq", "").file("b/shown", "");
-    let upper = upper.entry(EntryType::Regular, "tool", 0o4750, 70, b"x").entry(EntryType::Link, "same", 0, 0, b"tool");
+    let upper =
+        upper.entry(EntryType::Regular, "tool", 0o4750, 70, b"x").entry(EntryType::Link, "same", 0o4750, 70, b"tool");
     let upper =
         upper.entry(EntryType::Fifo, "pipe", 0o600, 0, b"").entry(EntryType::Char, "dev/console", 0o600, 0, b"");
     let deep = (0..120)

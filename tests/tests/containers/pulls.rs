@@ -1,9 +1,13 @@
 //! The image store against registries that misbehave, and images that do.
 
+mod layers;
+mod servers;
+
 use crate::has;
 use crate::image::{Image, Layer, digest, gzip, zstd};
 use crate::registry::{Registry, Request, Response};
 use serde_json::json;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -56,6 +60,15 @@ impl Fixture {
         };
         request.credentials = accounts.iter().map(account).collect();
         self.store.pull(&request, &|_| {}).await.map(drop)
+    }
+
+    /// Returns both outputs of `steer image pull`.
+    fn pull_by_command(&self, name: &str, environment: &[(&'static str, OsString)]) -> String {
+        let mut command = std::process::Command::new(binary());
+        command.args(["image", "pull", name, "--data-dir"]).arg(self.dir.path());
+        command.env_clear().env("DOCKER_CONFIG", self.dir.path()).envs(environment.iter().cloned());
+        let output = command.output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     }
 
     /// Returns the error of a pull, which must leave no image and no unpacked layer.
@@ -188,7 +201,7 @@ async fn unusable_images_are_named_as_such() {
         (with(EntryType::Regular, "a/../../escaped", ""), "could leave the image"),
         (with(EntryType::Link, "shadow", "../../etc/shadow"), "could leave the image"),
         (with(EntryType::Link, "shadow", "/etc/passwd"), "No such file"),
-        (with(EntryType::Block, "disk", ""), "a device outside of /dev"),
+        (with(EntryType::new(b'M'), "part", ""), "unsupported type 'M'"),
         (with(EntryType::Regular, "a/.wh...", ""), "names no file"),
         (Image::default().with(Layer::new().file(&"a".repeat(2 << 20), "")), "exceed 1 MiB"),
         (Image::default().with_packed(large(), cut), "the archive ends within it"),
@@ -304,17 +317,7 @@ fn the_credential_helper_of_docker_is_called() {
     });
     let dir = f.dir.path();
     std::fs::write(dir.join("config.json"), r#"{"auths": {}, "credsStore": "vault"}"#).unwrap();
-    let pull = || {
-        let mut command = std::process::Command::new(binary());
-        command
-            .args(["image", "pull", &f.name, "--data-dir"])
-            .arg(dir)
-            .env_clear()
-            .env("DOCKER_CONFIG", dir)
-            .env("PATH", dir);
-        let output = command.output().unwrap();
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
-    };
+    let pull = || f.pull_by_command(&f.name, &[("PATH", dir.into())]);
     has(&pull(), "the accounts of the host are unusable: docker-credential-vault");
     let script = format!(
         r#"read -r host; [ "$1 $host" = "get {}" ] && echo '{{"Username": "ada", "Secret": "secret"}}'"#,

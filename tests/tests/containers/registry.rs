@@ -13,6 +13,8 @@ pub(crate) struct Request {
     /// With the query.
     pub(crate) path: String,
     pub(crate) body: String,
+    /// The number of its connection.
+    pub(crate) connection: usize,
     headers: BTreeMap<String, String>,
 }
 
@@ -76,13 +78,13 @@ impl Registry {
         let registry = Registry { port: listener.local_addr().unwrap().port(), state: Arc::default() };
         let server = registry.clone();
         std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
+            for (number, stream) in listener.incoming().flatten().enumerate() {
+                let _only_faster = stream.set_nodelay(true);
                 let (server, tls) = (server.clone(), tls.clone());
                 std::thread::spawn(move || match tls {
-                    Some(tls) => {
-                        server.serve(rustls::StreamOwned::new(rustls::ServerConnection::new(tls).unwrap(), stream))
-                    }
-                    None => server.serve(stream),
+                    Some(tls) => server
+                        .serve(rustls::StreamOwned::new(rustls::ServerConnection::new(tls).unwrap(), stream), number),
+                    None => server.serve(stream, number),
                 });
             }
         });
@@ -117,12 +119,18 @@ impl Registry {
         std::mem::take(&mut self.state.lock().unwrap().requests)
     }
 
-    fn serve(&self, stream: impl Read + Write) -> std::io::Result<()> {
+    fn serve(&self, stream: impl Read + Write, connection: usize) -> std::io::Result<()> {
         let mut stream = BufReader::new(stream);
         // Go's server, which registries use, responds to a TLS handshake like this.
         if stream.fill_buf()?.first() == Some(&0x16) {
             return stream.get_mut().write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
         }
+        while self.exchange(&mut stream, connection)? {}
+        Ok(())
+    }
+
+    /// Responds to one request, and returns whether the connection stays open.
+    fn exchange(&self, stream: &mut BufReader<impl Read + Write>, connection: usize) -> std::io::Result<bool> {
         let head: Vec<String> =
             stream.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
         let mut words = head.first().ok_or(std::io::ErrorKind::UnexpectedEof)?.split(' ').map(str::to_owned);
@@ -131,7 +139,7 @@ impl Registry {
             .filter_map(|line| line.split_once(": "))
             .map(|(name, value)| (name.to_lowercase(), value.into()));
         let (method, path) = (words.next().unwrap(), words.next().unwrap());
-        let mut request = Request { method, path, body: String::new(), headers: headers.collect() };
+        let mut request = Request { method, path, body: String::new(), connection, headers: headers.collect() };
         stream
             .by_ref()
             .take(request.header("content-length").parse().unwrap_or(0))
@@ -154,9 +162,9 @@ impl Registry {
         stream.get_mut().write_all(&response.body[..length])?;
         stream.get_mut().flush()?;
         if response.hangs {
-            std::io::copy(&mut stream, &mut std::io::sink())?;
+            std::io::copy(stream, &mut std::io::sink())?;
         }
-        Ok(())
+        Ok(response.cut_at.is_none())
     }
 }
 

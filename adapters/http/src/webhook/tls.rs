@@ -6,14 +6,13 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::sync::Arc;
-
-/// The trusted certificates of Debian, Red Hat and Alpine, and their relatives.
-const SYSTEM_BUNDLES: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+use steersman_domain::tls_trust;
 
 /// Returns the configuration for [`ClientConfig::trusted`](super::ClientConfig::trusted).
 pub(crate) fn config(trusted: Option<&[u8]>, identity: Option<&Identity>) -> Result<ClientConfig, String> {
@@ -29,9 +28,38 @@ pub(crate) fn config(trusted: Option<&[u8]>, identity: Option<&Identity>) -> Res
     builder.with_client_auth_cert(certificates(identity.certificate.as_bytes())?, key).map_err(|e| e.to_string())
 }
 
+/// Returns the reason for a failed handshake.
+pub(super) fn explain(error: &std::io::Error) -> String {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Error::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id: algorithm, .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
+                public_key_algorithm_id: algorithm,
+                ..
+            },
+        )) => tls_trust::unsupported_algorithm(algorithm),
+        Some(Error::AlertReceived(AlertDescription::HandshakeFailure)) => tls_trust::HANDSHAKE_FAILURE.into(),
+        _ => error.to_string(),
+    }
+}
+
+fn parse(bundle: &[u8]) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(bundle).flatten().collect()
+}
+
+fn system_certificates() -> Vec<CertificateDer<'static>> {
+    let bundle = tls_trust::bundles(std::env::var_os).find_map(|file| std::fs::read(file).ok());
+    let entries = tls_trust::directories(std::env::var_os).into_iter().flat_map(std::fs::read_dir).flatten().flatten();
+    let files = entries.map(|entry| entry.path()).filter(|path| path.is_file()).flat_map(std::fs::read);
+    let mut found: Vec<_> = bundle.into_iter().chain(files).flat_map(|bytes| parse(&bytes)).collect();
+    // The directories repeat the bundle.
+    found.sort_by(|a, b| a[..].cmp(&b[..]));
+    found.dedup();
+    found
+}
+
 fn certificates(bundle: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let system = bundle.is_empty().then(|| SYSTEM_BUNDLES.iter().find_map(|path| std::fs::read(path).ok())).flatten();
-    let found: Vec<_> = CertificateDer::pem_slice_iter(system.as_deref().unwrap_or(bundle)).flatten().collect();
+    let found = if bundle.is_empty() { system_certificates() } else { parse(bundle) };
     if found.is_empty() {
         return Err("unable to load root certificates: set caBundle to certificates in PEM format".into());
     }

@@ -5,10 +5,11 @@ use super::collection::sweep;
 use super::compression::{BUFFER_BYTES, decompress, media_suffix};
 use super::digest::{Hashed, digest_of};
 use super::disk::{BLOBS, Disk, Record, file_name};
+use super::entries::for_each_entry;
 use super::manifest::{
     Descriptor, Document, MANIFEST_TYPE, MAX_INDEX_DEPTH, Manifest, RawDocument, check_digests, parse_json, printable,
 };
-use super::unpack::{check_space, for_each_entry};
+use super::unpack::check_space;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -30,6 +31,8 @@ struct Found {
     names: Vec<String>,
     digest: String,
     manifest: Manifest,
+    /// Whether an index lists it for this platform.
+    is_chosen: bool,
 }
 
 #[derive(Deserialize)]
@@ -81,7 +84,10 @@ fn add_images(disk: &Disk, archive: impl Read, name: Option<&ImageReference>) ->
         ));
     }
     let mut records = Vec::new();
-    for Found { names, digest, manifest } in found {
+    for Found { names, digest, manifest, is_chosen } in found {
+        if !is_chosen {
+            disk.config(&manifest.config.digest)?.check_platform(&names.join(", "))?;
+        }
         disk.unpack_all(&manifest)?;
         for name in names {
             let reference = name.parse().map_err(|error| ImageError::Invalid(format!("{error}")))?;
@@ -106,22 +112,19 @@ fn normalize(path: &Path) -> PathBuf {
 /// Stores every file as a blob, and returns them by path. The paths never reach the file system.
 fn add_blobs(disk: &Disk, archive: impl Read) -> io::Result<BTreeMap<PathBuf, Descriptor>> {
     let (mut files, mut links) = (BTreeMap::new(), Vec::new());
-    for_each_entry(decompress(archive)?, |entry| {
-        let (path, kind) = (normalize(&entry.path()?), entry.header().entry_type());
-        if let Some(target) = entry.link_name()? {
+    for_each_entry(&mut BufReader::with_capacity(BUFFER_BYTES, decompress(archive)?), |entry| {
+        let path = normalize(&entry.path);
+        if entry.kind.is_symlink() || entry.kind.is_hard_link() {
             // Docker links a layer that occurs twice.
-            let target = if kind.is_symlink() { path.with_file_name(&*target) } else { target.into_owned() };
-            links.push((path, normalize(&target)));
-        } else if kind.is_file() {
-            let (scratch, expected) = (disk.scratch(), entry.size());
-            check_space(&disk.root, expected)?;
+            let target = if entry.kind.is_symlink() { &path.with_file_name(&entry.target) } else { &entry.target };
+            links.push((path.clone(), normalize(target)));
+        } else if entry.kind.is_file() {
+            let scratch = disk.scratch();
+            check_space(&disk.root, entry.size)?;
             let mut blob = Hashed::new(File::create(&scratch)?);
-            let size = io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, entry), &mut blob)?;
-            if size != expected {
-                return Err(io::Error::other("the archive ends within it"));
-            }
+            entry.copy_to(&mut blob, |blob, bytes| io::copy(&mut io::repeat(0).take(bytes), blob).map(drop))?;
             fs::rename(scratch, disk.path(BLOBS, &blob.digest()))?;
-            files.insert(path, Descriptor { digest: blob.digest(), size, ..Descriptor::default() });
+            files.insert(path, Descriptor { digest: blob.digest(), size: entry.size, ..Descriptor::default() });
         }
         Ok(())
     })?;
@@ -138,17 +141,18 @@ fn read_index(disk: &Disk, index: &[u8]) -> Result<Vec<Found>, ImageError> {
         let annotations = entry.annotations.unwrap_or_default();
         let reference = annotations.get(REFERENCE_NAME).filter(|name| name.contains([':', '/']));
         let names = annotations.get(FULL_NAME).or(reference).cloned().into_iter().collect();
-        Ok(Found { names, manifest: resolve(disk, entry.digest.clone())?, digest: entry.digest })
+        resolve(disk, names, entry.digest)
     };
     parse_json::<RawDocument>(INDEX, index)?.manifests.into_iter().flatten().map(read).collect()
 }
 
-fn resolve(disk: &Disk, mut digest: String) -> Result<Manifest, ImageError> {
-    for _ in 0..=MAX_INDEX_DEPTH {
-        let missing = || ImageError::Invalid(format!("the archive lacks the manifest {digest}"));
-        match Document::parse(&disk.document(&digest).ok_or_else(missing)?)? {
-            Document::Index(next) => digest = next,
-            Document::Manifest(manifest) => return Ok(manifest),
+fn resolve(disk: &Disk, names: Vec<String>, digest: String) -> Result<Found, ImageError> {
+    let mut next = digest.clone();
+    for depth in 0..=MAX_INDEX_DEPTH {
+        let missing = || ImageError::Invalid(format!("the archive lacks the manifest {next}"));
+        match Document::parse(&disk.document(&next).ok_or_else(missing)?)? {
+            Document::Index(entry) => next = entry,
+            Document::Manifest(manifest) => return Ok(Found { names, digest, manifest, is_chosen: depth > 0 }),
         }
     }
     Err(ImageError::Invalid(format!("more than {MAX_INDEX_DEPTH} nested indexes")))
@@ -162,7 +166,8 @@ fn read_docker_manifest(bytes: &[u8], files: &BTreeMap<PathBuf, Descriptor>) -> 
         let layers = entry.layers.iter().flatten().map(blob).collect::<Result<_, _>>()?;
         let manifest = Manifest { config: blob(&entry.config)?, layers };
         // This format has no manifest whose digest could identify the image.
-        Ok(Found { names: entry.repo_tags.unwrap_or_default(), digest: manifest.config.digest.clone(), manifest })
+        let digest = manifest.config.digest.clone();
+        Ok(Found { names: entry.repo_tags.unwrap_or_default(), digest, manifest, is_chosen: false })
     };
     parse_json::<Vec<DockerEntry>>(DOCKER_MANIFEST, bytes)?.into_iter().map(read).collect()
 }

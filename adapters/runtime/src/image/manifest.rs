@@ -46,8 +46,12 @@ impl Platform {
         }
     }
 
-    fn runs_here(&self) -> bool {
+    fn is_linux(&self) -> bool {
         ["", "linux"].contains(&self.os.as_str())
+    }
+
+    fn runs_here(&self) -> bool {
+        self.is_linux()
             && ["", Self::architecture_of_host(), std::env::consts::ARCH].contains(&self.architecture.as_str())
     }
 
@@ -141,14 +145,28 @@ impl Config {
                 "it is not a container image, but another artifact such as a chart".into(),
             ));
         }
-        if !config.platform.runs_here() {
-            return Err(Platform::mismatch([&config.platform].into_iter()));
-        }
         if config.diff_ids().len() > MAX_LAYERS {
             return Err(ImageError::Invalid(format!("the image has more than {MAX_LAYERS} layers")));
         }
         check_digests(config.diff_ids())?;
         Ok(config)
+    }
+
+    /// Refuses another operating system, and warns of another architecture, which an emulator may run.
+    /// An index overrules this, since cross-built images often name the architecture of their builder.
+    pub(super) fn check_platform(&self, image: &str) -> Result<(), ImageError> {
+        if !self.platform.is_linux() {
+            return Err(Platform::mismatch([&self.platform].into_iter()));
+        }
+        if !self.platform.runs_here() {
+            tracing::warn!(
+                "the image {} is for {}, but this host is {}: its programs need an emulator in binfmt_misc",
+                printable(image),
+                printable(&self.platform.architecture),
+                Platform::architecture_of_host()
+            );
+        }
+        Ok(())
     }
 
     /// Returns the digests of the uncompressed layers, the lowest first.

@@ -2,9 +2,9 @@
 //!
 //! A pull resolves a name at its `registry`, which is reached by `http` with the accounts of `auth`.
 //! `download` fetches the layers in parallel and verifies their digests. A helper process then
-//! `unpack`s each layer once, into a directory that all containers share through overlayfs. The name
-//! is recorded last, so an image is either complete or absent. `archive` loads and saves images
-//! without a registry, and `collection` removes unused ones.
+//! `unpack`s the `entries` of each layer once, into a directory that all containers share through
+//! overlayfs. The name is recorded last, so an image is either complete or absent. `archive` loads and
+//! saves images without a registry, and `collection` removes unused ones.
 //!
 //! Several processes may use one store: nodes, and `steer image`. `disk` describes its files and
 //! locks.
@@ -13,12 +13,15 @@ mod archive;
 mod auth;
 mod collection;
 mod compression;
+mod dial;
 mod digest;
 mod disk;
 mod download;
+mod entries;
 mod http;
 mod lock;
 pub(crate) mod manifest;
+mod proxy;
 mod pull;
 mod registry;
 mod settings;

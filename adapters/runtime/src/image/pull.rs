@@ -9,6 +9,7 @@ use super::lock::FileLock;
 use super::manifest::{Config, Descriptor, Document, MAX_INDEX_DEPTH, Manifest};
 use super::registry::{Endpoint, Repository};
 use super::settings::ImageSettings;
+use super::trust::Certificates;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,9 +46,10 @@ impl Pull {
         let registry = self.request.reference.registry();
         let (protected, present) = blocking(move || Ok((disk.protect()?, disk.find(&reference.to_string())?))).await?;
         let (protected, present) = (Arc::new(protected), present.map(|record| record.image));
-        let http = Arc::new(Http::new(&self.settings, registry));
         let mut failure: Option<ImageError> = None;
         for endpoint in Endpoint::all(&self.settings, registry) {
+            let certificates = Certificates::find(&self.settings, registry, &endpoint.host);
+            let http = Arc::new(Http::new(certificates, self.settings.timeout));
             match self.with_any_account(&http, &endpoint, &protected, present.as_ref()).await {
                 Ok(image) => return Ok(image),
                 Err(error) => {
@@ -69,12 +71,18 @@ impl Pull {
     ) -> Result<Image, ImageError> {
         let (accounts, problem) = self.accounts(endpoint).await;
         let mut first_denial = None;
+        let mut first_absence = None;
         for account in accounts.iter().cloned().map(Some).chain([None]) {
             let repository = Repository::new(http.clone(), endpoint.clone(), self.request.reference.clone(), account);
             match self.fetch(Arc::new(repository), protected, present).await {
                 Err(ImageError::Denied(message)) => first_denial = first_denial.or(Some(message)),
+                // Some registries hide an image from an account that may not read it.
+                Err(ImageError::NotFound(message)) => first_absence = first_absence.or(Some(message)),
                 other => return other,
             }
+        }
+        if let Some(message) = first_absence {
+            return Err(ImageError::NotFound(message));
         }
         let advice = match problem {
             Some(problem) => format!("the accounts of the host are unusable: {problem}"),
@@ -108,10 +116,17 @@ impl Pull {
         {
             return Ok(present.clone());
         }
-        let (digest, manifest) = resolve(&repository, reference.version()).await?;
+        let named = repository.document("manifests", reference.version()).await?;
+        let digest = digest_of(&named);
+        let document = Document::parse(&named)?;
+        let is_index = matches!(document, Document::Index(_));
+        let manifest = resolve(&repository, document).await?;
         let config = repository.document("blobs", &manifest.config.digest).await?;
-        let layers = Config::parse(&config)?.layers_of(&manifest)?;
-        self.fetch_layers(repository, protected, layers).await?;
+        let parsed = Config::parse(&config)?;
+        if !is_index {
+            parsed.check_platform(&reference.to_string())?;
+        }
+        self.fetch_layers(repository, protected, parsed.layers_of(&manifest)?).await?;
         let (disk, record) = (self.disk.clone(), Record::new(reference, &digest, manifest, false));
         blocking(move || disk.put_document(&config).and_then(|_| disk.put_record(&record)).map(|()| record.image)).await
     }
@@ -151,14 +166,12 @@ impl Pull {
     }
 }
 
-/// Returns the digest of a version, and its manifest for this platform.
-async fn resolve(repository: &Repository, version: &str) -> Result<(String, Manifest), ImageError> {
-    let mut bytes = repository.document("manifests", version).await?;
-    let digest = digest_of(&bytes);
+/// Returns the manifest for this platform.
+async fn resolve(repository: &Repository, mut document: Document) -> Result<Manifest, ImageError> {
     for _ in 0..MAX_INDEX_DEPTH {
-        match Document::parse(&bytes)? {
-            Document::Manifest(manifest) => return Ok((digest, manifest)),
-            Document::Index(next) => bytes = repository.document("manifests", &next).await?,
+        match document {
+            Document::Manifest(manifest) => return Ok(manifest),
+            Document::Index(next) => document = Document::parse(&repository.document("manifests", &next).await?)?,
         }
     }
     Err(ImageError::Invalid(format!("more than {MAX_INDEX_DEPTH} nested indexes")))

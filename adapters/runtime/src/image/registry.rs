@@ -2,13 +2,12 @@
 
 use super::auth::Challenge;
 use super::digest::digest_of;
-use super::http::{Http, HttpError, Origin, is_loopback};
+use super::http::{Body, Http, HttpError, MAX_MESSAGE_BYTES, Origin, is_loopback};
 use super::manifest::{ACCEPTED_TYPES, MAX_DOCUMENT_BYTES, printable};
 use super::settings::ImageSettings;
 use base64::Engine as _;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
-use hyper::body::Incoming;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -18,12 +17,12 @@ use std::time::{Duration, SystemTime};
 use steersman_domain::ports::{IDENTITY_TOKEN_USER, ImageError, RegistryCredential};
 use steersman_domain::{DEFAULT_REGISTRY, ImageReference, canonical_registry, is_digest};
 
-/// Maximum size of a token or an error.
-const MAX_MESSAGE_BYTES: usize = 256 * 1024;
-/// A request waits this long and this often for a registry that throttles it. Longer delays fail
-/// the pull, so that the pod's status shows them.
-const MAX_THROTTLE_DELAY: Duration = Duration::from_secs(3);
-const MAX_THROTTLED_ATTEMPTS: u32 = 3;
+/// A request waits this long and this often for a server that throttles it or is in trouble. Longer delays
+/// fail the pull, so that the pod's status shows them.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
+const MAX_RETRIES: u32 = 3;
+/// The delay after an error of the server that names none. It doubles each time.
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Servers whose challenges one request responds to: the registry, and one that it redirects to.
 const MAX_CHALLENGERS: usize = 2;
@@ -82,7 +81,9 @@ impl Repository {
     pub(super) async fn current_digest(&self, tag: &str) -> Result<Option<String>, ImageError> {
         let response = self.request(Method::HEAD, &format!("manifests/{tag}"), 0).await?;
         let digest = response.headers().get("docker-content-digest").filter(|_| response.status().is_success());
-        Ok(digest.and_then(|digest| digest.to_str().ok()).map(str::to_owned))
+        let digest = digest.and_then(|digest| digest.to_str().ok()).map(str::to_owned);
+        self.http.discard(response).await;
+        Ok(digest)
     }
 
     /// Returns a small document. `kind` is `manifests` or `blobs`. A `version` that is a digest is
@@ -99,7 +100,7 @@ impl Repository {
     }
 
     /// Returns the body of a blob, and whether it begins at `offset`. If not, it is complete.
-    pub(super) async fn blob(&self, digest: &str, offset: u64) -> Result<(Incoming, bool), ImageError> {
+    pub(super) async fn blob(&self, digest: &str, offset: u64) -> Result<(Body, bool), ImageError> {
         let path = format!("blobs/{digest}");
         if offset > 0 {
             let response = self.request(Method::GET, &path, offset).await?;
@@ -122,8 +123,8 @@ impl Repository {
         ImageError::Invalid(format!("{} sent content with the digest {found} for {expected}", self.endpoint.host))
     }
 
-    async fn request(&self, method: Method, path: &str, offset: u64) -> Result<Response<Incoming>, ImageError> {
-        let (mut challengers, mut throttled) = (Vec::new(), 0);
+    async fn request(&self, method: Method, path: &str, offset: u64) -> Result<Response<Body>, ImageError> {
+        let mut challengers = Vec::new();
         loop {
             let is_plain = self.is_plain.load(Ordering::Relaxed);
             let mut headers = HeaderMap::new();
@@ -131,34 +132,60 @@ impl Repository {
             let range = format!("bytes={offset}-").parse::<HeaderValue>().ok().filter(|_| offset > 0);
             headers.extend(range.map(|range| (header::RANGE, range)));
             let (uri, authorizations) = (self.uri(path, is_plain)?, self.authorizations.lock().clone());
-            let response =
-                match self.http.send(method.clone(), uri.clone(), headers, &authorizations, Bytes::new()).await {
-                    // Without a port in the name, plain HTTP is at another one.
-                    Err(error) if self.endpoint.allows_plain && !is_plain && self.may_be_plain(&error) => {
-                        self.is_plain.store(true, Ordering::Relaxed);
-                        continue;
-                    }
-                    sent => sent.map_err(|error| self.unavailable(&error))?,
-                };
-            let delay = retry_after(response.headers()).filter(|delay| *delay <= MAX_THROTTLE_DELAY);
+            let response = match self.send(&method, &uri, &headers, &authorizations, Bytes::new()).await {
+                // Without a port in the name, plain HTTP is at another one.
+                Err(error) if self.endpoint.allows_plain && !is_plain && self.may_be_plain(&error) => {
+                    self.is_plain.store(true, Ordering::Relaxed);
+                    continue;
+                }
+                sent => sent.map_err(|error| self.unavailable(&error))?,
+            };
             let origin = response.extensions().get().cloned().unwrap_or_else(|| Origin::of(&uri));
-            match (response.status(), delay) {
-                (StatusCode::UNAUTHORIZED, _)
-                    if challengers.len() < MAX_CHALLENGERS && !challengers.contains(&origin) =>
-                {
-                    let credential = self.credential.as_ref().filter(|_| origin == Origin::of(&uri));
-                    let Some(authorization) = self.authenticate(response.headers(), credential).await? else {
-                        return Ok(response);
-                    };
-                    self.authorizations.lock().insert(origin.clone(), authorization);
-                    challengers.push(origin);
+            let is_new = challengers.len() < MAX_CHALLENGERS && !challengers.contains(&origin);
+            let mut challenges = response.headers().get_all(header::WWW_AUTHENTICATE).into_iter();
+            let challenge = challenges.find_map(|value| Challenge::parse(value.to_str().ok()?));
+            let credential = self.credential.as_ref().filter(|_| origin == Origin::of(&uri));
+            let authorization = match challenge.filter(|_| response.status() == StatusCode::UNAUTHORIZED && is_new) {
+                Some(Challenge::Bearer(parameters)) => {
+                    self.http.discard(response).await;
+                    self.token(&parameters, credential).await?
                 }
-                (StatusCode::TOO_MANY_REQUESTS, Some(delay)) if throttled < MAX_THROTTLED_ATTEMPTS => {
-                    throttled += 1;
-                    tokio::time::sleep(delay).await;
+                Some(Challenge::Basic) => {
+                    let Some(authorization) = credential.and_then(basic) else { return Ok(response) };
+                    self.http.discard(response).await;
+                    authorization
                 }
-                _ => return Ok(response),
-            }
+                None => return Ok(response),
+            };
+            self.authorizations.lock().insert(origin.clone(), authorization);
+            challengers.push(origin);
+        }
+    }
+
+    /// Sends a request, and repeats it while the response says that a short wait may help.
+    async fn send(
+        &self,
+        method: &Method,
+        uri: &Uri,
+        headers: &HeaderMap,
+        authorizations: &BTreeMap<Origin, HeaderValue>,
+        body: Bytes,
+    ) -> Result<Response<Body>, HttpError> {
+        let mut retries = 0;
+        loop {
+            let response =
+                self.http.send(method.clone(), uri.clone(), headers.clone(), authorizations, body.clone()).await?;
+            let delay = match response.status().as_u16() {
+                429 => retry_after(response.headers()),
+                408 | 500 | 502..=504 => retry_after(response.headers()).or(Some(FIRST_RETRY_DELAY * (1 << retries))),
+                _ => None,
+            };
+            let Some(delay) = delay.filter(|delay| *delay <= MAX_RETRY_DELAY && retries < MAX_RETRIES) else {
+                return Ok(response);
+            };
+            self.http.discard(response).await;
+            tokio::time::sleep(delay).await;
+            retries += 1;
         }
     }
 
@@ -173,20 +200,6 @@ impl Repository {
         let query = if self.endpoint.is_mirror { format!("?ns={}", self.image.registry()) } else { String::new() };
         let url = format!("{base}/{}/{path}{query}", self.image.repository());
         url.parse().map_err(|error| ImageError::Invalid(format!("{url}: {error}")))
-    }
-
-    /// Returns the response to a challenge, or `None` if there is none to give.
-    async fn authenticate(
-        &self,
-        headers: &HeaderMap,
-        credential: Option<&RegistryCredential>,
-    ) -> Result<Option<HeaderValue>, ImageError> {
-        let mut challenges = headers.get_all(header::WWW_AUTHENTICATE).into_iter();
-        match challenges.find_map(|value| Challenge::parse(value.to_str().ok()?)) {
-            Some(Challenge::Bearer(parameters)) => self.token(&parameters, credential).await.map(Some),
-            Some(Challenge::Basic) => Ok(credential.and_then(basic)),
-            None => Ok(None),
-        }
     }
 
     async fn token(
@@ -224,8 +237,14 @@ impl Repository {
         let uri = url.parse().map_err(|_| invalid("its token service has an invalid address"))?;
         let unavailable = |error| invalid(&format!("token service: {error}"));
         let authorizations = authorization.map(|value| (Origin::of(&uri), value)).into_iter().collect();
-        let response = self.http.send(method, uri, headers, &authorizations, body).await.map_err(unavailable)?;
-        let body = self.http.read(self.expect_success(response).await?.into_body(), MAX_MESSAGE_BYTES).await;
+        let response = self.send(&method, &uri, &headers, &authorizations, body).await.map_err(unavailable)?;
+        // OAuth 2 refuses an expired grant with 400, and some services refuse a password so.
+        let is_refused = response.status().is_client_error() && credential.is_some();
+        let response = self.expect_success(response).await.map_err(|error| match error {
+            ImageError::Unavailable(message) if is_refused => ImageError::Denied(message),
+            other => other,
+        })?;
+        let body = self.http.read(response.into_body(), MAX_MESSAGE_BYTES).await;
         let json: Value = serde_json::from_slice(&body.map_err(unavailable)?).unwrap_or_default();
         let token = ["token", "access_token"].iter().find_map(|field| json[field].as_str().filter(|t| !t.is_empty()));
         token
@@ -233,7 +252,7 @@ impl Repository {
             .ok_or_else(|| invalid("its token service sent no token"))
     }
 
-    async fn expect_success(&self, response: Response<Incoming>) -> Result<Response<Incoming>, ImageError> {
+    async fn expect_success(&self, response: Response<Body>) -> Result<Response<Body>, ImageError> {
         let (status, retry_after) = (response.status(), retry_after(response.headers()).unwrap_or_default());
         if status.is_success() {
             return Ok(response);
@@ -268,7 +287,8 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 fn reason(body: &[u8]) -> String {
     let json: Value = serde_json::from_slice(body).unwrap_or_default();
     let text = String::from_utf8_lossy(body);
-    let known = [&json["errors"][0]["message"], &json["errors"][0]["code"], &json["details"]];
+    let known =
+        [&json["errors"][0]["message"], &json["errors"][0]["code"], &json["details"], &json["error_description"]];
     let reason = printable(known.into_iter().find_map(Value::as_str).unwrap_or(&text));
     // A page of a web server says no more than its status.
     if reason.is_empty() || reason.starts_with('<') { String::new() } else { format!(": {reason}") }

@@ -19,7 +19,7 @@ pub struct ImageSettings {
     /// PEM files with authorities to trust beside those of the system.
     pub ca_files: Vec<PathBuf>,
     /// Docker's `config.json`, with the accounts of the host. By default it is in `$DOCKER_CONFIG` or
-    /// `~/.docker`.
+    /// `~/.docker`. A directory `certs.d` beside it is read like `/etc/docker/certs.d`.
     pub docker_config: Option<PathBuf>,
     /// Time for which a registry may be silent. 30 seconds by default.
     pub timeout: Duration,
@@ -30,8 +30,9 @@ pub struct ImageSettings {
 
 impl Default for ImageSettings {
     fn default() -> Self {
-        let directory = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let docker = directory("DOCKER_CONFIG").or_else(|| Some(directory("HOME")?.join(".docker")));
+        let named = std::env::var_os("DOCKER_CONFIG").filter(|value| !value.is_empty()).map(PathBuf::from);
+        // systemd sets no `HOME`. The user database has the directory then.
+        let docker = named.or_else(|| Some(std::env::home_dir()?.join(".docker")));
         ImageSettings {
             directory: None,
             mirrors: Vec::new(),

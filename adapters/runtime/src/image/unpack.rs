@@ -5,17 +5,18 @@
 
 use super::compression::{BUFFER_BYTES, decompress};
 use super::digest::Hashed;
-use super::manifest::printable;
+use super::entries::{Entry, for_each_entry, invalid};
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
 use rustix::io::Errno;
-use std::cell::Cell;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, Read, Write as _};
+use std::io::{self, BufReader, Read, Seek as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
-use tar::{Entry, EntryType};
+use tar::EntryType;
 
 /// Space that images leave free, so that the cluster's own data can still be written.
 const RESERVED_BYTES: u64 = 64 << 20;
@@ -23,13 +24,12 @@ const RESERVED_BYTES: u64 = 64 << 20;
 const CHECK_INTERVAL_BYTES: u64 = 8 << 20;
 /// Space that an entry takes beside its content.
 const ENTRY_BYTES: u64 = 4096;
-/// Maximum size of the headers of one entry, which the archive reader keeps in memory.
-const MAX_HEADER_BYTES: u64 = 1 << 20;
+/// Symbolic links that are followed in one path, as in Linux.
+const MAX_LINKS: usize = 40;
 
-/// The file beside a layer with the directories that have no entry of their own, in JSON.
+/// The file beside a layer with the directories that have no entry of their own. It is a list in JSON,
+/// of strings or, where they are not UTF-8, of lists of bytes.
 pub(crate) const IMPLIED_LIST: &str = "implied";
-/// Maximum length of that list. Each directory in it costs every start a few lookups.
-const MAX_IMPLIED: usize = 256;
 
 const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE: &[u8] = b".wh..wh..opq";
@@ -46,60 +46,14 @@ pub(super) fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::StorageFull, message))
 }
 
-/// A reader that fails after a number of bytes, which its user can change while it is borrowed.
-pub(super) struct Budgeted<'a, R> {
-    pub(super) inner: R,
-    pub(super) budget: &'a Cell<u64>,
-}
-
-impl<R: Read> Read for Budgeted<'_, R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.inner.read(buffer)?;
-        let left = self.budget.get().checked_sub(read as u64);
-        self.budget.set(left.ok_or_else(|| invalid("the headers of an entry exceed 1 MiB"))?);
-        Ok(read)
-    }
-}
-
-/// Calls a function for each entry of a tar archive.
-pub(super) fn for_each_entry<R: Read>(
-    source: R,
-    mut visit: impl FnMut(&mut Entry<'_, Budgeted<'_, R>>) -> io::Result<()>,
-) -> io::Result<()> {
-    let budget = Cell::new(MAX_HEADER_BYTES);
-    let mut archive = tar::Archive::new(Budgeted { inner: source, budget: &budget });
-    for entry in archive.entries()? {
-        let mut entry = entry?;
-        budget.set(u64::MAX);
-        visit(&mut entry).map_err(|error| {
-            let path = printable(&String::from_utf8_lossy(&entry.path_bytes()));
-            io::Error::new(error.kind(), format!("entry {path:?}: {error}"))
-        })?;
-        io::copy(&mut entry, &mut io::sink())?;
-        budget.set(MAX_HEADER_BYTES);
-    }
-    Ok(())
-}
-
-fn invalid(message: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, message.into())
-}
-
-/// Makes a directory the root of this process, and unpacks a layer there. `opaque_attribute` marks
-/// directories that hide those of lower layers.
-pub(crate) fn unpack(blob: impl Read, into: &Path, diff_id: &str, opaque_attribute: &'static str) -> io::Result<()> {
-    let implied_list = File::create(into.with_file_name(IMPLIED_LIST))?;
+/// Makes a directory the root of this process, and unpacks a layer there.
+pub(crate) fn unpack(blob: impl Read, into: &Path, diff_id: &str, is_in_user_namespace: bool) -> io::Result<()> {
+    let mut implied_list = File::create(into.with_file_name(IMPLIED_LIST))?;
     rustix::process::chroot(into)?;
     std::env::set_current_dir("/")?;
     rustix::process::umask(Mode::from_raw_mode(0o022));
     let mut content = BufReader::with_capacity(BUFFER_BYTES, Hashed::new(decompress(blob)?));
-    let mut layer = Layer {
-        opaque_attribute,
-        unchecked_bytes: 0,
-        directory_times: Vec::new(),
-        parent: PathBuf::new(),
-        implied: BTreeSet::new(),
-    };
+    let mut layer = Layer { is_in_user_namespace, ..Layer::default() };
     for_each_entry(&mut content, |entry| layer.add(entry))?;
     // The digest covers the padding after the last entry, too.
     io::copy(&mut content, &mut io::sink())?;
@@ -107,76 +61,83 @@ pub(crate) fn unpack(blob: impl Read, into: &Path, diff_id: &str, opaque_attribu
     if found != diff_id {
         return Err(invalid(format!("its content has the digest {found}, but the image names {diff_id}")));
     }
-    for (path, seconds) in &layer.directory_times {
-        let _replaced_since = set_time(path, *seconds);
+    for (path, time) in layer.directory_times.iter().filter(|(path, _)| path.is_dir()) {
+        set_time(path, *time)?;
     }
-    let mut implied: Vec<&str> = layer.implied.iter().filter_map(|path| path.to_str()).collect();
-    implied.sort_by_key(|path| path.matches('/').count());
-    implied.truncate(MAX_IMPLIED);
-    Ok(serde_json::to_writer(io::BufWriter::new(implied_list), &implied)?)
+    let to_json = |path: &PathBuf| path.to_str().map_or_else(|| path.as_os_str().as_bytes().into(), Value::from);
+    implied_list.write_all(Value::from_iter(layer.implied.iter().map(to_json)).to_string().as_bytes())
 }
 
+#[derive(Default)]
 struct Layer {
-    opaque_attribute: &'static str,
+    is_in_user_namespace: bool,
     unchecked_bytes: u64,
     /// Set last, since new entries change them.
-    directory_times: Vec<(PathBuf, u64)>,
-    /// The directory of the last entry, which is known to exist.
-    parent: PathBuf,
+    directory_times: Vec<(PathBuf, Timespec)>,
+    /// The directory of the last entry, which is known to exist: as it was named, and without links.
+    parent: Option<(PathBuf, PathBuf)>,
     implied: BTreeSet<PathBuf>,
 }
 
 impl Layer {
-    fn add(&mut self, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
-        let (path, kind) = (absolute(&entry.path()?)?, entry.header().entry_type());
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
-        if kind == EntryType::XGlobalHeader {
-            return Ok(());
-        }
-        self.reserve(entry.size())?;
-        if self.parent != parent {
-            self.implied.extend(parent.ancestors().take_while(|dir| !dir.exists()).map(Path::to_owned));
-            fs::create_dir_all(parent)?;
-            self.parent = parent.to_owned();
-        }
+    fn add(&mut self, entry: &mut Entry<'_>) -> io::Result<()> {
+        let named = absolute(&entry.path)?;
+        let (Some(parent), Some(name)) = (named.parent(), named.file_name()) else { return Ok(()) };
+        self.reserve(entry.stored_bytes())?;
+        let parent = self.enter(parent)?;
         if name.as_bytes().starts_with(WHITEOUT) {
-            return self.hide(parent, name);
+            return self.hide(&parent, name);
         }
-        // Old archives mark directories only by a slash.
-        let is_directory = kind.is_dir() || kind.is_file() && entry.path_bytes().ends_with(b"/");
+        let path = parent.join(name);
         match fs::symlink_metadata(&path) {
-            Ok(existing) if existing.is_dir() && is_directory => {}
-            Ok(existing) if existing.is_dir() => fs::remove_dir_all(&path)?,
-            Ok(_) => fs::remove_file(&path)?,
+            Ok(existing) if existing.is_dir() && entry.kind.is_dir() => {}
+            Ok(existing) => {
+                self.parent = None;
+                if existing.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }?;
+            }
             Err(_) => {}
         }
-        let target = entry.link_name()?.unwrap_or_default().into_owned();
-        match kind {
-            _ if is_directory => fs::create_dir_all(&path)?,
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => write_file(entry, &path)?,
-            EntryType::Symlink => std::os::unix::fs::symlink(target, &path)?,
-            EntryType::Link => {
-                return fs::hard_link(absolute(&target)?, &path).map_err(|error| {
-                    io::Error::new(
-                        error.kind(),
-                        format!("hard link to {target:?}, which must be in its layer: {error}"),
-                    )
-                });
-            }
+        match entry.kind {
+            EntryType::Directory => fs::create_dir_all(&path)?,
+            EntryType::Regular => entry.copy_to(&mut File::create_new(&path)?, add_hole)?,
+            EntryType::Symlink => std::os::unix::fs::symlink(&entry.target, &path)?,
+            EntryType::Link => link(&entry.target, &path)?,
             EntryType::Fifo => rustix::fs::mknodat(CWD, &path, FileType::Fifo, Mode::empty(), 0)?,
-            // Many base images have them there, and the container's own `/dev` covers them.
-            EntryType::Char | EntryType::Block if path.starts_with("/dev") => return Ok(()),
-            EntryType::Char | EntryType::Block => return Err(invalid("a device outside of /dev is not allowed")),
-            _ => return Err(invalid(format!("unsupported type {kind:?}"))),
+            // No container may open a device of its image, but it still replaces the file of a lower layer.
+            EntryType::Char | EntryType::Block => return self.add_whiteout(&parent, name),
+            kind => return Err(invalid(format!("unsupported type '{}'", kind.as_byte().escape_ascii()))),
         }
-        set_metadata(entry, &path)?;
-        let seconds = entry.header().mtime().unwrap_or(0);
-        if is_directory {
+        let created = fs::symlink_metadata(&path)?;
+        if created.file_type().is_char_device() {
+            return self.mark(&parent, "origin", b"");
+        }
+        self.set_metadata(entry, &path, &created)?;
+        if entry.kind.is_dir() {
             self.implied.remove(&path);
-            self.directory_times.push((path, seconds));
+            self.directory_times.push((path, entry.modified));
             return Ok(());
         }
-        set_time(&path, seconds)
+        set_time(&path, entry.modified)
+    }
+
+    /// Returns a directory without the links on its way, and creates what is missing of it.
+    fn enter(&mut self, named: &Path) -> io::Result<PathBuf> {
+        if let Some((_, resolved)) = self.parent.as_ref().filter(|(last, _)| last == named) {
+            return Ok(resolved.clone());
+        }
+        let resolved = resolve(Path::new("/"), named)?;
+        let missing: Vec<&Path> = resolved.ancestors().take_while(|directory| !directory.is_dir()).collect();
+        for directory in missing.into_iter().rev() {
+            self.reserve(0)?;
+            fs::create_dir(directory).map_err(|error| {
+                io::Error::new(error.kind(), format!("cannot create its directory {directory:?}: {error}"))
+            })?;
+            // It may have inherited the set-group-ID bit.
+            rustix::fs::chmod(directory, Mode::from_raw_mode(0o755))?;
+            self.implied.insert(directory.to_owned());
+        }
+        self.parent = Some((named.to_owned(), resolved.clone()));
+        Ok(resolved)
     }
 
     fn reserve(&mut self, bytes: u64) -> io::Result<()> {
@@ -190,76 +151,124 @@ impl Layer {
 
     /// Converts a whiteout of the image format to that of overlayfs.
     fn hide(&self, parent: &Path, name: &OsStr) -> io::Result<()> {
-        let make_opaque = |path: &Path| rustix::fs::setxattr(path, self.opaque_attribute, b"y", XattrFlags::empty());
-        let hidden = &name.as_bytes()[WHITEOUT.len()..];
         if name.as_bytes() == OPAQUE {
-            return Ok(make_opaque(parent)?);
+            return self.mark(parent, "opaque", b"y");
         }
-        if matches!(hidden, b"" | b"." | b"..") {
+        let hidden = OsStr::from_bytes(&name.as_bytes()[WHITEOUT.len()..]);
+        if matches!(hidden.as_bytes(), b"" | b"." | b"..") {
             return Err(invalid("the whiteout names no file"));
         }
-        let path = parent.join(OsStr::from_bytes(hidden));
-        match rustix::fs::mknodat(CWD, &path, FileType::CharacterDevice, Mode::empty(), 0) {
-            // A whiteout applies only to lower layers.
-            Err(Errno::EXIST) if !path.is_symlink() && path.is_dir() => Ok(make_opaque(&path)?),
-            Ok(()) | Err(Errno::EXIST) => Ok(()),
-            Err(error) => Err(error.into()),
+        // A whiteout applies only to lower layers.
+        match fs::symlink_metadata(parent.join(hidden)) {
+            Ok(existing) if existing.is_dir() => self.mark(&parent.join(hidden), "opaque", b"y"),
+            Ok(_) => Ok(()),
+            Err(_) => self.add_whiteout(parent, hidden),
         }
     }
-}
 
-/// Returns the path of an entry below the root.
-fn absolute(path: &Path) -> io::Result<PathBuf> {
-    if path.components().any(|part| part == Component::ParentDir) {
-        return Err(invalid("a path with `..` could leave the image"));
+    fn add_whiteout(&self, parent: &Path, name: &OsStr) -> io::Result<()> {
+        rustix::fs::mknodat(CWD, parent.join(name), FileType::CharacterDevice, Mode::empty(), 0)?;
+        // Without this attribute, overlayfs lists the whiteouts of a directory that only one layer has.
+        self.mark(parent, "origin", b"")
     }
-    Ok(Path::new("/").join(path).components().collect())
-}
 
-fn write_file(entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
-    let (mut file, mut left) = (File::create_new(path)?, entry.size());
-    let mut content = BufReader::with_capacity(left.min(BUFFER_BYTES as u64) as usize, entry);
-    while left > 0 {
-        let chunk = content.fill_buf()?;
-        if chunk.is_empty() {
-            return Err(invalid("the archive ends within it"));
-        }
-        file.write_all(chunk)?;
-        let written = chunk.len();
-        content.consume(written);
-        left = left.saturating_sub(written as u64);
+    /// Sets an attribute of overlayfs.
+    fn mark(&self, directory: &Path, name: &str, value: &[u8]) -> io::Result<()> {
+        let class = if self.is_in_user_namespace { "user" } else { "trusted" };
+        Ok(rustix::fs::setxattr(directory, format!("{class}.overlay.{name}"), value, XattrFlags::empty())?)
     }
-    Ok(())
-}
 
-/// Sets the owner first, since that clears set-user-ID bits and capabilities.
-fn set_metadata(entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
-    let header = entry.header();
-    let id = |id: io::Result<u64>| id.ok().and_then(|id| u32::try_from(id).ok());
-    match std::os::unix::fs::lchown(path, id(header.uid()), id(header.gid())) {
-        // The user namespace lacks the ID, so the file belongs to the container's root.
-        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
-        other => other?,
-    }
-    if header.entry_type().is_symlink() {
-        return Ok(());
-    }
-    rustix::fs::chmod(path, Mode::from_raw_mode(header.mode()? & 0o7777))?;
-    for extension in entry.pax_extensions()?.into_iter().flatten().flatten() {
-        let Some(name) = extension.key().ok().and_then(|key| key.strip_prefix("SCHILY.xattr.")) else { continue };
-        // Other attributes steer overlayfs or the security modules of the host.
-        if name == "security.capability" || name.starts_with("user.") && !name.starts_with("user.overlay.") {
-            match rustix::fs::lsetxattr(path, name, extension.value_bytes(), XattrFlags::empty()) {
-                Ok(()) | Err(Errno::NOTSUP | Errno::PERM | Errno::INVAL) => {}
-                Err(error) => return Err(error.into()),
+    /// Sets the owner first, since that clears set-user-ID bits and capabilities.
+    fn set_metadata(&self, entry: &Entry<'_>, path: &Path, created: &fs::Metadata) -> io::Result<()> {
+        if (created.uid(), created.gid()) != (entry.user, entry.group) {
+            match std::os::unix::fs::lchown(path, Some(entry.user), Some(entry.group)) {
+                // The user namespace lacks the ID, so the file belongs to the container's root.
+                Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
+                other => other?,
             }
         }
+        if created.is_symlink() {
+            return Ok(());
+        }
+        for (name, value) in entry.attributes().filter(|(name, _)| is_attribute_of_image(name)) {
+            match rustix::fs::lsetxattr(path, name, value, XattrFlags::empty()) {
+                // containerd skips those that the file system or the type of file cannot have, too.
+                Ok(()) | Err(Errno::NOTSUP) => {}
+                Err(Errno::PERM) if name.starts_with(b"user.") => {}
+                // It names an ID that the namespace lacks.
+                Err(Errno::PERM | Errno::INVAL) if self.is_in_user_namespace => {}
+                Err(error) => {
+                    return Err(io::Error::new(error.kind(), format!("attribute {}: {error}", name.escape_ascii())));
+                }
+            }
+        }
+        Ok(rustix::fs::chmod(path, Mode::from_raw_mode(entry.mode))?)
     }
-    Ok(())
 }
 
-fn set_time(path: &Path, seconds: u64) -> io::Result<()> {
-    let time = Timespec { tv_sec: seconds.try_into().unwrap_or(0), tv_nsec: 0 };
+/// Returns whether an image may set an extended attribute. The others steer overlayfs or the security
+/// modules of the host.
+pub(crate) fn is_attribute_of_image(name: &[u8]) -> bool {
+    matches!(name, b"security.capability" | b"system.posix_acl_access" | b"system.posix_acl_default")
+        || name.starts_with(b"user.") && !name.starts_with(b"user.overlay.")
+}
+
+/// Returns the path of an entry below the root, without `.` and `..`.
+fn absolute(path: &Path) -> io::Result<PathBuf> {
+    let mut result = PathBuf::from("/");
+    for part in path.components() {
+        match part {
+            Component::Normal(name) => result.push(name),
+            Component::ParentDir if !result.pop() => return Err(invalid("its `..` could leave the image")),
+            _ => {}
+        }
+    }
+    Ok(result)
+}
+
+/// Follows the symbolic links of a path as if `root` were the root directory. Its parts need not exist.
+pub(crate) fn resolve(root: &Path, path: &Path) -> io::Result<PathBuf> {
+    let mut resolved = PathBuf::new();
+    let mut rest = path.to_owned();
+    let mut links = 0;
+    loop {
+        let mut parts = rest.components();
+        let mut target = PathBuf::new();
+        match parts.next() {
+            None => return Ok(Path::new("/").join(resolved)),
+            Some(Component::RootDir) => resolved.clear(),
+            Some(Component::ParentDir) => _ = resolved.pop(),
+            Some(Component::CurDir | Component::Prefix(_)) => {}
+            Some(Component::Normal(name)) => match fs::read_link(root.join(&resolved).join(name)) {
+                Ok(_) if links == MAX_LINKS => return Err(Errno::LOOP.into()),
+                Ok(found) => {
+                    links += 1;
+                    target = found;
+                }
+                Err(error) if error.kind() == io::ErrorKind::InvalidFilename => return Err(error),
+                Err(_) => resolved.push(name),
+            },
+        }
+        rest = target.join(parts);
+    }
+}
+
+fn link(target: &Path, path: &Path) -> io::Result<()> {
+    let linked = absolute(target).and_then(|_| {
+        let directory = resolve(Path::new("/"), target.parent().unwrap_or(target))?;
+        fs::hard_link(directory.join(target.file_name().unwrap_or_default()), path)
+    });
+    linked.map_err(|error| {
+        io::Error::new(error.kind(), format!("hard link to {target:?}, which must be in its layer: {error}"))
+    })
+}
+
+fn add_hole(file: &mut File, bytes: u64) -> io::Result<()> {
+    let end = file.seek(io::SeekFrom::Current(bytes.cast_signed()))?;
+    file.set_len(end)
+}
+
+fn set_time(path: &Path, time: Timespec) -> io::Result<()> {
     let times = Timestamps { last_access: time, last_modification: time };
     Ok(rustix::fs::utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }

@@ -128,9 +128,9 @@ struct Context {
 /// `~/.local/state/steersman`.
 ///
 /// # Errors
-/// When neither `XDG_STATE_HOME` nor `HOME` is set.
+/// When neither `XDG_STATE_HOME` nor `HOME` is set, and the user database has no home directory.
 pub(crate) fn default_state_dir() -> anyhow::Result<PathBuf> {
-    state_dir(std::env::var_os("XDG_STATE_HOME"), std::env::var_os("HOME"))
+    state_dir(std::env::var_os("XDG_STATE_HOME"), std::env::home_dir().map(OsString::from))
 }
 
 fn state_dir(state: Option<OsString>, home: Option<OsString>) -> anyhow::Result<PathBuf> {

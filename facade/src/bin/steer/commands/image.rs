@@ -2,7 +2,7 @@
 //! whether they run or not.
 
 use crate::server::image_flags::ImageFlags;
-use crate::{client, config, out};
+use crate::{local, out};
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use std::fs::File;
@@ -84,8 +84,7 @@ pub(crate) struct Save {
 
 impl StoreArgs {
     fn open(self) -> anyhow::Result<LocalImages> {
-        let data_dir = self.data_dir.or(config::setting("data-dir")?.map(PathBuf::from));
-        let data_dir = data_dir.map_or_else(client::default_state_dir, Ok)?;
+        let data_dir = local::data_dir(self.data_dir)?;
         let program = std::env::current_exe().context("cannot find the path of this program")?;
         LocalImages::open(&data_dir, self.images.or_configured()?.settings()?, vec![program.into(), "__shim".into()])
             .with_context(|| format!("cannot open the images of {}", data_dir.display()))
@@ -97,6 +96,9 @@ impl StoreArgs {
 /// # Errors
 /// When the store cannot be opened, or the command fails for one of the images.
 pub(crate) async fn run(command: ImageCommand) -> anyhow::Result<()> {
+    // The store logs its warnings, such as that of an image for another architecture.
+    let logger = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(io::stderr);
+    let _installed = logger.log_internal_errors(false).with_ansi(false).without_time().with_target(false).try_init();
     match command {
         ImageCommand::Pull(Names { names, store }) => pull(&store.open()?, names).await,
         ImageCommand::List(List { output, store }) => list(&store.open()?.list().await?, output.as_deref()),

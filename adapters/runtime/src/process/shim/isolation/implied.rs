@@ -1,33 +1,127 @@
 //! Directories that a layer has only as the parents of its entries. In overlayfs their default mode
 //! would replace that of the lower layers, so that a layer with `tmp/x` closed `/tmp` to all but root.
+//!
+//! containerd copies the attributes from the lower layers while it unpacks. Here a layer is unpacked once
+//! for all images, so the same lookup happens when they are mounted.
 
 use super::tree::Tree;
-use crate::image::unpack::IMPLIED_LIST;
-use rustix::fs::{Gid, Mode, OFlags, ResolveFlags, Uid};
+use crate::image::unpack::{IMPLIED_LIST, is_attribute_of_image, resolve};
+use rustix::fs::{Gid, Mode, OFlags, ResolveFlags, Uid, XattrFlags};
+use rustix::io::Errno;
 use std::collections::BTreeSet;
+use std::ffi::{CString, OsString};
+use std::io;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::{Path, PathBuf};
 
-fn open(tree: &OwnedFd, path: &PathBuf) -> Option<OwnedFd> {
-    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS;
-    rustix::fs::openat2(tree, path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty(), resolve).ok()
+/// Maximum size of an extended attribute, and of the list of their names, in Linux.
+const MAX_ATTRIBUTE_BYTES: usize = 64 * 1024;
+
+struct Layer<'a> {
+    path: &'a Path,
+    root: &'a OwnedFd,
+    implied: BTreeSet<PathBuf>,
 }
 
-/// Gives each such directory the mode and owner of the topmost layer that has an entry for it.
-pub(super) fn restore(root: &Tree, paths: &[PathBuf], layers: &[OwnedFd]) -> rustix::io::Result<()> {
-    let read = |layer: &PathBuf| serde_json::from_slice(&std::fs::read(layer.with_file_name(IMPLIED_LIST)).ok()?).ok();
-    let implied: Vec<BTreeSet<PathBuf>> = paths.iter().map(|layer| read(layer).unwrap_or_default()).collect();
+fn open(tree: &OwnedFd, path: &Path) -> rustix::io::Result<OwnedFd> {
+    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS;
+    rustix::fs::openat2(tree, path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty(), resolve)
+}
+
+fn read_list(layer: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    let paths: Vec<CString> = serde_json::from_slice(&std::fs::read(layer.with_file_name(IMPLIED_LIST))?)?;
+    Ok(paths.into_iter().map(|path| OsString::from_vec(path.into_bytes()).into()).collect())
+}
+
+/// Gives each such directory the attributes of the topmost layer that has an entry for it.
+pub(super) fn restore(root: &Tree, paths: &[PathBuf], roots: &[OwnedFd]) -> io::Result<()> {
+    let mut layers = Vec::new();
+    for (path, root) in paths.iter().zip(roots) {
+        layers.push(Layer { path, root, implied: read_list(path)? });
+    }
     // Those of the lowest layer hide nothing.
-    for path in implied.iter().rev().skip(1).flatten().collect::<BTreeSet<_>>() {
-        let mut defining = layers.iter().zip(&implied).filter(|(_, implied)| !implied.contains(path));
-        let Some((defined, merged)) = defining.find_map(|(layer, _)| open(layer, path)).zip(open(&root.0, path)) else {
+    let implied: BTreeSet<&PathBuf> = layers.iter().rev().skip(1).flat_map(|layer| &layer.implied).collect();
+    let mut unshared: Option<&Path> = None;
+    for path in implied {
+        if unshared.is_some_and(|tree| path.starts_with(tree)) {
             continue;
-        };
-        let (wanted, found) = (rustix::fs::fstat(defined)?, rustix::fs::fstat(&merged)?);
-        if (wanted.st_mode, wanted.st_uid, wanted.st_gid) != (found.st_mode, found.st_uid, found.st_gid) {
-            rustix::fs::fchown(&merged, Some(Uid::from_raw(wanted.st_uid)), Some(Gid::from_raw(wanted.st_gid)))?;
-            rustix::fs::fchmod(&merged, Mode::from_raw_mode(wanted.st_mode))?;
         }
+        let mut holders = (0..layers.len()).filter(|at| !matches!(open(layers[*at].root, path), Err(Errno::NOENT)));
+        let Some(top) = holders.next() else { continue };
+        // Most are in trees that a single layer has, which then cost a start no further lookups.
+        if holders.next().is_none() {
+            unshared = Some(path);
+        }
+        if layers[top].implied.contains(path)
+            && let Ok(merged) = open(&root.0, path)
+        {
+            match origin(&layers[top..], path) {
+                Origin::Entry(defined) => copy_attributes(&defined, &merged)?,
+                Origin::Created { layers, path } => inherit_group(layers, &path, &merged)?,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The source of a directory's attributes.
+enum Origin<'a> {
+    Entry(OwnedFd),
+    /// No layer has an entry for it. The first of these has created it.
+    Created {
+        layers: &'a [Layer<'a>],
+        path: PathBuf,
+    },
+}
+
+/// Returns the origin of a directory of the first layer.
+fn origin<'a>(layers: &'a [Layer<'a>], path: &Path) -> Origin<'a> {
+    let mut creator = 0;
+    let mut path = path.to_owned();
+    for (index, layer) in layers.iter().enumerate() {
+        let Ok(resolved) = resolve(layer.path, &path) else { break };
+        match open(layer.root, &resolved) {
+            Ok(directory) if !layer.implied.contains(&resolved) => return Origin::Entry(directory),
+            Ok(_) => {
+                creator = index;
+                path = resolved;
+            }
+            Err(Errno::NOENT) => {}
+            Err(_) => break,
+        }
+    }
+    Origin::Created { layers: &layers[creator..], path }
+}
+
+/// Gives a new directory the group of a parent with the set-group-ID bit.
+fn inherit_group(layers: &[Layer<'_>], path: &Path, merged: &OwnedFd) -> io::Result<()> {
+    if let Some(Origin::Entry(parent)) = path.parent().map(|parent| origin(layers, parent)) {
+        let parent = rustix::fs::fstat(parent)?;
+        if Mode::from_raw_mode(parent.st_mode).contains(Mode::SGID) {
+            rustix::fs::fchown(merged, None, Some(Gid::from_raw(parent.st_gid)))?;
+        }
+    }
+    Ok(())
+}
+
+/// Changes only what differs, since a change copies the directory to the container's own layer.
+fn copy_attributes(defined: &OwnedFd, merged: &OwnedFd) -> io::Result<()> {
+    let mut names = Vec::with_capacity(MAX_ATTRIBUTE_BYTES);
+    let _unsupported = rustix::fs::flistxattr(defined, rustix::buffer::spare_capacity(&mut names));
+    for name in names.split(|byte| *byte == 0).filter(|name| is_attribute_of_image(name)) {
+        let mut value = Vec::with_capacity(MAX_ATTRIBUTE_BYTES);
+        rustix::fs::fgetxattr(defined, name, rustix::buffer::spare_capacity(&mut value))?;
+        match rustix::fs::fsetxattr(merged, name, &value, XattrFlags::empty()) {
+            Ok(()) | Err(Errno::NOTSUP) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let wanted = rustix::fs::fstat(defined)?;
+    let found = rustix::fs::fstat(merged)?;
+    if (wanted.st_mode, wanted.st_uid, wanted.st_gid) != (found.st_mode, found.st_uid, found.st_gid) {
+        rustix::fs::fchown(merged, Some(Uid::from_raw(wanted.st_uid)), Some(Gid::from_raw(wanted.st_gid)))?;
+        rustix::fs::fchmod(merged, Mode::from_raw_mode(wanted.st_mode))?;
     }
     Ok(())
 }
