@@ -5,7 +5,7 @@ use crate::{TIMEOUT, cluster, get_until, has, options, shell, shell_until, wait_
 use std::path::Path;
 use std::process::Command;
 use steersman_tests::kubectl::Kubectl;
-use steersman_tests::steer::SteerUp;
+use steersman_tests::steer::{SteerUp, binary};
 use steersman_tests::wait::until;
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/containers");
@@ -35,6 +35,18 @@ fn steer_up_serves_nginx() {
     following.wait_for_output(TIMEOUT, "start worker");
     k.ok(&["delete", "pod", &pod]);
     has(&following.finish(TIMEOUT).stdout, "(SIGQUIT) received");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn steer_apply_serves_nginx() {
+    publish_applications();
+    let (up, k) = cluster();
+    let mut apply = Command::new(binary());
+    apply.args(["apply", "-f", "docs/examples/nginx.yaml"]).current_dir(steersman_tests::tree::root());
+    let output = apply.env_clear().env("HOME", up.data().path()).env("KUBECONFIG", up.kubeconfig()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    get_until(k.service_address("nginx", 8080), "Welcome to nginx!");
 }
 
 #[test]
