@@ -9,7 +9,7 @@
 //! - `compare` compares with a real Kubernetes.
 //! - `conformance` runs Kubernetes' conformance tests.
 //! - `vm` runs some of the tests in an emulated machine.
-//! - `released` runs an earlier release beside this tree, `semver` compares their public API.
+//! - `released` runs the earlier releases beside this tree, `semver` compares their public API.
 //! - `schema` generates the field tables.
 //! - `dist` builds the packages.
 //!
@@ -59,8 +59,8 @@ usage: cargo xtask TASK
                     build Kubernetes' conformance tests, and run those that need no image against `steer test-cluster`
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
   released [--filter NAME]
-                    run servers and agents of commit 790b5b7 beside those of this tree, in one cluster
-  semver            compare the public API with that of commit 790b5b7
+                    run servers and agents of each released commit beside those of this tree, in one cluster
+  semver            compare the public API with that of each released commit
   schema [--check]  generate the field tables of the served kinds, or only say whether they are up to date
   dist [--target x86_64|aarch64] [--profile NAME] [--local] [--check]
                     build a Debian package and a tar archive for glibc 2.28 and newer, or with --local for this machine's;

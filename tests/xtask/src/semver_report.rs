@@ -1,7 +1,7 @@
 //! Finds the breaking changes in a report of `cargo semver-checks`.
 
 /// Lints for paths that no longer exist. The tool follows neither type aliases nor re-exports from
-/// other crates, so `tests/released/790b5b7/api.rs` checks the paths by compiling them.
+/// other crates, so the files `api.rs` in `tests/released` check the paths by compiling them.
 const PATH_LINTS: [&str; 6] = [
     "enum_missing",
     "function_missing",
