@@ -26,6 +26,7 @@ mod compare;
 mod conda;
 mod conformance;
 mod dist;
+mod features;
 mod kubectl;
 mod npm;
 mod packages;
@@ -47,7 +48,7 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask TASK
 
-  verify            format, lints, small crate, documentation, licences, field tables: reads only
+  verify            format, lints, combinations of features, documentation, licences, field tables: reads only
   fix               generate the field tables, format, and apply automatic lint fixes
   test [--filter NAME]
                     fetch kubectl and Prometheus, build `steer`, run every unit, integration and documentation test

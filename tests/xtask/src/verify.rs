@@ -1,12 +1,11 @@
 //! `verify` and `fix`: all checks of the tree except tests.
 
 use crate::run::{Steps, cargo, run};
-use crate::schema;
-use crate::tools;
+use crate::{features, schema, tools};
 use anyhow::Result;
 
-/// Checks formatting, lints, the minimal crate, the documentation, the licences, bans and sources
-/// of all dependencies, and that the generated field tables are current.
+/// Checks formatting, lints, every combination of the library's features, the documentation, the
+/// licences, bans and sources of all dependencies, and that the generated field tables are current.
 ///
 /// Security advisories are not checked. Their database is downloaded for every run, while `verify`
 /// gives the same result for the same tree, with or without a network.
@@ -22,7 +21,8 @@ pub(crate) fn verify() -> Result<()> {
     steps.step("lints", || {
         run(&mut cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--", "--deny", "warnings"])?)
     });
-    // The embeddable crate without the command line and its dependencies.
+    steps.step("combinations of features", features::check);
+    // The embeddable crate alone, with only those features of its dependencies that it asks for.
     steps.step("small crate", || {
         run(&mut cargo(&[
             "clippy",

@@ -22,7 +22,7 @@ pub use self::postgres::DatabaseGroup;
 use self::writer::{Writer, WriterMetrics, WriterRequest, WriterState};
 use crate::keys::{KeyError, KeyRing};
 use crate::lines::JournalError;
-use crate::memory::{InitialState, MemoryStore, State};
+use crate::memory::{InitialState, MemoryStore};
 use async_trait::async_trait;
 use std::io;
 #[cfg(feature = "sqlite")]
@@ -169,7 +169,7 @@ impl SqlStore {
         }
         let (mut log, mut loaded) = sqlite::open(path, keys.clone()).await?;
         if journal.exists() && loaded.revision() == Revision(0) {
-            let before = State::restored(MemoryStore::open_with(journal, keys)?.current_state());
+            let before = crate::memory::State::restored(MemoryStore::open_with(journal, keys)?.current_state());
             loaded = import::import_state(&mut log, &loaded, &before).await?;
             std::fs::rename(journal, &backup).map_err(|error| SqlError::Unavailable {
                 place: backup.display().to_string(),
