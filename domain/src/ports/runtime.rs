@@ -50,6 +50,8 @@ pub struct SandboxSpec {
 pub struct SandboxOptions {
     /// The address of the node, if the pod shares its network.
     pub host_network: Option<Ipv4Addr>,
+    /// The /24 for the address of a pod with its own network. `None`: that of the runtime.
+    pub pod_range: Option<Ipv4Addr>,
     /// If true, the pod shares the IPC namespace and `/dev/shm` of the host.
     pub host_ipc: bool,
     /// The processes that a container sees.

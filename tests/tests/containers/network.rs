@@ -1,11 +1,14 @@
 //! The network of pods, from inside and from the host.
 
-use crate::{TIMEOUT, cluster, get_until, has, pod, shell, shell_until, start, try_shell};
+use crate::{TIMEOUT, catalog, cluster, get_until, has, pod, shell, shell_until, start, try_shell};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::process::Command;
+use steersman_tests::agent::Agent;
 use steersman_tests::kubectl::Kubectl;
-use steersman_tests::steer::free_port;
+use steersman_tests::netns::Hosts;
+use steersman_tests::steer::{Options, SteerUp, binary, free_port};
 
 /// Returns a pod that serves its name on port 80, and the client's address at `/cgi-bin/client`.
 pub(crate) fn server(name: &str, user: u32) -> Value {
@@ -89,6 +92,34 @@ fn pods_reach_each_other_services_and_the_host() {
     get_until((Ipv4Addr::LOCALHOST, port).into(), "404 Not Found");
     let status = k.json(&["get", "pod", "host"])["status"].take();
     assert_eq!(status["podIP"], status["hostIP"]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn pods_of_two_hosts_have_addresses_in_the_ranges_of_their_nodes() {
+    let hosts = Hosts::new("ranges");
+    let archive = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&archive, catalog::busybox().docker_archive(&["busybox:1"])).unwrap();
+    hosts.on(0, || {
+        let listen = Some(SocketAddr::new(hosts.address(0), 0).to_string());
+        let up = SteerUp::start_with(Options { listen, ..Options::with(&["--dashboard", "off", "--node-name", "a"]) });
+        let k = up.kubectl();
+        k.wait_for(TIMEOUT, "node/a", "{.spec.podCIDR}", "10.216.0.0/24");
+        let agent = hosts.on(1, || Agent::join(&up, "b"));
+        k.wait_for(TIMEOUT, "node/b", "{.spec.podCIDRs[0]}", "10.216.1.0/24");
+        for (node, data) in [("a", up.data().path()), ("b", agent.data())] {
+            let mut load = Command::new(binary());
+            let loaded = load.args(["image", "load"]).arg(archive.path()).arg("--data-dir").arg(data).output().unwrap();
+            assert!(loaded.status.success(), "{loaded:?}");
+            let mut pod = server(node, 0);
+            pod["spec"]["nodeName"] = node.into();
+            start(&k, &[pod]);
+        }
+        assert_eq!([pod_ip(&k, "a"), pod_ip(&k, "b")].map(|ip| ip.to_string()), ["10.216.0.1", "10.216.1.1"]);
+        has(&try_shell(&k, "a", "wget -qO- 10.216.1.1").stderr, "No route to host");
+        start(&k, &[service("b", json!([{"port": 8080, "targetPort": 80}]))]);
+        shell_until(&k, "a", "echo from $(wget -qO- b:8080)", "from b");
+    });
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use crate::Web;
 use crate::fixture::{Setup, check, node_name};
 use crate::history::State;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman_application::client::Propagation;
 use steersman_domain::ledger::Resources;
@@ -257,5 +258,27 @@ fn an_unschedulable_pod_waits_for_a_node() {
             assert_eq!(state.get::<Pod>("large").map(|p| p.spec.node_name.as_str()), Some("large-node"));
         },
         |_| {},
+    );
+}
+
+#[test]
+fn every_node_has_its_own_range_also_after_it_registers_again() {
+    let ranges = |state: &State| -> BTreeSet<String> {
+        state.all::<Node>().map(|node| node.spec.pod_cidr.to_string()).collect()
+    };
+    let expected = BTreeSet::from(["10.216.0.0/24", "10.216.1.0/24", "10.216.2.0/24"].map(str::to_owned));
+    check(
+        Setup::default(),
+        async |env| {
+            env.until("all nodes have a range", |s| ranges(s) == expected).await;
+            env.delete(Kind::Node, &node_name(1), Propagation::Background).await;
+            env.within(Duration::from_secs(60), "the freed range is given out again", |s| ranges(s) == expected).await;
+        },
+        |history| {
+            history.each(|step| {
+                let assigned = step.state.all::<Node>().filter(|node| !node.spec.pod_cidr.is_empty()).count();
+                assert_eq!(ranges(step.state).iter().filter(|range| !range.is_empty()).count(), assigned);
+            });
+        },
     );
 }

@@ -4,40 +4,34 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// The addresses in use of a /24.
+/// The addresses in use. Adopted pods may have them from another /24 than new ones.
 #[derive(Debug)]
 pub(super) struct AddressPool {
-    network: [u8; 3],
-    used: BTreeSet<u8>,
+    used: BTreeSet<Ipv4Addr>,
     last: u8,
 }
 
 impl AddressPool {
-    /// Creates the pool of a /24. `last` is the last octet assigned before a restart, or 0.
-    pub(super) fn new(subnet: Ipv4Addr, last: u8) -> Self {
-        let [a, b, c, _] = subnet.octets();
-        AddressPool { network: [a, b, c], used: BTreeSet::new(), last: last.min(254) }
+    /// Creates an empty pool. `last` is the last octet assigned before a restart, or 0.
+    pub(super) fn new(last: u8) -> Self {
+        AddressPool { used: BTreeSet::new(), last: last.min(254) }
     }
 
-    /// Marks the address of an existing pod as used. Ignores addresses of other networks.
+    /// Marks the address of an existing pod as used.
     pub(super) fn reserve(&mut self, ip: Ipv4Addr) {
-        let [a, b, c, d] = ip.octets();
-        if [a, b, c] == self.network {
-            self.used.insert(d);
-        }
+        self.used.insert(ip);
     }
 
-    /// Assigns the next free address after the last one, except those that other
+    /// Assigns the next free address of a /24 after the last one, except those that other
     /// clusters use. Returns `None` if all 254 are in use.
-    pub(super) fn allocate(&mut self, is_foreign: impl Fn(Ipv4Addr) -> bool) -> Option<Ipv4Addr> {
-        let [a, b, c] = self.network;
+    pub(super) fn allocate(&mut self, subnet: Ipv4Addr, is_foreign: impl Fn(Ipv4Addr) -> bool) -> Option<Ipv4Addr> {
+        let [a, b, c, _] = subnet.octets();
         let after = (self.last..=253).map(|octet| octet + 1);
-        let before = 1..=self.last;
-        let is_free = |octet: &u8| !self.used.contains(octet) && !is_foreign(Ipv4Addr::new(a, b, c, *octet));
-        let octet = after.chain(before).find(is_free)?;
-        self.used.insert(octet);
-        self.last = octet;
-        Some(Ipv4Addr::new(a, b, c, octet))
+        let mut candidates = after.chain(1..=self.last).map(|octet| Ipv4Addr::new(a, b, c, octet));
+        let ip = candidates.find(|ip| !self.used.contains(ip) && !is_foreign(*ip))?;
+        self.used.insert(ip);
+        self.last = ip.octets()[3];
+        Some(ip)
     }
 
     /// Returns the last assigned octet, to be stored across restarts.
@@ -47,10 +41,7 @@ impl AddressPool {
 
     /// Frees an address.
     pub(super) fn free(&mut self, ip: Ipv4Addr) {
-        let [a, b, c, d] = ip.octets();
-        if [a, b, c] == self.network {
-            self.used.remove(&d);
-        }
+        self.used.remove(&ip);
     }
 }
 
@@ -58,27 +49,29 @@ impl AddressPool {
 mod tests {
     use super::*;
 
+    const SUBNET: Ipv4Addr = Ipv4Addr::new(127, 72, 3, 9);
+
     #[test]
     fn a_freed_address_is_reused_last() {
-        let mut pool = AddressPool::new(Ipv4Addr::new(127, 72, 3, 0), 0);
-        let first = pool.allocate(|_| false).unwrap();
+        let mut pool = AddressPool::new(0);
+        let first = pool.allocate(SUBNET, |_| false).unwrap();
         assert_eq!(first, Ipv4Addr::new(127, 72, 3, 1));
         pool.free(first);
-        let rest: Vec<_> = (0..253).map(|_| pool.allocate(|_| false).unwrap().octets()[3]).collect();
+        let rest: Vec<_> = (0..253).map(|_| pool.allocate(SUBNET, |_| false).unwrap().octets()[3]).collect();
         assert_eq!(rest, (2..=254).collect::<Vec<_>>());
-        assert_eq!(pool.allocate(|_| false), Some(first));
-        assert_eq!(pool.allocate(|_| false), None, "0 and 255 are never given out");
+        assert_eq!(pool.allocate(SUBNET, |_| false), Some(first));
+        assert_eq!(pool.allocate(SUBNET, |_| false), None, "0 and 255 are never given out");
     }
 
     #[test]
     fn addresses_in_use_before_a_restart_are_not_given_out() {
-        let mut pool = AddressPool::new(Ipv4Addr::new(127, 72, 3, 9), 254);
+        let mut pool = AddressPool::new(254);
         pool.reserve(Ipv4Addr::new(127, 72, 3, 1));
         pool.reserve(Ipv4Addr::new(127, 99, 3, 2));
-        assert_eq!(pool.allocate(|_| false), Some(Ipv4Addr::new(127, 72, 3, 2)));
+        assert_eq!(pool.allocate(SUBNET, |_| false), Some(Ipv4Addr::new(127, 72, 3, 2)));
         let foreign = [Ipv4Addr::new(127, 72, 3, 3)];
-        assert_eq!(pool.allocate(|ip| foreign.contains(&ip)), Some(Ipv4Addr::new(127, 72, 3, 4)));
+        assert_eq!(pool.allocate(SUBNET, |ip| foreign.contains(&ip)), Some(Ipv4Addr::new(127, 72, 3, 4)));
         pool.last = 2;
-        assert_eq!(pool.allocate(|_| false), Some(Ipv4Addr::new(127, 72, 3, 3)), "free again");
+        assert_eq!(pool.allocate(SUBNET, |_| false), Some(Ipv4Addr::new(127, 72, 3, 3)), "free again");
     }
 }

@@ -72,7 +72,7 @@ impl ApiBoard {
         self.service_cidr.get_or_init(|| range);
     }
 
-    pub(super) fn service_cidr(&self) -> Option<&str> {
+    pub(crate) fn service_cidr(&self) -> Option<&str> {
         self.service_cidr.get().map(String::as_str)
     }
 

@@ -1,6 +1,7 @@
-//! Controllers for nodes: health, eviction of pods, restarts of provisioned nodes.
+//! Controllers for nodes: health, address ranges, eviction of pods, restarts of provisioned nodes.
 
 pub(crate) mod heartbeats;
 pub mod node_lifecycle;
 pub mod overdue;
+pub mod pod_ranges;
 pub mod recovery;

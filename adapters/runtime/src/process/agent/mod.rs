@@ -85,8 +85,9 @@ impl ProcessRuntime {
         Self::open_with(config, None).await
     }
 
-    /// Opens the runtime `container`, whose pods run in images. Its `pod_subnet` must be within
-    /// 10.216.0.0/13, and its data directory must not be that of another runtime.
+    /// Opens the runtime `container`, whose pods run in images. Its `pod_subnet`, for pods whose
+    /// options name no range, must be within 10.216.0.0/13. Its data directory must not be that of
+    /// another runtime.
     ///
     /// # Errors
     /// As [`open`](Self::open). A host that cannot run containers is reported by the conditions.
@@ -104,7 +105,7 @@ impl ProcessRuntime {
         let last = fs::read_to_string(config.data_dir.join("next-address")).ok();
         let last = last.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
         let inner = Arc::new(Inner {
-            addresses: Mutex::new(AddressPool::new(config.pod_subnet, last)),
+            addresses: Mutex::new(AddressPool::new(last)),
             detected: cgroup::detect(&config.cgroup_parent),
             privileges: Privileges::current(),
             pods: Mutex::default(),

@@ -91,11 +91,22 @@ impl Inner {
             return pod.connection(self).await.map(|_| pod.sandbox.ip);
         }
         self.stop_pod(&pod, "its shim was lost").await?;
-        let ip = isolation.as_ref().and_then(|isolation| isolation.options.host_network).unwrap_or(pod.sandbox.ip);
+        let old_ip = pod.sandbox.ip;
+        // A pod from before its node had this range moves into it.
+        let range =
+            options.pod_range.filter(|range| isolation.is_some() && range.octets()[..3] != old_ip.octets()[..3]);
+        let host_ip = isolation.as_ref().and_then(|isolation| isolation.options.host_network);
+        let ip = host_ip.map_or_else(|| range.map_or(Ok(old_ip), |range| self.allocate(range)), Ok)?;
         let sandbox = self.sandbox_file(spec, ip, isolation);
         let inner = self.clone();
         // Waits for the disk without a lock that other pods need.
-        let written = tokio::task::spawn_blocking(move || inner.renew(&pod, sandbox).map(|pod| (pod, guard)));
+        let written = tokio::task::spawn_blocking(move || {
+            let renewed = inner.renew(&pod, sandbox);
+            if ip != old_ip {
+                inner.addresses.lock().free(if renewed.is_ok() { old_ip } else { ip });
+            }
+            renewed.map(|pod| (pod, guard))
+        });
         let (pod, _guard) = written.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))??;
         self.start_shim(&pod).await?;
         Ok(ip)
@@ -159,22 +170,20 @@ impl Inner {
         if let Some(pod) = pods.get(&spec.uid) {
             return Ok(pod.clone());
         }
-        let ip = isolation
-            .as_ref()
-            .and_then(|isolation| isolation.options.host_network)
-            .map_or_else(|| self.allocate(), Ok)?;
+        let options = isolation.as_ref().map(|isolation| &isolation.options);
+        let subnet = options.and_then(|options| options.pod_range).unwrap_or(self.config.pod_subnet);
+        let ip = options.and_then(|options| options.host_network).map_or_else(|| self.allocate(subnet), Ok)?;
         let pod = Arc::new(Pod::new(self.sandbox_file(spec, ip, isolation), dir));
         pods.insert(spec.uid.clone(), pod.clone());
         Ok(pod)
     }
 
-    fn allocate(&self) -> Result<Ipv4Addr, RuntimeError> {
+    fn allocate(&self, subnet: Ipv4Addr) -> Result<Ipv4Addr, RuntimeError> {
         let mut addresses = self.addresses.lock();
         // Pods of a crashed cluster may still use addresses in this range.
-        let ip = addresses.allocate(claim::is_claimed).ok_or_else(|| {
+        let ip = addresses.allocate(subnet, claim::is_claimed).ok_or_else(|| {
             RuntimeError::Unavailable(format!(
-                "all 254 pod addresses of {}/24 are in use: remove pods or add a node",
-                self.config.pod_subnet
+                "all 254 pod addresses of {subnet}/24 are in use: remove pods or add a node"
             ))
         })?;
         // Only affects the order of addresses, so a failure is harmless. The file is overwritten in

@@ -4,6 +4,7 @@
 mod credentials;
 mod drain;
 mod image;
+mod pod_range;
 mod sandbox;
 mod start;
 mod stop;

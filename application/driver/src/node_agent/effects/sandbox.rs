@@ -97,7 +97,10 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
         Some(_) => (sandbox_options(pod, &shared.config.host_ips), containers_use_cluster_dns(pod)),
         None => (Ok(SandboxOptions::default()), uses_cluster_dns(pod)),
     };
-    let options = options.map_err(|error| NoSandbox::Rejected { reason: "SysctlForbidden", message: error.0 })?;
+    let mut options = options.map_err(|error| NoSandbox::Rejected { reason: "SysctlForbidden", message: error.0 })?;
+    if runtime.handler() == "container" && runtime.images().is_some() && options.host_network.is_none() {
+        options.pod_range = Some(super::pod_range::pod_range(context).await?);
+    }
     let dns = if uses_dns { cluster_dns(context).await? } else { None };
     let spec = SandboxSpec {
         uid: pod.metadata.uid.clone(),
