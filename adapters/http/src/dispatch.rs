@@ -4,6 +4,7 @@
 use crate::audit::Record;
 use crate::auth::attributes::verb;
 use crate::auth::pki::Peer;
+use crate::auth::registration::NodeConnection;
 use crate::auth::user::User;
 use crate::routing::endpoint::{Endpoint, has_method};
 use crate::routing::endpoints::{Route, counter_index, route};
@@ -61,6 +62,9 @@ impl ApiService {
             Some(record) => Box::pin(record.finish(result)).await,
             None => result.unwrap_or_else(|failure| failure.response()),
         };
+        if let Some(node) = parts.extensions.get::<Arc<NodeConnection>>() {
+            response = response.map(|body| body.abort_on(node.revoked(self.api())));
+        }
         response = match (framing, handshake) {
             (None, _) if is_connect => response,
             (None, _) => encode_response(&parts.headers, response).await,

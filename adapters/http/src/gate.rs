@@ -3,6 +3,7 @@
 
 use crate::audit::{Record, Target};
 use crate::auth::attributes::{Attributes, is_stream, verb};
+use crate::auth::registration::NodeConnection;
 use crate::auth::tokens::TokenError;
 use crate::auth::user::{Identity, User, bearer};
 use crate::fair_queues::{LIST_SEATS, Ticket};
@@ -12,6 +13,7 @@ use crate::wire::error::Failure;
 use crate::wire::query::Query;
 use http::Method;
 use http::request::Parts;
+use std::sync::Arc;
 use steersman_application::service_account::ISSUER;
 
 impl ApiService {
@@ -57,6 +59,9 @@ impl ApiService {
     async fn credentials(&self, parts: &Parts) -> Result<Identity, Failure> {
         // RBAC never needs the groups of `system:masters`, which saves a copy.
         let identity = |user: &User| if user.is_master() { user.clone() } else { user.authenticated() }.into();
+        if let Some(node) = parts.extensions.get::<Arc<NodeConnection>>() {
+            node.check(self.api()).await?;
+        }
         if let Some(user) = parts.extensions.get::<User>() {
             return Ok(identity(user));
         }

@@ -4,6 +4,7 @@
 //! their own TLS server names (SNI), so a cluster has a single address.
 
 use crate::auth::pki::{self, Peer};
+use crate::auth::registration::NodeConnection;
 #[allow(deprecated)]
 #[doc(hidden)]
 pub use crate::deprecated::{Doors, Guest};
@@ -227,12 +228,16 @@ async fn serve_connection<H: Handler>(
         }
     };
     stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER_BYTES));
-    let certificates = stream.get_ref().1.peer_certificates();
-    let peer = certificates.and_then(|list| list.first()).and_then(|c| pki::peer(c)).map(Arc::new);
+    let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+    let peer = certificate.and_then(|c| pki::peer(c)).map(Arc::new);
+    let node = certificate.and_then(|c| NodeConnection::of(c));
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (handler, peer) = (handler.clone(), peer.clone());
         request.extensions_mut().insert(permit.clone());
         request.extensions_mut().insert(source);
+        if let Some(node) = &node {
+            request.extensions_mut().insert(node.clone());
+        }
         async move { Ok::<_, Infallible>(handler.handle(peer, request).await) }
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());

@@ -28,6 +28,7 @@ use http::{HeaderMap, Method, Response, StatusCode, Uri};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use steersman_application::client::ApiError;
+use steersman_domain::Str;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
@@ -96,6 +97,7 @@ pub(crate) struct Shared {
     node_metrics: NodeMetrics,
     remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
     function_names: OnceLock<FunctionNames>,
+    local_nodes: OnceLock<Vec<Str>>,
     /// Set once the dashboard of this server listens.
     dashboard: OnceLock<Arc<dyn LinkIssuer>>,
 }
@@ -131,6 +133,7 @@ impl ApiService {
             node_metrics: NodeMetrics::default(),
             remote_workers: OnceLock::new(),
             function_names: OnceLock::new(),
+            local_nodes: OnceLock::new(),
             dashboard: OnceLock::new(),
         }));
         service.admit_local_writes();
@@ -228,6 +231,16 @@ impl ApiService {
     pub fn set_functions(&self, names: FunctionNames, workers: Arc<dyn RemoteWorkers>) {
         self.0.function_names.get_or_init(|| names);
         self.0.remote_workers.get_or_init(|| workers);
+    }
+
+    /// Sets the nodes that run in this process. No machine can join under their names. Later calls
+    /// have no effect.
+    pub fn set_local_nodes(&self, names: Vec<Str>) {
+        self.0.local_nodes.get_or_init(|| names);
+    }
+
+    pub(crate) fn is_local_node(&self, node: &str) -> bool {
+        self.0.local_nodes.get().is_some_and(|names| names.iter().any(|name| name == node))
     }
 
     pub(crate) fn function_names(&self) -> Option<&FunctionNames> {

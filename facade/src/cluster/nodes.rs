@@ -126,6 +126,7 @@ pub(super) async fn start_nodes(
     certificates: &mut Certificates,
 ) -> Result<(), StartError> {
     let names = cluster.names.clone();
+    cluster.service.set_local_nodes(names.clone());
     let host = advertised_ip(cluster, options);
     if let (Some(data_dir), Some(authority), [_, ..]) = (&cluster.data_dir, &cluster.authority, &names[..]) {
         let remote_range = data_dir.addresses.remote_range();

@@ -21,6 +21,7 @@ use steersman_runtime::AddressRange;
 use steersman_runtime::dns::{DnsServer, Zone};
 use steersman_runtime::proxy::{Proxy, ProxyConfig};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// Lists the DNS resolvers of this host.
@@ -74,6 +75,7 @@ pub(crate) struct DataPath {
     proxy: Arc<Proxy>,
     ports: BTreeMap<Str, u16>,
     loops: Vec<JoinHandle<()>>,
+    refusal: watch::Receiver<Option<String>>,
     _threads: ProxyThreads,
 }
 
@@ -91,6 +93,7 @@ impl DataPath {
             let (proxy, reports) = Proxy::standby(ProxyConfig::default(), peers.clone());
             (Arc::new(proxy), reports)
         };
+        let (revocations, refusal) = follow_revocations(&options);
         let ports = options.nodes.iter().cloned().zip(listeners.iter().map(|(_, port)| *port).cycle()).collect();
         let mut loops = Vec::new();
         for (node, (listener, _)) in options.nodes.iter().zip(listeners) {
@@ -118,8 +121,8 @@ impl DataPath {
             // Held until this task is aborted.
             std::future::pending::<()>().await;
         });
-        loops.extend([locking, spawn(network.run())]);
-        Ok(DataPath { proxy, ports, loops, _threads: threads })
+        loops.extend([locking, spawn(revocations), spawn(network.run())]);
+        Ok(DataPath { proxy, ports, loops, refusal, _threads: threads })
     }
 
     /// Returns the proxy.
@@ -130,6 +133,18 @@ impl DataPath {
     /// Returns the port of each node.
     pub(crate) fn ports(&self) -> BTreeMap<Str, u16> {
         self.ports.clone()
+    }
+
+    /// Resolves with the reason once the API refuses the certificate of this process.
+    pub(crate) fn revoked(&self) -> impl Future<Output = String> + Send + use<> {
+        let mut refusal = self.refusal.clone();
+        async move {
+            let reason = refusal.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+            match reason {
+                Some(reason) => reason,
+                None => std::future::pending().await,
+            }
+        }
     }
 
     /// Closes all listeners and connections. Returns when they are closed.
@@ -154,6 +169,19 @@ fn listen(options: &PathOptions, threads: &ProxyThreads) -> Result<Vec<(TcpListe
     };
     let count = if options.port == 0 { options.nodes.len() } else { 1 };
     (0..count).map(bind).collect::<io::Result<_>>().map_err(|source| PathError::Listen { address, source })
+}
+
+/// Returns the task that keeps revoked nodes out of the tunnels, and the reason for which the API
+/// refuses this process, once it does.
+fn follow_revocations(options: &PathOptions) -> (impl Future<Output = ()> + use<>, watch::Receiver<Option<String>>) {
+    let (refused, refusal) = watch::channel(None);
+    let keys = options.keys.clone();
+    let client = options.client.clone();
+    let clock = options.clock.clone();
+    let task = async move {
+        refused.send_replace(Some(keys.follow_revocations(&*client, &*clock).await));
+    };
+    (task, refusal)
 }
 
 impl Drop for DataPath {

@@ -8,6 +8,7 @@ use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{NodeProvisioner as _, ProvisionError, Runtime as _, RuntimeError};
 use steersman_domain::{Str, Uid};
@@ -58,7 +59,7 @@ pub struct Leftovers {
     /// The agents of provisioned nodes, which end their own pods, and the names of the running
     /// ones.
     agents: Option<(LocalNodes, Vec<Str>)>,
-    _data_dir: DataDir,
+    _data_dir: Arc<DataDir>,
 }
 
 impl std::fmt::Debug for Leftovers {
@@ -92,7 +93,11 @@ impl Leftovers {
         let locked = DataDir::open(data_dir)?;
         let default_shim =
             || vec![std::env::current_exe().map_or_else(|_| "steer".into(), OsString::from), "__shim".into()];
-        let shim = shim.unwrap_or_else(default_shim);
+        Self::within(Arc::new(locked), shim.unwrap_or_else(default_shim)).await
+    }
+
+    /// Finds the running pods and agents in a directory that this process has locked.
+    pub(crate) async fn within(locked: Arc<DataDir>, shim: Vec<OsString>) -> Result<Self, LeftoversError> {
         let mut nodes = subdirs(&locked.path().join("nodes"))?;
         let agents_dir = locked.path().join("agents");
         let mut agents = None;

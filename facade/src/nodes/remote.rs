@@ -1,22 +1,26 @@
 //! A node that joins a cluster over the network. It exchanges a token for a certificate, stores
 //! that, and runs an agent, the process runtime and the Service proxy of its host.
 
+mod credentials;
 mod uplink;
 
+use self::credentials::{
+    Admission, CREDENTIALS_FILE, Renewal, SERVERS_FILE, corrupt, load_or_join, revoked, stored_name,
+};
 use self::uplink::{mailboxes, poll_servers, push_metrics, serve_logs};
 use crate::certificates::CertificateExpiries;
 use crate::cluster::KILL_TIMEOUT;
 use crate::data_dir::{Addresses, DataDir, DataDirError};
 use crate::live::{OsEntropy, SystemClock, TokioSpawner, spawn};
 use crate::network::{DataPath, PathError, PathOptions};
+use crate::nodes::leftovers::Leftovers;
 use crate::nodes::local::{NodePorts, NodeShare, ProcessNode, RunningNode};
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
 use crate::simulation::SimulatedNode;
-use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::eviction::EvictionSettings;
@@ -25,20 +29,16 @@ use steersman_domain::ports::{Clock, Entropy};
 use steersman_domain::{Str, Time};
 use steersman_driver::api::logs::LogRegistry;
 use steersman_driver::node_agent::Stop;
-use steersman_http::auth::pki::{Identity, PkiError, fingerprint, validity, write_private};
+use steersman_http::auth::pki::{PkiError, fingerprint};
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
-use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig, join_cluster, keep_renewed};
+use steersman_http::{ClientError, JoinToken, RemoteClient};
 use steersman_runtime::{ImageSettings, OpenError, ProcessMetrics};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// File with the node's certificate and identity.
-const CREDENTIALS_FILE: &str = "membership.json";
-
-/// File with the last known servers, one address per line. The configured ones may be gone at the
-/// next start.
-const SERVERS_FILE: &str = "servers";
+/// Time for pods to end that run without an agent on a revoked node.
+const REVOKED_GRACE: Duration = Duration::from_secs(30);
 
 /// The configuration of a node that joins a cluster.
 #[derive(Clone, Debug)]
@@ -141,15 +141,6 @@ pub enum JoinError {
     Path(#[from] PathError),
 }
 
-/// The stored result of a join.
-#[derive(Serialize, Deserialize)]
-struct NodeCredentials {
-    node: String,
-    authority: String,
-    certificate: String,
-    key: String,
-}
-
 /// A node that has joined a cluster. [`JoinedNode::stop`] stops it in order. Dropping it leaves its
 /// processes running.
 pub struct JoinedNode {
@@ -158,8 +149,9 @@ pub struct JoinedNode {
     stop: watch::Sender<Stop>,
     loops: Vec<JoinHandle<()>>,
     path: DataPath,
+    options: NodeOptions,
     _addresses: Addresses,
-    _data_dir: DataDir,
+    data_dir: Arc<DataDir>,
 }
 
 impl std::fmt::Debug for JoinedNode {
@@ -183,7 +175,8 @@ impl JoinedNode {
     ///
     /// # Errors
     /// When the server is unreachable or belongs to another cluster; when the token is wrong, used
-    /// or expired; when the name is taken; and when the data directory is unusable.
+    /// or expired; when the name is taken; and when the data directory is unusable. Also when the
+    /// certificate is revoked and the token cannot replace it: pods that were left running end then.
     pub async fn join(options: NodeOptions) -> Result<Self, JoinError> {
         Self::join_with(options, NodeSettings::default()).await
     }
@@ -193,20 +186,20 @@ impl JoinedNode {
     /// # Errors
     /// As [`JoinedNode::join`].
     pub async fn join_with(options: NodeOptions, settings: NodeSettings) -> Result<Self, JoinError> {
-        let data_dir = DataDir::open(&options.data_dir)?;
+        let data_dir = Arc::new(DataDir::open(&options.data_dir)?);
         let addresses = data_dir.addresses()?;
         // A node that has joined keeps its name when the host name changes.
         let name = options.name.clone().or_else(|| stored_name(&data_dir)).unwrap_or_else(machine::node_name);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let config = load_or_join(&options, &data_dir, &name, clock.now()).await?;
+        let config = match load_or_join(&options, &data_dir, &name, clock.now()).await? {
+            Admission::Accepted(config) => config,
+            Admission::Revoked(reason) => return Err(end_leftovers(data_dir, &options, &reason).await),
+        };
         let failed = |source| JoinError::Client { server: options.server.clone(), source };
         let client: Arc<RemoteClient> = Arc::new(RemoteClient::new(&config).map_err(failed)?);
         let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
 
-        let address = match options.address {
-            Some(address) => address,
-            None => address_towards(&options.server).await.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
-        };
+        let address = node_address(&options).await;
         let identity = config.identity.clone().ok_or_else(|| corrupt(&data_dir))?;
         let keys = Arc::new(TunnelKeys::new(&config.authority, &identity)?);
         let logs = Arc::new(LogRegistry::default());
@@ -230,8 +223,10 @@ impl JoinedNode {
         let renewal =
             Renewal { file: data_dir.path().join(CREDENTIALS_FILE), node: name.clone(), config, keys, expiries };
         let (mailboxes, workers) = mailboxes(&client, &name, clock.clone(), entropy.clone());
+        let stop = watch::Sender::new(Stop::Run);
         let loops = vec![
             workers,
+            spawn(stop_pods_when(path.revoked(), stop.clone())),
             spawn(serve_logs(client.clone(), name.clone(), logs.clone())),
             spawn(push_metrics(client.clone(), name.clone(), meters.clone())),
             spawn(poll_servers(client.clone(), data_dir.path().join(SERVERS_FILE))),
@@ -250,7 +245,7 @@ impl JoinedNode {
             proxy: Some((path.proxy().clone(), path.ports())),
             default_runtime: "process".into(),
             usage_window: options.usage_window,
-            metrics: options.metrics,
+            metrics: options.metrics.clone(),
             runtimes: settings.runtimes.map(|handlers| handlers.into_iter().map(Str::from).collect()),
             images: settings.images,
             pod_max_pids: settings.pod_max_pids,
@@ -259,17 +254,24 @@ impl JoinedNode {
             program_name: settings.program_name.map(Str::from),
             api_server: host_and_port(&options.server),
         };
-        let stop = watch::Sender::new(Stop::Run);
         let share = NodeShare { declared: settings.declared, ..node_share(&name, options.machine_parts, address) };
-        let node = ProcessNode { share, data_dir: data_dir.path(), addresses: &addresses, shim: options.shim };
+        let node = ProcessNode { share, data_dir: data_dir.path(), addresses: &addresses, shim: options.shim.clone() };
         let node = ports.process_node(node, stop.subscribe()).await?;
-        let name = name.as_str().into();
-        Ok(JoinedNode { name, node, stop, loops, path, _addresses: addresses, _data_dir: data_dir })
+        Ok(JoinedNode { name: name.into(), node, stop, loops, path, options, _addresses: addresses, data_dir })
     }
 
     /// Returns the name of the node.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Waits until the cluster has revoked the certificate of this node and all its pods have ended.
+    /// Returns an error that says how to join again. The pods also end if nobody waits.
+    pub async fn revoked(&mut self) -> JoinError {
+        let reason = self.path.revoked().await;
+        self.node.ended().await;
+        self.path.shutdown().await;
+        end_leftovers(self.data_dir.clone(), &self.options, &reason).await
     }
 
     /// Ends the pods within their grace periods, then the agent. The objects of the pods stay.
@@ -311,76 +313,25 @@ impl Drop for JoinedNode {
     }
 }
 
-/// Returns the name under which a node has joined with this directory.
-fn stored_name(data_dir: &DataDir) -> Option<String> {
-    let text = std::fs::read_to_string(data_dir.path().join(CREDENTIALS_FILE)).ok()?;
-    serde_json::from_str::<NodeCredentials>(&text).ok().map(|stored| stored.node)
-}
-
-/// Returns the stored certificate, or exchanges the token for a new one. A stored certificate of
-/// another cluster or name is ignored.
-async fn load_or_join(
-    options: &NodeOptions,
-    data_dir: &DataDir,
-    name: &str,
-    now: Time,
-) -> Result<RemoteConfig, JoinError> {
-    let path = data_dir.path().join(CREDENTIALS_FILE);
-    if let Ok(text) = std::fs::read_to_string(&path) {
-        let stored: NodeCredentials = serde_json::from_str(&text).map_err(|_| corrupt(data_dir))?;
-        let is_same_cluster = |token: &JoinToken| fingerprint(&stored.authority) == token.fingerprint;
-        if stored.node == name && options.token.as_ref().is_none_or(is_same_cluster) {
-            let (_, at) = validity(&stored.certificate).ok_or_else(|| self::corrupt(data_dir))?;
-            if at <= now {
-                return Err(JoinError::Expired { node: stored.node, path, at });
-            }
-            let identity = Identity { certificate: stored.certificate, key: stored.key };
-            let server = with_stored_servers(&options.server, &data_dir.path().join(SERVERS_FILE));
-            return Ok(RemoteConfig { server, authority: stored.authority, identity: Some(identity), token: None });
+/// Stops the agent with its pods once the certificate is revoked.
+async fn stop_pods_when(revoked: impl Future<Output = String>, stop: watch::Sender<Stop>) {
+    let reason = revoked.await;
+    tracing::error!("{reason}: ending all pods");
+    stop.send_modify(|stop| {
+        if *stop == Stop::Run {
+            *stop = Stop::StopPods;
         }
-    }
-    let Some(token) = &options.token else { return Err(JoinError::NoToken { node: name.to_owned(), path }) };
-    let joined = join_cluster(&options.server, token, name).await;
-    let config = joined.map_err(|source| JoinError::Client { server: options.server.clone(), source })?;
-    if let Some(identity) = &config.identity {
-        save_credentials(&path, name, &config.authority, identity)?;
-    }
-    Ok(config)
+    });
 }
 
-/// Stores the certificate and the identity of a node, and replaces older ones.
-fn save_credentials(path: &Path, node: &str, authority: &str, identity: &Identity) -> Result<(), PkiError> {
-    let stored = NodeCredentials {
-        node: node.to_owned(),
-        authority: authority.to_owned(),
-        certificate: identity.certificate.clone(),
-        key: identity.key.clone(),
-    };
-    write_private(path, &serde_json::to_string(&stored).expect("strings always serialize"))
-}
-
-/// The task that renews the node's certificate.
-struct Renewal {
-    file: PathBuf,
-    node: String,
-    config: RemoteConfig,
-    keys: Arc<TunnelKeys>,
-    expiries: CertificateExpiries,
-}
-
-impl Renewal {
-    /// Renews the certificate when it is due. A new one is stored before it is used.
-    async fn run(self, client: Arc<RemoteClient>, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) {
-        let authority = &self.config.authority;
-        let install = |identity: &Identity| -> Result<(), String> {
-            save_credentials(&self.file, &self.node, authority, identity).map_err(|e| e.to_string())?;
-            self.expiries.put("node", &identity.certificate);
-            self.keys.renew(identity).map_err(|e| e.to_string())?;
-            client.show(authority, identity).map_err(|e| e.to_string())
-        };
-        let certificate = self.config.identity.as_ref().map(|i| i.certificate.clone()).unwrap_or_default();
-        keep_renewed(&client, (&*clock, &*entropy), certificate, install).await;
+/// Ends the pods of a revoked node that no agent has adopted, because none could list them. Returns
+/// the error of that node.
+async fn end_leftovers(data_dir: Arc<DataDir>, options: &NodeOptions, reason: &str) -> JoinError {
+    let ended = async { Leftovers::within(data_dir, options.shim.clone()).await?.end(REVOKED_GRACE).await };
+    if let Err(error) = ended.await {
+        tracing::error!(%error, "cannot end the pods of a revoked node: run `steer down`");
     }
+    revoked(&options.server, reason)
 }
 
 /// Returns the node's share of this machine.
@@ -389,17 +340,12 @@ fn node_share(name: &str, parts: u16, address: IpAddr) -> NodeShare {
     NodeShare { name: name.into(), index: 0, parts: parts.max(1), address, declared: None }
 }
 
-/// Returns these servers, and those stored in a file.
-fn with_stored_servers(servers: &str, file: &Path) -> String {
-    let stored = std::fs::read_to_string(file).unwrap_or_default();
-    let configured = servers.split(',').map(|server| server.trim_end_matches('/'));
-    let configured: Vec<&str> = configured.collect();
-    let stored = stored.lines().filter(|server| !configured.contains(server));
-    configured.iter().copied().chain(stored).collect::<Vec<_>>().join(",")
-}
-
-fn corrupt(data_dir: &DataDir) -> JoinError {
-    JoinError::Kept { path: data_dir.path().join(CREDENTIALS_FILE) }
+/// Returns the address by which other nodes reach this one.
+async fn node_address(options: &NodeOptions) -> IpAddr {
+    match options.address {
+        Some(address) => address,
+        None => address_towards(&options.server).await.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
+    }
 }
 
 /// Returns the local address of the route to the server.
@@ -419,11 +365,14 @@ fn host_and_port(servers: &str) -> Option<(Str, u16)> {
 
 #[cfg(test)]
 mod tests {
+    use super::credentials::{NodeCredentials, save_credentials};
     use super::*;
     use crate::Cluster;
     use std::net::SocketAddr;
     use std::os::unix::fs::PermissionsExt as _;
+    use std::path::Path;
     use steersman_domain::{Key, Kind};
+    use steersman_http::auth::pki::{Identity, validity};
     use steersman_http::{Joins, create_join_token};
 
     /// Returns the stored certificate, and the mode of its file.

@@ -20,6 +20,7 @@ mod reported;
 mod requests;
 mod retries;
 mod reviews;
+mod revocation;
 mod services;
 mod streams;
 mod watches;

@@ -7,6 +7,7 @@ mod dns;
 mod durability;
 mod faults;
 mod hosts;
+mod identity;
 mod leave_pods;
 mod node_pages;
 mod postgres;

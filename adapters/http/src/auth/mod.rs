@@ -7,5 +7,6 @@ pub(crate) mod join;
 pub mod pki;
 pub(crate) mod rbac;
 pub(crate) mod references;
+pub(crate) mod registration;
 pub(crate) mod tokens;
 pub(crate) mod user;

@@ -2,6 +2,7 @@
 //! Keys are ECDSA P-256, and files are readable only by their owner. Certificates are issued at
 //! each start and renewed while a server runs, so only the CA is stored.
 
+pub(crate) mod node;
 pub(crate) mod requests;
 mod sec1;
 mod serving;
@@ -33,6 +34,9 @@ const CA_VALIDITY_DAYS: i64 = 3650;
 /// Validity of issued certificates, in days. They are reissued at every start, and after two thirds
 /// of this time.
 const CERT_VALIDITY_DAYS: i64 = 365;
+/// Certificates are backdated for clients whose clock is slow: by this time, or by a tenth of a
+/// short lifetime.
+const MAX_BACKDATING: Duration = Duration::hours(1);
 
 /// Group of servers that have presented a join token but are not members yet.
 pub const JOINING: &str = "steersman:joining-servers";
@@ -201,18 +205,6 @@ impl Authority {
         Ok(Identity { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
-    /// Signs a certificate request for a node. With the certificate the node authenticates to the
-    /// API and to other nodes, and serves other nodes. Names in the request are ignored.
-    ///
-    /// # Errors
-    /// If the request is invalid, or its signature does not match the key.
-    pub fn sign_node(&self, request: &str, node: &str) -> Result<String, PkiError> {
-        let fail = |e: rcgen::Error| invalid("certificate request")(e.to_string());
-        let request = CertificateSigningRequestParams::from_pem(request).map_err(fail)?;
-        let params = node_params(&[node]).map_err(fail)?;
-        Ok(self.issue_for(self.node_lifetime, params, &request.public_key).map_err(fail)?.pem())
-    }
-
     /// Signs a certificate request for a joining server. For one hour, the server may fetch its
     /// configuration ([`JOINING`]) and nothing else.
     ///
@@ -365,8 +357,7 @@ fn new_authority() -> Result<(String, String), rcgen::Error> {
 }
 
 fn set_validity(params: &mut CertificateParams, lifetime: Duration, now: OffsetDateTime) {
-    // Backdated by an hour for clients whose clock is slow, or by less if the lifetime is short.
-    params.not_before = now - Duration::hours(1).min(lifetime / 10);
+    params.not_before = now - MAX_BACKDATING.min(lifetime / 10);
     params.not_after = now + lifetime;
 }
 

@@ -1,13 +1,15 @@
 //! Joining of nodes and servers. A join token is exchanged once for a certificate: that of a node,
-//! which renews it while it is valid, or that of a new server of the cluster.
+//! which renews it until it is revoked, or that of a new server of the cluster.
 
 use crate::auth::join::{Joins, check_join_token, create_join_token};
+use crate::auth::registration::{NodeConnection, Replacement};
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::decode::{media_type, parse};
 use crate::wire::error::{Failure, json_response};
 use http::{Response, StatusCode};
 use serde_json::json;
+use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions};
 use steersman_domain::{Key, Kind, Node, names};
@@ -60,14 +62,14 @@ impl Call<'_> {
         let (token, node, server, csr) = (text("token"), text("node"), text("server"), text("csr"));
         let joins = if server.is_empty() { Joins::Node } else { Joins::Server };
         let stored = check_join_token(self.api(), &token, joins).await?;
-        let certificate = match joins {
+        let (certificate, registration) = match joins {
             Joins::Node => {
-                self.check_node_name(&node).await?;
-                authority.sign_node(&csr, &node)
+                let registration = self.claim_node_name(&node).await?;
+                (authority.sign_registered_node(&csr, &node, Some(registration.since)), Some(registration))
             }
             Joins::Server => {
                 self.service.check_server_name(&server).await?;
-                authority.sign_server(&csr, &server)
+                (authority.sign_server(&csr, &server), None)
             }
         };
         let certificate = certificate.map_err(|e| Failure::invalid_parameter("csr", e.to_string()))?;
@@ -77,6 +79,9 @@ impl Call<'_> {
             ApiError::Unavailable(_) | ApiError::Late(_) => Failure::from(error),
             _ => joins.invalid_token(),
         })?;
+        if let Some(registration) = registration {
+            registration.store(self.api(), false).await?;
+        }
         let mut response = json!({"certificate": certificate, "certificateAuthority": authority.certificate()});
         if joins == Joins::Server {
             // The revision is unique to this token.
@@ -85,22 +90,50 @@ impl Call<'_> {
         Ok(json_response(StatusCode::CREATED, &response))
     }
 
-    /// Rejects invalid node names and names that are taken.
-    async fn check_node_name(&self, node: &str) -> Result<(), Failure> {
+    /// Returns the Node of a name, if there is one. Rejects invalid names.
+    async fn find_node(&self, node: &str) -> Result<Option<Arc<Node>>, Failure> {
         names::subdomain(node).map_err(|reason| Failure::invalid_parameter("node", format!("{node:?}: {reason}")))?;
-        let existing = self.api().get(&Key::cluster(Kind::Node, node)).await.ok();
-        // A node that is only registered has no agent yet, so its agent may join.
-        let existing = existing.and_then(|stored| stored.typed::<Node>().cloned());
-        if existing.is_some_and(|node| !node.status.node_info.kubelet_version.is_empty()) {
-            let message =
-                format!("a node named {node:?} has already joined: use another name, or delete that node first");
-            return Err(Failure::new(StatusCode::CONFLICT, "AlreadyExists", message));
+        match self.api().get(&Key::cluster(Kind::Node, node)).await {
+            Ok(stored) => Ok(stored.typed::<Node>().cloned()),
+            Err(ApiError::NotFound(_)) => Ok(None),
+            Err(error) => Err(error.into()),
         }
-        Ok(())
     }
 
-    /// `POST {csr}` by a node returns `{certificate}`: a new certificate for its own name and the
-    /// key of the request.
+    /// Returns the registration that a joining node replaces. Rejects names that are taken.
+    async fn claim_node_name(&self, node: &str) -> Result<Replacement, Failure> {
+        let taken = |message| Err(Failure::new(StatusCode::CONFLICT, "AlreadyExists", message));
+        // A node that is only registered has no agent yet, so its agent may join.
+        let has_agent = self.find_node(node).await?.is_some_and(|n| !n.status.node_info.kubelet_version.is_empty());
+        if self.service.is_local_node(node) {
+            return taken(format!("a node named {node:?} has already joined, as part of a server: use another name"));
+        }
+        let replacement = Replacement::read(self.api(), node).await?;
+        if has_agent && !replacement.old().is_some_and(|old| old.is_revoked) {
+            return taken(format!(
+                "a node named {node:?} has already joined: use another name, or delete that node first"
+            ));
+        }
+        Ok(replacement)
+    }
+
+    /// `POST` refuses all present certificates of a node from now on, and returns `{nodeExists}`. The
+    /// Node stays, because its pods may still run.
+    pub(crate) async fn revoke(&self, node: &str) -> Result<Response<Body>, Failure> {
+        let existing = self.find_node(node).await?;
+        // Only the nodes of servers run functions.
+        if self.service.is_local_node(node) || existing.as_ref().is_some_and(|node| node.offers_runtime("task")) {
+            return Err(Failure::bad_request(format!(
+                "node {node} is part of a server, which needs no certificate for it: stop that server, or remove it \
+                    with `steer cluster remove`"
+            )));
+        }
+        Replacement::read(self.api(), node).await?.store(self.api(), true).await?;
+        Ok(json_response(StatusCode::OK, &json!({"nodeExists": existing.is_some()})))
+    }
+
+    /// `POST {csr}` by a node returns `{certificate}`: a new certificate for its own name and
+    /// registration, and the key of the request.
     pub(crate) async fn renew(&self, body: Body) -> Result<Response<Body>, Failure> {
         let node = self.user.node().ok_or_else(Failure::unauthorized)?;
         let Some(authority) = &self.service.config().authority else {
@@ -109,8 +142,9 @@ impl Call<'_> {
         let bytes = body.read().await?;
         let (request, _) = parse(media_type(self.headers), &bytes)?;
         let csr = request["csr"].as_str().unwrap_or_default();
-        let certificate =
-            authority.sign_node(csr, node).map_err(|e| Failure::invalid_parameter("csr", e.to_string()))?;
+        let registered = self.extensions.get::<Arc<NodeConnection>>().map(|node| node.certificate.registered);
+        let certificate = authority.sign_registered_node(csr, node, registered);
+        let certificate = certificate.map_err(|e| Failure::invalid_parameter("csr", e.to_string()))?;
         Ok(json_response(StatusCode::CREATED, &json!({"certificate": certificate})))
     }
 }

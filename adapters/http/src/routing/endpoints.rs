@@ -252,6 +252,13 @@ static ENDPOINTS: &[Endpoint] = &[
         handler: |call, _, body| Box::pin(async move { call.renew(body).await }),
     },
     Endpoint {
+        paths: &["/apis/steersman.io/v1/nodes/{node}/revoke"],
+        methods: POST,
+        access: Access::only(Users::Masters, "User {user} may not revoke nodes"),
+        label: ["steersman.io", "v1", "nodes", "revoke"],
+        handler: |call, path, _| Box::pin(async move { call.revoke(path.get("node")).await }),
+    },
+    Endpoint {
         paths: &["/apis/steersman.io/v1/jointokens"],
         methods: POST,
         access: Access::only(Users::Masters, "User {user} may not create join tokens"),

@@ -5,6 +5,7 @@ use super::keys::{TunnelKeys, server_name};
 use super::stream::TunnelStream;
 use super::{CONNECTION_WINDOW, POD_HEADER, PROTOCOL_HEADER, STREAM_WINDOW, TunnelTarget};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use h2::client::SendRequest;
 use h2::{RecvStream, client};
 use http::{HeaderValue, Method, Request, StatusCode};
@@ -123,12 +124,20 @@ async fn connect(keys: &TunnelKeys, node: &str, address: SocketAddr) -> Result<S
     keep_alive(&stream).map_err(|e| fail(&e))?;
     let connector = TlsConnector::from(keys.configs().client);
     let stream = connector.connect(name, stream).await.map_err(|e| fail(&e))?;
+    let mut revoked = Box::pin(keys.revocations.of_peer(stream.get_ref().1));
+    if let Some(reason) = revoked.as_mut().now_or_never() {
+        return Err(fail(&reason));
+    }
     let mut builder = client::Builder::new();
     builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW).enable_push(false);
     let (sender, connection) = builder.handshake(stream).await.map_err(|e| fail(&e))?;
     tokio::spawn(async move {
-        if let Err(error) = connection.await {
-            tracing::debug!(%error, %address, "tunnel connection lost");
+        tokio::select! {
+            biased;
+            reason = revoked => tracing::debug!(reason, %address, "tunnel connection closed"),
+            result = connection => if let Err(error) = result {
+                tracing::debug!(%error, %address, "tunnel connection lost");
+            },
         }
     });
     Ok(sender)

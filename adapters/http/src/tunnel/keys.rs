@@ -1,17 +1,21 @@
 //! TLS configuration of tunnels. Both ends use a node certificate, which is replaced at runtime
 //! when it is renewed.
 
+use super::revocations::Revocations;
 use crate::auth::pki::{self, Identity, PkiError};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use std::sync::{Arc, PoisonError, RwLock};
+use steersman_application::client::Client;
+use steersman_domain::ports::Clock;
 
 /// Certificate, key and trusted CA of a node's tunnels.
 pub struct TunnelKeys {
     roots: Arc<RootCertStore>,
     configs: RwLock<Configs>,
+    pub(super) revocations: Revocations,
 }
 
 #[derive(Clone)]
@@ -34,7 +38,7 @@ impl TunnelKeys {
     pub fn new(authority: &str, identity: &Identity) -> Result<Self, PkiError> {
         let roots = Arc::new(pki::roots(authority)?);
         let configs = RwLock::new(configs(&roots, identity)?);
-        Ok(TunnelKeys { roots, configs })
+        Ok(TunnelKeys { roots, configs, revocations: Revocations::default() })
     }
 
     /// Uses another certificate for new connections. Open connections stay.
@@ -45,6 +49,12 @@ impl TunnelKeys {
         let new = configs(&self.roots, identity)?;
         *self.configs.write().unwrap_or_else(PoisonError::into_inner) = new;
         Ok(())
+    }
+
+    /// Watches the API for revoked nodes, whose connections are then closed and refused in both
+    /// directions. Returns, with the reason, only when the API refuses the client itself.
+    pub async fn follow_revocations(&self, client: &dyn Client, clock: &dyn Clock) -> String {
+        self.revocations.follow(client, clock).await
     }
 
     pub(super) fn configs(&self) -> Configs {

@@ -1,6 +1,7 @@
 //! Traffic between nodes: one HTTP/2 connection with mutual TLS per pair of nodes, with a `CONNECT`
 //! stream for each connection to a pod. Both ends present a node certificate of this cluster, and
-//! other peers are rejected. Clients of HTTP/1.1 get the node's pages for [`Monitoring`] instead.
+//! other peers and revoked nodes are rejected. Clients of HTTP/1.1 get the node's pages for
+//! [`Monitoring`] instead.
 //!
 //! Tunnels only transport bytes. A handler accepts or rejects each stream; this module knows
 //! neither services nor pods.
@@ -8,6 +9,7 @@
 mod client;
 mod keys;
 mod monitoring;
+mod revocations;
 mod server;
 mod stream;
 

@@ -18,6 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 /// Maximum connected nodes, with one connection each.
 const MAX_CONNECTIONS: usize = 4096;
@@ -124,6 +125,22 @@ where
     super::client::keep_alive(&stream)?;
     let acceptor = TlsAcceptor::from(keys.configs().server);
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
+    tokio::select! {
+        biased;
+        reason = keys.revocations.of_peer(stream.get_ref().1) => Err(reason.into()),
+        served = serve_peer(stream, handler, pages) => served,
+    }
+}
+
+async fn serve_peer<F, A>(
+    stream: TlsStream<TcpStream>,
+    handler: F,
+    pages: Option<Arc<Monitoring>>,
+) -> Result<(), AnyError>
+where
+    F: Fn(Call) -> A,
+    A: Future<Output = ()> + Send + 'static,
+{
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let peer = certificate.and_then(|c| pki::peer(c));
     if let Some(pages) = pages.filter(|_| stream.get_ref().1.alpn_protocol() != Some(b"h2")) {

@@ -4,7 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use hyper::body::{Frame, Incoming, SizeHint};
 use serde_json::value::RawValue;
@@ -134,6 +134,15 @@ impl Body {
         Body(Inner::Objects(Box::new(objects)))
     }
 
+    /// Ends a stream with an error once `reason` resolves. Other bodies end by themselves.
+    pub(crate) fn abort_on(self, reason: impl Future<Output = String> + Send + Unpin + 'static) -> Self {
+        let Inner::Stream(chunks) = self.0 else { return self };
+        let mut chunks = chunks.take_until(reason);
+        Body::stream(stream::poll_fn(move |cx| {
+            chunks.poll_next_unpin(cx).map(|chunk| chunk.or_else(|| Some(Err(chunks.take_result()?.into()))))
+        }))
+    }
+
     /// Compresses the body with gzip if it is large enough. Endless streams stay uncompressed.
     pub(crate) fn compress(self) -> Compressed {
         let (first, mut rest) = match self.0 {
@@ -162,7 +171,7 @@ impl Body {
             })
         });
         let chunks = chunks.map(|chunk| chunk.map(Bytes::from).map_err(Into::into));
-        Compressed::Yes(Body::stream(futures_util::stream::iter(chunks)))
+        Compressed::Yes(Body::stream(stream::iter(chunks)))
     }
 
     /// Returns the whole body, or an error if it exceeds the limit for requests.

@@ -1,8 +1,8 @@
 //! The command line.
 
 use crate::commands::{
-    apply, backup, cluster, delete, describe, events, exec, get, image, kubeconfig, logs, message, past, port_forward,
-    rollout, scale, secrets, state, token, top, version, why,
+    apply, backup, cluster, delete, describe, events, exec, get, image, kubeconfig, logs, message, node, past,
+    port_forward, rollout, scale, secrets, state, token, top, version, why,
 };
 use crate::envtest::assets;
 use crate::server::{agent, down, test_cluster, up};
@@ -34,6 +34,9 @@ pub(crate) enum Command {
     /// Create join tokens for nodes
     #[command(subcommand)]
     Token(token::Token),
+    /// Revoke the certificates of nodes
+    #[command(subcommand)]
+    Node(node::Node),
     /// Manage the servers of a cluster
     #[command(subcommand)]
     Cluster(cluster::Cluster),
@@ -191,6 +194,7 @@ mod tests {
             "completion bash",
             "agent --server https://h:1 --token a.b.c",
             "token create --ttl 1h",
+            "node revoke worker",
             "server --join https://h:1",
             "cluster members",
             "cluster add --ttl 5m --token-only",

@@ -12,6 +12,7 @@ pub(crate) mod image;
 pub(crate) mod kubeconfig;
 pub(crate) mod logs;
 pub(crate) mod message;
+pub(crate) mod node;
 pub(crate) mod past;
 pub(crate) mod port_forward;
 pub(crate) mod rollout;

@@ -24,8 +24,8 @@ mod table;
 use clap::CommandFactory as _;
 use cli::{Cli, Command};
 use commands::{
-    apply, backup, cluster, delete, describe, events, exec, get, image, kubeconfig, logs, message, past, port_forward,
-    rollout, scale, secrets, state, token, top, version, why,
+    apply, backup, cluster, delete, describe, events, exec, get, image, kubeconfig, logs, message, node, past,
+    port_forward, rollout, scale, secrets, state, token, top, version, why,
 };
 use server::{agent, down, test_cluster, up};
 use std::ffi::OsString;
@@ -138,6 +138,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::TestCluster(args) => return test_cluster::run(&args),
         Command::EnvtestAssets(args) => envtest::assets::run(&args),
         Command::Config(args) => config::run(args, Cli::command()),
+        Command::Node(args) => run_client(node::run(args)),
         Command::Cluster(args) => run_client(cluster::run(args)),
         Command::State(args) => return run_client(state::run(*args)),
         Command::Backup(args) => run_client(backup::run(*args)),

@@ -55,6 +55,10 @@ pub(super) fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
             let account = attrs.object(Kind::ServiceAccount);
             account.map_or_else(|| denied("name the service account of a pod"), Verdict::IfReferenced)
         }
+        // The registrations, by which a node refuses the tunnels of revoked ones.
+        Some(Kind::ConfigMap) if is_read && attrs.namespace == LEASE_NAMESPACE && attrs.subresource.is_empty() => {
+            Verdict::Allowed
+        }
         Some(Kind::Secret | Kind::ConfigMap | Kind::ServiceAccount | Kind::PersistentVolumeClaim) => {
             authorize_referenced(attrs, is_read)
         }

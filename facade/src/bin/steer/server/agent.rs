@@ -174,7 +174,7 @@ impl Agent {
 /// it immediately.
 ///
 /// # Errors
-/// When the server cannot be reached, or the token is wrong, used or expired.
+/// When the server cannot be reached, the token is wrong, used or expired, or the node is revoked.
 pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
     let token = options.token.map(|token| JoinToken::parse(&token.0)).transpose()?;
     let program = std::env::current_exe().context("cannot find the path of this program")?;
@@ -197,7 +197,7 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
     settings.eviction = options.eviction;
     settings.program_name = Some(PROGRAM.to_owned());
     stop::block_on(async move |mut stop| {
-        let joined = tokio::select! {
+        let mut joined = tokio::select! {
             biased;
             () = stop.signalled() => return Ok(()),
             joined = JoinedNode::join_with(node, settings) => joined?,
@@ -206,7 +206,11 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
             out::eprintln(format!("cannot write to standard output ({error:#}): the node keeps running"));
         }
         let watchdog = notify::ready(&format!("joined as {}", joined.name()));
-        stop.signalled().await;
+        tokio::select! {
+            biased;
+            error = joined.revoked() => return Err(error.into()),
+            () = stop.signalled() => {}
+        }
         drop(watchdog);
         options.pods.announce(&[]);
         match options.pods {

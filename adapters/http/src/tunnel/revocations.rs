@@ -1,0 +1,76 @@
+//! The registrations of all nodes, by which both ends of a tunnel refuse revoked certificates.
+
+use crate::auth::pki::node::NodeCertificate;
+use crate::auth::registration::{RETRY_INTERVAL, Registration};
+use rustls::CommonState;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+use steersman_application::client::{ApiError, Client};
+use steersman_domain::ports::{Change, Clock};
+use steersman_domain::{Stored, Str};
+use tokio::sync::watch;
+
+/// Delay before a server is asked again that keeps no registrations, as those of earlier releases.
+const UNSUPPORTED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+type Registrations = BTreeMap<Str, Registration>;
+
+/// The last known registrations.
+#[derive(Default)]
+pub(super) struct Revocations(watch::Sender<Registrations>);
+
+fn entry(stored: &Stored) -> Option<(Str, Registration)> {
+    Some((stored.key.name.clone(), Registration::of(stored)?))
+}
+
+impl Revocations {
+    /// Follows the registrations until the API refuses the client itself. Returns the reason.
+    pub(super) async fn follow(&self, client: &dyn Client, clock: &dyn Clock) -> String {
+        loop {
+            let Err(error) = self.list_and_watch(client).await;
+            tracing::debug!(%error, "cannot watch the registrations of nodes");
+            match error {
+                ApiError::Unauthorized(reason) => return reason,
+                ApiError::Forbidden { .. } => clock.sleep(UNSUPPORTED_RETRY_INTERVAL).await,
+                _ => clock.sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    async fn list_and_watch(&self, client: &dyn Client) -> Result<Infallible, ApiError> {
+        let selection = Registration::selection();
+        let page = client.list(&selection).await?;
+        self.0.send_replace(page.items.iter().filter_map(|stored| entry(stored)).collect());
+        let mut changes = client.watch(&selection, page.revision).await?;
+        loop {
+            for change in changes.next().await? {
+                self.0.send_modify(|all| {
+                    all.remove(&change.key().name);
+                    if let Change::Put { after, .. } = &change {
+                        all.extend(entry(after));
+                    }
+                });
+            }
+        }
+    }
+
+    /// Resolves with the reason once the certificate of a connection's peer is revoked: at the first
+    /// poll if it already is.
+    pub(super) fn of_peer(&self, tls: &CommonState) -> impl Future<Output = String> + Send + use<> {
+        let certificate = tls.peer_certificates().and_then(|chain| NodeCertificate::parse(chain.first()?));
+        let mut registrations = self.0.subscribe();
+        async move {
+            while let Some(certificate) = &certificate {
+                let current = registrations.borrow_and_update().get(certificate.node.as_str()).copied();
+                if let Some(reason) = current.and_then(|current| current.refusal(certificate)) {
+                    return reason;
+                }
+                if registrations.changed().await.is_err() {
+                    break;
+                }
+            }
+            std::future::pending().await
+        }
+    }
+}

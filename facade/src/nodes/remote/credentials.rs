@@ -1,0 +1,156 @@
+//! The certificate of a joined node: obtained for a token, stored, renewed, and replaced after a
+//! revocation.
+
+use super::{JoinError, NodeOptions};
+use crate::certificates::CertificateExpiries;
+use crate::data_dir::DataDir;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use steersman_application::client::{ApiError, Client as _};
+use steersman_domain::ports::{Clock, Entropy};
+use steersman_domain::{Key, Kind, Time};
+use steersman_http::auth::pki::{Identity, PkiError, fingerprint, validity, write_private};
+use steersman_http::tunnel::TunnelKeys;
+use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig, join_cluster, keep_renewed};
+
+/// File with the node's certificate and identity.
+pub(super) const CREDENTIALS_FILE: &str = "membership.json";
+
+/// File with the last known servers, one address per line. The configured ones may be gone at the
+/// next start.
+pub(super) const SERVERS_FILE: &str = "servers";
+
+/// Time for a server to refuse a stored certificate at the start. A node also starts without a
+/// server, and learns of a revocation later.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The stored result of a join.
+#[derive(Serialize, Deserialize)]
+pub(super) struct NodeCredentials {
+    node: String,
+    authority: String,
+    pub(super) certificate: String,
+    key: String,
+}
+
+/// The result of a start.
+pub(super) enum Admission {
+    Accepted(RemoteConfig),
+    /// The stored certificate is revoked for this reason, and no token has replaced it.
+    Revoked(String),
+}
+
+/// Returns the error of a node whose certificate is revoked.
+pub(super) fn revoked(server: &str, reason: &str) -> JoinError {
+    let message = format!(
+        "{reason}; this machine runs no more pods. To join again, create a token (`steer token create`) and start \
+            with --token; if another machine has the name, also with another --node-name"
+    );
+    JoinError::Client { server: server.to_owned(), source: ClientError::Refused(message) }
+}
+
+/// Returns why the server refuses the certificate of a node, if it does.
+async fn refusal(config: &RemoteConfig, name: &str) -> Option<String> {
+    let client = RemoteClient::new(config).ok()?;
+    match tokio::time::timeout(CHECK_TIMEOUT, client.get(&Key::cluster(Kind::Node, name))).await {
+        Ok(Err(ApiError::Unauthorized(reason))) => Some(reason),
+        Ok(_) | Err(_) => None,
+    }
+}
+
+/// Returns the stored certificate, or exchanges the token for a new one. A stored certificate of
+/// another cluster or name is ignored.
+pub(super) async fn load_or_join(
+    options: &NodeOptions,
+    data_dir: &DataDir,
+    name: &str,
+    now: Time,
+) -> Result<Admission, JoinError> {
+    let path = data_dir.path().join(CREDENTIALS_FILE);
+    let mut refused = None;
+    if let Ok(text) = std::fs::read_to_string(&path) {
+        let stored: NodeCredentials = serde_json::from_str(&text).map_err(|_| corrupt(data_dir))?;
+        let is_same_cluster = |token: &JoinToken| fingerprint(&stored.authority) == token.fingerprint;
+        if stored.node == name && options.token.as_ref().is_none_or(is_same_cluster) {
+            let (_, at) = validity(&stored.certificate).ok_or_else(|| corrupt(data_dir))?;
+            if at <= now {
+                return Err(JoinError::Expired { node: stored.node, path, at });
+            }
+            let identity = Identity { certificate: stored.certificate, key: stored.key };
+            let server = with_stored_servers(&options.server, &data_dir.path().join(SERVERS_FILE));
+            let config = RemoteConfig { server, authority: stored.authority, identity: Some(identity), token: None };
+            refused = refusal(&config, name).await;
+            if refused.is_none() {
+                return Ok(Admission::Accepted(config));
+            }
+        }
+    }
+    let Some(token) = &options.token else {
+        return refused.map(Admission::Revoked).ok_or_else(|| JoinError::NoToken { node: name.to_owned(), path });
+    };
+    let config = match (join_cluster(&options.server, token, name).await, refused) {
+        (Ok(config), _) => config,
+        (Err(error), Some(reason)) => return Ok(Admission::Revoked(format!("{reason}, and {error}"))),
+        (Err(source), None) => return Err(JoinError::Client { server: options.server.clone(), source }),
+    };
+    if let Some(identity) = &config.identity {
+        save_credentials(&path, name, &config.authority, identity)?;
+    }
+    Ok(Admission::Accepted(config))
+}
+
+/// Returns the name under which a node has joined with this directory.
+pub(super) fn stored_name(data_dir: &DataDir) -> Option<String> {
+    let text = std::fs::read_to_string(data_dir.path().join(CREDENTIALS_FILE)).ok()?;
+    serde_json::from_str::<NodeCredentials>(&text).ok().map(|stored| stored.node)
+}
+
+/// Stores the certificate and the identity of a node, and replaces older ones.
+pub(super) fn save_credentials(path: &Path, node: &str, authority: &str, identity: &Identity) -> Result<(), PkiError> {
+    let stored = NodeCredentials {
+        node: node.to_owned(),
+        authority: authority.to_owned(),
+        certificate: identity.certificate.clone(),
+        key: identity.key.clone(),
+    };
+    write_private(path, &serde_json::to_string(&stored).expect("strings always serialize"))
+}
+
+/// The task that renews the node's certificate.
+pub(super) struct Renewal {
+    pub(super) file: PathBuf,
+    pub(super) node: String,
+    pub(super) config: RemoteConfig,
+    pub(super) keys: Arc<TunnelKeys>,
+    pub(super) expiries: CertificateExpiries,
+}
+
+impl Renewal {
+    /// Renews the certificate when it is due. A new one is stored before it is used.
+    pub(super) async fn run(self, client: Arc<RemoteClient>, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) {
+        let authority = &self.config.authority;
+        let install = |identity: &Identity| -> Result<(), String> {
+            save_credentials(&self.file, &self.node, authority, identity).map_err(|e| e.to_string())?;
+            self.expiries.put("node", &identity.certificate);
+            self.keys.renew(identity).map_err(|e| e.to_string())?;
+            client.show(authority, identity).map_err(|e| e.to_string())
+        };
+        let certificate = self.config.identity.as_ref().map(|i| i.certificate.clone()).unwrap_or_default();
+        keep_renewed(&client, (&*clock, &*entropy), certificate, install).await;
+    }
+}
+
+/// Returns these servers, and those stored in a file.
+fn with_stored_servers(servers: &str, file: &Path) -> String {
+    let stored = std::fs::read_to_string(file).unwrap_or_default();
+    let configured = servers.split(',').map(|server| server.trim_end_matches('/'));
+    let configured: Vec<&str> = configured.collect();
+    let stored = stored.lines().filter(|server| !configured.contains(server));
+    configured.iter().copied().chain(stored).collect::<Vec<_>>().join(",")
+}
+
+pub(super) fn corrupt(data_dir: &DataDir) -> JoinError {
+    JoinError::Kept { path: data_dir.path().join(CREDENTIALS_FILE) }
+}

@@ -1,0 +1,94 @@
+//! Agents whose machine is replaced or revoked.
+
+use super::{TIMEOUT, serving, version};
+use std::process::Command;
+use steersman_tests::agent::token;
+use steersman_tests::kubectl::{Output, Running};
+use steersman_tests::manifests::Web;
+use steersman_tests::process::{self, Signal};
+use steersman_tests::steer::{Options, SteerUp, binary};
+use steersman_tests::wait::until;
+
+/// The data directory of an agent. Dropping it ends all processes there.
+struct Machine(tempfile::TempDir);
+
+impl Machine {
+    fn new() -> Self {
+        Machine(tempfile::tempdir().expect("a temporary folder"))
+    }
+
+    fn steer(&self, args: &[&str]) -> Running {
+        let mut command = Command::new(binary());
+        command.args(args).arg("--data-dir").arg(self.0.path());
+        command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default()).env("HOME", self.0.path());
+        Running::start(command)
+    }
+
+    fn agent(&self, up: &SteerUp, more: &[&str]) -> Running {
+        self.steer(&[&["agent", "--server", up.url(), "--node-name", "worker"], more].concat())
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        for pid in process::using_dir(self.0.path()) {
+            let _sent = process::signal(pid, Signal::KILL);
+        }
+    }
+}
+
+fn cluster() -> SteerUp {
+    SteerUp::start_with(Options::with(&["--default-runtime", "process", "--nodes", "0"]))
+}
+
+/// Runs one pod, and waits for its process.
+fn run(up: &SteerUp, version: &str) {
+    up.kubectl().ok_with(&["apply", "-f", "-"], &Web { replicas: 1, version, ..Web::named("web") }.deployment());
+    until(TIMEOUT, "the pod runs", || serving(version).len() == 1, || up.output());
+}
+
+#[track_caller]
+fn is_expelled(output: &Output, reason: &str) {
+    let explains = output.stderr.contains(reason) && output.stderr.contains("steer token create");
+    assert!(output.status == Some(1) && explains, "{output}");
+}
+
+#[test]
+fn a_replaced_machine_that_returns_ends_its_pods() {
+    let up = cluster();
+    let version = version("replaced");
+    let first = Machine::new();
+    let used = token(&up);
+    let agent = first.agent(&up, &["--token", &used]);
+    run(&up, &version);
+    let old = serving(&version);
+    assert!(process::signal(agent.pid(), Signal::KILL));
+    agent.finish(TIMEOUT);
+    up.kubectl().ok(&["delete", "node", "worker"]);
+    let second = Machine::new();
+    let successor = second.agent(&up, &["--token", &token(&up)]);
+    successor.wait_for_output(TIMEOUT, "joined as worker");
+    assert!(serving(&version).is_superset(&old));
+
+    let returned = first.agent(&up, &["--token", &used]).finish(TIMEOUT);
+    is_expelled(&returned, "another machine joined as worker");
+    assert_eq!(returned.stdout, "");
+    assert!(serving(&version).is_disjoint(&old));
+}
+
+#[test]
+fn a_revoked_agent_ends_its_pods_and_returns_with_a_new_token() {
+    let up = cluster();
+    let version = version("revoked");
+    let machine = Machine::new();
+    let agent = machine.agent(&up, &["--token", &token(&up), "--leave-pods"]);
+    run(&up, &version);
+    let revoked = up.kubectl().with_program(binary()).ok(&["node", "revoke", "worker"]);
+    assert!(revoked.contains("steer delete node worker"), "{revoked}");
+    is_expelled(&agent.finish(2 * TIMEOUT), "worker was revoked");
+    assert!(serving(&version).is_empty());
+    is_expelled(&machine.agent(&up, &[]).finish(TIMEOUT), "worker was revoked");
+
+    let _again = machine.agent(&up, &["--token", &token(&up)]);
+    until(TIMEOUT, "the pod runs again", || serving(&version).len() == 1, || up.output());
+}
