@@ -27,8 +27,8 @@ pub(super) async fn save(path: &Path, state: &State) -> anyhow::Result<()> {
 fn write(path: &Path, text: &str) -> std::io::Result<()> {
     // Pipes and terminals are written directly, and links are followed.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    if path.exists() && !path.is_file() {
-        return std::fs::OpenOptions::new().write(true).open(&path)?.write_all(text.as_bytes());
+    if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return std::fs::write(&path, text);
     }
     let mut temp_path = path.clone().into_os_string();
     temp_path.push(".new");

@@ -8,6 +8,9 @@ use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+/// Number of symbolic links that are followed, as by the kernel.
+const MAX_LINKS: usize = 40;
+
 /// The lock that `kubectl` takes too while it changes the file.
 struct Lock(PathBuf);
 
@@ -42,8 +45,13 @@ impl Drop for Lock {
 /// # Errors
 /// Those of `change`, and when the file cannot be read or written. It is unchanged then.
 pub(super) fn replace(path: &Path, change: impl FnOnce(&str) -> anyhow::Result<Merged>) -> anyhow::Result<Merged> {
-    // The target of a link is replaced, not the link.
-    let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    if path.exists() && !path.is_file() {
+        bail!("{} is not a regular file: set KUBECONFIG to the file to merge into", path.display());
+    }
+    // The target of a link is replaced, not the link. It may be missing.
+    let follow = |link: &PathBuf| Some(link.with_file_name(fs::read_link(link).ok()?));
+    let target = std::iter::successors(Some(path.to_owned()), follow).take(MAX_LINKS + 1).last();
+    let path = target.as_deref().unwrap_or(path);
     let dir = path.parent().with_context(|| format!("{} is not a file", path.display()))?;
     let context = || format!("cannot replace {}", path.display());
     if !dir.exists() {
@@ -112,6 +120,18 @@ mod tests {
         assert_eq!((fs::read_to_string(&file).expect("readable").as_str(), mode(&file)), ("two", 0o640));
         assert!(fs::symlink_metadata(&link).expect("exists").is_symlink());
         assert_eq!(fs::read_dir(dir.path().join("new")).expect("readable").count(), 1, "nothing else is left");
+    }
+
+    #[test]
+    fn only_regular_files_are_replaced() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let link = dir.path().join("link");
+        std::os::unix::fs::symlink("missing", &link).expect("linked");
+        write(&link, "one").expect("created");
+        assert!(link.is_symlink() && dir.path().join("missing").is_file());
+        let socket = dir.path().join("socket");
+        let _listener = std::os::unix::net::UnixListener::bind(&socket).expect("bound");
+        assert!(write(&socket, "x").expect_err("refused").to_string().contains("not a regular file"));
     }
 
     #[test]
