@@ -72,6 +72,8 @@ fn a_cluster_runs_in_the_background_until_it_is_stopped() {
 
     let (success, again) = user.steer(&User::UP);
     assert!(!success && again.contains("in use by another process"), "{again}");
+    let (success, again) = user.steer(&[&User::UP[..], &["-f", "my app.yaml"]].concat());
+    assert!(!success && again.ends_with(": steer apply -f 'my app.yaml'\n"), "{again}");
     let log = user.home().join(".local/state/steersman/steer.log");
     assert!(std::fs::read_to_string(&log).expect("the log is that of the first").contains("ready: "));
 

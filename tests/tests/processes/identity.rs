@@ -1,4 +1,4 @@
-//! Agents whose machine is replaced or revoked.
+//! Agents whose machine is replaced or revoked, and how they are stopped.
 
 use super::{TIMEOUT, serving, version};
 use std::process::Command;
@@ -91,4 +91,26 @@ fn a_revoked_agent_ends_its_pods_and_returns_with_a_new_token() {
 
     let _again = machine.agent(&up, &["--token", &token(&up)]);
     until(TIMEOUT, "the pod runs again", || serving(&version).len() == 1, || up.output());
+}
+
+#[test]
+fn down_stops_an_agent_with_its_pods_also_in_the_background() {
+    let up = cluster();
+    let version = version("down");
+    let machine = Machine::new();
+    let down = || {
+        let output = machine.steer(&["down"]).finish(2 * TIMEOUT);
+        assert!(output.status == Some(0) && output.stdout.starts_with("the agent in "), "{output}");
+        assert!(serving(&version).is_empty());
+    };
+    let agent = machine.agent(&up, &["--token", &token(&up)]);
+    agent.wait_for_output(TIMEOUT, "joined as worker");
+    run(&up, &version);
+    down();
+    assert_eq!(agent.finish(TIMEOUT).status, Some(0));
+
+    let detached = machine.agent(&up, &["--detach"]).finish(TIMEOUT);
+    assert!(detached.status == Some(0) && detached.stdout.contains("steer down --data-dir"), "{detached}");
+    until(TIMEOUT, "the pod runs again", || serving(&version).len() == 1, || up.output());
+    down();
 }

@@ -23,7 +23,7 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a whole cluster in this process
     Up(Box<up::Up>),
-    /// Stop the cluster in the background, and end pods that a stopped server or agent has left running
+    /// Stop an agent or the cluster in the background, and end pods that a stopped server or agent has left running
     Down(down::Down),
     /// Print the kubeconfig of the cluster on this machine, or merge it into your own
     Kubeconfig(kubeconfig::Kubeconfig),

@@ -36,7 +36,11 @@ fn choose(user_dir: anyhow::Result<PathBuf>, service: &Path) -> anyhow::Result<P
 
 /// Returns the command to run next on a cluster that has just started.
 pub(crate) fn next_command(kubeconfig: &Path, has_workloads: bool) -> String {
-    let command = if has_workloads { "steer get pods" } else { "steer apply -f FILE" };
+    on_cluster(kubeconfig, if has_workloads { "steer get pods" } else { "steer apply -f FILE" })
+}
+
+/// Returns a command together with what it needs to find the cluster of a kubeconfig.
+pub(crate) fn on_cluster(kubeconfig: &Path, command: &str) -> String {
     let is_default = match std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {
         Some(list) => std::env::split_paths(&list).find(|path| path.exists()).is_some_and(|path| path == kubeconfig),
         None => data_dir(None).is_ok_and(|dir| dir.join("kubeconfig") == kubeconfig),

@@ -5,11 +5,13 @@ use crate::server::eviction_flags::EvictionFlags;
 use crate::server::image_flags::ImageFlags;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, PROGRAM, metrics, seconds};
 use crate::server::stop::PodShutdown;
+use crate::server::up::background;
 use crate::server::{notify, stop};
 use anyhow::Context as _;
 use clap::Args;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::Duration;
 use steersman::http::JoinToken;
 use steersman::{EvictionSettings, ImageSettings, JoinedNode, NodeOptions, NodeSettings};
@@ -48,6 +50,9 @@ pub(crate) struct Agent {
     /// Leave pods running when the agent stops; the next start adopts them, `steer down` ends them
     #[arg(long)]
     leave_pods: bool,
+    /// Run in the background: return when the node has joined. `steer down` stops it
+    #[arg(long)]
+    detach: bool,
     /// Seconds over which pod usage is averaged
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = seconds::<1, 3600>)]
     usage_window: u64,
@@ -105,6 +110,8 @@ pub(crate) struct AgentOptions {
     pub(crate) eviction: EvictionSettings,
     /// Fate of the pods when the agent stops.
     pub(crate) pods: PodShutdown,
+    /// True to run in the background.
+    pub(crate) detach: bool,
 }
 
 fn parse_server_urls(text: &str) -> Result<String, String> {
@@ -166,6 +173,7 @@ impl Agent {
             images: self.images.settings()?,
             eviction: self.eviction.settings(),
             pods,
+            detach: self.detach,
         })
     }
 }
@@ -176,6 +184,9 @@ impl Agent {
 /// # Errors
 /// When the server cannot be reached, the token is wrong, used or expired, or the node is revoked.
 pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
+    if options.detach && !background::detach_if_background() {
+        return background::detach("agent", &options.data_dir, Stdio::null());
+    }
     let token = options.token.map(|token| JoinToken::parse(&token.0)).transpose()?;
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let node = NodeOptions {
@@ -184,7 +195,7 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
         address: options.address,
         tunnel_port: options.tunnel_port,
         name: options.name,
-        data_dir: options.data_dir,
+        data_dir: options.data_dir.clone(),
         shim: vec![program.into(), "__shim".into()],
         machine_parts: options.machine_parts,
         usage_window: options.usage_window,
@@ -202,6 +213,7 @@ pub(crate) fn run_agent(options: AgentOptions) -> anyhow::Result<()> {
             () = stop.signalled() => return Ok(()),
             joined = JoinedNode::join_with(node, settings) => joined?,
         };
+        background::allow_stop(&options.data_dir);
         if let Err(error) = out::println(format!("joined as {}", joined.name())) {
             out::eprintln(format!("cannot write to standard output ({error:#}): the node keeps running"));
         }

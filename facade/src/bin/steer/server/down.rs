@@ -1,12 +1,13 @@
-//! `steer down`: stops the cluster in the background, and ends the processes that a stopped server
+//! `steer down`: stops an agent or the cluster in the background, and ends the processes that a stopped server
 //! or agent has left running.
 
 use crate::server::up::background;
 use crate::{local, out};
+use anyhow::bail;
 use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;
-use steersman::Leftovers;
+use steersman::{DataDirError, Leftovers, LeftoversError};
 
 /// The arguments of `down`.
 #[derive(Debug, Args)]
@@ -23,15 +24,25 @@ pub(crate) struct Down {
 /// Runs `down`.
 ///
 /// # Errors
-/// When a server or agent that was not started with `--detach` uses the directory, or a pod cannot be
-/// ended.
+/// When a service, or a server that was not started with `--detach`, uses the directory, or a pod
+/// cannot be ended.
 pub(crate) async fn run(down: Down) -> anyhow::Result<()> {
     let data_dir = local::data_dir(down.data_dir)?;
     let was_running = background::stop(&data_dir, down.grace).await?;
     if was_running {
-        out::println(format!("the cluster in {} has stopped; its objects are kept", data_dir.display()))?;
+        // Only servers write one.
+        let subject = if data_dir.join("kubeconfig").exists() { "cluster" } else { "agent" };
+        out::println(format!("the {subject} in {} has stopped; its objects are kept", data_dir.display()))?;
     }
-    let leftovers = Leftovers::find(&data_dir, None).await?;
+    let leftovers = match Leftovers::find(&data_dir, None).await {
+        Err(LeftoversError::DataDir(DataDirError::InUse { path, pid })) => bail!(
+            "data directory {} is in use by another process{}, which was not started with --detach: stop it with \
+                Ctrl-C or `systemctl stop`",
+            path.display(),
+            pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default()
+        ),
+        found => found?,
+    };
     let pods = leftovers.pods().map(|pod| format!("pod {pod}"));
     let all: Vec<String> = pods.chain(leftovers.nodes().map(|node| format!("node {node} with its pods"))).collect();
     if all.is_empty() && !was_running {

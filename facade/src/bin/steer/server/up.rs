@@ -211,7 +211,8 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
             builder.tunnel_port(options.tunnel_port).runtimes(&runtimes).metrics(metrics(&options.metrics_source));
         let has_leftovers = options.strict && has_leftover_pods(&options.serve.data_dir).await;
         let listener = dashboard::bind(&options.serve).await?;
-        let Some(cluster) = stop::start(builder, &mut stop).await? else { return Ok(()) };
+        let started = stop::start(builder, &mut stop).await;
+        let Some(cluster) = started.map_err(|error| background::suggest_apply(error, &options))? else { return Ok(()) };
         let _dashboard = dashboard::open(listener, &cluster, !notify::has_journal())?;
         if let Some(kubeconfig) = cluster.kubeconfig_path() {
             let next = local::next_command(kubeconfig, !documents.is_empty());

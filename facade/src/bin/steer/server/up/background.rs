@@ -1,16 +1,16 @@
-//! `steer up --detach`: starts a cluster in the background, and `steer down` finds it there.
+//! `--detach`: starts a cluster or an agent in the background, and `steer down` finds it there.
 
 use super::UpOptions;
 use crate::server::stop;
 use crate::{local, out};
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
-use steersman::{DataDirError, Leftovers, LeftoversError};
+use steersman::{DataDirError, Leftovers, LeftoversError, StartError};
 use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 
@@ -18,7 +18,7 @@ use tokio::process::{Child, Command};
 const BACKGROUND_ENV: &str = "STEER_IN_BACKGROUND";
 /// The log in the data directory, and the one of the start before.
 const LOG_FILES: [&str; 2] = ["steer.log", "steer.log.1"];
-/// PID file of the background process, in the data directory.
+/// PID file of the process that `steer down` may stop, in the data directory.
 const PID_FILE: &str = "steer.pid";
 /// Interval at which the log and the process are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns whether this is the process in the background. It leaves the terminal then.
-pub(super) fn detach_if_background() -> bool {
+pub(crate) fn detach_if_background() -> bool {
     let is_background = std::env::var_os(BACKGROUND_ENV).is_some();
     if is_background {
         // It fails only where this process leads a session already, which is as good.
@@ -35,13 +35,46 @@ pub(super) fn detach_if_background() -> bool {
     is_background
 }
 
-/// Starts this command line again in the background, shows its log until it is ready, and returns.
+/// Starts a cluster in the background.
 ///
 /// # Errors
-/// When another process uses the data directory, or the cluster ends before it is ready.
+/// As [`detach`].
 pub(super) fn start(options: UpOptions) -> anyhow::Result<()> {
+    let has_input = options.files.iter().any(|file| file == Path::new("-"));
+    let input = if has_input { Stdio::inherit() } else { Stdio::null() };
+    detach("cluster", &options.serve.data_dir, input).map_err(|error| suggest_apply(error, &options))
+}
+
+/// Tells a user whose cluster already runs how to apply the manifests to it.
+pub(super) fn suggest_apply(error: anyhow::Error, options: &UpOptions) -> anyhow::Error {
+    let is_in_use = matches!(error.downcast_ref(), Some(LeftoversError::DataDir(DataDirError::InUse { .. })))
+        || matches!(error.downcast_ref(), Some(StartError::DataDir(DataDirError::InUse { .. })));
+    if !is_in_use || options.files.is_empty() {
+        return error;
+    }
+    let flags = options.files.iter().map(|file| format!(" -f {}", local::shell_quote(&file.display().to_string())));
+    let command = format!("steer apply{}", flags.collect::<String>());
+    let command = local::on_cluster(&options.serve.data_dir.join("kubeconfig"), &command);
+    anyhow!("{error}. To apply the manifests to the cluster that runs there: {command}")
+}
+
+/// Lets `steer down` stop this process, which has locked the directory. A service is left to its
+/// manager, which would start it again.
+pub(crate) fn allow_stop(dir: &Path) {
+    if std::env::var_os("NOTIFY_SOCKET").is_none()
+        && let Err(error) = fs::write(dir.join(PID_FILE), format!("{}\n", std::process::id()))
+    {
+        tracing::warn!(%error, "cannot write the PID file: `steer down` will not stop this process");
+    }
+}
+
+/// Starts this command line again in the background, shows its log until it is ready, and returns.
+/// `subject` names what it runs.
+///
+/// # Errors
+/// When another process uses the data directory, or the new one ends before it is ready.
+pub(crate) fn detach(subject: &str, dir: &Path, input: Stdio) -> anyhow::Result<()> {
     stop::block_on(async move |mut stop| {
-        let dir = &options.serve.data_dir;
         match Leftovers::find(dir, None).await {
             Ok(_) | Err(LeftoversError::Absent { .. }) => {}
             // Before the log of the cluster that runs is touched.
@@ -56,8 +89,8 @@ pub(super) fn start(options: UpOptions) -> anyhow::Result<()> {
         let sockets = tempfile::tempdir().context("cannot create a temporary directory")?;
         let socket = sockets.path().join("notify");
         let notified = UnixDatagram::bind(&socket).with_context(|| format!("cannot create {}", socket.display()))?;
-        let mut child = spawn(&options, &log, &socket)?;
-        let pid = child.id().context("the cluster has no process")?;
+        let mut child = spawn(input, &log, &socket).with_context(|| format!("cannot start the {subject}"))?;
+        let pid = child.id().context("the new process has no ID")?;
         fs::write(dir.join(PID_FILE), format!("{pid}\n")).context("cannot write the PID file")?;
         let mut log_reader = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let mut message = [0; 4096];
@@ -67,7 +100,7 @@ pub(super) fn start(options: UpOptions) -> anyhow::Result<()> {
                 () = stop.signalled() => {
                     send_sigterm(pid)?;
                     child.wait().await?;
-                    bail!("interrupted: the cluster has stopped");
+                    bail!("interrupted: the {subject} has stopped");
                 }
                 length = notified.recv(&mut message) => {
                     if message[..length?].split(|byte| *byte == b'\n').any(|line| line == b"READY=1") {
@@ -76,7 +109,7 @@ pub(super) fn start(options: UpOptions) -> anyhow::Result<()> {
                 }
                 ended = child.wait() => {
                     out::eprintln(read_new_output(&mut log_reader)?.trim_end());
-                    bail!("the cluster ended before it was ready ({}); its log is {}", ended?, path.display());
+                    bail!("the {subject} ended before it was ready ({}); its log is {}", ended?, path.display());
                 }
                 () = tokio::time::sleep(POLL_INTERVAL) => out::print_escaped(&read_new_output(&mut log_reader)?)?,
             }
@@ -108,19 +141,18 @@ fn new_log(dir: &Path) -> anyhow::Result<(File, PathBuf)> {
     Ok((log.with_context(|| format!("cannot create {}", path.display()))?, path))
 }
 
-fn spawn(options: &UpOptions, log: &File, socket: &Path) -> anyhow::Result<Child> {
+fn spawn(input: Stdio, log: &File, socket: &Path) -> anyhow::Result<Child> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
-    let has_input = options.files.iter().any(|file| file == Path::new("-"));
     let mut command = Command::new(program);
     command
         .args(std::env::args_os().skip(1))
         .env(BACKGROUND_ENV, "1")
         .env("NOTIFY_SOCKET", socket)
         .env_remove("WATCHDOG_USEC")
-        .stdin(if has_input { Stdio::inherit() } else { Stdio::null() })
+        .stdin(input)
         .stdout(log.try_clone()?)
         .stderr(log.try_clone()?);
-    command.spawn().context("cannot start the cluster")
+    Ok(command.spawn()?)
 }
 
 /// Returns what was added to the log since the last call.
@@ -134,11 +166,11 @@ fn send_sigterm(pid: u32) -> anyhow::Result<()> {
     let pid = rustix::process::Pid::from_raw(pid.cast_signed()).context("invalid PID 0")?;
     match rustix::process::kill_process(pid, rustix::process::Signal::TERM) {
         Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-        Err(error) => Err(error).context("cannot stop the cluster"),
+        Err(error) => Err(error).with_context(|| format!("cannot stop process {}", pid.as_raw_nonzero())),
     }
 }
 
-/// Stops the cluster that runs in the background on this directory, if one does. After `grace`, its
+/// Stops the agent, or the cluster in the background, that runs on this directory. After `grace`, its
 /// pods are killed. Returns whether there was one.
 ///
 /// # Errors
@@ -155,14 +187,14 @@ pub(crate) async fn stop(dir: &Path, grace: Duration) -> anyhow::Result<bool> {
             killed = true;
         }
         if start.elapsed() >= grace + KILL_TIMEOUT {
-            bail!("the cluster (pid {pid}) does not stop: its log is {}", dir.join(LOG_FILES[0]).display());
+            bail!("process {pid} does not stop: after --detach, its log is {}", dir.join(LOG_FILES[0]).display());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(true)
 }
 
-/// Returns the process in the background that uses this directory.
+/// Returns the process of the PID file, if it uses this directory.
 async fn running_pid(dir: &Path) -> Option<u32> {
     let started: u32 = fs::read_to_string(dir.join(PID_FILE)).ok()?.trim().parse().ok()?;
     match Leftovers::find(dir, None).await {
