@@ -35,6 +35,7 @@ use cluster::service_cidr::DefaultServiceCidr;
 use cluster::{housekeeping::Housekeeping, namespace::NamespaceReconciler, tokens::JoinTokens};
 pub use hash::fnv64;
 use load_balancer::LoadBalancers;
+use nodes::loopback::LoopbackAddresses;
 use nodes::{node_lifecycle::NodeLifecycle, overdue::Overdue, pod_ranges::PodRanges, recovery::Recoveries};
 pub use outcome::{Heal, Note, Outcome};
 pub use reconciler::{Moment, Reconciler};
@@ -92,6 +93,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(Recoveries::new(settings.recovery)),
         Box::new(NodeLifecycle::new(settings.node_grace, healer).with_tracker(heartbeats)),
         Box::new(PodRanges::new(api.clone())),
+        Box::new(LoopbackAddresses),
         Box::new(garbage::Garbage::new(garbage)),
         Box::new(DefinitionReconciler),
         Box::new(cluster::role_aggregation::RoleAggregation),

@@ -69,7 +69,11 @@ fn a_wrong_token_is_refused_with_a_reason() {
 #[test]
 fn a_token_is_made_by_the_cluster_of_the_kubeconfig() {
     let up = SteerUp::start();
+    up.kubectl().wait_for(TIMEOUT, "endpoints/kubernetes", "{.subsets[0].addresses[0].ip}", "127.0.0.1");
     let made = steer(up.kubeconfig(), &["token", "create"]);
+    let command = format!("steer agent --server {} --node-name NAME --token {}", up.url(), made.stdout);
+    assert!(made.stderr.contains("No other host can join") && made.stderr.ends_with(&command), "{made}");
+    assert_eq!(steer(up.kubeconfig(), &["token", "create", "--token-only"]).stderr, "");
     assert_eq!((made.status, made.stdout.trim().split('.').count()), (Some(0), 3), "{made}");
     let nowhere = std::path::Path::new("/nowhere/kubeconfig");
     steer_fails(nowhere, &["token", "create"], &["kubeconfig"]);

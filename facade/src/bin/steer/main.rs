@@ -133,7 +133,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Server(server) => server::run_server(&server.options()?),
         Command::Agent(agent) => agent::run_agent(agent.options()?),
         Command::Down(down) => run_client(down::run(down)),
-        Command::Token(token::Token::Create(create)) => out::println(token::create_token(&create.options()?)?),
+        Command::Token(token::Token::Create(create)) => run_client(token::create_token(create.options()?)),
         Command::Simulate(args) => simulate::run(*args),
         Command::TestCluster(args) => return test_cluster::run(&args),
         Command::EnvtestAssets(args) => envtest::assets::run(&args),

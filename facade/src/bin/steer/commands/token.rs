@@ -1,9 +1,11 @@
 //! `steer token`: join tokens for nodes.
 
 use crate::client::{Api, ApiRequest, ClientFlags};
+use crate::out;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -25,6 +27,9 @@ pub(crate) struct Create {
     /// Lifetime of the token
     #[arg(long, value_name = "SPAN", default_value = "24h", value_parser = steersman::domain::spans::read)]
     ttl: Duration,
+    /// Print only the token, and not the command to join on standard error
+    #[arg(long)]
+    token_only: bool,
 }
 
 /// Options for a new token.
@@ -32,6 +37,7 @@ pub(crate) struct Create {
 pub(crate) struct TokenOptions {
     pub(crate) client: ClientFlags,
     pub(crate) ttl: Duration,
+    pub(crate) token_only: bool,
 }
 
 impl Create {
@@ -48,23 +54,58 @@ impl Create {
             Some(dir) => ClientFlags { kubeconfig: Some(dir.join("kubeconfig")), context: None },
             None => self.client,
         };
-        Ok(TokenOptions { client, ttl: self.ttl })
+        Ok(TokenOptions { client, ttl: self.ttl, token_only: self.token_only })
     }
 }
 
-/// Creates a token.
+/// Creates a token and prints it. The command to join goes to standard error, so that scripts get
+/// only the token.
 ///
 /// # Errors
 /// When the server is unreachable or rejects the request.
-pub(crate) fn create_token(options: &TokenOptions) -> anyhow::Result<String> {
+pub(crate) async fn create_token(options: TokenOptions) -> anyhow::Result<()> {
     let api = Api::new(&options.client)?;
-    let request =
-        ApiRequest::post("/apis/steersman.io/v1/jointokens", &json!({"lifetimeSeconds": options.ttl.as_secs().max(1)}));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let response = runtime.block_on(api.json(request))?;
+    let body = json!({"lifetimeSeconds": options.ttl.as_secs().max(1)});
+    let response = api.json(ApiRequest::post("/apis/steersman.io/v1/jointokens", &body)).await?;
     let token =
         response["token"].as_str().context("the response has no token: does the server run another version?")?;
-    Ok(token.to_owned())
+    out::println(token)?;
+    if !options.token_only {
+        // The token is valid without it, so a failure only leaves the address open.
+        let endpoints = api.json(ApiRequest::get("/api/v1/namespaces/default/endpoints/kubernetes")).await;
+        out::eprintln(instructions(&servers(&endpoints.unwrap_or_default()), token));
+    }
+    Ok(())
+}
+
+/// Returns the addresses in the Endpoints of the API.
+fn servers(endpoints: &Value) -> Vec<SocketAddr> {
+    let mut servers = Vec::new();
+    for subset in endpoints["subsets"].as_array().into_iter().flatten() {
+        let addresses = subset["addresses"].as_array().into_iter().flatten();
+        let port = &subset["ports"][0]["port"];
+        servers.extend(addresses.filter_map(|at| format!("{}:{port}", at["ip"].as_str()?).parse::<SocketAddr>().ok()));
+    }
+    servers
+}
+
+/// Returns how to join with a token, or why no other host can.
+fn instructions(servers: &[SocketAddr], token: &str) -> String {
+    let external = servers.iter().filter(|server| !server.ip().is_loopback());
+    let external: Vec<String> = external.map(|server| format!("https://{server}")).collect();
+    let (heading, urls) = match servers.first() {
+        None => ("Run this on the new host, with the address of a server".to_owned(), "https://HOST:PORT".to_owned()),
+        Some(server) if external.is_empty() => {
+            let heading = format!(
+                "No other host can join, because the server has the address {server}: restart it with --listen \
+                    0.0.0.0:{} --advertise-address IP. For another node on this host, run",
+                server.port()
+            );
+            (heading, format!("https://{server} --node-name NAME"))
+        }
+        Some(_) => ("Run this on the new host".to_owned(), external.join(",")),
+    };
+    format!("\n{heading}:\n\n  steer agent --server {urls} --token {token}")
 }
 
 #[cfg(test)]
@@ -80,6 +121,18 @@ mod tests {
 
     fn options(words: &[&str]) -> anyhow::Result<TokenOptions> {
         Line::try_parse_from(std::iter::once(&"create").chain(words))?.create.options()
+    }
+
+    #[test]
+    fn the_join_command_names_the_servers_that_other_hosts_reach() {
+        let of = |ips: &[&str]| {
+            let addresses: Vec<_> = ips.iter().map(|ip| json!({"ip": ip})).collect();
+            instructions(&servers(&json!({"subsets": [{"addresses": addresses, "ports": [{"port": 7}]}]})), "t")
+        };
+        let several = of(&["192.0.2.1", "127.0.0.1", "192.0.2.2"]);
+        assert!(several.ends_with(" steer agent --server https://192.0.2.1:7,https://192.0.2.2:7 --token t"));
+        assert!(of(&["127.0.0.1"]).contains("No other host can join, because the server has the address 127.0.0.1:7"));
+        assert!(of(&[]).contains("--server https://HOST:PORT --token t"));
     }
 
     #[test]
