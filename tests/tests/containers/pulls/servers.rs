@@ -14,6 +14,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use steersman_domain::ports::ImageError;
+use steersman_tests::steer::{Options, SteerUp};
 
 fn require_token(registry: &Registry, service: impl Fn(&str, &str) -> Response + Send + Sync + 'static) {
     let challenge = format!("www-authenticate: Bearer realm=\"http://{}/token\"", registry.host());
@@ -111,9 +112,43 @@ fn tls_server(dir: &Path, curve: &str, hash: &str, verifies_clients: bool) -> Re
     };
     let tls = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let certificate = CertificateDer::from_pem_file(dir.join("server.crt")).unwrap();
+    // A webhook whose own certificate is trusted needs no signature.
+    fs::remove_file(dir.join("server.crt")).unwrap();
     let key = PrivateKeyDer::from_pem_file(dir.join("server.key")).unwrap();
     let tls = tls.with_client_cert_verifier(clients).with_single_cert(vec![certificate], key).unwrap();
     Registry::start_with(Some(Arc::new(tls)))
+}
+
+#[test]
+fn registries_and_webhooks_trust_the_directories_of_the_system() {
+    const CASES: [(&str, &str, &str); 3] = [
+        ("P-384", "sha384", "404"),
+        ("P-384", "sha512", "signed by ECDSA with SHA-512, which is not supported"),
+        ("P-521", "sha256", "signed by ECDSA with a P-521 key, which is not supported"),
+    ];
+    let f = Fixture::new();
+    let trusted = f.dir.path().join("trusted");
+    let environment = vec![("SSL_CERT_DIR", format!("/absent:{}", trusted.display()).into())];
+    let up =
+        SteerUp::start_with(Options { environment: environment.clone(), ..Options::with(&["--dashboard", "off"]) });
+    let k = up.kubectl();
+    for (curve, hash, expected) in CASES {
+        let server = tls_server(&trusted, curve, hash, false);
+        let name = format!("{}/absent:1", server.host());
+        has(&f.pull_by_command(&name, &environment), expected);
+
+        let rule =
+            json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]});
+        let hook = json!({"name": "a.example.com", "clientConfig": {"url": format!("https://{}/", server.host())},
+            "rules": [rule], "sideEffects": "None", "admissionReviewVersions": ["v1"]});
+        let configuration = json!({"apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "a"}, "webhooks": [hook]});
+        crate::apply(&k, &[configuration]);
+        steersman_tests::wait::eventually(crate::TIMEOUT, expected, || {
+            let output = k.run(&["create", "secret", "generic", "a", "--dry-run=server"]);
+            if output.stderr.contains(expected) { Ok(()) } else { Err(output.to_string()) }
+        });
+    }
 }
 
 #[tokio::test]
