@@ -63,10 +63,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let local = member(&options, socket.as_ref());
     let server = local.name.clone();
     #[cfg(feature = "raft")]
-    if let Some((server, token)) = &options.join {
-        let data_dir = data_dir.as_ref().ok_or(StartError::NoPlace)?;
-        replication::join(data_dir.dir.path(), server, token.as_ref(), &local.name).await?;
-    }
+    join_servers(&options, data_dir.as_ref(), &local.name).await?;
     let authority = authority(&options, data_dir.as_ref())?;
     let clock = options.clock.clone().map_or_else(|| Arc::new(SystemClock::new()) as Arc<dyn Clock>, |clock| clock.0);
     let authority = authority.map(|authority| Arc::new(authority.with_clock(clock.clone())));
@@ -129,6 +126,14 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     cluster.loops.push(spawn(certificates.run()));
     cluster.loops.extend(access.map(|access| spawn(access.run(&core))));
     start_backups(cluster, &core, &options, &server)
+}
+
+/// Joins the servers of another cluster, if the options name one.
+#[cfg(feature = "raft")]
+async fn join_servers(options: &ClusterBuilder, data_dir: Option<&DataDirLease>, name: &str) -> Result<(), StartError> {
+    let Some((server, token)) = &options.join else { return Ok(()) };
+    let data_dir = data_dir.ok_or(StartError::NoPlace)?;
+    Ok(replication::join(data_dir.dir.path(), server, token.as_ref(), name).await?)
 }
 
 /// Binds the listener of the API, if it is to be served.
