@@ -7,6 +7,7 @@
 //! precede the ciphertext. Nonces therefore never repeat, however many objects there are. Kind,
 //! namespace and name are authenticated data, so ciphertext is invalid under another name.
 
+use crate::whole_file::write_whole;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -15,9 +16,8 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::{digest, hkdf};
 use std::borrow::Cow;
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use steersman_domain::{Key, Kind};
@@ -155,19 +155,12 @@ fn read(path: &Path) -> Result<Vec<SealingKey>, KeyError> {
 fn write(path: &Path, keys: &[SealingKey]) -> Result<(), KeyError> {
     let lines = keys.iter().map(|key| format!("{}\n", key.text));
     let text: String = std::iter::once(FILE_HEADER.to_owned()).chain(lines).collect();
-    let write = || {
-        // Several servers on a host may use the same file.
-        let temp = path.with_extension(format!("new-{}", std::process::id()));
-        let mut options = OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&temp)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temp, path)?;
-        // The directory is synced, so that encrypted data never outlives its key.
-        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        File::open(dir)?.sync_all()
+    let written = match fs::metadata(path) {
+        Ok(metadata) if !metadata.is_file() => Err(io::Error::other("not a regular file, so the key would be lost")),
+        // It also syncs the directory, so that encrypted data never outlives its key.
+        Ok(_) | Err(_) => write_whole(path, |file| file.write_all(text.as_bytes())),
     };
-    write().map_err(|source| KeyError::Io { path: path.to_owned(), source })
+    written.map_err(|source| KeyError::Io { path: path.to_owned(), source })
 }
 
 /// Inserts a key before the existing ones in a file.
@@ -397,6 +390,14 @@ mod tests {
         let ring = KeyRing::open(dir.path().join("keys")).expect("readable");
         ring.ready().expect("writable");
         ring
+    }
+
+    #[test]
+    fn a_key_file_that_is_a_link_stays_one() {
+        let dir = tempfile::tempdir().expect("a folder");
+        std::os::unix::fs::symlink("elsewhere", dir.path().join("keys")).expect("linked");
+        ring(&dir);
+        assert!(dir.path().join("keys").is_symlink() && dir.path().join("elsewhere").is_file());
     }
 
     #[test]

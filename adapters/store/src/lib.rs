@@ -22,6 +22,7 @@ mod single_member;
 #[cfg(feature = "sql")]
 mod sql;
 mod state_file;
+mod whole_file;
 
 #[doc(hidden)]
 pub use deprecated::*;
@@ -29,7 +30,7 @@ pub use heartbeats::{HeartbeatStore, LeaseObserver};
 pub use keys::{KeyError, KeyRing};
 pub use lines::JournalError;
 pub use memory::{InitialState, MemoryStore, Replica, ReplicaSnapshot, SnapshotReader};
-pub use migration_backup::{save_before_migration, write_whole};
+pub use migration_backup::save_before_migration;
 pub use migration_error::MigrationBackupError;
 pub use reserve::Reserve;
 pub use single_member::SingleMemberGroup;
@@ -38,3 +39,4 @@ pub use sql::DatabaseGroup;
 #[cfg(feature = "sql")]
 pub use sql::{SqlError, SqlStore};
 pub use state_file::{SavedObject, StateFile, StateFileError, StateText};
+pub use whole_file::write_whole;

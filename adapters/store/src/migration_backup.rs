@@ -8,48 +8,10 @@ use crate::keys::KeyRing;
 use crate::memory::{InitialState, State};
 use crate::migration_error::MigrationBackupError;
 use crate::state_file::{StateFileError, StateText};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{FileTypeExt as _, OpenOptionsExt as _};
+use crate::whole_file::write_whole;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use steersman_domain::ports::ListPage;
-
-/// Number of symbolic links that are followed, as by the kernel.
-const MAX_LINKS: usize = 40;
-
-/// Writes a file with mode 0600 atomically: temporary file, sync, rename. Only a regular file is
-/// replaced: symbolic links are followed, and pipes and character devices are written to.
-///
-/// # Errors
-/// Errors of `write` and of the system, and when the path is a directory or a block device. The old
-/// file stays unchanged.
-pub fn write_whole<T>(path: &Path, write: impl FnOnce(&mut File) -> io::Result<T>) -> io::Result<T> {
-    match fs::metadata(path).map(|metadata| metadata.file_type()) {
-        Ok(kind) if kind.is_block_device() => Err(io::Error::other("it is a block device: name a file")),
-        Ok(kind) if !kind.is_file() => write(&mut OpenOptions::new().write(true).open(path)?),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(_) | Err(_) => {
-            let follow = |link: &PathBuf| Some(link.with_file_name(fs::read_link(link).ok()?));
-            let target = std::iter::successors(Some(path.to_owned()), follow).take(MAX_LINKS + 1).last();
-            replace(target.as_deref().unwrap_or(path), write)
-        }
-    }
-}
-
-fn replace<T>(path: &Path, write: impl FnOnce(&mut File) -> io::Result<T>) -> io::Result<T> {
-    // Several servers on a host may write the same file, and `NAME.new` may be the user's.
-    let temp = path.with_added_extension(format!("{}.new", std::process::id()));
-    let _left_by_a_crash = fs::remove_file(&temp);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp)?;
-    let written = write(&mut file).and_then(|written| file.sync_all().map(|()| written));
-    let written = written.and_then(|written| fs::rename(&temp, path).map(|()| written));
-    if written.is_err() {
-        // The disk may be full.
-        let _ignored = fs::remove_file(&temp);
-    }
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    written.and_then(|written| File::open(dir)?.sync_all().map(|()| written))
-}
 
 /// Saves the content of a store to `STORE.format-N.state` before its migration, and logs how to go
 /// back.
@@ -87,44 +49,6 @@ fn text(state: &State, keys: &KeyRing) -> Result<StateText, StateFileError> {
 mod tests {
     use super::*;
     use crate::{MemoryStore, StateFile};
-    use std::io::Read as _;
-    use std::os::fd::AsRawFd as _;
-
-    #[test]
-    fn a_file_is_written_completely_or_not_at_all() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let path = dir.path().join("a");
-        write_whole(&path, |file| file.write_all(b"first")).expect("written");
-        let failed =
-            write_whole(&path, |file| file.write_all(b"sec").and_then(|()| Err::<(), _>(io::Error::other("full"))));
-        assert!(failed.is_err());
-        assert_eq!(fs::read(&path).expect("there"), b"first");
-        assert_eq!(fs::read_dir(dir.path()).expect("a folder").count(), 1, "nothing half is left");
-    }
-
-    #[test]
-    fn links_are_followed_and_pipes_are_written_to() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let path = |name: &str| dir.path().join(name);
-        std::os::unix::fs::symlink("second", path("first")).expect("linked");
-        std::os::unix::fs::symlink(path("file"), path("second")).expect("linked");
-        fs::write(path("file.new"), "the user's").expect("written");
-        for text in ["the target is missing", "it exists"] {
-            write_whole(&path("first"), |file| file.write_all(text.as_bytes())).expect("written");
-            assert_eq!(fs::read_to_string(path("file")).expect("there"), text);
-        }
-        assert!(path("first").is_symlink() && path("second").is_symlink() && path("file.new").exists());
-
-        std::os::unix::fs::symlink("loop", path("loop")).expect("linked");
-        assert!(write_whole(&path("loop"), |_| Ok(())).is_err() && write_whole(dir.path(), |_| Ok(())).is_err());
-
-        let (mut reader, writer) = io::pipe().expect("a pipe");
-        std::os::unix::fs::symlink(format!("/proc/self/fd/{}", writer.as_raw_fd()), path("pipe")).expect("linked");
-        write_whole(&path("pipe"), |file| file.write_all(b"text")).expect("written");
-        let mut text = [0; 4];
-        reader.read_exact(&mut text).expect("read");
-        assert!(&text == b"text" && path("pipe").is_symlink());
-    }
 
     #[test]
     fn a_copy_that_cannot_be_written_is_an_error() {
@@ -133,7 +57,7 @@ mod tests {
         let initial = MemoryStore::new().initial_state();
         let saved = save_before_migration(&initial, &keys, &dir.path().join("store"), 7).expect("written");
         assert!(saved.ends_with("store.format-7.state"));
-        assert!(StateFile::read(&fs::read_to_string(saved).expect("there")).is_ok());
+        assert!(StateFile::read(&std::fs::read_to_string(saved).expect("there")).is_ok());
         let nowhere = dir.path().join("missing/store");
         let refused = save_before_migration(&initial, &keys, &nowhere, 7).expect_err("no such folder").to_string();
         assert!(refused.contains("older format 7") && refused.contains("missing/store.format-7.state"), "{refused}");
