@@ -11,6 +11,7 @@ use crate::process::helper::Helper;
 use crate::tree_removal::remove_tree;
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -49,6 +50,12 @@ impl Directories {
     #[must_use]
     pub fn for_containers(self, images: &LocalImages) -> Self {
         Directories { helper: Some(images.helper().clone()), ..self }
+    }
+
+    /// Like [`Self::for_containers`], with the command that starts a shim.
+    #[must_use]
+    pub fn with_shim(self, shim: Vec<OsString>) -> Self {
+        Directories { helper: Some(Helper::new(shim)), ..self }
     }
 
     fn path(&self, name: &str) -> Result<PathBuf, RuntimeError> {
@@ -112,7 +119,8 @@ impl VolumeDirectories for Directories {
     }
 
     async fn pack(&self, name: &str) -> Result<PodStream, RuntimeError> {
-        transfer::open(self.path(name)?, transfer::save)
+        let helper = self.helper.clone();
+        transfer::open(self.path(name)?, move |path, socket| transfer::save(helper.as_ref(), path, socket))
     }
 
     async fn unpack(&self, name: &str) -> Result<PodStream, RuntimeError> {

@@ -70,12 +70,13 @@ fn with_subordinate_ids_pods_are_whole() {
 #[ignore = "needs root"]
 fn with_subordinate_ids_applications_are_served() {
     publish_applications();
-    let (_up, k, _dir) = cluster(RANGES);
+    let (up, k, dir) = cluster(RANGES);
     network::check_cluster_network(&k, 1001);
     network::check_egress(&k);
     applications::check_postgres(&k);
     crate::start(&k, &[pod("host", json!({"hostNetwork": true, "hostPID": true, "hostIPC": true}), json!({}))]);
     crate::shell(&k, "host", "nc $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT -e true");
+    crate::backups::check_restore_on_a_new_machine(&dir.path().join("steer"), up);
 }
 
 #[test]

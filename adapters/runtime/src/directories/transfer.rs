@@ -1,9 +1,10 @@
-//! Archives of volumes as streams. A thread packs or unpacks at the other end of a socket.
+//! Archives of volumes as streams. A thread packs or unpacks at the other end of a socket. Without
+//! root it leaves that to a helper process, which has the users of containers.
 
 use super::pack::{BUFFER_BYTES, pack};
 use super::unpack::unpack;
 use crate::port_stream::Input;
-use crate::process::helper::{Helper, HelperError};
+use crate::process::helper::{Helper, HelperError, HelperTask};
 use crate::tree_removal::remove_tree;
 use async_trait::async_trait;
 use bytes::BytesMut;
@@ -38,8 +39,14 @@ pub(super) fn open(
 }
 
 /// Writes the archive of a volume. Returns 1 if files have changed meanwhile, as `tar` does.
-pub(super) fn save(volume: &Path, socket: File) -> Result<i32, HelperError> {
-    Ok((!pack(volume, socket)?).into())
+pub(super) fn save(helper: Option<&Helper>, volume: &Path, socket: File) -> Result<i32, HelperError> {
+    match helper.filter(|helper| helper.enters_namespace()) {
+        None => Ok((!pack(volume, socket)?).into()),
+        Some(helper) => match helper.run(&HelperTask::PackVolume(volume.to_owned()), Some(socket)) {
+            Err(HelperError::Invalid(_)) => Ok(1),
+            result => result.map(|()| 0),
+        },
+    }
 }
 
 /// Replaces a volume once its whole archive is unpacked, and keeps the former one beside it. One call
@@ -48,7 +55,10 @@ pub(super) fn restore(helper: Option<&Helper>, volume: &Path, socket: File) -> R
     let staging = volume.with_file_name(STAGING);
     let clear = || helper.map_or_else(|| remove_tree(&staging), |helper| helper.remove_tree(&staging));
     clear()?;
-    let unpacked = unpack(socket, &staging).map_err(HelperError::from);
+    let unpacked = match helper.filter(|helper| helper.enters_namespace()) {
+        None => unpack(socket, &staging).map_err(HelperError::from),
+        Some(helper) => helper.run(&HelperTask::UnpackVolume(staging.clone()), Some(socket)),
+    };
     let replaced = unpacked.and_then(|()| Ok(replace(volume, &staging)?));
     if replaced.is_err() {
         // The disk may be full.

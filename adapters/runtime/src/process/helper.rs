@@ -26,6 +26,13 @@ pub(crate) enum HelperTask {
     SetUser { path: PathBuf, user: u32 },
     /// Tests whether containers can have their mounts, in a directory that does not exist yet.
     Probe(PathBuf),
+    /// Writes the archive of a volume to the socket that is standard input. The result is `Invalid`
+    /// if files have changed meanwhile.
+    PackVolume(PathBuf),
+    /// Creates a volume from the archive on standard input.
+    UnpackVolume(PathBuf),
+    /// Only enters the user namespace.
+    Enter,
 }
 
 /// The reason why a task failed.
@@ -58,6 +65,11 @@ impl Helper {
 
     pub(crate) fn ids(&self) -> &IdMap {
         &self.ids
+    }
+
+    /// Returns whether tasks run in a user namespace: one is needed, and the host allows it. Blocks.
+    pub(crate) fn enters_namespace(&self) -> bool {
+        self.ids != IdMap::Host && self.run(&HelperTask::Enter, None).is_ok()
     }
 
     /// Runs a task, and blocks until it has ended.

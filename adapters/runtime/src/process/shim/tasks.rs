@@ -1,13 +1,16 @@
 //! The work of helper processes.
 
 use super::isolation::probe_mounts;
+use crate::directories;
 use crate::image::unpack::unpack;
 use crate::process::helper::{HelperError, HelperTask};
 use crate::process::id_map::{IdMap, is_in_user_namespace};
 use crate::process::{disk_usage, fs_group};
 use crate::tree_removal::remove_tree;
 use std::ffi::OsStr;
+use std::fs::File;
 use std::io;
+use std::os::fd::AsFd as _;
 use steersman_domain::ports::TreeSize;
 
 /// Performs a task in JSON, and prints its result in JSON.
@@ -34,6 +37,13 @@ fn perform(task: HelperTask) -> Result<Option<TreeSize>, HelperError> {
         HelperTask::SetGroup { path, group, is_writable } => Ok(fs_group::apply(&path, group, is_writable)?),
         HelperTask::SetUser { path, user } => Ok(std::os::unix::fs::lchown(path, Some(user), None)?),
         HelperTask::Probe(directory) => Ok(probe_mounts(&directory)?),
+        HelperTask::PackVolume(path) => {
+            let socket = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+            let is_unchanged = directories::pack::pack(&path, socket)?;
+            is_unchanged.then_some(()).ok_or_else(|| HelperError::Invalid("files have changed".into()))
+        }
+        HelperTask::UnpackVolume(path) => Ok(directories::unpack::unpack(io::stdin().lock(), &path)?),
+        HelperTask::Enter => Ok(()),
     };
     done.map(|()| None)
 }

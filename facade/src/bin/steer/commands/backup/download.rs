@@ -110,7 +110,8 @@ async fn read_local(
     else {
         bail!("its node is not in {}: start the cluster, and save without --data-dir and --store", data_dir.display());
     };
-    let mut stream = Directories::open(&root)?.pack(&volume.name).await?;
+    let shim = vec![std::env::current_exe().context("cannot find the path of this program")?.into(), "__shim".into()];
+    let mut stream = Directories::open(&root)?.with_shim(shim).pack(&volume.name).await?;
     loop {
         match stream.output.next().await? {
             StreamOutput::Data(data) => write(&data)?,
