@@ -94,13 +94,20 @@ fn origin<'a>(layers: &'a [Layer<'a>], path: &Path) -> Origin<'a> {
     Origin::Created { layers: &layers[creator..], path }
 }
 
-/// Gives a new directory the group of a parent with the set-group-ID bit.
+/// Gives a new directory the group of a parent that had the set-group-ID bit when the first layer created it.
 fn inherit_group(layers: &[Layer<'_>], path: &Path, merged: &OwnedFd) -> io::Result<()> {
-    if let Some(Origin::Entry(parent)) = path.parent().map(|parent| origin(layers, parent)) {
+    let Ok(created) = open(layers[0].root, path) else { return Ok(()) };
+    // If the parent has an entry in that layer, the group was inherited while it was unpacked.
+    let mut group = rustix::fs::fstat(created)?.st_gid;
+    let implied_parent = path.parent().filter(|parent| layers[0].implied.contains(*parent));
+    if let Some(Origin::Entry(parent)) = implied_parent.map(|parent| origin(layers, parent)) {
         let parent = rustix::fs::fstat(parent)?;
         if Mode::from_raw_mode(parent.st_mode).contains(Mode::SGID) {
-            rustix::fs::fchown(merged, None, Some(Gid::from_raw(parent.st_gid)))?;
+            group = parent.st_gid;
         }
+    }
+    if rustix::fs::fstat(merged)?.st_gid != group {
+        rustix::fs::fchown(merged, None, Some(Gid::from_raw(group)))?;
     }
     Ok(())
 }
