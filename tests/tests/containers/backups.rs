@@ -2,7 +2,7 @@
 
 use crate::applications::check_postgres;
 use crate::catalog::publish_applications;
-use crate::{has, options, shell, shell_until};
+use crate::{TIMEOUT, has, options, shell, shell_until};
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
@@ -10,6 +10,7 @@ use std::process::Command;
 use std::sync::Arc;
 use steersman_tests::process::Signal;
 use steersman_tests::steer::{Options, SteerUp, binary};
+use steersman_tests::wait::until;
 
 /// Runs `steer backup` with a data directory as its home, and returns its output.
 fn backup(steer: &Path, home: &Path, args: &[&str]) -> String {
@@ -44,6 +45,9 @@ pub(crate) fn check_restore_on_a_new_machine(steer: &Path, mut up: SteerUp) {
     }
     has(&backup(steer, new.path(), &["restore", file, "--data-dir", new.path().to_str().unwrap()]), "keeps its name");
     let restored = SteerUp::start_binary(steer, Options { data: Some(new), ..options(&[]) });
+    // Without optimization, gzip takes long on a busy machine.
+    let pending = restored.data().path().join("restore-volumes");
+    until(TIMEOUT * 4, "the volume is copied", || !pending.exists(), || restored.output());
     let k = restored.kubectl();
     let query = "PGPASSWORD=example psql -h postgres-0.postgres -U postgres -At -c 'select word from t'";
     shell_until(&k, "postgres-0", query, "kept");
