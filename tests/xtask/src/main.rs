@@ -1,5 +1,5 @@
 //! Steersman's tasks: `cargo xtask verify | fix | test | clients | simulate | compare |
-//! conformance | vm | released | semver | schema | dist`.
+//! layers | conformance | vm | released | semver | schema | dist`.
 //!
 //! - `verify` checks the tree without changing it.
 //! - `fix` applies automatic corrections.
@@ -7,6 +7,7 @@
 //! - `clients` runs the example operators in Go and Java.
 //! - `simulate` runs clusters of several servers with any number of seeds.
 //! - `compare` compares with a real Kubernetes.
+//! - `layers` compares unpacked images with those of containerd.
 //! - `conformance` runs Kubernetes' conformance tests.
 //! - `vm` runs some of the tests in an emulated machine.
 //! - `released` runs the earlier releases beside this tree, `semver` compares their public API.
@@ -28,6 +29,7 @@ mod conformance;
 mod dist;
 mod features;
 mod kubectl;
+mod layers;
 mod npm;
 mod packages;
 mod postgres;
@@ -56,6 +58,8 @@ usage: cargo xtask TASK
   simulate [--seeds N] [--seed FIRST] [--trace]
                     run clusters of several servers in virtual time while network, disks, clocks and power fail
   compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the responses differ
+  layers [--seeds N] [--seed FIRST]
+                    as root, compare the files that containers see with those of containerd, for generated layers
   conformance [--filter TEXT]
                     build Kubernetes' conformance tests, and run those that need no image against `steer test-cluster`
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
@@ -80,6 +84,7 @@ fn main() -> ExitCode {
         ["compare", files @ ..] => compare::compare(files),
         ["conformance"] => conformance::conformance(""),
         ["conformance", "--filter", text] => conformance::conformance(text),
+        ["layers", options @ ..] => layers::layers(options),
         ["vm"] => vm::vm(),
         ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),
