@@ -318,7 +318,10 @@ fn nodes_in_other_processes_share_images_and_use_the_secrets_of_the_account() {
 fn a_slow_pull_shows_its_progress_and_ends_with_its_pod() {
     let (slow, (up, k)) = (Registry::start(), cluster());
     let image = slow.push("slow:1", &busybox());
-    slow.filter(|_, response| Response { cut_at: Some(500_000), hangs: true, ..response });
+    slow.filter(|_, response| match response.body.len() > 500_000 {
+        true => Response { cut_at: Some(500_000), hangs: true, ..response },
+        false => response,
+    });
     apply(&k, &[pod("slow", json!({"terminationGracePeriodSeconds": 600}), json!({"image": image}))]);
     until(TIMEOUT, "steer up shows the progress", || up.output().contains("slow:1\": 0.6 of "), || up.output());
     k.ok(&["delete", "pod", "slow", "--timeout=20s"]);
