@@ -69,7 +69,8 @@ usage: cargo xtask TASK
   schema [--check]  generate the field tables of the served kinds, or only say whether they are up to date
   dist [--target x86_64|aarch64] [--profile NAME] [--local] [--check]
                     build a Debian package and a tar archive for glibc 2.28 and newer, or with --local for this machine's;
-                    --check installs, updates and removes the package in an emulated machine with systemd";
+                    --check installs, updates and removes the package in an emulated machine with systemd, and tests
+                    a private registry, a full disk, a lack of memory and a power cut there";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();

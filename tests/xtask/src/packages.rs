@@ -143,6 +143,27 @@ fn download_all(packages: &[&str], dir: &Path) -> Result<Vec<PathBuf>> {
     let options = apt_options(packages[0])?;
     let mut get = Command::new("apt-get");
     run(get.args(&options).args(["--quiet", "download"]).args(packages).current_dir(dir).stdin(Stdio::null()))?;
+    let files = package_files(dir)?;
+    let (found, wanted) = (files.len(), packages.len());
+    ensure!(found == wanted, "apt-get download left {found} packages in {}, not {wanted}", dir.display());
+    Ok(files)
+}
+
+/// Downloads packages and all their dependencies, installed or not, into `dir`, which is emptied first.
+pub(crate) fn download_with_dependencies(packages: &[&str], dir: &Path) -> Result<Vec<PathBuf>> {
+    run(Command::new("rm").arg("-rf").arg(dir))?;
+    std::fs::create_dir_all(dir.join("partial")).with_context(|| format!("cannot make {}", dir.display()))?;
+    let nothing_installed = dir.join("status");
+    std::fs::write(&nothing_installed, "").context("cannot write an empty list of packages")?;
+    let mut get = Command::new("apt-get");
+    get.args(apt_options(packages[0])?).arg("-o").arg(format!("Dir::Cache::archives={}", dir.display()));
+    get.arg("-o").arg(format!("Dir::State::status={}", nothing_installed.display()));
+    get.args(["--quiet", "--yes", "--no-install-recommends", "--download-only", "install"]).args(packages);
+    run(get.stdin(Stdio::null()).stdout(Stdio::null()))?;
+    package_files(dir)
+}
+
+fn package_files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
@@ -150,8 +171,6 @@ fn download_all(packages: &[&str], dir: &Path) -> Result<Vec<PathBuf>> {
             files.push(path);
         }
     }
-    let (found, wanted) = (files.len(), packages.len());
-    ensure!(found == wanted, "apt-get download left {found} packages in {}, not {wanted}", dir.display());
     Ok(files)
 }
 

@@ -1,6 +1,7 @@
 //! Compiles `steer`, with zig as linker: it links against the symbols of any version of glibc.
 
 use super::Plan;
+use crate::binaries::build_steer;
 use crate::python;
 use crate::run::{capture, cargo, run, target_dir};
 use anyhow::{Context, Result, bail};
@@ -17,11 +18,15 @@ const ZIG: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.17.1"];
 /// # Errors
 /// When zig or the target's standard library is not available, or the build fails.
 pub(super) fn binary(plan: &Plan) -> Result<PathBuf> {
-    // The folder of cargo's default profile has another name.
-    let dir = if plan.profile == "dev" { "debug" } else { &plan.profile };
+    let is_unoptimized = ["dev", "test"].contains(&plan.profile.as_str());
+    let dir = if is_unoptimized { "debug" } else { &plan.profile };
     let target = plan.arch.target();
     println!("-- building steer for {target} with the profile {}", plan.profile);
-    let built = if plan.local {
+    let built = if plan.local && plan.profile == "test" {
+        // The binary that the tests use, which may exist already.
+        build_steer(&["--test", "clients"])?;
+        target_dir()?.join(dir).join("steer")
+    } else if plan.local {
         run(cargo(&["build", "--quiet", "--profile", &plan.profile])?.args(STEER))?;
         target_dir()?.join(dir).join("steer")
     } else {
@@ -45,10 +50,10 @@ pub(super) fn binary(plan: &Plan) -> Result<PathBuf> {
     if !built.is_file() {
         bail!("cargo built no {}", built.display());
     }
-    if !plan.local || plan.profile != "dev" {
+    if !plan.local || !is_unoptimized {
         return Ok(built);
     }
-    // The profile for development keeps debug information, and another one would compile everything again.
+    // These profiles keep symbols, and another one would compile everything again.
     let stripped = built.with_file_name("steer-stripped");
     run(Command::new("strip").arg("-o").arg(&stripped).arg(&built))?;
     Ok(stripped)

@@ -1,4 +1,5 @@
-//! `dist --check`: installs, starts, updates and removes the Debian package in an emulated machine.
+//! `dist --check`: installs, starts, updates and removes the Debian package in an emulated machine,
+//! whose disk and memory run out and whose power fails in between.
 
 use super::contents::Contents;
 use super::elf::Requirements;

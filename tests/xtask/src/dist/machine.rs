@@ -1,12 +1,12 @@
 //! An emulated machine with a small Debian, whose service manager is systemd: there is none where
-//! tests usually run. Its files are in memory.
+//! tests usually run. It has one disk and no network. Its scripts are in `tests/xtask/machine`.
 
-use super::contents::{asset, write};
+use super::contents::write;
 use super::recreate_dir;
-use crate::packages::apt_options;
-use crate::run::{capture, run as run_command};
+use crate::packages::download_with_dependencies;
+use crate::run::{capture, root as workspace, run as run_command};
 use crate::tools::tools_dir;
-use crate::vm::{kernel, qemu, unpack};
+use crate::vm::{kernel, qemu};
 use anyhow::{Context, Result, bail};
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::symlink;
@@ -14,17 +14,22 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Packages of the machine. Their dependencies are added.
-const PACKAGES: [&str; 19] = [
+const PACKAGES: [&str; 24] = [
     "base-files",
     "base-passwd",
     "bash",
+    "busybox-static",
     "coreutils",
+    "curl",
     "dash",
     "diffutils",
+    "docker-registry",
     "dpkg",
     "findutils",
     "grep",
     "gzip",
+    "jq",
+    "kmod",
     "libc-bin",
     "libgcc-s1",
     "mawk",
@@ -35,42 +40,23 @@ const PACKAGES: [&str; 19] = [
     "tar",
     "util-linux",
 ];
-/// Longest run in seconds: an emulated machine is about ten times slower than this one.
-const TIMEOUT: &str = "900";
-/// Last line of the check.
-const SUCCESS_LINE: &str = "the installation is good";
-const POD: &str = "\
-apiVersion: v1
-kind: Pod
-metadata: {name: a}
-spec:
-  terminationGracePeriodSeconds: 1
-  containers:
-  - {name: a, command: [sleep, '98123'], resources: {limits: {memory: 64Mi}}, volumeMounts: [{name: s, mountPath: /s}]}
-  volumes: [{name: s, secret: {secretName: s}}]
----
-apiVersion: v1
-kind: Secret
-metadata: {name: s}
-stringData: {key: value}
-";
-const SERVICE: &str = "\
-[Service]
-Type=oneshot
-ExecStart=/check.sh
-StandardOutput=tty
-StandardError=tty
-TTYPath=/dev/ttyS0
-ExecStopPost=/bin/systemctl poweroff --force --force
-";
+/// Modules of the kernel that containers need.
+const MODULES: [&str; 2] = ["overlay", "tun"];
+/// Longest boot in seconds: an emulated machine is about ten times slower than this one.
+const TIMEOUT: &str = "1800";
+/// The script of each boot, and the line that it prints when all its checks have passed.
+const BOOTS: [(&str, &str); 2] = [("first-boot", "the power fails now"), ("second-boot", "the installation is good")];
+/// Sizes of the disk and of the memory, which the scripts exhaust.
+const DISK: &str = "1536M";
+const MEMORY: &str = "1024M";
 
-/// Boots a machine with these files at its top, and runs `check.sh` there.
+/// Builds a machine with these files at its top, and boots it once for each script.
 ///
 /// # Errors
-/// When the machine cannot be built, or the check fails.
+/// When the machine cannot be built, or a check fails.
 pub(super) fn run(files: &[(&Path, &str)]) -> Result<()> {
-    let (qemu, kernel) = (qemu()?, kernel()?);
-    let busybox = unpack("busybox-static")?.join("bin/busybox");
+    let qemu = qemu()?;
+    let kernel = kernel()?;
     let dir = tools_dir()?.join("debian");
     let archive = base_system(&dir)?;
     let root = dir.join("root");
@@ -79,55 +65,46 @@ pub(super) fn run(files: &[(&Path, &str)]) -> Result<()> {
     for (file, name) in files {
         std::fs::copy(file, root.join(name)).with_context(|| format!("cannot copy {}", file.display()))?;
     }
-    write(&root.join("pod.yaml"), POD)?;
-    write(&root.join("check.sh"), asset("check.sh")?)?;
-    run_command(Command::new("chmod").arg("755").arg(root.join("check.sh")))?;
-    write(&root.join("etc/systemd/system/check.service"), SERVICE)?;
-    write(&root.join("etc/systemd/system/multi-user.target.wants/.keep"), "")?;
-    for (link, to) in [
-        ("etc/systemd/system/multi-user.target.wants/check.service", "/etc/systemd/system/check.service"),
-        ("etc/systemd/system/default.target", "/lib/systemd/system/multi-user.target"),
-        ("init", "/lib/systemd/systemd"),
-    ] {
-        symlink(to, root.join(link)).with_context(|| format!("cannot link {link}"))?;
-    }
-    let image = dir.join("machine.cpio");
-    let pack = format!("find . | {} cpio -o -H newc > {}", busybox.display(), image.display());
-    run_command(Command::new("sh").args(["-c", &pack]).current_dir(&root).stderr(Stdio::null()))?;
+    copy_modules(&kernel, &root)?;
+    run_command(Command::new("cp").arg("-R").arg(workspace()?.join("tests/xtask/machine")).arg(root.join("check")))?;
+    run_command(Command::new("mv").arg(root.join("check/check@.service")).arg(root.join("etc/systemd/system")))?;
+    let disk = dir.join("disk.ext4");
+    write(&disk, "")?;
+    run_command(Command::new("/sbin/mkfs.ext4").args(["-q", "-d"]).arg(&root).arg(&disk).arg(DISK))?;
     std::fs::remove_dir_all(&root).context("cannot remove the files of the machine")?;
-    println!("-- booting a machine with systemd");
-    let booted = boot(&qemu, &kernel, &image);
-    std::fs::remove_file(&image).context("cannot remove the image of the machine")?;
+    let booted = BOOTS.iter().try_for_each(|(script, last_line)| boot(&qemu, &kernel, &disk, script, last_line));
+    std::fs::remove_file(&disk).context("cannot remove the disk of the machine")?;
     booted
+}
+
+/// Copies [`MODULES`] from the package of the kernel.
+fn copy_modules(kernel: &Path, root: &Path) -> Result<()> {
+    let package = kernel.ancestors().nth(2).context("the kernel is not in a package")?;
+    for module in MODULES {
+        let mut find = Command::new("find");
+        find.args(["lib/modules", "-name", &format!("{module}.ko*"), "-exec", "cp", "--parents", "{}"]);
+        run_command(find.arg(root.join("usr")).arg(";").current_dir(package))?;
+    }
+    Ok(())
 }
 
 /// Returns an archive with a small Debian, made once.
 fn base_system(dir: &Path) -> Result<PathBuf> {
     let archive = dir.join("system.tar");
-    if archive.is_file() {
+    let mark = dir.join("packages");
+    if std::fs::read_to_string(&mark).is_ok_and(|packed| packed == PACKAGES.join("\n")) {
         return Ok(archive);
     }
     println!("-- fetching the packages of a small Debian once into {}", dir.display());
-    let (cache, root) = (dir.join("cache"), dir.join("root"));
-    recreate_dir(&cache.join("partial"))?;
+    let cache = dir.join("cache");
+    let root = dir.join("root");
     recreate_dir(&root)?;
-    write(&dir.join("status"), "")?;
-    let mut fetch = Command::new("apt-get");
-    fetch.args(apt_options("systemd")?).arg("-o").arg(format!("Dir::Cache::archives={}", cache.display()));
-    // As if nothing were installed, so that every package comes along.
-    fetch.arg("-o").arg(format!("Dir::State::status={}", dir.join("status").display()));
-    fetch.args(["--quiet", "--yes", "--no-install-recommends", "--download-only", "install"]).args(PACKAGES);
-    run_command(fetch.stdin(Stdio::null()).stdout(Stdio::null()))?;
     for subdir in ["bin", "sbin", "lib", "lib64"] {
         std::fs::create_dir_all(root.join("usr").join(subdir)).with_context(|| format!("cannot create {subdir}"))?;
         symlink(format!("usr/{subdir}"), root.join(subdir)).with_context(|| format!("cannot link {subdir}"))?;
     }
     let mut status = String::new();
-    for entry in std::fs::read_dir(&cache).with_context(|| format!("cannot read {}", cache.display()))? {
-        let package = entry?.path();
-        if package.extension().is_none_or(|end| end != "deb") {
-            continue;
-        }
+    for package in download_with_dependencies(&PACKAGES, &cache)? {
         let unpack = "dpkg-deb --fsys-tarfile \"$1\" | tar -x --keep-directory-symlink -C \"$2\"";
         run_command(Command::new("sh").args(["-ec", unpack, "sh"]).arg(&package).arg(&root))?;
         let control = capture(Command::new("dpkg-deb").arg("--field").arg(&package))?;
@@ -154,21 +131,26 @@ fn base_system(dir: &Path) -> Result<PathBuf> {
     for heavy in ["usr/share/doc", "usr/share/man", "usr/share/locale", "usr/share/info", "usr/share/perl"] {
         run_command(Command::new("rm").arg("-rf").arg(root.join(heavy)))?;
     }
-    let new = dir.join("system.new");
-    run_command(Command::new("tar").arg("-cf").arg(&new).arg("-C").arg(&root).arg("."))?;
+    run_command(Command::new("tar").arg("-cf").arg(&archive).arg("-C").arg(&root).arg("."))?;
     std::fs::remove_dir_all(&cache).context("cannot remove the packages")?;
-    // Renamed last, so that an interrupted run starts again.
-    std::fs::rename(&new, &archive).context("cannot rename the archive")?;
+    // Written last, so that an interrupted run starts again.
+    write(&mark, PACKAGES.join("\n"))?;
     Ok(archive)
 }
 
-fn boot(qemu: &Path, kernel: &Path, image: &Path) -> Result<()> {
+fn boot(qemu: &Path, kernel: &Path, disk: &Path, script: &str, last_line: &str) -> Result<()> {
+    println!("-- booting a machine with systemd: {script}");
     let mut command = Command::new("timeout");
     command.args(["--kill-after=10", TIMEOUT]).arg(qemu);
     // Software emulation, so that it also works inside a virtual machine.
-    command.args(["-accel", "tcg,thread=multi", "-cpu", "max", "-smp", "2", "-m", "3072"]);
-    command.args(["-nographic", "-no-reboot", "-kernel"]).arg(kernel).arg("-initrd").arg(image);
-    command.args(["-append", "console=ttyS0 quiet panic=-1 systemd.show_status=0 systemd.unified_cgroup_hierarchy=1"]);
+    command.args(["-accel", "tcg,thread=multi", "-cpu", "max", "-smp", "2", "-m", MEMORY]);
+    command.args(["-nographic", "-no-reboot", "-nic", "none", "-kernel"]).arg(kernel);
+    // The kernel has drivers for NVMe and ext4 built in, so it needs no initial RAM disk.
+    command.arg("-drive").arg(format!("file={},format=raw,if=none,id=disk", disk.display()));
+    command.args(["-device", "nvme,drive=disk,serial=disk", "-append"]).arg(format!(
+        "root=/dev/nvme0n1 rootwait rw init=/lib/systemd/systemd console=ttyS0 quiet panic=-1 \
+         systemd.show_status=0 systemd.unified_cgroup_hierarchy=1 systemd.unit=check@{script}.service"
+    ));
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot start timeout")?;
     let stdout = child.stdout.take().context("the machine has no console")?;
     let mut passed = false;
@@ -176,7 +158,7 @@ fn boot(qemu: &Path, kernel: &Path, image: &Path) -> Result<()> {
         let line = line.context("cannot read the machine's console")?;
         let line = String::from_utf8_lossy(&line);
         println!("   {}", line.trim_end());
-        passed |= line.trim_end().ends_with(SUCCESS_LINE);
+        passed |= line.trim_end().ends_with(last_line);
     }
     let status = child.wait().context("cannot wait for the machine")?;
     if passed { Ok(()) } else { bail!("the installation failed in the machine ({status}): see above") }
