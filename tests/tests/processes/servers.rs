@@ -110,8 +110,10 @@ fn revision(kubectl: &Kubectl) -> String {
 
 /// Waits until a server has received a heartbeat of a node.
 fn wait_for_heartbeat(kubectl: &Kubectl, node: &str) {
-    let renewed = || kubectl.ok(&["get", "lease", "-n", "kube-node-lease", node, "-o", "jsonpath={.spec.renewTime}"]);
-    let before = renewed();
+    let get = ["get", "lease", "-n", "kube-node-lease", node, "-o", "jsonpath={.spec.renewTime}"];
+    let renewed = || kubectl.ok(&get);
+    // A node is ready before it creates its lease.
+    let before = kubectl.wait_for_output(TIMEOUT, &get, &["Z"]);
     until(TIMEOUT, "its heartbeats arrive", || renewed() != before, || before.clone());
 }
 
