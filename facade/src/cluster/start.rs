@@ -133,7 +133,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
 async fn join_servers(options: &ClusterBuilder, data_dir: Option<&DataDirLease>, name: &str) -> Result<(), StartError> {
     let Some((server, token)) = &options.join else { return Ok(()) };
     let data_dir = data_dir.ok_or(StartError::NoPlace)?;
-    Ok(replication::join(data_dir.dir.path(), server, token.as_ref(), name).await?)
+    replication::join(data_dir.dir.path(), server, token.as_ref(), name).await
 }
 
 /// Binds the listener of the API, if it is to be served.

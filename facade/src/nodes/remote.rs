@@ -31,7 +31,7 @@ use steersman_driver::api::logs::LogRegistry;
 use steersman_driver::node_agent::Stop;
 use steersman_http::auth::pki::{PkiError, fingerprint};
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
-use steersman_http::{ClientError, JoinToken, RemoteClient};
+use steersman_http::{ClientError, JoinToken, RemoteClient, RemoteConfig};
 use steersman_runtime::{ImageSettings, OpenError, ProcessMetrics};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -160,13 +160,20 @@ impl std::fmt::Debug for JoinedNode {
     }
 }
 
-/// Returns the metrics of a joined node.
-fn meters(path: &DataPath, expiries: &CertificateExpiries) -> Meters {
+fn api_client(config: &RemoteConfig, server: &str) -> Result<Arc<RemoteClient>, JoinError> {
+    let client = RemoteClient::new(config).map_err(|source| JoinError::Client { server: server.to_owned(), source })?;
+    Ok(Arc::new(client))
+}
+
+/// Returns the metrics of a joined node, and those among them that a renewal of its certificate updates.
+fn meters(path: &DataPath, certificate: &str, clock: Arc<dyn Clock>) -> (Meters, CertificateExpiries) {
+    let expiries = CertificateExpiries::new(clock);
+    expiries.put("node", certificate);
     let meters = Meters::default();
     meters.add(path.proxy().clone());
     meters.add(Arc::new(ProcessMetrics::new(env!("CARGO_PKG_VERSION"))));
     meters.add(Arc::new(expiries.clone()));
-    meters
+    (meters, expiries)
 }
 
 impl JoinedNode {
@@ -195,10 +202,8 @@ impl JoinedNode {
             Admission::Accepted(config) => config,
             Admission::Revoked(reason) => return Err(end_leftovers(data_dir, &options, &reason).await),
         };
-        let failed = |source| JoinError::Client { server: options.server.clone(), source };
-        let client: Arc<RemoteClient> = Arc::new(RemoteClient::new(&config).map_err(failed)?);
+        let client = api_client(&config, &options.server)?;
         let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
-
         let address = node_address(&options).await;
         let identity = config.identity.clone().ok_or_else(|| corrupt(&data_dir))?;
         let keys = Arc::new(TunnelKeys::new(&config.authority, &identity)?);
@@ -217,9 +222,7 @@ impl JoinedNode {
             entropy: entropy.clone(),
         });
         let path = path.await?;
-        let expiries = CertificateExpiries::new(clock.clone());
-        expiries.put("node", &identity.certificate);
-        let meters = meters(&path, &expiries);
+        let (meters, expiries) = meters(&path, &identity.certificate, clock.clone());
         let renewal =
             Renewal { file: data_dir.path().join(CREDENTIALS_FILE), node: name.clone(), config, keys, expiries };
         let (mailboxes, workers) = mailboxes(&client, &name, clock.clone(), entropy.clone());
