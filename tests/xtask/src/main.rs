@@ -60,8 +60,8 @@ usage: cargo xtask TASK
   compare [FILE...] send the same requests to steer and to a real kube-apiserver, and list by field where the responses differ
   layers [--seeds N] [--seed FIRST]
                     as root, compare the files that containers see with those of containerd, for generated layers
-  conformance [--filter TEXT]
-                    build Kubernetes' conformance tests, and run those that need no image against `steer test-cluster`
+  conformance [--hosts 1|2] [--list NAME]... [--filter TEXT]... [--processes N]
+                    run Kubernetes' conformance tests, or a wider list of its tests, against `steer up` with containers
   vm                run the tests of the process runtime in an emulated machine with control groups of version 2
   released [--filter NAME]
                     run servers and agents of each released commit beside those of this tree, in one cluster
@@ -83,9 +83,8 @@ fn main() -> ExitCode {
         ["clients"] => clients::clients(),
         ["simulate", options @ ..] => simulate::simulate(options),
         ["compare", files @ ..] => compare::compare(files),
-        ["conformance"] => conformance::conformance(""),
-        ["conformance", "--filter", text] => conformance::conformance(text),
         ["layers", options @ ..] => layers::layers(options),
+        ["conformance", options @ ..] => conformance::conformance(options),
         ["vm"] => vm::vm(),
         ["dist", argv @ ..] => dist::dist(argv),
         ["released"] => released::mixed(None),

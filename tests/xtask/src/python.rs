@@ -1,12 +1,30 @@
-//! Packages of PyPI, installed once below `target`.
+//! Packages of PyPI, installed once below `target`, and the checks of Python scripts.
 
-use crate::run::{run, target_dir};
+use crate::run::{root, run, target_dir};
 use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 /// The only dependency of the Python package.
 const PACKAGE: &str = "PyYAML==6.0.3";
+
+/// The linter and the type checker.
+const CHECKERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+
+/// Checks the format, the lints and the types of the scripts in `tests/conformance`.
+///
+/// # Errors
+/// When a checker is not available or has a finding.
+pub(crate) fn check_scripts() -> Result<()> {
+    let checkers = packages("python-checkers", &[&["--no-compile"][..], &CHECKERS].concat())?;
+    let scripts = root()?.join("tests/conformance");
+    for task in [&["format", "--diff"][..], &["check"]] {
+        run(Command::new(checkers.join("bin/ruff")).args(task).args(["--quiet", "--no-cache"]).current_dir(&scripts))?;
+    }
+    let mut mypy = Command::new("python3");
+    mypy.args(["-m", "mypy", "--no-error-summary", "--cache-dir=/dev/null", "."]);
+    run(mypy.env("PYTHONPATH", &checkers).current_dir(&scripts))
+}
 
 /// Returns a directory for `PYTHONPATH` with the dependencies of the Python tests.
 ///

@@ -1,7 +1,7 @@
 //! `verify` and `fix`: all checks of the tree except tests.
 
 use crate::run::{Steps, cargo, run};
-use crate::{features, schema, tools};
+use crate::{features, python, schema, tools};
 use anyhow::Result;
 
 /// Checks formatting, lints, every combination of the library's features, the documentation, the
@@ -49,6 +49,7 @@ pub(crate) fn verify() -> Result<()> {
             "sources",
         ]))
     });
+    steps.step("Python scripts", python::check_scripts);
     steps.step("field tables", || schema::run(true));
     steps.finish()
 }

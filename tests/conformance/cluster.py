@@ -1,0 +1,121 @@
+"""A cluster of two nodes, on hosts that are namespaces of this machine without a route outward."""
+
+import json
+import os
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+
+# Each host has its own registry, with the same files.
+REGISTRY = "127.0.0.1:5055"
+ADDRESSES = ("192.0.2.1", "192.0.2.2")
+# Seconds for a start or a stop: far more than a debug build needs on a busy machine.
+TIMEOUT = 180
+
+Word = str | Path
+
+
+class Host:
+    """Network, mount and UTS namespaces. They and their programs end when the stack is closed."""
+
+    def __init__(self, stack: ExitStack, directory: Path, name: str) -> None:
+        self.stack = stack
+        self.directory = directory / name
+        self.directory.mkdir(parents=True)
+        # Without the settings, proxies and registry accounts of the user.
+        self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.directory)}
+        holder = ["unshare", "--net", "--mount", "--uts", "sh", "-c", "echo && exec cat"]
+        self.holder = stack.enter_context(subprocess.Popen(holder, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        if not self.holder.stdout or not self.holder.stdout.readline():
+            raise RuntimeError("cannot create the namespaces of a host")
+        self.run("hostname", name)
+        self.run("ip", "link", "set", "lo", "up")
+        # Nothing listens there, so outside names fail at once.
+        resolver = self.directory / "resolv.conf"
+        resolver.write_text(f"nameserver {ADDRESSES[0]}\n")
+        self.run("mount", "--bind", resolver, "/etc/resolv.conf")
+        # Tests write there through `hostPath` volumes, and nodes link their logs.
+        for shared in ("/tmp", "/var/log"):
+            if not self.directory.resolve().is_relative_to(shared):
+                self.run("mount", "--types=tmpfs", "tmpfs", shared)
+
+    def command(self, *words: Word) -> list[Word]:
+        return ["nsenter", f"--target={self.holder.pid}", "--net", "--mount", "--uts", *words]
+
+    def run(self, *words: Word) -> str:
+        """Runs a command, and returns its output."""
+        return subprocess.check_output(self.command(*words), env=self.environment, text=True)
+
+    def start(self, name: str, *words: Word) -> subprocess.Popen[bytes]:
+        """Starts a program, with its output in `name.log`."""
+        with (self.directory / f"{name}.log").open("wb") as log:
+            command = self.command("setpriv", "--pdeathsig=TERM", *words)
+            process = subprocess.Popen(command, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.stack.callback(stop, process)
+        return process
+
+    def start_until(self, ready: str, name: str, *words: Word) -> None:
+        """Starts a program, and waits until it has printed `ready`."""
+        process = self.start(name, *words)
+        log = self.directory / f"{name}.log"
+        wait(lambda: ready in log.read_text() or process.poll() is not None, f"{name} does not start: see {log}")
+        if process.poll() is not None:
+            raise RuntimeError(f"{name} has ended: see {log}")
+
+
+def wait(condition: Callable[[], bool], problem: str) -> None:
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(problem)
+        time.sleep(0.5)
+
+
+def stop(process: subprocess.Popen[bytes]) -> None:
+    process.terminate()
+    try:
+        process.wait(TIMEOUT)
+    except subprocess.TimeoutExpired:
+        process.kill()
+
+
+class Cluster:
+    """`steer up` with two nodes, or with one and an agent on a second host."""
+
+    def __init__(self, stack: ExitStack, directory: Path, hosts: int, steer: Path, tools: Path, images: Path) -> None:
+        self.directory = directory
+        self.first = Host(stack, directory, "first")
+        # Without a node, it is only the other end of the link.
+        second = Host(stack, directory, "second")
+        peer = ("peer", "name", "eth0", "netns", str(second.holder.pid))
+        self.first.run("ip", "link", "add", "eth0", "type", "veth", *peer)
+        for host, address in zip((self.first, second), ADDRESSES, strict=True):
+            host.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
+            host.run("ip", "link", "set", "eth0", "up")
+
+        settings = directory / "registry.yaml"
+        storage = {"filesystem": {"rootdirectory": str(images)}}
+        settings.write_text(json.dumps({"version": "0.1", "http": {"addr": REGISTRY}, "storage": storage}))
+        for host in (self.first, second)[:hosts]:
+            host.start_until("listening on", "registry", tools / "sysroot/usr/bin/docker-registry", "serve", settings)
+
+        data = self.first.directory / "data"
+        self.kubeconfig = data / "kubeconfig"
+        self.first.environment["KUBECONFIG"] = str(self.kubeconfig)
+        self.first.start_until(
+            "ready: ",
+            "steer",
+            *(steer, "up", "--config=/dev/null", f"--data-dir={data}", f"--nodes={3 - hosts}", "--dashboard=off"),
+            *("--listen=0.0.0.0:6443", f"--advertise-address={ADDRESSES[0]}"),
+        )
+        if hosts == 2:
+            token = self.first.run(steer, "token", "create").strip()
+            second.start_until(
+                "joined as",
+                "steer",
+                *(steer, "agent", "--config=/dev/null", f"--data-dir={second.directory / 'data'}"),
+                *(f"--server=https://{ADDRESSES[0]}:6443", f"--token={token}"),
+            )
+        wait(lambda: self.first.run("kubectl", "get", "nodes").count(" Ready ") == 2, "the nodes are not ready")

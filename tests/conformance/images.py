@@ -1,0 +1,178 @@
+"""Stand-ins for the images of the e2e suite, from its own programs and Debian's packages.
+
+They differ from the originals: glibc and Debian's busybox instead of Alpine, newer web servers, and no CoreDNS.
+"""
+
+import re
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from oci import Entry, Layer, Registry, layer
+
+E2E = "e2e-test-images/"
+LIBRARIES = ("lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu")
+PASSWD = "root:x:0:0:root:/root:/bin/sh\nwww-data:x:33:33::/var/www:/bin/false\nnobody:x:65534:65534::/:/bin/false\n"
+GROUP = "root:x:0:\nwww-data:x:33:\nnogroup:x:65534:\n"
+
+# Tests expect the messages of ash, and that `sh -c env` prints a variable such as `data-1`. Debian's ash drops those.
+SHELL = """
+#include <string.h>
+#include <unistd.h>
+int main(int count, char **arguments, char **variables) {
+    for (; *variables; variables++)
+        if ((*variables)[strcspn(*variables, "=-.!#$@ ")] != '=') execv("/bin/bash", arguments);
+    return execv("/bin/busybox", arguments);
+}
+"""
+PAUSE = """
+#include <signal.h>
+#include <unistd.h>
+static void end(int number) { _exit(0); }
+int main() {
+    signal(SIGINT, end);
+    signal(SIGTERM, end);
+    signal(SIGCHLD, SIG_IGN);
+    for (;;) pause();
+}
+"""
+HTTPD_MODULES = {name: f"usr/lib/apache2/modules/mod_{name}.so" for name in ("mpm_event", "authz_core", "dir")}
+HTTPD_SETTINGS = """
+ServerRoot /usr/local/apache2
+ServerName localhost
+Listen 80
+User www-data
+Group www-data
+StartServers 1
+PidFile /tmp/httpd.pid
+DefaultRuntimeDir /tmp
+DocumentRoot /usr/local/apache2/htdocs
+DirectoryIndex index.html
+ErrorLog /proc/self/fd/2
+CustomLog /proc/self/fd/1 "%h %t %r %>s"
+"""
+HTTPD_SCRIPT = b"#!/bin/sh\nexec /usr/local/apache2/bin/httpd -DFOREGROUND -f /usr/local/apache2/conf/httpd.conf\n"
+NGINX_SETTINGS = "user www-data;\nevents {}\nhttp { server { listen 80; root /usr/share/nginx/html; } }\n"
+
+
+def text(content: str) -> Entry:
+    return Entry(content.encode(), mode=0o644)
+
+
+def file(path: Path, mode: int = 0o755) -> Entry:
+    return Entry(path.read_bytes(), mode=mode)
+
+
+def compiled(source: str) -> Entry:
+    with tempfile.TemporaryDirectory() as directory:
+        program = Path(directory, "program")
+        subprocess.run(["gcc", "-static", "-Os", "-s", "-xc", "-", "-o", program], input=source.encode(), check=True)
+        return file(program)
+
+
+def programs(root: Path, *paths: str) -> dict[str, Entry]:
+    """Returns files below `root` with the libraries that they need. `a=b` puts the file b at a."""
+    entries = {}
+    pending = [(path.split("=")[0], path.split("=")[-1]) for path in paths]
+    while pending:
+        target, source = pending.pop()
+        if target not in entries:
+            entries[target] = file(root / source)
+            section = subprocess.check_output(["readelf", "--dynamic", root / source], text=True)
+            for name in re.findall(r"NEEDED.*\[(.*)\]", section):
+                found = next(f"{folder}/{name}" for folder in LIBRARIES if (root / folder / name).exists())
+                pending.append((f"{LIBRARIES[0]}/{name}", found))
+    return entries
+
+
+def base_layer(root: Path) -> Layer:
+    applets = subprocess.check_output([root / "bin/busybox", "--list"], text=True).split()
+    return layer(
+        {
+            **{f"bin/{applet}": Entry(link="busybox") for applet in applets},
+            **programs(root, "bin/busybox", "bin/mountpoint", "bin/pkill=usr/bin/pgrep"),
+            **programs(root, *(f"bin/{name}=usr/bin/{name}" for name in ("printenv", "pgrep", "ipcs", "ipcmk"))),
+            **{path: Entry() for path in ("dev", "home", "usr/sbin", "var/www")},
+            "lib64/ld-linux-x86-64.so.2": Entry(link=f"/{LIBRARIES[0]}/ld-linux-x86-64.so.2"),
+            "usr/bin/env": Entry(link="/bin/busybox"),
+            "etc/passwd": text(PASSWD),
+            "etc/group": text(GROUP),
+            "etc/nsswitch.conf": text("hosts: files dns\n"),
+            "tmp": Entry(mode=0o1777),
+            "root": Entry(mode=0o700),
+        }
+    )
+
+
+def write_agnhost(registry: Registry, tools: Path, alpine: list[Layer]) -> None:
+    """Writes the images with network tools."""
+    module = ["go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes"]
+    sources = Path(subprocess.check_output(module, cwd=Path(__file__).parent, text=True).strip(), "test/images")
+    clients = (f"usr/bin/{name}" for name in ("curl", "wget", "iperf", "dig", "nslookup", "host", "getent"))
+    renamed = ("usr/bin/nc=bin/nc.openbsd", "sbin/ip=bin/ip", "sbin/ss=bin/ss", "usr/local/bin/iperf=usr/bin/iperf")
+    network = [*alpine, layer(programs(tools / "sysroot", "bin/bash", *clients, *renamed))]
+    registry.add(E2E + "jessie-dnsutils:1.7", network, Cmd=["bash"])
+    user = "user-defined-in-image"
+    files = {
+        **{name: file(sources / "agnhost/porter" / name, 0o644) for name in ("localhost.crt", "localhost.key")},
+        "agnhost": file(tools / "bin/agnhost"),
+        "agnhost-2": Entry(link="agnhost"),
+        "uploads": Entry(),
+        "etc/passwd": text(f"{PASSWD}{user}:x:1000:1000::/home:/bin/sh\n"),
+        "etc/group": text(f"{GROUP}{user}:x:1000:\ngroup-defined-in-image:x:50000:{user}\n"),
+    }
+    agnhost = [*network, layer(files)]
+    registry.add(E2E + "agnhost:2.56", agnhost, Entrypoint=["/agnhost"], Cmd=["pause"])
+    for pet in ("kitten", "nautilus"):
+        pages = layer({path.name: file(path, 0o644) for path in (sources / pet / "html").iterdir()})
+        registry.add(f"{E2E}{pet}:1.7", [*agnhost, pages], Entrypoint=["/agnhost"], Cmd=["test-webserver"])
+
+
+def write_web_servers(registry: Registry, root: Path, alpine: list[Layer]) -> None:
+    modules = "".join(f"LoadModule {name}_module /{path}\n" for name, path in HTTPD_MODULES.items())
+    httpd = {
+        **programs(root, "usr/local/apache2/bin/httpd=usr/sbin/apache2", f"{LIBRARIES[0]}/libgcc_s.so.1"),
+        **programs(root, *HTTPD_MODULES.values()),
+        "usr/local/apache2/htdocs/index.html": text("<html><body><h1>It works!</h1></body></html>\n"),
+        "usr/local/apache2/conf/httpd.conf": text(modules + HTTPD_SETTINGS),
+        "usr/local/bin/httpd-foreground": Entry(HTTPD_SCRIPT),
+    }
+    nginx = {
+        **programs(root, "usr/sbin/nginx"),
+        "var/lib/nginx": Entry(),
+        "var/log/nginx/access.log": Entry(link="/dev/stdout"),
+        "var/log/nginx/error.log": Entry(link="/dev/stderr"),
+        "usr/share/nginx/html/index.html": text("<h1>Welcome to nginx!</h1>\n"),
+        "etc/nginx/nginx.conf": text(NGINX_SETTINGS),
+    }
+    # The label gives each tag its own digest.
+    for tag in ("2.4.38-4", "2.4.39-4"):
+        config = {"Cmd": ["httpd-foreground"], "WorkingDir": "/usr/local/apache2", "Labels": {"version": tag}}
+        registry.add(f"{E2E}httpd:{tag}", [*alpine, layer(httpd)], **config)
+    for tag in ("1.14-4", "1.15-4"):
+        config = {"Cmd": ["nginx", "-g", "daemon off;"], "Labels": {"version": tag}}
+        registry.add(f"{E2E}nginx:{tag}", [*alpine, layer(nginx)], **config)
+
+
+def write_all(tools: Path, directory: Path) -> None:
+    """Writes all images. `tools` has the suite's programs in `bin`, and Debian's packages in `sysroot`."""
+    registry = Registry(directory)
+    root = tools / "sysroot"
+    base = base_layer(root)
+    alpine = [base, layer({"run": Entry(), "var/run": Entry(link="../run"), "mnt": Entry(), "var/log": Entry()})]
+    write_agnhost(registry, tools, alpine)
+    write_web_servers(registry, root, alpine)
+    shell = layer({**programs(root, "bin/bash"), "bin/sh": compiled(SHELL)})
+    registry.add(E2E + "busybox:1.37.0-1", [base, shell], Cmd=["sh"])
+    registry.add(E2E + "ipc-utils:1.3", alpine, Cmd=["/bin/sh"])
+    registry.add(E2E + "nonroot:1.4", alpine, Cmd=["/bin/sh"], User="1234")
+    setuid = layer({"usr/local/bin/nnp": file(tools / "bin/nonewprivs", 0o6755)})
+    registry.add(E2E + "nonewprivs:1.3", [base, setuid], Cmd=["nnp"])
+    for name, tag in (("sample-apiserver", "1.29.2"), ("regression-issue-74839", "1.2")):
+        program = layer({name: file(tools / "bin" / name)})
+        registry.add(f"{E2E}{name}:{tag}", [*alpine, program], Entrypoint=[f"/{name}"])
+    # conda-forge's build is static.
+    etcd = layer({"usr/local/bin/etcd": file(Path(shutil.which("etcd") or "etcd"))})
+    registry.add("etcd:3.6.4-0", [base, etcd], Cmd=["etcd"])
+    registry.add("pause:3.10.1", [layer({"pause": compiled(PAUSE)})], Entrypoint=["/pause"], User="65535:65535")

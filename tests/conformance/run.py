@@ -1,0 +1,125 @@
+"""Runs tests of Kubernetes' e2e suite against `steer up` with real containers: see `cargo xtask conformance`."""
+
+import argparse
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections import Counter
+from contextlib import ExitStack
+from pathlib import Path
+
+import images
+import specs
+from cluster import REGISTRY, Cluster
+
+# Clusters for the tests that need one to themselves. They run beside the cluster of all other tests.
+SERIAL_CLUSTERS = 3
+# The suite's names of its registries, and their paths in the local one. None keeps its public default.
+REPOSITORIES = {
+    "buildImageRegistry": "/absent",
+    "cloudProviderGcpRegistry": "/absent",
+    "dockerLibraryRegistry": "/absent",
+    "gcAuthenticatedRegistry": "/absent",
+    "gcEtcdRegistry": "",
+    "gcRegistry": "",
+    "invalidRegistry": "/absent",
+    "privateRegistry": "/absent",
+    "promoterE2eRegistry": "/e2e-test-images",
+    "sigStorageRegistry": "/absent",
+}
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="cargo xtask conformance", description=__doc__)
+    parser.add_argument("--hosts", type=int, choices=(1, 2), default=1, help="hosts of the two nodes")
+    parser.add_argument("--list", action="append", help="conformance (default), node, network, …; can be repeated")
+    parser.add_argument("--filter", action="append", metavar="TEXT", help="part of a name; can be repeated")
+    parser.add_argument("--processes", type=int, default=10, help="tests that share a cluster at once")
+    # Set by xtask: the directory with `bin` and `sysroot`, that for results, and the binary.
+    for name in ("--tools", "--output", "--steer"):
+        parser.add_argument(name, type=Path, required=True, help=argparse.SUPPRESS)
+    return parser.parse_args()
+
+
+def select(options: argparse.Namespace) -> list[str]:
+    """Returns the names of the tests to run."""
+    lists = specs.lists(options.tools / "bin/e2e.test", options.output / "dry-run.json")
+    names = []
+    for name in options.list or ["conformance"]:
+        if name not in lists:
+            sizes = ", ".join(f"{known} ({len(tests)})" for known, tests in sorted(lists.items()))
+            sys.exit(f"there is no list {name}: choose from {sizes}")
+        names += [test for test in lists[name] if any(text in test for text in options.filter or [""])]
+    return names or sys.exit("no test matches the filter")
+
+
+def start_tests(cluster: Cluster, names: list[str], processes: int, tools: Path) -> subprocess.Popen[bytes]:
+    """Starts Ginkgo, which writes `report.json` to the directory of the cluster."""
+    repositories = cluster.directory / "repositories.yaml"
+    repositories.write_text(json.dumps({name: REGISTRY + path for name, path in REPOSITORIES.items()}))
+    return cluster.first.start(
+        "tests",
+        *("env", f"KUBE_TEST_REPO_LIST={repositories}", tools / "bin/ginkgo"),
+        *(f"--procs={min(processes, len(names))}", "--no-color", "--silence-skips", "-v", "--timeout=3h"),
+        *(f"--output-dir={cluster.directory}", "--json-report=report.json"),
+        *(f"--focus={specs.pattern(name)}" for name in names),
+        *(tools / "bin/e2e.test", "--", f"-kubeconfig={cluster.kubeconfig}", "-provider=skeleton"),
+        *("-num-nodes=2", "-disable-log-dump"),
+    )
+
+
+def report(shares: dict[Path, list[str]]) -> bool:
+    """Prints the failures and the counts by SIG, and returns whether all tests have passed."""
+    passed: Counter[str] = Counter()
+    total: Counter[str] = Counter()
+    for directory, names in shares.items():
+        file = directory / "report.json"
+        results = {spec.name: spec for spec in specs.read(file)} if file.exists() else {}
+        for name in names:
+            total[specs.group(name)] += 1
+            result = results.get(name)
+            if result and result.state == "passed":
+                passed[specs.group(name)] += 1
+            else:
+                reason = f"{result.state}: {result.failure}" if result else "no result"
+                print(f"{name}\n    {reason}\n    logs are in {directory}")
+    for group in sorted(total):
+        print(f"{group:16} {passed[group]:3} of {total[group]:3}")
+    print(f"{passed.total()} passed, {total.total() - passed.total()} failed")
+    return passed == total
+
+
+def main() -> None:
+    options = arguments()
+    if os.geteuid() != 0:
+        sys.exit("the tests create network namespaces: run them as root")
+    # Unwinds the stack, which stops the clusters.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if options.output.exists():
+        shutil.rmtree(options.output)
+    options.output.mkdir(parents=True)
+    names = select(options)
+    registry = options.output / "registry"
+    images.write_all(options.tools, registry)
+
+    serial = [name for name in names if "[Serial]" in name]
+    shares = {options.output / f"serial-{index}": serial[index::SERIAL_CLUSTERS] for index in range(SERIAL_CLUSTERS)}
+    shares[options.output / "parallel"] = [name for name in names if name not in serial]
+    shares = {directory: share for directory, share in shares.items() if share}
+    print(f"-- running {len(names)} tests; logs are in {options.output}", flush=True)
+    with ExitStack() as stack:
+        runs = []
+        for directory, share in shares.items():
+            cluster = Cluster(stack, directory, options.hosts, options.steer, options.tools, registry)
+            processes = 1 if share[0] in serial else options.processes
+            runs.append(start_tests(cluster, share, processes, options.tools))
+        for run in runs:
+            run.wait()
+    sys.exit(0 if report(shares) else 1)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,72 @@
+"""The tests of the e2e suite, as Ginkgo reports them, and the lists to choose from."""
+
+import json
+import re
+import subprocess
+from collections import defaultdict
+from dataclasses import dataclass
+from pathlib import Path
+
+# The wider lists leave out tests that need a cloud, a feature gate, a storage driver or much time,
+TAGS = r"\[(Feature:|FeatureGate:|Flaky|Disruptive|Serial|Slow|Driver:|Provider:|Alpha|Beta|Privileged)"
+NAMES = r"kube-proxy|KubeProxy|SCTP|NFS|ExternalIP when|GlusterFS"
+# and those that run commands on the host, need images without a stand-in, or scrape components of Kubernetes.
+FILES = (
+    r"^(dra|windows|instrumentation|cloud)/|csimock/|volumes-local|host_path_type|volume_metrics|flexvolume"
+    r"|local_volume|volume_provisioning|^node/(mount_propagation|kubelet|apparmor|crictl|ssh)\.go|node_authn"
+    r"|dns_configmap"
+)
+
+
+@dataclass(frozen=True)
+class Spec:
+    name: str
+    file: str
+    state: str
+    failure: str
+
+
+def read(report: Path) -> list[Spec]:
+    """Returns the tests in a JSON report of Ginkgo."""
+    found = []
+    for spec in json.loads(report.read_text())[0]["SpecReports"] or []:
+        if spec["LeafNodeType"] == "It":
+            texts = [*(spec["ContainerHierarchyTexts"] or []), spec["LeafNodeText"]]
+            file = spec["LeafNodeLocation"]["FileName"].split("/test/e2e/")[-1]
+            failure = " ".join(spec.get("Failure", {}).get("Message", "").split())
+            found.append(Spec(" ".join(filter(None, texts)), file, spec["State"], failure[:400]))
+    return found
+
+
+def pattern(name: str) -> str:
+    """Returns the regular expression with which Ginkgo selects exactly this test."""
+    return rf"^Kubernetes e2e suite \Q{name}\E$"
+
+
+def group(name: str) -> str:
+    """Returns the SIG that owns a test."""
+    return name.removeprefix("[sig-").split("]")[0]
+
+
+def list_of(spec: Spec) -> str | None:
+    """Returns the one list that has a test, if any."""
+    if "[Conformance]" in spec.name:
+        return "conformance"
+    if re.search(NAMES, spec.name) or re.search(FILES, spec.file):
+        return None
+    if "netpol/network_policy.go" in spec.file:
+        return None if re.search(TAGS, spec.name.replace("[Feature:NetworkPolicy]", "")) else "network-policy"
+    if re.search(TAGS, spec.name):
+        return None
+    return "node-conformance" if "[NodeConformance]" in spec.name else group(spec.name)
+
+
+def lists(suite: Path, report: Path) -> dict[str, list[str]]:
+    """Returns the names of the tests in each list, from a dry run of the suite."""
+    command = [str(suite), "-ginkgo.dry-run", f"-ginkgo.json-report={report}", "-kubeconfig=/dev/null"]
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    found = defaultdict(list)
+    for spec in sorted(read(report), key=lambda spec: spec.name):
+        if name := list_of(spec):
+            found[name].append(spec.name)
+    return dict(found)
