@@ -21,6 +21,16 @@ impl Block {
     pub fn new(reason: &str, message: impl Into<Str>, wait: Duration) -> Self {
         Block { reason: reason.into(), message: message.into(), wait }
     }
+
+    /// Creates the block of a sandbox that this node can never create. The pod fails with the reason.
+    pub fn rejection(reason: &str, message: impl Into<Str>) -> Self {
+        Block::new(reason, message, Duration::MAX)
+    }
+
+    /// Returns whether the step is never tried again.
+    pub fn is_rejection(&self) -> bool {
+        self.wait == Duration::MAX
+    }
 }
 
 /// Reason why a container did not start.
@@ -44,13 +54,6 @@ pub enum StartFailure {
 pub enum Observation {
     /// The sandbox was created, with its runtime and the pod IP, or could not be.
     Sandbox(Result<(&'static str, Ipv4Addr), Block>),
-    /// The node can never run the pod, so it has created no sandbox.
-    Rejected {
-        /// The reason of the pod's failure.
-        reason: &'static str,
-        /// Description of the problem.
-        message: String,
-    },
     /// The runtime lost the sandbox.
     SandboxLost {
         /// Message of the runtime.
@@ -173,7 +176,6 @@ impl Observation {
         match self {
             Observation::Exited { record } => Some(record),
             Observation::Sandbox(_)
-            | Observation::Rejected { .. }
             | Observation::SandboxLost { .. }
             | Observation::Volumes(_)
             | Observation::SourcesChanged

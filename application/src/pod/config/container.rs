@@ -40,11 +40,17 @@ pub fn container_spec(
 }
 
 /// Returns the start options that are not part of the specification. `capacity` is that of the node.
-pub fn start_options(pod: &Pod, container: &Container, capacity: &Resources) -> StartOptions {
-    let mut options = StartOptions::default();
+pub fn pod_start_options(pod: &Pod, container: &Container, capacity: &Resources) -> StartOptions {
+    let mut options = start_options(container);
     let role = find_container(pod, &container.name).map_or(Role::Ephemeral, |(role, _)| role);
     options.starts_once = starts_once(pod, role);
     options.oom_score = oom_score(pod, container, role, capacity.memory_bytes);
+    options
+}
+
+/// Returns the start options that depend on the container alone.
+pub fn start_options(container: &Container) -> StartOptions {
+    let mut options = StartOptions::default();
     options.termination_message = TerminationMessage {
         path: PathBuf::from(container.termination_message_path.as_str()),
         log_on_error: container.termination_message_policy == "FallbackToLogsOnError",

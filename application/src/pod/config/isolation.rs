@@ -1,5 +1,6 @@
 //! The namespaces of a pod and the confinement of its containers, for runtimes with images. Pure.
 
+use super::container::start_options;
 use super::error::ConfigError;
 use std::net::Ipv4Addr;
 use steersman_domain::container_network::seen_from_container;
@@ -48,6 +49,11 @@ pub fn sandbox_options(pod: &Pod, host_ips: &[Str]) -> Result<SandboxOptions, Co
     options.host_files =
         host_paths.filter(|host| host.kind == "FileOrCreate").map(|host| host.path.as_str().into()).collect();
     Ok(options)
+}
+
+/// Returns the start options of a container that runs in an image, without those that depend on its node.
+pub fn image_start_options(pod: &Pod, container: &Container, image: Image) -> Result<StartOptions, ConfigError> {
+    with_image(start_options(container), pod, container, image)
 }
 
 /// Adds the start options of a container that runs in an image.

@@ -17,7 +17,7 @@ mod sources;
 mod volumes;
 
 pub(super) use container::limits;
-pub use container::{container_spec, start_options};
+pub use container::{container_spec, pod_start_options, start_options};
 pub use credentials::{
     CREDENTIALS_PATH, TOKEN_FILE, TokenFile, account_automounts, credential_files, credential_mount, pod_automounts,
     token_files, token_options,
@@ -27,6 +27,6 @@ pub use downward::has_downward_files;
 pub use env::{EnvInput, Environment, environment};
 pub use error::ConfigError;
 pub use expand::expand;
-pub use isolation::{host_seen_from, sandbox_options, with_image};
+pub use isolation::{host_seen_from, image_start_options, sandbox_options, with_image};
 pub use sources::{Sources, pull_credentials};
-pub use volumes::{NodeContext, local_volume, volume_content};
+pub use volumes::{NodeContext, container_volume_content, local_volume, volume_content};

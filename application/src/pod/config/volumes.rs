@@ -21,8 +21,6 @@ pub struct NodeContext<'a> {
     pub root: Option<&'a Path>,
     /// Default for limits that are not set.
     pub allocatable: &'a Resources,
-    /// True if the pod runs in containers.
-    pub has_images: bool,
 }
 
 /// Returns the content of a volume. The error names a missing object or an unsupported volume type.
@@ -31,6 +29,27 @@ pub fn volume_content(
     volume: &Volume,
     sources: &Sources,
     context: &NodeContext<'_>,
+) -> Result<VolumeContent, ConfigError> {
+    content(pod, volume, sources, context, false)
+}
+
+/// Returns the content for a pod in containers. A `hostPath` without a type is created, as container
+/// runtimes create the source of a mount.
+pub fn container_volume_content(
+    pod: &Pod,
+    volume: &Volume,
+    sources: &Sources,
+    context: &NodeContext<'_>,
+) -> Result<VolumeContent, ConfigError> {
+    content(pod, volume, sources, context, true)
+}
+
+fn content(
+    pod: &Pod,
+    volume: &Volume,
+    sources: &Sources,
+    context: &NodeContext<'_>,
+    creates_untyped: bool,
 ) -> Result<VolumeContent, ConfigError> {
     let namespace = &pod.metadata.namespace;
     if let Some(empty) = &volume.empty_dir {
@@ -55,10 +74,10 @@ pub fn volume_content(
         return projected(pod, source, sources, context);
     }
     if let Some(host) = &volume.host_path {
-        return host_path(&host.path, &host.kind, context);
+        return host_path(&host.path, &host.kind, creates_untyped);
     }
     if volume.claim_of(&pod.metadata.name).is_some() {
-        return persistent(bound_volume(pod, volume, sources)?, sources, context);
+        return persistent(bound_volume(pod, volume, sources)?, sources, context, creates_untyped);
     }
     let kind = volume.extra.iter().next().map_or("no source", |(name, _)| name);
     Err(ConfigError(format!(
@@ -103,6 +122,7 @@ fn persistent(
     volume: &PersistentVolume,
     sources: &Sources,
     context: &NodeContext<'_>,
+    creates_untyped: bool,
 ) -> Result<VolumeContent, ConfigError> {
     let (name, spec) = (&volume.metadata.name, &volume.spec);
     let error = |reason: String| Err(ConfigError(format!("volume {name} {reason}")));
@@ -118,7 +138,7 @@ fn persistent(
         // Resolved by name instead of the stored path, because the data directory may have moved.
         (Some(root), ..) => Ok(VolumeContent::Persistent { path: root.join(name.as_str()) }),
         (None, Some(local), _) => Ok(VolumeContent::Persistent { path: local.path.as_str().into() }),
-        (None, None, Some(host)) => host_path(&host.path, &host.kind, context),
+        (None, None, Some(host)) => host_path(&host.path, &host.kind, creates_untyped),
         (None, None, None) => {
             let kind = spec.extra.iter().next().map_or("no source", |(name, _)| name);
             error(format!("has the unsupported type {kind}: use local or hostPath"))
@@ -169,10 +189,9 @@ fn projected(
 
 /// The type determines whether a missing directory is created. A missing file is created with the
 /// sandbox.
-fn host_path(path: &str, kind: &str, context: &NodeContext<'_>) -> Result<VolumeContent, ConfigError> {
+fn host_path(path: &str, kind: &str, creates_untyped: bool) -> Result<VolumeContent, ConfigError> {
     match kind {
-        // Container runtimes create the source of a mount.
-        "" => Ok(VolumeContent::Host { path: path.into(), create: context.has_images }),
+        "" => Ok(VolumeContent::Host { path: path.into(), create: creates_untyped }),
         "Directory" | "File" | "FileOrCreate" | "Socket" | "CharDevice" | "BlockDevice" => {
             Ok(VolumeContent::Host { path: path.into(), create: false })
         }
@@ -216,8 +235,7 @@ mod tests {
     #[test]
     fn keys_become_files() {
         let made = |v: &Volume| {
-            let context =
-                NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default(), has_images: false };
+            let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
             volume_content(&Pod::default(), v, &sources(), &context)
         };
         let all = VolumeContent::Files {
@@ -240,8 +258,7 @@ mod tests {
     #[test]
     fn other_kinds_are_refused_by_name() {
         let volume: Volume = serde_json::from_str(r#"{"name":"v","nfs":{"path":"/"}}"#).expect("valid");
-        let context =
-            NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default(), has_images: false };
+        let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
         let error =
             volume_content(&Pod::default(), &volume, &Sources::default(), &context).expect_err("cannot be mounted");
         assert!(error.0.contains("nfs"), "{error}");
@@ -249,8 +266,7 @@ mod tests {
 
     #[test]
     fn projected_volumes_hold_the_files_of_all_their_sources() {
-        let context =
-            NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default(), has_images: false };
+        let context = NodeContext { node: &"n1".into(), root: None, allocatable: &Resources::default() };
         let pod = json!({"metadata": {"name": "p", "labels": {"b": "2", "a": "x\"y"}}, "spec": {"containers": [
             {"name": "c", "resources": {"limits": {"memory": "64Mi"}}}]}});
         let pod: Pod = serde_json::from_value(pod).expect("a pod");
@@ -308,7 +324,7 @@ b="2""#
             &pod,
             &volume,
             &sources,
-            &NodeContext { node: &"n1".into(), root, allocatable: &Resources::default(), has_images: false },
+            &NodeContext { node: &"n1".into(), root, allocatable: &Resources::default() },
         )
     }
 

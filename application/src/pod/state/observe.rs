@@ -76,10 +76,6 @@ impl PodRuntimeState {
     pub fn observe(&mut self, pod: &Pod, observation: Observation, now: Time) {
         match observation {
             Observation::Sandbox(outcome) => self.sandbox_created(outcome, now),
-            Observation::Rejected { reason, message } => {
-                self.rejected = Some((reason.into(), format!("Pod was rejected: {message}").into()));
-                self.sandbox = SandboxState::Absent { blocked: None };
-            }
             Observation::SandboxLost { message } => self.lose_sandbox(pod, &message, now),
             Observation::Volumes(outcome) => self.volumes_prepared(outcome, now),
             Observation::SourcesChanged => self.sources_changed(now),
@@ -202,6 +198,10 @@ impl PodRuntimeState {
                 self.remains = None;
                 self.volumes = VolumesState::default();
                 self.deadlines.clear(&Deadline::VolumesRetry);
+            }
+            Err(block) if block.is_rejection() => {
+                self.rejected = Some((block.reason, format!("Pod was rejected: {}", block.message).into()));
+                self.sandbox = SandboxState::Absent { blocked: None };
             }
             Err(block) => {
                 self.deadlines.set(Deadline::SandboxRetry, now.after(block.wait));

@@ -16,36 +16,21 @@ use steersman_domain::{DNS_SERVICE, Key, Kind, Map, Pod, PodPhase, RuntimeClass,
 /// Creates the sandbox in the runtime of the pod's class. `lost` is the runtime that has lost the
 /// last one.
 pub(in crate::node_agent) async fn run_sandbox(context: Context, lost: Option<Arc<dyn Runtime>>) {
-    let observation = match try_sandbox(&context, lost).await {
-        Ok(sandbox) => Observation::Sandbox(Ok(sandbox)),
-        Err(NoSandbox::Blocked(block)) => {
-            context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", block.message.to_string()));
-            Observation::Sandbox(Err(block))
-        }
-        Err(NoSandbox::Rejected { reason, message }) => {
-            context.record_event(EventRecord::warning(reason, "", message.clone()));
-            Observation::Rejected { reason, message }
-        }
-    };
-    context.inbox.push(observation);
-}
-
-/// Reason why a pod has no sandbox.
-enum NoSandbox {
-    /// The attempt is repeated.
-    Blocked(Block),
-    /// The pod fails.
-    Rejected { reason: &'static str, message: String },
-}
-
-impl From<Block> for NoSandbox {
-    fn from(block: Block) -> Self {
-        NoSandbox::Blocked(block)
+    let sandbox = try_sandbox(&context, lost).await;
+    if let Some(block) = sandbox.as_ref().err().filter(|block| !block.is_rejection()) {
+        context.record_event(EventRecord::warning("FailedCreatePodSandBox", "", block.message.to_string()));
     }
+    context.inbox.push(Observation::Sandbox(sandbox));
+}
+
+/// Reports that this node can never run the pod.
+fn reject(context: &Context, reason: &'static str, message: String) -> Block {
+    context.record_event(EventRecord::warning(reason, "", message.clone()));
+    Block::rejection(reason, message)
 }
 
 /// Rejects a pod for Windows on another system, and the other way round.
-fn check_system(context: &Context) -> Result<(), NoSandbox> {
+fn check_system(context: &Context) -> Result<(), Block> {
     let config = &context.shared.config;
     let system = config.labels.get("kubernetes.io/os").unwrap_or(&config.node_info.operating_system);
     let wanted = context.pod.spec.os_name();
@@ -53,7 +38,7 @@ fn check_system(context: &Context) -> Result<(), NoSandbox> {
         return Ok(());
     }
     let message = format!("spec.os.name is {wanted:?}, but node {} has the system {system:?}", config.node_name);
-    Err(NoSandbox::Rejected { reason: "PodOSNotSupported", message })
+    Err(reject(context, "PodOSNotSupported", message))
 }
 
 /// Returns the runtime of the pod's class.
@@ -87,7 +72,7 @@ async fn find_runtime(context: &Context) -> Result<&Arc<dyn Runtime>, Block> {
     Ok(runtime)
 }
 
-async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Result<(&'static str, Ipv4Addr), NoSandbox> {
+async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Result<(&'static str, Ipv4Addr), Block> {
     let Context { shared, pod, .. } = context;
     check_system(context)?;
     let runtime = find_runtime(context).await?;
@@ -97,7 +82,7 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
         Some(_) => (sandbox_options(pod, &shared.config.host_ips), containers_use_cluster_dns(pod)),
         None => (Ok(SandboxOptions::default()), uses_cluster_dns(pod)),
     };
-    let mut options = options.map_err(|error| NoSandbox::Rejected { reason: "SysctlForbidden", message: error.0 })?;
+    let mut options = options.map_err(|error| reject(context, "SysctlForbidden", error.0))?;
     if runtime.handler() == "container" && runtime.images().is_some() && options.host_network.is_none() {
         options.pod_range = Some(super::pod_range::pod_range(context).await?);
     }

@@ -10,7 +10,7 @@ use crate::node_agent::source_watches;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_application::pod::config::{
-    ConfigError, EnvInput, container_spec, credential_mount, environment, host_seen_from, start_options, with_image,
+    ConfigError, EnvInput, container_spec, credential_mount, environment, host_seen_from, pod_start_options, with_image,
 };
 use steersman_application::pod::{Block, Observation, StartFailure, grace};
 use steersman_domain::ports::{ContainerSpec, Image, RuntimeError, StartOptions};
@@ -144,7 +144,7 @@ async fn prepare(
     for skipped in &environment.skipped {
         context.record_event(EventRecord::warning("InvalidEnvironmentVariableNames", &container.name, skipped.clone()));
     }
-    let options = start_options(pod, container, &shared.config.capacity);
+    let options = pod_start_options(pod, container, &shared.config.capacity);
     let options = match image {
         Some(image) => with_image(options, pod, container, image),
         None => Ok(options),

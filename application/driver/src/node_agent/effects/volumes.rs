@@ -7,7 +7,9 @@ use crate::node_agent::source_watches;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
-use steersman_application::pod::config::{NodeContext, local_volume, token_files, token_options, volume_content};
+use steersman_application::pod::config::{
+    NodeContext, container_volume_content, local_volume, token_files, token_options, volume_content,
+};
 use steersman_application::pod::{Block, Observation};
 use steersman_domain::Key;
 use steersman_domain::ports::{Runtime, RuntimeError, VolumeContent};
@@ -46,15 +48,15 @@ async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Ke
     }
     let root = shared.directories.as_ref().map(|directories| directories.root());
     let allocatable = &shared.config.allocatable();
-    let has_images = runtime.images().is_some();
-    let node_context = NodeContext { node: &shared.config.node_name, root, allocatable, has_images };
+    let content_of = if runtime.images().is_some() { container_volume_content } else { volume_content };
+    let node_context = NodeContext { node: &shared.config.node_name, root, allocatable };
     let mut renewals = Vec::new();
     for volume in &context.pod.spec.volumes {
         let failed = |message: String, wait| {
             context.block(REASON, format!("MountVolume.SetUp failed for volume \"{}\" : {message}", volume.name), wait)
         };
         let mut content =
-            volume_content(pod, volume, &sources, &node_context).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?;
+            content_of(pod, volume, &sources, &node_context).map_err(|e| failed(e.0, DEPENDENCY_RETRY_INTERVAL))?;
         let tokens = token_files(pod, volume).map_err(|e| failed(e.0, REJECTED_RETRY_INTERVAL))?;
         let options = token_options(pod, tokens.iter().map(|file| file.path.clone()).collect());
         for file in tokens {
