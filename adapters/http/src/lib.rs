@@ -29,6 +29,8 @@ pub(crate) mod wire;
 
 pub use crate::audit::{AuditError, AuditLog, AuditOptions};
 pub use crate::auth::join::{InvalidToken, JoinToken, Joins, create_join_token};
+#[doc(hidden)]
+pub use crate::auth::registration::claim_for_server;
 pub use crate::auth::user::{TokenTable, User};
 pub use crate::client::peers::Peers;
 pub use crate::handlers::connect::WithoutStreams;

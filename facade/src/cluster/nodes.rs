@@ -118,6 +118,15 @@ async fn start_data_path(
     Ok(DataPath::start(options).await?)
 }
 
+/// Takes the names that are new to this server from machines that have joined under them.
+async fn claim_new_names(cluster: &Cluster, core: &Core) -> Result<(), StartError> {
+    let stored = cluster.data_dir.as_ref().map(|data_dir| StoredNodes::read(data_dir.dir.path())).unwrap_or_default();
+    for name in cluster.names.iter().filter(|name| !stored.contains(name)) {
+        steersman_http::claim_for_server(&core.api, name).await?;
+    }
+    Ok(())
+}
+
 /// Starts all nodes.
 pub(super) async fn start_nodes(
     cluster: &mut Cluster,
@@ -127,6 +136,7 @@ pub(super) async fn start_nodes(
 ) -> Result<(), StartError> {
     let names = cluster.names.clone();
     cluster.service.set_local_nodes(names.clone());
+    claim_new_names(cluster, core).await?;
     let host = advertised_ip(cluster, options);
     if let (Some(data_dir), Some(authority), [_, ..]) = (&cluster.data_dir, &cluster.authority, &names[..]) {
         let remote_range = data_dir.addresses.remote_range();

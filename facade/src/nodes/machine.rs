@@ -56,6 +56,10 @@ fn read_trimmed(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default().trim().to_owned()
 }
 
+pub(super) fn boot_id() -> String {
+    read_trimmed("/proc/sys/kernel/random/boot_id")
+}
+
 /// Returns the host name, or `localhost` if there is none.
 pub(crate) fn hostname() -> String {
     let name = read_trimmed("/proc/sys/kernel/hostname").to_lowercase();
@@ -136,7 +140,7 @@ pub(crate) fn system_info(version: &str) -> NodeSystemInfo {
     let name = os_release.lines().find_map(|l| l.strip_prefix("PRETTY_NAME=")).unwrap_or("Linux");
     NodeSystemInfo {
         machine_id: read_trimmed("/etc/machine-id").into(),
-        boot_id: read_trimmed("/proc/sys/kernel/random/boot_id").into(),
+        boot_id: boot_id().into(),
         kernel_version: read_trimmed("/proc/sys/kernel/osrelease").into(),
         os_image: name.trim_matches('"').into(),
         container_runtime_version: format!("steersman://{version}").into(),

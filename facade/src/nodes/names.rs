@@ -29,6 +29,10 @@ impl StoredNodes {
         StoredNodes { names: dated.into_iter().map(|(_, name)| name).collect(), latest }
     }
 
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.names.contains(name)
+    }
+
     /// Returns the names for `count` nodes. `configured` is the name in the settings, if any.
     pub(crate) fn choose(&self, count: u16, configured: Option<&str>, hostname: &str) -> Vec<Str> {
         let base = match (configured, &self.latest) {

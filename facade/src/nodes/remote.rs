@@ -4,9 +4,7 @@
 mod credentials;
 mod uplink;
 
-use self::credentials::{
-    Admission, CREDENTIALS_FILE, Renewal, SERVERS_FILE, corrupt, load_or_join, revoked, stored_name,
-};
+use self::credentials::{Admission, Renewal, SERVERS_FILE, corrupt, load_or_join, revoked, stored_name};
 use self::uplink::{mailboxes, poll_servers, push_metrics, serve_logs};
 use crate::certificates::CertificateExpiries;
 use crate::cluster::KILL_TIMEOUT;
@@ -223,8 +221,7 @@ impl JoinedNode {
         });
         let path = path.await?;
         let (meters, expiries) = meters(&path, &identity.certificate, clock.clone());
-        let renewal =
-            Renewal { file: data_dir.path().join(CREDENTIALS_FILE), node: name.clone(), config, keys, expiries };
+        let renewal = Renewal { directory: data_dir.path().to_owned(), node: name.clone(), config, keys, expiries };
         let (mailboxes, workers) = mailboxes(&client, &name, clock.clone(), entropy.clone());
         let stop = watch::Sender::new(Stop::Run);
         let loops = vec![
@@ -368,7 +365,7 @@ fn host_and_port(servers: &str) -> Option<(Str, u16)> {
 
 #[cfg(test)]
 mod tests {
-    use super::credentials::{NodeCredentials, save_credentials};
+    use super::credentials::{CREDENTIALS_FILE, NodeCredentials, save_credentials};
     use super::*;
     use crate::Cluster;
     use std::net::SocketAddr;

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Selection, WriteOptions};
 use steersman_domain::ports::Scope;
-use steersman_domain::{Key, Kind};
+use steersman_domain::{Key, Kind, MicroTime};
 use steersman_http::auth::pki::Identity;
 use steersman_http::tunnel::{Call, TunnelClient, TunnelKeys, TunnelTarget, serve_tunnel};
-use steersman_http::{ClientError, Joins, RemoteClient, RemoteConfig, create_join_token, join_cluster};
+use steersman_http::{
+    ClientError, Joins, RemoteClient, RemoteConfig, claim_for_server, create_join_token, join_cluster,
+};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -99,6 +101,39 @@ async fn a_certificate_that_an_earlier_release_has_renewed_stays_valid() {
     join(&served, "n1").await.expect("joins");
     // Issued later, since the clock of the API is in the past, and without a registration.
     register(&client(&served, &served.authority.node(&["n1"]).expect("issued"))).await.expect("registers");
+    served.stop().await;
+}
+
+#[tokio::test]
+async fn a_new_registration_counts_only_once_its_certificate_is_stored() {
+    let served = TestServer::new().await;
+    let identity = join(&served, "n1").await.expect("joins");
+    let original = client(&served, &identity);
+    let copy = client(&served, &identity);
+    copy.register_again(|_| Err("the disk is full".into())).await.expect_err("not stored");
+    original.renew().await.expect("still accepted");
+    let show = |new: &Identity| copy.show(served.authority.certificate(), new).map_err(|error| error.to_string());
+    copy.register_again(show).await.expect("registered");
+    refused(original.register_again(|_| Ok(())).await, "another machine joined as n1");
+    register(&copy).await.expect("accepted");
+    revoke(&served, "n1").await;
+    refused(copy.register_again(show).await, "n1 was revoked");
+    served.stop().await;
+}
+
+#[tokio::test]
+async fn a_server_takes_the_name_of_a_joined_machine_only_when_its_lease_has_expired() {
+    let served = TestServer::new().await;
+    let joined = client(&served, &join(&served, "n1").await.expect("joins"));
+    let spec = json!({"leaseDurationSeconds": 40, "renewTime": MicroTime(served.env.api.now())});
+    let lease = json!({"metadata": {"name": "n1", "namespace": "kube-node-lease"}, "spec": spec});
+    joined.create(object(Kind::Lease, lease), &WriteOptions::default()).await.expect("created");
+    let error = claim_for_server(&served.env.api, "n1").await.expect_err("in use");
+    assert!(error.to_string().contains("--node-name"), "{error}");
+    joined.renew().await.expect("still accepted");
+    served.env.clock.advance(Duration::from_secs(41));
+    claim_for_server(&served.env.api, "n1").await.expect("free");
+    refused(joined.renew().await, "n1 was revoked");
     served.stop().await;
 }
 

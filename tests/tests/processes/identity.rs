@@ -77,6 +77,22 @@ fn a_replaced_machine_that_returns_ends_its_pods() {
 }
 
 #[test]
+fn a_copy_of_a_data_directory_replaces_its_original() {
+    let up = cluster();
+    let original = Machine::new();
+    let agent = original.agent(&up, &["--token", &token(&up)]);
+    agent.wait_for_output(TIMEOUT, "joined as worker");
+    let clone = Machine::new();
+    for file in ["membership.json", "place"] {
+        std::fs::copy(original.0.path().join(file), clone.0.path().join(file)).expect("copied");
+    }
+    let _successor = clone.agent(&up, &[]);
+    is_expelled(&agent.finish(2 * TIMEOUT), "another machine joined as worker");
+    is_expelled(&original.agent(&up, &[]).finish(TIMEOUT), "another machine joined as worker");
+    run(&up, &version("copied"));
+}
+
+#[test]
 fn a_revoked_agent_ends_its_pods_and_returns_with_a_new_token() {
     let up = cluster();
     let version = version("revoked");

@@ -1,6 +1,6 @@
 //! Registrations of nodes, which decide whether the certificate of a node is still accepted.
 //!
-//! Each join and each revocation stores its time in a ConfigMap that has the name of the node, in
+//! Each join, revocation and move of a node stores its time in a ConfigMap that has its name, in
 //! the namespace of the leases. Certificates of earlier registrations are refused from then on. The
 //! ConfigMap outlives the Node, so deleting that changes nothing. A node without one has joined under
 //! an earlier release, and all its certificates are accepted.
@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client as _, Part, Selection, WriteOptions};
 use steersman_domain::ports::Scope;
-use steersman_domain::{ConfigMap, Key, Kind, Resource as _, Stored, Time};
+use steersman_domain::{ConfigMap, Key, Kind, Lease, Resource as _, Stored, Time};
 use steersman_driver::api::Api;
 use steersman_driver::node_agent::LEASE_NAMESPACE;
 
@@ -88,6 +88,14 @@ impl Replacement {
         self.stored.as_deref().and_then(Registration::of)
     }
 
+    /// Stores the registration of this time, unless it is the present one or earlier.
+    pub(crate) async fn confirm(self, api: &Api, since: Time) -> Result<(), ApiError> {
+        if self.old().is_some_and(|old| old.since >= since) {
+            return Ok(());
+        }
+        Replacement { since, ..self }.store(api, false).await
+    }
+
     /// Stores the new registration. Fails if another request has stored one since the read.
     pub(crate) async fn store(self, api: &Api, is_revoked: bool) -> Result<(), ApiError> {
         let old = self.stored.as_ref().and_then(|stored| stored.typed::<ConfigMap>());
@@ -101,6 +109,30 @@ impl Replacement {
             Some(_) => api.update(record, Part::Main, &WriteOptions::default()).await.map(drop),
             None => api.create(record, &WriteOptions::default()).await.map(drop),
         }
+    }
+}
+
+/// Revokes the machine that has joined under a name that a server gives to a node of its own.
+///
+/// # Errors
+/// `Conflict` if that machine still renews its lease.
+pub async fn claim_for_server(api: &Api, node: &str) -> Result<(), ApiError> {
+    let replacement = Replacement::read(api, node).await?;
+    if replacement.old().is_none_or(|old| old.is_revoked) {
+        return Ok(());
+    }
+    let expiry = |lease: &Lease| {
+        let duration = Duration::from_secs(lease.spec.lease_duration_seconds?.unsigned_abs().into());
+        Some(lease.spec.renew_time?.0.after(duration))
+    };
+    match api.get(&Key::new(Kind::Lease, LEASE_NAMESPACE, node)).await {
+        Ok(lease) if lease.typed::<Lease>().and_then(|lease| expiry(lease)) > Some(api.now()) => {
+            let message = "a running machine has joined under this name: set another --node-name, or stop that \
+                machine and wait a minute";
+            Err(ApiError::Conflict { key: Key::cluster(Kind::Node, node), message: message.into() })
+        }
+        Ok(_) | Err(ApiError::NotFound(_)) => replacement.store(api, true).await,
+        Err(error) => Err(error),
     }
 }
 

@@ -129,6 +129,13 @@ impl Connection {
         *self.tls.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(tls);
     }
 
+    /// Ends the open connection with all its requests.
+    pub(super) async fn close(&self) {
+        if let Some(open) = self.open.lock().await.take() {
+            let _broken = open.socket.shutdown(Shutdown::Both);
+        }
+    }
+
     /// Returns the full URI of a path. All servers accept the name of the first one.
     pub(super) fn uri(&self, path: &str) -> String {
         format!("https://{}{path}", self.servers.first())

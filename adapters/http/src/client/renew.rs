@@ -25,10 +25,32 @@ impl RemoteClient {
     /// # Errors
     /// `Forbidden` if the client is not a node, `Unavailable` if the server cannot be reached.
     pub async fn renew(&self) -> Result<Identity, ApiError> {
+        self.request_certificate("keep").await
+    }
+
+    /// Gives this node a new registration, so that all copies of its old certificate are refused.
+    /// `install` stores and [shows](RemoteClient::show) the new certificate. The old one stays valid
+    /// until then, so a crash in between locks nobody out.
+    ///
+    /// # Errors
+    /// As [`RemoteClient::renew`], and `Unavailable` with the message of `install`.
+    #[doc(hidden)]
+    pub async fn register_again(
+        &self,
+        install: impl Fn(&Identity) -> Result<(), String> + Send,
+    ) -> Result<Identity, ApiError> {
+        let identity = self.request_certificate("new").await?;
+        install(&identity).map_err(ApiError::Unavailable)?;
+        self.0.close().await;
+        self.request_certificate("confirm").await?;
+        Ok(identity)
+    }
+
+    async fn request_certificate(&self, registration: &str) -> Result<Identity, ApiError> {
         let fail = |e: rcgen::Error| ApiError::Unavailable(format!("creating a key failed: {e}"));
         let key = generate_key().map_err(fail)?;
         let request = CertificateParams::default().serialize_request(&key).and_then(|r| r.pem()).map_err(fail)?;
-        let body = json!({"csr": request}).to_string();
+        let body = json!({"csr": request, "registration": registration}).to_string();
         let path = "/apis/steersman.io/v1/renew";
         let response = self.exchange(Method::POST, path, body.into(), &Key::cluster(Kind::Node, "")).await?;
         let response: Value = serde_json::from_slice(&response).map_err(connection::lost)?;

@@ -133,7 +133,8 @@ impl Call<'_> {
     }
 
     /// `POST {csr}` by a node returns `{certificate}`: a new certificate for its own name and
-    /// registration, and the key of the request.
+    /// registration, and the key of the request. With `registration: new` it belongs to a later
+    /// registration, which replaces the present one once a request with that certificate says `confirm`.
     pub(crate) async fn renew(&self, body: Body) -> Result<Response<Body>, Failure> {
         let node = self.user.node().ok_or_else(Failure::unauthorized)?;
         let Some(authority) = &self.service.config().authority else {
@@ -142,7 +143,19 @@ impl Call<'_> {
         let bytes = body.read().await?;
         let (request, _) = parse(media_type(self.headers), &bytes)?;
         let csr = request["csr"].as_str().unwrap_or_default();
-        let registered = self.extensions.get::<Arc<NodeConnection>>().map(|node| node.certificate.registered);
+        let mut registered = self.extensions.get::<Arc<NodeConnection>>().map(|node| node.certificate.registered);
+        match (request["registration"].as_str().unwrap_or("keep"), registered) {
+            ("keep", _) => {}
+            ("new", Some(shown)) => {
+                let since = Replacement::read(self.api(), node).await?.since;
+                registered = Some(since.max(shown.after(Duration::from_micros(1))));
+            }
+            ("confirm", Some(shown)) => Replacement::read(self.api(), node).await?.confirm(self.api(), shown).await?,
+            (other, _) => {
+                let problem = format!("{other:?} must be keep, or with the certificate of a node new or confirm");
+                return Err(Failure::invalid_parameter("registration", problem));
+            }
+        }
         let certificate = authority.sign_registered_node(csr, node, registered);
         let certificate = certificate.map_err(|e| Failure::invalid_parameter("csr", e.to_string()))?;
         Ok(json_response(StatusCode::CREATED, &json!({"certificate": certificate})))

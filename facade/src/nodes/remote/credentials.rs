@@ -4,7 +4,9 @@
 use super::{JoinError, NodeOptions};
 use crate::certificates::CertificateExpiries;
 use crate::data_dir::DataDir;
+use crate::nodes::machine;
 use serde::{Deserialize, Serialize};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +23,12 @@ pub(super) const CREDENTIALS_FILE: &str = "membership.json";
 /// File with the last known servers, one address per line. The configured ones may be gone at the
 /// next start.
 pub(super) const SERVERS_FILE: &str = "servers";
+
+/// File with the [`place`] for which the node has its registration.
+const PLACE_FILE: &str = "place";
+
+/// Delay before a node that has moved asks for a new registration again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for a server to refuse a stored certificate at the start. A node also starts without a
 /// server, and learns of a revocation later.
@@ -97,8 +105,16 @@ pub(super) async fn load_or_join(
     };
     if let Some(identity) = &config.identity {
         save_credentials(&path, name, &config.authority, identity)?;
+        write_private(&data_dir.path().join(PLACE_FILE), &place(data_dir.path()))?;
     }
     Ok(Admission::Accepted(config))
+}
+
+/// Returns a text that differs in each copy of a directory. It has the boot, since clones of a
+/// virtual machine differ in nothing else.
+fn place(directory: &Path) -> String {
+    let inode = std::fs::metadata(directory).map(|found| (found.dev(), found.ino()));
+    format!("{} {:?}", machine::boot_id(), inode.unwrap_or_default())
 }
 
 /// Returns the name under which a node has joined with this directory.
@@ -120,7 +136,7 @@ pub(super) fn save_credentials(path: &Path, node: &str, authority: &str, identit
 
 /// The task that renews the node's certificate.
 pub(super) struct Renewal {
-    pub(super) file: PathBuf,
+    pub(super) directory: PathBuf,
     pub(super) node: String,
     pub(super) config: RemoteConfig,
     pub(super) keys: Arc<TunnelKeys>,
@@ -129,15 +145,32 @@ pub(super) struct Renewal {
 
 impl Renewal {
     /// Renews the certificate when it is due. A new one is stored before it is used.
+    ///
+    /// A directory in a new place first gets a new registration, which ends that of its original.
     pub(super) async fn run(self, client: Arc<RemoteClient>, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) {
         let authority = &self.config.authority;
         let install = |identity: &Identity| -> Result<(), String> {
-            save_credentials(&self.file, &self.node, authority, identity).map_err(|e| e.to_string())?;
+            save_credentials(&self.directory.join(CREDENTIALS_FILE), &self.node, authority, identity)
+                .map_err(|e| e.to_string())?;
             self.expiries.put("node", &identity.certificate);
             self.keys.renew(identity).map_err(|e| e.to_string())?;
             client.show(authority, identity).map_err(|e| e.to_string())
         };
-        let certificate = self.config.identity.as_ref().map(|i| i.certificate.clone()).unwrap_or_default();
+        let mut certificate = self.config.identity.as_ref().map(|i| i.certificate.clone()).unwrap_or_default();
+        let file = self.directory.join(PLACE_FILE);
+        let here = place(&self.directory);
+        if !std::fs::read_to_string(&file).is_ok_and(|stored| stored == here) {
+            certificate = loop {
+                match client.register_again(&install).await {
+                    Ok(identity) => break identity.certificate,
+                    Err(error) => tracing::debug!(%error, "cannot register again"),
+                }
+                clock.sleep(RETRY_INTERVAL).await;
+            };
+            if let Err(error) = write_private(&file, &here) {
+                tracing::warn!(%error, "the node will register again at its next start");
+            }
+        }
         keep_renewed(&client, (&*clock, &*entropy), certificate, install).await;
     }
 }
