@@ -30,6 +30,8 @@ const MAX_LINKS: usize = 40;
 /// The file beside a layer with the directories that have no entry of their own. It is a list in JSON,
 /// of strings or, where they are not UTF-8, of lists of bytes.
 pub(crate) const IMPLIED_LIST: &str = "implied";
+/// The list of those among them that precede the entry of their parent. Layers of earlier releases lack it.
+pub(crate) const EARLY_LIST: &str = "early";
 
 const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE: &[u8] = b".wh..wh..opq";
@@ -48,7 +50,8 @@ pub(super) fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
 
 /// Makes a directory the root of this process, and unpacks a layer there.
 pub(crate) fn unpack(blob: impl Read, into: &Path, diff_id: &str, is_in_user_namespace: bool) -> io::Result<()> {
-    let mut implied_list = File::create(into.with_file_name(IMPLIED_LIST))?;
+    let implied_list = File::create(into.with_file_name(IMPLIED_LIST))?;
+    let early_list = File::create(into.with_file_name(EARLY_LIST))?;
     rustix::process::chroot(into)?;
     std::env::set_current_dir("/")?;
     rustix::process::umask(Mode::from_raw_mode(0o022));
@@ -64,8 +67,13 @@ pub(crate) fn unpack(blob: impl Read, into: &Path, diff_id: &str, is_in_user_nam
     for (path, time) in layer.directory_times.iter().filter(|(path, _)| path.is_dir()) {
         set_time(path, *time)?;
     }
+    write_list(implied_list, &layer.implied)?;
+    write_list(early_list, &layer.early)
+}
+
+fn write_list(mut file: File, paths: &BTreeSet<PathBuf>) -> io::Result<()> {
     let to_json = |path: &PathBuf| path.to_str().map_or_else(|| path.as_os_str().as_bytes().into(), Value::from);
-    implied_list.write_all(Value::from_iter(layer.implied.iter().map(to_json)).to_string().as_bytes())
+    file.write_all(Value::from_iter(paths.iter().map(to_json)).to_string().as_bytes())
 }
 
 #[derive(Default)]
@@ -77,6 +85,7 @@ struct Layer {
     /// The directory of the last entry, which is known to exist: as it was named, and without links.
     parent: Option<(PathBuf, PathBuf)>,
     implied: BTreeSet<PathBuf>,
+    early: BTreeSet<PathBuf>,
 }
 
 impl Layer {
@@ -113,7 +122,10 @@ impl Layer {
         }
         self.set_metadata(entry, &path, &created)?;
         if entry.kind.is_dir() {
-            self.implied.remove(&path);
+            if self.implied.remove(&path) {
+                let inner = self.implied.range(path.clone()..).take_while(|inner| inner.starts_with(&path));
+                self.early.extend(inner.filter(|inner| inner.parent() == Some(&path)).cloned());
+            }
             self.directory_times.push((path, entry.modified));
             return Ok(());
         }

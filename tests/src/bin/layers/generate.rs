@@ -86,12 +86,14 @@ fn is_avoided(entry: &Entry, written: &BTreeMap<Vec<u8>, Entry>, lower: &[Entry]
 fn layer(random: &mut Random, lower: &mut Vec<Entry>) -> Vec<u8> {
     let mut archive = Archive::new(random.pick(&[Format::Pax, Format::Gnu]));
     let mut written: BTreeMap<Vec<u8>, Entry> = BTreeMap::new();
+    let mut replaced = Vec::new();
     for _ in 0..1 + random.below(25) {
         let mut entry = entry(random, &written, lower.is_empty());
         if is_avoided(&entry, &written, lower) {
             continue;
         }
-        written.insert(entry.path.clone(), entry.clone());
+        // A directory that is named twice has the attributes of both entries.
+        replaced.extend(written.insert(entry.path.clone(), entry.clone()).filter(|old| old.kind == b'5'));
         let start = random.pick(&["", "", "./", "/", "t/absent/../../", "t//../"]);
         let end = if entry.kind == b'5' { random.pick(&["", "/"]) } else { "" };
         entry.path = [start.as_bytes(), &entry.path, end.as_bytes()].concat();
@@ -100,7 +102,7 @@ fn layer(random: &mut Random, lower: &mut Vec<Entry>) -> Vec<u8> {
         }
         archive.add(entry);
     }
-    lower.extend(written.into_values());
+    lower.extend(written.into_values().chain(replaced));
     if random.one_in(10) {
         (0..300).for_each(|number| archive.add(Entry::file(&format!("{TOP}/m{number}/x"), "")));
     }

@@ -5,7 +5,7 @@
 //! for all images, so the same lookup happens when they are mounted.
 
 use super::tree::Tree;
-use crate::image::unpack::{IMPLIED_LIST, is_attribute_of_image, resolve};
+use crate::image::unpack::{EARLY_LIST, IMPLIED_LIST, is_attribute_of_image, resolve};
 use rustix::fs::{Gid, Mode, OFlags, ResolveFlags, Uid, XattrFlags};
 use rustix::io::Errno;
 use std::collections::BTreeSet;
@@ -22,6 +22,7 @@ struct Layer<'a> {
     path: &'a Path,
     root: &'a OwnedFd,
     implied: BTreeSet<PathBuf>,
+    early: BTreeSet<PathBuf>,
 }
 
 fn open(tree: &OwnedFd, path: &Path) -> rustix::io::Result<OwnedFd> {
@@ -29,8 +30,8 @@ fn open(tree: &OwnedFd, path: &Path) -> rustix::io::Result<OwnedFd> {
     rustix::fs::openat2(tree, path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty(), resolve)
 }
 
-fn read_list(layer: &Path) -> io::Result<BTreeSet<PathBuf>> {
-    let paths: Vec<CString> = serde_json::from_slice(&std::fs::read(layer.with_file_name(IMPLIED_LIST))?)?;
+fn read_list(layer: &Path, name: &str) -> io::Result<BTreeSet<PathBuf>> {
+    let paths: Vec<CString> = serde_json::from_slice(&std::fs::read(layer.with_file_name(name))?)?;
     Ok(paths.into_iter().map(|path| OsString::from_vec(path.into_bytes()).into()).collect())
 }
 
@@ -38,7 +39,8 @@ fn read_list(layer: &Path) -> io::Result<BTreeSet<PathBuf>> {
 pub(super) fn restore(root: &Tree, paths: &[PathBuf], roots: &[OwnedFd]) -> io::Result<()> {
     let mut layers = Vec::new();
     for (path, root) in paths.iter().zip(roots) {
-        layers.push(Layer { path, root, implied: read_list(path)? });
+        let early = read_list(path, EARLY_LIST).unwrap_or_default();
+        layers.push(Layer { path, root, implied: read_list(path, IMPLIED_LIST)?, early });
     }
     // Those of the lowest layer hide nothing.
     let implied: BTreeSet<&PathBuf> = layers.iter().rev().skip(1).flat_map(|layer| &layer.implied).collect();
@@ -97,10 +99,10 @@ fn origin<'a>(layers: &'a [Layer<'a>], path: &Path) -> Origin<'a> {
 /// Gives a new directory the group of a parent that had the set-group-ID bit when the first layer created it.
 fn inherit_group(layers: &[Layer<'_>], path: &Path, merged: &OwnedFd) -> io::Result<()> {
     let Ok(created) = open(layers[0].root, path) else { return Ok(()) };
-    // If the parent has an entry in that layer, the group was inherited while it was unpacked.
+    // If the parent has an earlier entry in that layer, the group was inherited while it was unpacked.
     let mut group = rustix::fs::fstat(created)?.st_gid;
-    let implied_parent = path.parent().filter(|parent| layers[0].implied.contains(*parent));
-    if let Some(Origin::Entry(parent)) = implied_parent.map(|parent| origin(layers, parent)) {
+    let implied_parent = path.parent().filter(|it| layers[0].implied.contains(*it) || layers[0].early.contains(path));
+    if let Some(Origin::Entry(parent)) = implied_parent.map(|parent| origin(&layers[1..], parent)) {
         let parent = rustix::fs::fstat(parent)?;
         if Mode::from_raw_mode(parent.st_mode).contains(Mode::SGID) {
             group = parent.st_gid;
