@@ -65,7 +65,7 @@ def start_tests(cluster: Cluster, names: list[str], processes: int, tools: Path)
         *("env", f"KUBE_TEST_REPO_LIST={repositories}", tools / "bin/ginkgo"),
         *(f"--procs={min(processes, len(names))}", "--no-color", "--silence-skips", "-v", "--timeout=3h"),
         *(f"--output-dir={cluster.directory}", "--json-report=report.json"),
-        *(f"--focus={specs.pattern(name)}" for name in names),
+        *(f"--focus={pattern}" for pattern in specs.patterns(names)),
         *(tools / "bin/e2e.test", "--", f"-kubeconfig={cluster.kubeconfig}", "-provider=skeleton"),
         *("-num-nodes=2", "-disable-log-dump"),
     )

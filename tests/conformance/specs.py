@@ -38,9 +38,13 @@ def read(report: Path) -> list[Spec]:
     return found
 
 
-def pattern(name: str) -> str:
-    """Returns the regular expression with which Ginkgo selects exactly this test."""
-    return rf"^Kubernetes e2e suite \Q{name}\E$"
+def patterns(names: list[str]) -> list[str]:
+    """Returns the regular expressions with which Ginkgo selects exactly these tests.
+
+    It matches each with all 7,000 names in every process, so they are few. Linux limits the length of an argument.
+    """
+    quoted = [rf"\Q{name}\E" for name in sorted(names)]
+    return [f"^Kubernetes e2e suite ({'|'.join(quoted[at : at + 200])})$" for at in range(0, len(quoted), 200)]
 
 
 def group(name: str) -> str:

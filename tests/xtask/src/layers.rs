@@ -25,7 +25,7 @@ pub(crate) fn layers(options: &[&str]) -> Result<()> {
     let package = with_libraries("busybox-static")?;
     let mut places = ["usr/bin/busybox", "bin/busybox"].into_iter().map(|path| package.join(path));
     let busybox = places.find(|path| path.exists()).context("busybox-static has no busybox")?;
-    build_steer(&["--tests", "--bin", "layers"])?;
+    build_steer(&["--test", "architecture", "--bin", "layers"])?;
     let debug = target_dir()?.join("debug");
     // No mount outlives the run, and neither program reaches a network.
     let mut command = Command::new("unshare");

@@ -28,7 +28,7 @@ const CRATES: [&str; 6] = [
 /// When a build or a scenario fails; all commits are tried.
 pub(crate) fn mixed(filter: Option<&str>) -> Result<()> {
     println!("-- building steer and the scenarios");
-    build_steer(&["--tests", "--bin", "mixed"])?;
+    build_steer(&["--test", "architecture", "--bin", "mixed"])?;
     let debug = target_dir()?.join("debug");
     let kubectls = std::env::join_paths(kubectls()?).context("a path to kubectl holds a colon")?;
     let mut steps = Steps::default();
