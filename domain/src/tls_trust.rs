@@ -1,4 +1,4 @@
-//! What the clients of registries and of webhooks both know about the certificates of other servers.
+//! Rules for the certificates of other servers, shared by the clients of registries and of webhooks.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

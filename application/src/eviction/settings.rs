@@ -84,7 +84,7 @@ impl fmt::Display for EvictionThreshold {
     }
 }
 
-/// How a node protects its host from pods.
+/// The settings by which a node protects its host from pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EvictionSettings {

@@ -1,4 +1,4 @@
-//! What runtimes measure for eviction: the resources that their host has left, and the disk space
+//! Measurements for eviction: the resources that their host has left, and the disk space
 //! that pods use.
 
 use crate::Str;

@@ -1,4 +1,4 @@
-//! What monitoring expects of a node: a real Prometheus scrapes it as the published chart does.
+//! The metrics of a node: a real Prometheus scrapes them as the published chart does.
 
 use crate::{TIMEOUT, apply, options, pod, start};
 use serde_json::{Value, json};

@@ -29,7 +29,7 @@ const MAX_BUFFERED_CHUNKS: usize = 8;
 /// Maximum size of a page: about ten times that of a node with a thousand containers.
 const MAX_PAGE_BYTES: usize = 64 << 20;
 
-/// What an agent serves beside logs. Agents of earlier releases serve less.
+/// The requests that an agent serves beside logs. Agents of earlier releases serve less.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Features {
     pub(crate) streams: bool,

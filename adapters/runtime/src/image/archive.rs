@@ -31,7 +31,7 @@ struct Found {
     names: Vec<String>,
     digest: String,
     manifest: Manifest,
-    /// Whether an index lists it for this platform.
+    /// True if an index lists it for this platform.
     is_chosen: bool,
 }
 

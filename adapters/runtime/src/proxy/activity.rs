@@ -1,4 +1,4 @@
-//! What a connection is doing, which decides how long a drain waits for it.
+//! The activity of a connection, which decides how long a drain waits for it.
 
 use std::time::Duration;
 use tokio::time::Instant;

@@ -2,17 +2,21 @@
 //! write-ahead log (`-wal`) before they are acknowledged. When that log has grown, it is
 //! checkpointed into the file.
 
+mod error;
+mod startup;
+
 use super::SqlError;
 use super::import::ImportLog;
 use super::load::LoadedState;
-use super::log::{COLUMNS, EncodedObjects, Log, LogError, REENCRYPT_BATCH, Row, reencrypted, signed};
+use super::log::{COLUMNS, EncodedObjects, Log, LogError, REENCRYPT_BATCH, reencrypted, signed};
 use crate::keys::KeyRing;
-use crate::memory::{InitialState, State, TimedChange};
-use crate::migration_backup::save_before_migration;
+use crate::memory::{State, TimedChange};
 use crate::reserve::{Reserve, admits_put};
 use async_trait::async_trait;
-use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteLockingMode, SqliteRow};
+use error::{Code, Location, code, database_message};
+use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteLockingMode};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _};
+use startup::{detect_format, migrate_schema, read, sealed_by};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -21,25 +25,11 @@ use std::time::Duration;
 use steersman_domain::ports::Change;
 use steersman_domain::{Revision, Time};
 
-/// SQLite `application_id` of a Steersman store: `Ster`.
-const APPLICATION_ID: i64 = 0x5374_6572;
-
-/// Schema migrations. The file's `user_version` is the number of applied ones.
-const MIGRATIONS: &[&str] = &[
-    include_str!("sqlite/1.sql"),
-    include_str!("sqlite/2.sql"),
-    include_str!("sqlite/3.sql"),
-    include_str!("sqlite/4.sql"),
-];
-
 /// Timeout for a file that another process is just closing.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum rows per statement. There is one statement for each power of two up to it.
 const MAX_INSERT_ROWS: usize = 256;
-
-/// Number of rows to read at once at the start.
-const PAGE_ROWS: i64 = 4096;
 
 /// Size of the write-ahead log, in bytes, that triggers a checkpoint. A larger one slows down the
 /// start after a crash. A smaller one writes the same pages more often.
@@ -60,53 +50,6 @@ pub(super) struct Sqlite {
     /// True if everything that existed at the start is checkpointed.
     checkpointed: bool,
     reserve: Reserve,
-}
-
-/// Meaning of an SQLite result code, from the lowest byte of an extended one.
-enum Code {
-    Busy,
-    Full,
-    Corrupt,
-    NotADatabase,
-    Other,
-}
-
-fn code(error: &sqlx::Error) -> Code {
-    /// SQLITE_IOERR_WRITE: a write failed for another reason than a full disk, such as a quota.
-    /// SQLite has rolled it back.
-    const WRITE: u32 = 778;
-    let extended = error.as_database_error().and_then(|error| error.code()?.parse::<u32>().ok());
-    match extended.map(|code| (code, code & 0xff)) {
-        Some((_, 5 | 6)) => Code::Busy,
-        Some((WRITE, _) | (_, 13)) => Code::Full,
-        Some((_, 11)) => Code::Corrupt,
-        Some((_, 26)) => Code::NotADatabase,
-        _ => Code::Other,
-    }
-}
-
-/// Returns the message of the database without the prefixes of sqlx.
-fn database_message(error: &sqlx::Error) -> String {
-    error.as_database_error().map_or_else(|| error.to_string(), |error| error.message().to_owned())
-}
-
-/// Location of the file for error messages.
-struct Location(String);
-
-impl Location {
-    fn map_error(&self, error: &sqlx::Error) -> SqlError {
-        let (location, reason) = (self.0.clone(), database_message(error));
-        match code(error) {
-            Code::Busy => SqlError::InUse { place: location },
-            Code::Corrupt => SqlError::Damaged { place: location, what: reason },
-            Code::NotADatabase => SqlError::Foreign { place: location, what: reason },
-            Code::Full | Code::Other => SqlError::Unavailable { place: location, what: reason },
-        }
-    }
-
-    fn damaged(&self, reason: impl std::fmt::Display) -> SqlError {
-        SqlError::Damaged { place: self.0.clone(), what: reason.to_string() }
-    }
 }
 
 /// Opens or creates the file and reads its state.
@@ -173,98 +116,6 @@ async fn checkpoint(connection: &mut SqliteConnection) -> Result<bool, sqlx::Err
         Err(error) if matches!(code(&error), Code::Full | Code::Busy) => Ok(false),
         Err(error) => Err(error),
     }
-}
-
-/// Returns the format of the file, 0 for an empty one. Nothing is written before that.
-async fn detect_format(connection: &mut SqliteConnection, location: &Location) -> Result<i64, SqlError> {
-    let sql = "SELECT (SELECT count(*) FROM sqlite_schema), application_id, user_version \
-               FROM pragma_application_id, pragma_user_version";
-    let row = sqlx::query_as(sql).fetch_one(connection).await;
-    let (tables, application, format): (i64, i64, i64) = row.map_err(|error| location.map_error(&error))?;
-    let (location, known) = (location.0.clone(), MIGRATIONS.len() as i64);
-    match application {
-        APPLICATION_ID if format > known => Err(SqlError::Newer { place: location, found: format, known }),
-        APPLICATION_ID => Ok(format),
-        0 if tables == 0 && format == 0 => Ok(0),
-        _ => Err(SqlError::Foreign { place: location, what: "it is a database of another program".into() }),
-    }
-}
-
-/// Returns the ID of the key that encrypts Secrets, which must be in the ring. Empty if some may be
-/// in plain text.
-async fn sealed_by(connection: &mut SqliteConnection, location: &Location, keys: &KeyRing) -> Result<String, SqlError> {
-    let sealed_by = sqlx::query_scalar("SELECT key FROM head").fetch_optional(connection).await;
-    let sealed_by: String = sealed_by.map_err(|error| location.map_error(&error))?.unwrap_or_default();
-    if !sealed_by.is_empty() {
-        keys.check_key(&sealed_by)?;
-    }
-    Ok(sealed_by)
-}
-
-/// Applies the missing schema migrations in one transaction. Before it commits, the content of an
-/// older format is saved beside the file.
-async fn migrate_schema(
-    connection: &mut SqliteConnection,
-    location: &Location,
-    path: &Path,
-    format: i64,
-    keys: &KeyRing,
-) -> Result<(), SqlError> {
-    let map_error = |error: sqlx::Error| location.map_error(&error);
-    // The store runs checkpoints itself, so that it gets their errors.
-    let settings = "PRAGMA journal_mode = wal; PRAGMA synchronous = full; PRAGMA wal_autocheckpoint = 0; \
-                    PRAGMA journal_size_limit = 67108864;";
-    connection.execute(sqlx::raw_sql(settings)).await.map_err(map_error)?;
-    if format == MIGRATIONS.len() as i64 {
-        return Ok(());
-    }
-    let mut transaction = connection.begin().await.map_err(map_error)?;
-    for (step, number) in MIGRATIONS.iter().zip(1..).skip(usize::try_from(format).unwrap_or_default()) {
-        let sql = format!("{step}; PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {number};");
-        transaction.execute(sqlx::raw_sql(AssertSqlSafe(sql))).await.map_err(map_error)?;
-    }
-    if let Some(former) = u32::try_from(format).ok().filter(|former| *former > 0) {
-        sealed_by(&mut transaction, location, keys).await?;
-        let loaded = read(&mut transaction, location, keys).await?;
-        save_before_migration(&InitialState(loaded.state), keys, path, former)?;
-    }
-    transaction.commit().await.map_err(map_error)
-}
-
-/// Reads the whole log.
-async fn read(connection: &mut SqliteConnection, location: &Location, keys: &KeyRing) -> Result<LoadedState, SqlError> {
-    let map_error = |error: sqlx::Error| location.map_error(&error);
-    let unsigned = |number: i64| u64::try_from(number).map_err(|_| location.damaged(format!("{number} is below 0")));
-    let head = sqlx::query_as("SELECT oldest, time, term FROM head").fetch_optional(&mut *connection).await;
-    let head: Option<(i64, i64, i64)> = head.map_err(map_error)?;
-    let (oldest, time, term) = head.ok_or_else(|| location.damaged("the head is missing"))?;
-    let mut loaded =
-        LoadedState::since(Revision(unsigned(oldest)?), Time::from_micros(time), unsigned(term)?, keys.clone());
-    let page = format!("SELECT {COLUMNS} FROM log WHERE revision > ? ORDER BY revision LIMIT {PAGE_ROWS}");
-    let mut after = 0;
-    loop {
-        let rows =
-            sqlx::query(AssertSqlSafe(&*page)).bind(after).fetch_all(&mut *connection).await.map_err(map_error)?;
-        let Some(last) = rows.last() else { return Ok(loaded) };
-        for row in &rows {
-            let row = decode_row(row).map_err(|error| location.damaged(error))?;
-            loaded.apply_row(&row).map_err(|reason| location.damaged(reason))?;
-        }
-        after = last.try_get(0).map_err(map_error)?;
-    }
-}
-
-fn decode_row(row: &SqliteRow) -> Result<Row<'_>, sqlx::Error> {
-    Ok(Row {
-        revision: row.try_get(0)?,
-        time: row.try_get(1)?,
-        kind: row.try_get(2)?,
-        namespace: row.try_get(3)?,
-        name: row.try_get(4)?,
-        object: row.try_get(5)?,
-        actor: row.try_get(6)?,
-        request: row.try_get(7)?,
-    })
 }
 
 /// Returns statements for 1, 2, 4, … rows. Unbound parameters insert no row.

@@ -1,4 +1,4 @@
-//! What is compared of a directory tree.
+//! The compared properties of a directory tree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

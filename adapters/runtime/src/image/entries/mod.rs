@@ -93,7 +93,7 @@ fn copy_exactly(source: &mut impl BufRead, length: u64, output: &mut impl Write)
     Ok(())
 }
 
-/// What the extended headers before an entry say about it.
+/// The content of the extended headers before an entry.
 #[derive(Default)]
 struct Extensions {
     records: Records,

@@ -111,10 +111,10 @@ async fn try_sandbox(context: &Context, lost: Option<Arc<dyn Runtime>>) -> Resul
     match created.await {
         Ok(ip) => Ok((runtime.handler(), ip)),
         Err(RuntimeError::Refused(message)) => {
-            Err(context.block("CreateContainerConfigError", message, REJECTED_RETRY_INTERVAL).into())
+            Err(context.block("CreateContainerConfigError", message, REJECTED_RETRY_INTERVAL))
         }
         Err(error @ (RuntimeError::CannotRun { .. } | RuntimeError::NotFound(_) | RuntimeError::Unavailable(_))) => {
-            Err(context.block("ContainerCreating", error.to_string(), RETRY_INTERVAL).into())
+            Err(context.block("ContainerCreating", error.to_string(), RETRY_INTERVAL))
         }
     }
 }
