@@ -72,7 +72,8 @@ impl Snapshot {
 
     /// Applies the current state of an object.
     pub fn put(&mut self, stored: &Stored) {
-        let (key, object) = (&stored.key, &stored.object);
+        let key = &stored.key;
+        let object = &stored.object;
         let table = self.tables.entry(key.kind).or_default();
         let old = table.insert((key.namespace.clone(), key.name.clone()), object.clone());
         self.update_indexes(key, old.as_ref(), Some(object));
@@ -95,7 +96,8 @@ impl Snapshot {
         move_key(&mut self.unmanaged, key, old.and_then(adoptable), new.and_then(adoptable));
         move_key(&mut self.volumes_by_claim, key, old.and_then(claim_of), new.and_then(claim_of));
         move_key(&mut self.pods_by_node, key, old.and_then(node_of), new.and_then(node_of));
-        let (old, new) = (claims(old), claims(new));
+        let old = claims(old);
+        let new = claims(new);
         if old != new {
             old.iter().for_each(|claim| unlink(&mut self.pods_by_claim, claim, key));
             new.into_iter().for_each(|claim| link(&mut self.pods_by_claim, claim, key));
@@ -159,7 +161,8 @@ impl Snapshot {
     /// changes.
     pub fn changed_since<T: Resource>(&self, before: &Snapshot) -> Vec<(Key, Option<Arc<T>>)> {
         let none = Table::new();
-        let (old, new) = (before.tables.get(&T::KIND).unwrap_or(&none), self.tables.get(&T::KIND).unwrap_or(&none));
+        let old = before.tables.get(&T::KIND).unwrap_or(&none);
+        let new = self.tables.get(&T::KIND).unwrap_or(&none);
         let key = |(namespace, name): &(Str, Str)| Key::new(T::KIND, namespace, name);
         let changed = old.diff(new).map(|difference| match difference {
             DiffItem::Add(at, object) | DiffItem::Update { new: (at, object), .. } => {
@@ -251,7 +254,8 @@ fn claim_of(object: &Object) -> Option<(Str, Str)> {
 /// Returns the index key for adoption; `None`: the object has a controller, or its kind is never
 /// adopted.
 fn adoptable(object: &Object) -> Option<(Kind, Str)> {
-    let (kind, meta) = (object.kind(), object.meta());
+    let kind = object.kind();
+    let meta = object.meta();
     let is_adoptable = matches!(kind, Kind::Pod | Kind::ReplicaSet) && meta.controller().is_none();
     is_adoptable.then(|| (kind, meta.namespace.clone()))
 }

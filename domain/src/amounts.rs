@@ -97,7 +97,8 @@ impl Pod {
     /// whichever is larger. Sidecars count in addition to both. The runtime overhead is not
     /// included. Source: Kubernetes "Resource sharing within containers".
     pub fn together(&self, amounts_of: impl Fn(&Container) -> Amounts) -> Amounts {
-        let (mut sidecars, mut init_peak) = (Amounts::default(), Amounts::default());
+        let mut sidecars = Amounts::default();
+        let mut init_peak = Amounts::default();
         for container in &self.spec.init_containers {
             if container.restart_policy.as_deref() == Some("Always") {
                 sidecars.add(&amounts_of(container));

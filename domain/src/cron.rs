@@ -205,12 +205,14 @@ impl Cron {
         if self.every.is_some() || self.hour.any {
             return None;
         }
-        let (after, until) = (Timestamp::from_microsecond(after.micros()), Timestamp::from_microsecond(until.micros()));
+        let after = Timestamp::from_microsecond(after.micros());
+        let until = Timestamp::from_microsecond(until.micros());
         let (after, until) = after.ok().zip(until.ok())?;
         let changes = zone.following(after).map(|change| change.timestamp()).take_while(|change| *change <= until);
         changes.take(MAX_CLOCK_CHANGES).find_map(|change| {
             let before = zone.to_offset(change.checked_sub(1.second()).ok()?);
-            let (first, end) = (before.to_datetime(change), zone.to_datetime(change));
+            let first = before.to_datetime(change);
+            let end = zone.to_datetime(change);
             let missed = self.next_civil(first).filter(|missed| *missed < end)?;
             Some((Time::from_micros(change.as_microsecond()), missed))
         })
@@ -260,7 +262,8 @@ impl Cron {
 
     fn matches_day(&self, date: Date) -> bool {
         let weekday = date.weekday().to_sunday_zero_offset();
-        let (by_day, by_weekday) = (self.day.has(date.day()), self.weekday.has(weekday));
+        let by_day = self.day.has(date.day());
+        let by_weekday = self.weekday.has(weekday);
         let either = !self.day.any && !self.weekday.any;
         self.month.has(date.month()) && if either { by_day || by_weekday } else { by_day && by_weekday }
     }
@@ -272,7 +275,8 @@ impl Cron {
             _ => from.checked_add(1.minute()).ok()?.with().second(0).subsec_nanosecond(0).build().ok()?,
         };
         let mut date = from.date();
-        let (mut hour, mut minute) = (from.hour(), from.minute());
+        let mut hour = from.hour();
+        let mut minute = from.minute();
         let end = date.year().saturating_add(MAX_YEARS_BETWEEN_RUNS);
         while date.year() <= end {
             if self.matches_day(date) {
@@ -365,7 +369,8 @@ mod tests {
 
     /// Returns the next runs of a schedule.
     fn next(line: &str, zone: &str, after: &str, count: usize) -> Vec<String> {
-        let (cron, zone) = (Cron::parse(line).expect("a line"), time_zone(zone).expect("a zone"));
+        let cron = Cron::parse(line).expect("a line");
+        let zone = time_zone(zone).expect("a zone");
         let mut at = time(after);
         (0..count)
             .map(|_| {
@@ -500,7 +505,8 @@ mod tests {
     #[test]
     fn skipped_runs_are_reported() {
         let berlin = time_zone("Europe/Berlin").expect("a zone");
-        let (after, until) = (time("2026-03-28T12:00:00Z"), time("2026-03-30T12:00:00Z"));
+        let after = time("2026-03-28T12:00:00Z");
+        let until = time("2026-03-30T12:00:00Z");
         let skipped = |line: &str| Cron::parse(line).expect("a line").skipped(after, until, &berlin);
         let change = time("2026-03-29T01:00:00Z");
         assert_eq!(skipped("30 2 * * *"), Some((change, Date::constant(2026, 3, 29).at(2, 30, 0, 0))));
@@ -514,7 +520,8 @@ mod tests {
     fn runs_ascend_and_match_the_schedule() {
         for zone in ["", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", "Africa/Cairo"] {
             for line in ["*/7 * * * *", "0 */5 * * *", "59 23 31 * *", "15,45 1-3 * * 0"] {
-                let (cron, tz) = (Cron::parse(line).expect("a line"), time_zone(zone).expect("a zone"));
+                let cron = Cron::parse(line).expect("a line");
+                let tz = time_zone(zone).expect("a zone");
                 let mut at = time("2026-01-01T00:00:00Z");
                 for _ in 0..2000 {
                     let next = cron.next(at, &tz).expect("it fires");
@@ -533,7 +540,8 @@ mod tests {
     #[test]
     fn last_run_is_found_without_enumerating_all() {
         let cron = Cron::parse("* * * * *").expect("a line");
-        let (after, now) = (time("2020-01-01T00:00:00Z"), time("2026-01-01T00:00:20Z"));
+        let after = time("2020-01-01T00:00:00Z");
+        let now = time("2026-01-01T00:00:20Z");
         let last = cron.last(after, now, &TimeZone::UTC, 100);
         assert_eq!(last, Some((time("2026-01-01T00:00:00Z"), true)));
         let near = time("2025-12-31T23:57:00Z");

@@ -77,7 +77,8 @@ fn compact(raw: Box<RawValue>) -> Box<RawValue> {
         return raw;
     }
     let mut out = String::with_capacity(text.len());
-    let (mut quoted, mut escaped) = (false, false);
+    let mut quoted = false;
+    let mut escaped = false;
     for c in text.chars() {
         if quoted {
             match c {

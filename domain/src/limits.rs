@@ -129,7 +129,8 @@ pub fn is_bytes(name: &str) -> bool {
 }
 
 fn check_minimum(name: &str, min: &Quantity, requests: &Amounts, limits: &Amounts) -> Option<String> {
-    let (request, limit) = (requests.find(name), limits.find(name));
+    let request = requests.find(name);
+    let limit = limits.find(name);
     let Some(request) = request else { return Some(format!("{min}.  No request is specified")) };
     if request < min.amount() {
         return Some(format!("{min}, but request is {}", text(name, request)));

@@ -404,7 +404,8 @@ mod tests {
 
     #[test]
     fn snapshots_are_summed_and_survive_serialization() {
-        let (one, other) = (part(2, &[1]), part(3, &[1, 50]));
+        let one = part(2, &[1]);
+        let other = part(3, &[1, 50]);
         let joined = MetricsSnapshot::of([&one as &dyn Meter, &other]);
         assert_eq!(joined, MetricsSnapshot::of([&part(5, &[1, 1, 50]) as &dyn Meter]));
         let sent = serde_json::to_string(&joined).expect("a record is JSON");

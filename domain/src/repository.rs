@@ -54,7 +54,9 @@ impl StoreRepository {
 
     /// Creates the object if its revision is 0, else replaces it.
     pub async fn save<T: Resource>(&self, object: T) -> Result<Arc<T>, RepositoryError> {
-        let (key, revision, now) = (object.key(), object.meta().resource_version, self.clock.now());
+        let key = object.key();
+        let revision = object.meta().resource_version;
+        let now = self.clock.now();
         let object = T::into_object(Arc::new(object));
         let txn = match revision.0 {
             0 => Txn::create(key, object, now),

@@ -122,7 +122,9 @@ impl Selector {
 }
 
 fn split_outside_parens(text: &str) -> Result<Vec<&str>, String> {
-    let (mut parts, mut depth, mut start) = (Vec::new(), 0_i32, 0);
+    let mut parts = Vec::new();
+    let mut depth = 0_i32;
+    let mut start = 0;
     for (at, c) in text.char_indices() {
         match c {
             '(' => depth += 1,
@@ -152,7 +154,9 @@ fn parse_one(part: &str) -> Result<Requirement, String> {
         let values = part[open..].trim_start_matches('(').strip_suffix(')').ok_or("text after ')'")?;
         let values: Vec<Str> = values.split(',').map(|v| Str::from(v.trim())).collect();
         let mut words = part[..open].split_whitespace();
-        let (key, operator, rest) = (words.next(), words.next(), words.next());
+        let key = words.next();
+        let operator = words.next();
+        let rest = words.next();
         return match (key, operator, rest) {
             (Some(key), Some("in"), None) => checked(key, "In", &values),
             (Some(key), Some("notin"), None) => checked(key, "NotIn", &values),
@@ -213,7 +217,9 @@ impl FieldSelector {
 }
 
 fn split_escaped(text: &str) -> Vec<&str> {
-    let (mut parts, mut start, mut escaped) = (Vec::new(), 0, false);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut escaped = false;
     for (at, c) in text.char_indices() {
         match c {
             _ if escaped => escaped = false,

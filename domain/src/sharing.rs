@@ -154,14 +154,18 @@ mod tests {
 
     #[test]
     fn only_equal_subtrees_are_shared() {
-        let (mut first, mut second, mut other) = (pod("p1", "a"), pod("p2", "a"), pod("p3", "b"));
+        let mut first = pod("p1", "a");
+        let mut second = pod("p2", "a");
+        let mut other = pod("p3", "b");
         let before = [first.clone(), second.clone(), other.clone()].map(|object| object.encode());
         let mut sharing = Sharing::default();
         for object in [&mut first, &mut second, &mut other] {
             sharing.share(object);
         }
         assert_eq!([&first, &second, &other].map(Object::encode), before, "nothing is seen from outside");
-        let (a, b, c) = (spec(&first), spec(&second), spec(&other));
+        let a = spec(&first);
+        let b = spec(&second);
+        let c = spec(&other);
         assert!(Arc::ptr_eq(&a.containers[0], &b.containers[0]) && !Arc::ptr_eq(&a.containers[0], &c.containers[0]));
         assert!(Arc::ptr_eq(&a.volumes[0], &c.volumes[0]) && Arc::ptr_eq(&a.tolerations[0], &c.tolerations[0]));
         assert!(a.security_context.iter().zip(&c.security_context).all(|(a, c)| Arc::ptr_eq(a, c)));

@@ -177,7 +177,8 @@ pub fn validate_update(new: &Object, old: &Object) -> Vec<FieldError> {
         }
         (Object::PriorityClass(new), Object::PriorityClass(old)) => {
             errors.immutable(&root.field("value"), new.value, new.value == old.value);
-            let (policy, before) = (&new.preemption_policy, &old.preemption_policy);
+            let policy = &new.preemption_policy;
+            let before = &old.preemption_policy;
             errors.immutable(&root.field("preemptionPolicy"), policy, policy == before);
         }
         (Object::PersistentVolume(new), Object::PersistentVolume(old)) => storage::update_volume(new, old, &mut errors),

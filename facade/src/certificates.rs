@@ -182,7 +182,8 @@ mod tests {
         let clock = Arc::new(ManualClock::default());
         let authority = Authority::generate().expect("made").with_clock(clock.clone());
         let first = authority.server(&["a"], &[]).expect("issued").certificate;
-        let (fails, renewed) = (Arc::new(Mutex::new(false)), Arc::new(Mutex::new(0)));
+        let fails = Arc::new(Mutex::new(false));
+        let renewed = Arc::new(Mutex::new(0));
         let mut certificates = Certificates::new(clock.clone());
         certificates.add("api", &first, Api { authority, fails: fails.clone(), renewed: renewed.clone() });
         let mut after = |time: u64| {

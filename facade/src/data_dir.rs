@@ -256,9 +256,12 @@ mod tests {
     fn clusters_do_not_share_addresses_and_keep_theirs() {
         let kept = || {
             let dir = tempfile::tempdir().expect("a directory");
-            let (a, b) = (DataDir::open(&dir.path().join("a")), DataDir::open(&dir.path().join("b")));
-            let (a, b) = (a.expect("free"), b.expect("free"));
-            let (first, second) = (a.addresses().expect("free"), b.addresses().expect("free"));
+            let a = DataDir::open(&dir.path().join("a"));
+            let b = DataDir::open(&dir.path().join("b"));
+            let a = a.expect("free");
+            let b = b.expect("free");
+            let first = a.addresses().expect("free");
+            let second = b.addresses().expect("free");
             assert_ne!(first.services(), second.services());
             assert_ne!(first.pods(0), second.pods(0));
             assert_eq!(first.pods(MAX_LOCAL_NODES), None);
@@ -275,7 +278,8 @@ mod tests {
         let moved = || {
             let dir = tempfile::tempdir().expect("a directory");
             let first = DataDir::open(&dir.path().join("a")).expect("free").addresses().expect("free");
-            let (before, service) = (first.services(), Ipv4Addr::from(u32::from(first.services()) + 700));
+            let before = first.services();
+            let service = Ipv4Addr::from(u32::from(first.services()) + 700);
             drop(first);
             let second = DataDir::open(&dir.path().join("b")).expect("free");
             second.prefer_block_of(Ipv4Addr::new(10, 96, 0, 1)).expect("it says nothing");

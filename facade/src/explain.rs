@@ -81,7 +81,8 @@ impl Explainer for RecordExplainer {
     fn predict(&self, pods: &[Arc<Pod>], objects: &[Arc<Stored>], now: Time) -> Option<Vec<PredictedPlacement>> {
         let Scheduling { scheduler, profiles } = self.scheduling.clone();
         let context = SchedulingContext::new(profiles, &self.default_runtime);
-        let (records, clock) = (Records::default(), Arc::new(DryRunClock(now)));
+        let records = Records::default();
+        let clock = Arc::new(DryRunClock(now));
         let mut core = SchedulerCore::new(scheduler, context, records.clone(), clock.clone(), clock);
         objects.iter().for_each(|stored| core.put(stored));
         let decide = |pod: &Arc<Pod>| {

@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn uids_differ_and_are_version_four() {
-        let (a, b) = (OsEntropy.uid(), OsEntropy.uid());
+        let a = OsEntropy.uid();
+        let b = OsEntropy.uid();
         assert_ne!(a, b);
         assert_eq!((a.as_str().len(), &a.as_str()[14..15]), (36, "4"));
     }

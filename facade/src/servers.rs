@@ -72,7 +72,9 @@ impl PeerLinks {
     /// Receives heartbeats from the leader while another server leads. Runs until the task is
     /// dropped.
     pub(crate) fn sync_heartbeats(self, core: &Core) -> Task {
-        let (consensus, client, clock) = (core.consensus.clone(), core.client(), core.clock.clone());
+        let consensus = core.consensus.clone();
+        let client = core.client();
+        let clock = core.clock.clone();
         let tracker = core.settings.signs.clone();
         Box::pin(async move {
             let Some(peers) = &self.peers else { return };
@@ -121,7 +123,8 @@ async fn write_leader_lease(client: &Arc<dyn Client>, leadership: &Leadership, n
     lease.spec.holder_identity = leadership.leader.as_ref().map(|leader| leader.name.clone()).unwrap_or_default();
     lease.spec.acquire_time = Some(MicroTime(now));
     lease.spec.lease_transitions = i32::try_from(leadership.term).ok();
-    let (lease, options) = (Lease::into_object(Arc::new(lease)), WriteOptions::default());
+    let lease = Lease::into_object(Arc::new(lease));
+    let options = WriteOptions::default();
     match old {
         Some(_) => client.update(lease, Part::Main, &options).await.map(drop),
         None => client.create(lease, &options).await.map(drop),

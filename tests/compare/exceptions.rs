@@ -35,7 +35,9 @@ pub(crate) fn read(text: &'static str) -> Vec<Exception> {
     lines
         .map(|line| {
             let mut words = line.split_whitespace();
-            let (kind, field, reason) = (words.next(), words.next(), words.next());
+            let kind = words.next();
+            let field = words.next();
+            let reason = words.next();
             match (kind, field, reason) {
                 (Some(kind), Some(field), Some(_)) => Exception { kind, field, used: Cell::new(false) },
                 _ => panic!("an exception is `KIND FIELD REASON`, not {line:?}"),

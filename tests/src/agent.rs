@@ -126,7 +126,9 @@ impl Agent {
         // An error means that it has already ended.
         let _killed = self.child.kill();
         let _waited = self.child.wait();
-        let (data, name, token) = (Arc::clone(&self.data), self.name.clone(), self.token.clone());
+        let data = Arc::clone(&self.data);
+        let name = self.name.clone();
+        let token = self.token.clone();
         move |up| {
             let restarted = Self::launch(up.url(), &token, &name, None, data);
             // The new agent holds the directory lock, so this drop keeps the processes there.

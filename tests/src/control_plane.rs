@@ -31,7 +31,9 @@ impl ControlPlane {
     #[must_use]
     pub fn start(bin: &Path) -> Self {
         let data = tempfile::tempdir().expect("a temporary folder");
-        let (clients, peers, port) = (free_port(), free_port(), free_port());
+        let clients = free_port();
+        let peers = free_port();
+        let port = free_port();
         let etcd = format!("http://127.0.0.1:{clients}");
         let peer = format!("http://127.0.0.1:{peers}");
         let mut servers = vec![start(
@@ -98,7 +100,8 @@ impl ControlPlane {
 
     /// Sends the requests of a script, and writes the responses beside it.
     pub fn record(&self, script: &Path) {
-        let (mut normalizer, mut lines) = (Normalizer::default(), String::new());
+        let mut normalizer = Normalizer::default();
+        let mut lines = String::new();
         for request in exchanges::parse(&std::fs::read_to_string(script).expect("the script is readable")) {
             let (code, body) = self.send(&request);
             if let (201, Some(name)) = (code, body["metadata"]["name"].as_str())

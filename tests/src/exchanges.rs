@@ -34,7 +34,8 @@ pub struct Request {
 /// When a line is malformed.
 #[must_use]
 pub fn parse(script: &str) -> Vec<Request> {
-    let (mut requests, mut target) = (Vec::new(), Vec::new());
+    let mut requests = Vec::new();
+    let mut target = Vec::new();
     for (line, text) in (1..).zip(script.lines()).filter(|(_, text)| !text.is_empty() && !text.starts_with('#')) {
         if let Some(rest) = text.strip_prefix("object ") {
             target = rest.split(' ').collect();

@@ -152,7 +152,8 @@ impl CompletedSet {
 pub(crate) fn check<M: Model>(model: &M, operations: &[Operation<M::Input, M::Output>], steps: usize) -> Verdict {
     let mut events = Events::new(operations);
     let mut done = CompletedSet(vec![0; operations.len().div_ceil(64)].into());
-    let (mut state, mut tried) = (model.initial(), HashSet::new());
+    let mut state = model.initial();
+    let mut tried = HashSet::new();
     // Operations in the current order, each with the state before it.
     let mut order: Vec<(usize, M::State)> = Vec::new();
     let mut furthest: (Vec<usize>, usize) = (Vec::new(), 0);

@@ -106,10 +106,13 @@ impl Load {
     /// When the runtime cannot be created.
     #[must_use]
     pub fn start(address: SocketAddr, config: LoadConfig) -> Self {
-        let (stop, succeeded, report) = (Arc::default(), Arc::default(), Arc::default());
+        let stop = Arc::default();
+        let succeeded = Arc::default();
+        let report = Arc::default();
         let client = Client { address, config, start: Instant::now(), stop, succeeded, report };
-        let (stop, succeeded, report) =
-            (Arc::clone(&client.stop), Arc::clone(&client.succeeded), Arc::clone(&client.report));
+        let stop = Arc::clone(&client.stop);
+        let succeeded = Arc::clone(&client.succeeded);
+        let report = Arc::clone(&client.report);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let thread = std::thread::spawn(move || {
             runtime.block_on(async move {
@@ -284,7 +287,9 @@ async fn read_response(stream: &mut Connection) -> Result<Response, String> {
     let head = read_line(stream).await?;
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
     let status = status.ok_or_else(|| format!("no status line: {head:?}"))?;
-    let (mut length, mut chunked, mut closes) = (None, false, head.starts_with("HTTP/1.0"));
+    let mut length = None;
+    let mut chunked = false;
+    let mut closes = head.starts_with("HTTP/1.0");
     loop {
         let line = read_line(stream).await?;
         if line.is_empty() {

@@ -142,7 +142,8 @@ impl Lan {
 
     /// Silently drops all packets from one host to another.
     pub fn cut(&self, from: usize, to: usize) {
-        let (table, sender) = (format!("from-{from}"), self.address(from));
+        let table = format!("from-{from}");
+        let sender = self.address(from);
         let rules = format!(
             "table ip {table} {{ chain arriving {{ type filter hook input priority 0; ip saddr {sender} counter drop; }}; }}"
         );

@@ -190,7 +190,8 @@ impl Postgres {
         let (server, _) = self.running.as_ref().expect("it runs");
         // First the parent process, so that a second search finds all children that it had just
         // started.
-        let (mut stopped, mut more) = (BTreeSet::new(), vec![server.id()]);
+        let mut stopped = BTreeSet::new();
+        let mut more = vec![server.id()];
         while !more.is_empty() {
             for pid in more {
                 let _sent = process::signal(pid, Signal::STOP);

@@ -41,7 +41,8 @@ impl Prometheus {
     /// When it does not start, with its output.
     #[must_use]
     pub fn start(scrape_configs: &Value) -> Self {
-        let (dir, port) = (tempfile::tempdir().expect("a temporary folder"), free_port());
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        let port = free_port();
         let config = serde_json::json!({"global": {"scrape_interval": "1s", "scrape_timeout": "1s"},
             "scrape_configs": scrape_configs});
         // JSON is YAML.

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 #[must_use]
 pub fn files_containing(dir: &Path, text: &str) -> Vec<PathBuf> {
     let device = |path: &Path| path.symlink_metadata().map(|found| found.dev()).ok();
-    let (disk, mut pending, mut found) = (device(dir), vec![dir.to_path_buf()], Vec::new());
+    let disk = device(dir);
+    let mut pending = vec![dir.to_path_buf()];
+    let mut found = Vec::new();
     while let Some(path) = pending.pop() {
         if device(&path) != disk {
             continue;

@@ -2,7 +2,7 @@
 
 use crate::tree::File;
 use syn::visit::{self, Visit};
-use syn::{FnArg, ImplItemFn, ItemFn, Signature, Type, Visibility};
+use syn::{Expr, FnArg, ImplItemFn, ItemFn, Local, LocalInit, Pat, Signature, Type, Visibility};
 
 /// Returns the Rust files that the rules apply to. Those of a release never change.
 fn sources(files: &[File]) -> impl Iterator<Item = &File> {
@@ -15,7 +15,9 @@ fn sources(files: &[File]) -> impl Iterator<Item = &File> {
 pub fn split_imports(files: &[File]) -> Vec<String> {
     let mut errors = Vec::new();
     for file in sources(files) {
-        let (mut in_import, mut after_import, mut after_blank) = (false, false, false);
+        let mut in_import = false;
+        let mut after_import = false;
+        let mut after_blank = false;
         for (number, line) in (1..).zip(file.text.lines().map(str::trim)) {
             if line.is_empty() {
                 after_blank = true;
@@ -41,7 +43,7 @@ pub fn split_imports(files: &[File]) -> Vec<String> {
 pub fn tuple_parameters(files: &[File]) -> Vec<String> {
     let in_file = |file: &File| {
         let mut found = TupleParameters::default();
-        found.visit_file(&syn::parse_file(&file.text).unwrap_or_else(|error| panic!("{}: {error}", file.path)));
+        found.visit_file(&parse(file));
         let error = |name| format!("{}: `{name}` takes a tuple: use plain arguments or a struct", file.path);
         found.0.into_iter().map(error).collect::<Vec<_>>()
     };
@@ -76,6 +78,47 @@ impl Visit<'_> for TupleParameters {
     }
 }
 
+/// Returns a sentence for each statement that binds the elements of a tuple that it builds itself.
+///
+/// # Panics
+/// When a file is not valid Rust.
+#[must_use]
+pub fn tuple_bindings(files: &[File]) -> Vec<String> {
+    let in_file = |file: &File| {
+        let mut found = TupleBindings::default();
+        found.visit_file(&parse(file));
+        let error = |name| format!("{}: `{name}` has a `let (a, b) = (x, y)`: bind one value per statement", file.path);
+        found.functions.into_iter().map(error).collect::<Vec<_>>()
+    };
+    sources(files).flat_map(in_file).collect()
+}
+
+#[derive(Default)]
+struct TupleBindings {
+    /// Name of the function that began last.
+    current: String,
+    functions: Vec<String>,
+}
+
+impl Visit<'_> for TupleBindings {
+    fn visit_signature(&mut self, signature: &Signature) {
+        self.current = signature.ident.to_string();
+    }
+
+    fn visit_local(&mut self, local: &Local) {
+        let pattern = if let Pat::Type(typed) = &local.pat { &typed.pat } else { &local.pat };
+        let builds_tuple = |init: &LocalInit| init.diverge.is_none() && matches!(*init.expr, Expr::Tuple(_));
+        if matches!(pattern, Pat::Tuple(_)) && local.init.as_ref().is_some_and(builds_tuple) {
+            self.functions.push(self.current.clone());
+        }
+        visit::visit_local(self, local);
+    }
+}
+
+fn parse(file: &File) -> syn::File {
+    syn::parse_file(&file.text).unwrap_or_else(|error| panic!("{}: {error}", file.path))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -91,6 +134,12 @@ mod tests {
             ["a.rs:5: remove the blank line between the imports"]
         );
         assert!(split_imports(&file("mod m;\n\nuse a;\nuse b;\n\npub use c;\n")).is_empty());
+    }
+
+    #[test]
+    fn statements_with_several_bindings_are_found() {
+        assert_eq!(tuple_bindings(&file("fn a() { let (x, y) = (1, 2); let (z, _): (u8, u8) = (3, 4); }")).len(), 2);
+        assert!(tuple_bindings(&file("fn a() { let (x, y) = b(); let (1, z) = (x, y) else { return }; }")).is_empty());
     }
 
     #[test]

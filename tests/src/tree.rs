@@ -258,7 +258,8 @@ fn blank_until(chars: &[char], at: usize) -> usize {
 
 /// Returns the length of a block comment, which may be nested.
 fn comment_length(chars: &[char]) -> usize {
-    let (mut depth, mut at) = (0_usize, 0);
+    let mut depth = 0_usize;
+    let mut at = 0;
     while at < chars.len() {
         match &chars[at..] {
             ['/', '*', ..] => {

@@ -111,3 +111,8 @@ fn imports_form_one_sorted_block() {
 fn private_functions_take_no_tuples() {
     assert_none(&style::tuple_parameters(files()));
 }
+
+#[test]
+fn statements_bind_one_value() {
+    assert_none(&style::tuple_bindings(files()));
+}

@@ -24,7 +24,8 @@ const PARAMS: usize = 3;
 const FIRST_VARIABLE: usize = 8;
 
 static REQUEST: LazyLock<Value> = LazyLock::new(|| {
-    let (text, any) = (json!({"type": "string"}), json!({"x-kubernetes-int-or-string": true}));
+    let text = json!({"type": "string"});
+    let any = json!({"x-kubernetes-int-or-string": true});
     let texts = json!({"type": "array", "items": text});
     let object = |properties: Value| json!({"type": "object", "properties": properties});
     let kind = object(json!({"group": text, "version": text, "kind": text}));
@@ -202,7 +203,8 @@ impl<'a> Evaluation<'a> {
     /// Evaluates the variables that an expression may read, earlier ones first. Evaluating them
     /// on demand would nest without limit. An error counts only if the variable is read.
     fn prepare(&mut self, expression: &Expression) -> Result<(), String> {
-        let (mut needed, mut open) = (BTreeSet::new(), expression.variables.clone());
+        let mut needed = BTreeSet::new();
+        let mut open = expression.variables.clone();
         while let Some(index) = open.pop() {
             let variable = self.variables.get(index).ok_or("the expression belongs to another policy")?;
             if !self.is_evaluated[index] && needed.insert(index) {

@@ -188,7 +188,8 @@ impl<'s> Checker<'_, 's> {
     }
 
     fn list(&mut self, list: &ListExpr) -> Typed<'s> {
-        let (mut items, mut all) = (Vec::with_capacity(list.elements.len()), None);
+        let mut items = Vec::with_capacity(list.elements.len());
+        let mut all = None;
         for (index, item) in list.elements.iter().enumerate() {
             items.push(self.element(item, list.optional_indices.binary_search(&index).is_ok(), &mut all)?);
         }
@@ -196,7 +197,9 @@ impl<'s> Checker<'_, 's> {
     }
 
     fn map(&mut self, entries: &[IdedEntryExpr]) -> Typed<'s> {
-        let (mut checked, mut keys, mut values) = (Vec::with_capacity(entries.len()), None, None);
+        let mut checked = Vec::with_capacity(entries.len());
+        let mut keys = None;
+        let mut values = None;
         for entry in entries {
             checked.push(match &entry.expr {
                 EntryExpr::MapEntry(entry) => (

@@ -148,7 +148,8 @@ impl<'a> Evaluator<'a> {
     }
 
     fn binary(&mut self, operator: Operator, operands: &'a [Node; 2]) -> Outcome<'a> {
-        let (left, right) = (self.value(&operands[0])?, self.value(&operands[1])?);
+        let left = self.value(&operands[0])?;
+        let right = self.value(&operands[1])?;
         operator.apply(&left, &right, &mut self.budget)
     }
 
@@ -202,7 +203,8 @@ impl<'a> Evaluator<'a> {
             }
             return verdict.result.map(Val::Bool);
         }
-        let (mut subjects, mut results) = (Vec::new(), Vec::new());
+        let mut subjects = Vec::new();
+        let mut results = Vec::new();
         for (key, value) in pairs {
             let value = value?;
             let Some(result) = self.visit(parts, &key, &value)? else { continue };

@@ -121,7 +121,8 @@ impl Operator {
     }
 
     fn on_integers<T: Into<i128>>(self, left: T, right: T) -> Result<i128, Fault> {
-        let (a, b): (i128, i128) = (left.into(), right.into());
+        let a: i128 = left.into();
+        let b: i128 = right.into();
         match self {
             Operator::Add => Ok(a + b),
             Operator::Subtract => Ok(a - b),
@@ -183,7 +184,8 @@ fn join<'a>(left: &Val<'a>, right: &Val<'a>, budget: &mut Budget) -> Outcome<'a>
 
 /// Returns the union of a set or map list with another list, whose items replace those of equal key.
 fn merge<'a>(left: &List<'a>, right: &List<'a>, order: &Order, budget: &mut Budget) -> Outcome<'a> {
-    let (mut items, mut positions) = (Vec::new(), BTreeMap::new());
+    let mut items = Vec::new();
+    let mut positions = BTreeMap::new();
     for item in left.iter().chain(right.iter()) {
         let item = item?;
         match positions.entry(identity(&item, order, budget)?) {

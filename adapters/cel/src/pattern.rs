@@ -40,7 +40,8 @@ fn compile_limited(pattern: &str, max_bytes: usize) -> Result<Regex, InvalidPatt
 }
 
 fn translate(pattern: &str) -> String {
-    let (mut out, mut rest) = (String::with_capacity(pattern.len()), pattern);
+    let mut out = String::with_capacity(pattern.len());
+    let mut rest = pattern;
     while let Some(c) = take(&mut rest) {
         match c {
             '\\' if rest.starts_with('Q') => {
@@ -98,7 +99,9 @@ fn class(rest: &mut &str, out: &mut String) {
     if rest.starts_with('^') {
         out.extend(take(rest));
     }
-    let (mut first, mut may_start_range, mut in_range) = (true, false, false);
+    let mut first = true;
+    let mut may_start_range = false;
+    let mut in_range = false;
     while let Some(c) = take(rest) {
         let named = rest.strip_prefix(':').filter(|_| c == '[');
         let named = named.map(|name| name.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '^'));

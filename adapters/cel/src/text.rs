@@ -97,7 +97,8 @@ pub(crate) fn unescape(name: &str) -> Option<String> {
     if let Some(keyword) = inner.filter(|inner| KEYWORDS.split(' ').any(|keyword| keyword == *inner)) {
         return Some(keyword.to_owned());
     }
-    let (mut plain, mut rest) = (String::new(), name);
+    let mut plain = String::new();
+    let mut rest = name;
     while let Some(first) = rest.chars().next() {
         match ESCAPES.iter().find_map(|(escape, text)| Some((*text, rest.strip_prefix(escape)?))) {
             Some((text, tail)) => {

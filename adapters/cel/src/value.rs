@@ -262,7 +262,8 @@ impl<'a> Map<'a> {
     pub(crate) fn iter(&self) -> Box<dyn Iterator<Item = (Val<'a>, Outcome<'a>)> + '_> {
         match self {
             Map::Json(fields, shape) => {
-                let (fields, shape) = (*fields, *shape);
+                let fields = *fields;
+                let shape = *shape;
                 let entry = move |(name, json): (&'a String, &'a Value)| {
                     (Val::Str(Text::Borrowed(name)), Val::from_json(json, shape.field(name)))
                 };

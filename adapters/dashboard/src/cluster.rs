@@ -97,7 +97,8 @@ pub(crate) async fn get_body(api: &HttpApi, uri: String) -> Result<Body, Rejecti
     let failed = |error: &dyn std::fmt::Display| Rejection::new(StatusCode::BAD_GATEWAY, error.to_string());
     let request = Request::get(uri).body(Empty::<Bytes>::new()).map_err(|error| failed(&error))?;
     let Ok(response) = api.clone().call(request).await;
-    let (status, body) = (response.status(), response.into_body());
+    let status = response.status();
+    let body = response.into_body();
     if status.is_success() {
         return Ok(body);
     }

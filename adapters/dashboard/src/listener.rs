@@ -25,7 +25,8 @@ const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Serves the dashboard. Cancelling ends all connections.
 pub async fn serve(listener: TcpListener, site: Site, tls: Option<Tls>) {
-    let (tls, permits) = (tls.map(Arc::new), Arc::new(Semaphore::new(MAX_CONNECTIONS)));
+    let tls = tls.map(Arc::new);
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
@@ -39,7 +40,8 @@ pub async fn serve(listener: TcpListener, site: Site, tls: Option<Tls>) {
                 continue;
             }
         };
-        let (site, tls) = (site.clone(), tls.clone());
+        let site = site.clone();
+        let tls = tls.clone();
         connections.spawn(async move {
             if let Err(error) = serve_connection(stream, site, tls).await {
                 tracing::debug!(%error, "dashboard connection closed with an error");

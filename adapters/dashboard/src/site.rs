@@ -93,7 +93,8 @@ impl Site {
         let user = self.0.sessions.find(&cookie).ok_or_else(Rejection::signed_out)?;
         let mut api = self.0.api.clone().as_user(user);
         if !is_api {
-            let (sessions, query) = (self.0.sessions.clone(), request.uri().query().unwrap_or_default());
+            let sessions = self.0.sessions.clone();
+            let query = request.uri().query().unwrap_or_default();
             return match (request.method(), &*path) {
                 (&Method::GET, "/logs") => logs::stream(&api, query).await,
                 (&Method::GET, _) => cluster::stream(&api, query, move || sessions.find(&cookie).is_some()).await,

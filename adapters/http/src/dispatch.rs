@@ -53,8 +53,10 @@ impl ApiService {
             Some(Route::Endpoint(..)) | None => None,
         };
         let metric_labels = labels(route.as_ref(), &parts.method, watch);
-        let (requests, clock) = (self.requests(), self.api().clock());
-        let (started, in_flight) = (clock.monotonic(), requests.start_request(metric_labels));
+        let requests = self.requests();
+        let clock = self.api().clock();
+        let started = clock.monotonic();
+        let in_flight = requests.start_request(metric_labels);
         let mut warnings = Vec::new();
         let mut record = self.start_record(route.as_ref(), &parts, watch);
         let result = Box::pin(self.dispatch(route, &parts, body, &mut warnings, &mut record)).await;

@@ -87,7 +87,8 @@ impl FairQueues {
     /// Returns a ticket, and unless its seats were free, the signal that it has them.
     fn enqueue(&self, user: &Arc<str>, seats: usize) -> Result<(Ticket<'_>, Option<oneshot::Receiver<()>>), Failure> {
         let state = &mut *self.state();
-        let (share, number) = (state.share(), state.next);
+        let share = state.share();
+        let number = state.next;
         let seats = seats.min(share);
         state.next += 1;
         let flow = state.flows.entry(user.clone()).or_default();

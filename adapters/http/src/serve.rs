@@ -130,7 +130,8 @@ pub async fn serve<H: Handler>(listener: TcpListener, router: Arc<SniRouter<H>>,
                 continue;
             }
         };
-        let (router, watcher) = (router.clone(), graceful.watcher());
+        let router = router.clone();
+        let watcher = graceful.watcher();
         tokio::spawn(async move {
             if let Err(error) = serve_connection(stream, &router, watcher, Permit { _held: Arc::new(permit) }).await {
                 tracing::debug!(%error, "connection closed with an error");
@@ -232,7 +233,8 @@ async fn serve_connection<H: Handler>(
     let peer = certificate.and_then(|c| pki::peer(c)).map(Arc::new);
     let node = certificate.and_then(|c| NodeConnection::of(c));
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let (handler, peer) = (handler.clone(), peer.clone());
+        let handler = handler.clone();
+        let peer = peer.clone();
         request.extensions_mut().insert(permit.clone());
         request.extensions_mut().insert(source);
         if let Some(node) = &node {
@@ -280,7 +282,8 @@ mod tests {
             let chunk = Bytes::from(vec![b'x'; CHUNK_BYTES]);
             let taken = self.0.clone();
             Response::new(Body::stream(stream::unfold(0, move |at| {
-                let (chunk, taken) = (chunk.clone(), taken.clone());
+                let chunk = chunk.clone();
+                let taken = taken.clone();
                 async move {
                     taken.store(at, Ordering::SeqCst);
                     (at < CHUNKS).then_some((Ok(chunk), at + 1))

@@ -155,7 +155,8 @@ impl<'a> Scanner<'a> {
     }
 
     fn object(&mut self, id: TypeId) -> Option<()> {
-        let (ty, additions) = (schema().get(id), &ADDITIONS[usize::from(id.0)]);
+        let ty = schema().get(id);
+        let additions = &ADDITIONS[usize::from(id.0)];
         if !additions.needs_scan || self.peek()? != b'{' {
             return self.skip();
         }

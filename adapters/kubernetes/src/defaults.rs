@@ -404,7 +404,8 @@ mod tests {
             let item = &range["spec"]["limits"][0];
             (item["default"].clone(), item["defaultRequest"].clone())
         };
-        let (given, none) = (json!({"cpu": "2"}), Value::Null);
+        let given = json!({"cpu": "2"});
+        let none = Value::Null;
         assert_eq!(limits(json!({"type": "Container", "max": given})), (given.clone(), given.clone()));
         let min = json!({"type": "Container", "min": {"cpu": "1", "memory": "1Mi"}, "default": given});
         assert_eq!(limits(min), (given.clone(), json!({"cpu": "2", "memory": "1Mi"})));

@@ -69,7 +69,8 @@ fn compare(before: &Value, after: &Value, path: String, diffs: &mut Vec<Differen
     if before == after || OMITTED_FIELDS.contains(&path.as_str()) {
         return;
     }
-    let (none, empty) = (Map::new(), Vec::new());
+    let none = Map::new();
+    let empty = Vec::new();
     match (before, after) {
         // An object on only one side is reported by its fields, unless it is empty.
         (Value::Object(old), Value::Object(new)) => compare_fields(old, new, &path, diffs),
@@ -118,7 +119,8 @@ fn compare_elements(
     let added = new.iter().filter(|element| find_by_name(old, &element[key]).is_null());
     for element in old.iter().chain(added) {
         let name = element[key].as_str().unwrap_or_default();
-        let (mut from, mut to) = (find_by_name(old, &element[key]), find_by_name(new, &element[key]));
+        let mut from = find_by_name(old, &element[key]);
+        let mut to = find_by_name(new, &element[key]);
         // The identifying field is part of the path.
         [&mut from, &mut to].into_iter().filter_map(Value::as_object_mut).for_each(|fields| drop(fields.remove(key)));
         compare(&from, &to, format!("{path}[{name}]"), diffs);
@@ -158,7 +160,8 @@ mod tests {
 
     #[test]
     fn added_and_removed_objects_are_reported_by_field() {
-        let (without, with) = (json!({}), json!({"spec": {"host": "h", "dir": {}, "args": ["a", "b"], "on": []}}));
+        let without = json!({});
+        let with = json!({"spec": {"host": "h", "dir": {}, "args": ["a", "b"], "on": []}});
         let expected =
             ["spec.args: none -> [\"a\",\"b\"]", "spec.dir: none -> {}", "spec.host: none -> h", "spec.on: none -> []"];
         assert_eq!(diff(without.clone(), with.clone()), expected);

@@ -40,7 +40,8 @@ impl fmt::Display for DoubledKey {
 /// # Errors
 /// As for [`yaml_documents`], and if there are more than 16 duplicate keys.
 pub fn yaml_documents_and_doubled_keys(text: &str) -> Result<(Vec<Value>, Vec<DoubledKey>), YamlError> {
-    let (mut marked, mut duplicates) = (Cow::Borrowed(text), Vec::new());
+    let mut marked = Cow::Borrowed(text);
+    let mut duplicates = Vec::new();
     loop {
         let error = match yaml_documents(&marked) {
             Err(error) => error,
@@ -61,7 +62,8 @@ pub fn yaml_documents_and_doubled_keys(text: &str) -> Result<(Vec<Value>, Vec<Do
 /// Returns the duplicate key of an error, and the text with that key renamed.
 fn mark(text: &str, error: &YamlError, number: usize) -> Option<(DoubledKey, String)> {
     let key = error.message.strip_prefix(DUPLICATE_KEY_PREFIX)?;
-    let (line, column) = (usize::try_from(error.line).ok()?, usize::try_from(error.column).ok()?);
+    let line = usize::try_from(error.line).ok()?;
+    let column = usize::try_from(error.column).ok()?;
     let start: usize = text.split_inclusive('\n').take(line.checked_sub(1)?).map(str::len).sum();
     let at = start + text[start..].lines().next()?.char_indices().nth(column.checked_sub(1)?)?.0;
     let name = at + usize::from(text[at..].starts_with(['"', '\'']));

@@ -66,7 +66,8 @@ pub fn decode(body: &[u8]) -> Result<Value, ProtobufError> {
     }
     let gvk = Gvk::from_api_version(envelope.api_version, envelope.kind);
     let Some(id) = schema().of_kind(gvk) else {
-        let (api_version, kind) = (envelope.api_version.to_owned(), envelope.kind.to_owned());
+        let api_version = envelope.api_version.to_owned();
+        let kind = envelope.kind.to_owned();
         return Err(ProtobufError::UnknownKind { api_version, kind });
     };
     let mut object = match envelope.content_type {

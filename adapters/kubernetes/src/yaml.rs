@@ -54,7 +54,8 @@ pub fn yaml_documents(text: &str) -> Result<Vec<Value>, YamlError> {
 
 /// Returns the text with the number in quotes that caused an error, if it exceeds the number range.
 fn quote_oversized_number(text: &str, error: &YamlError) -> Option<String> {
-    let (line, column) = (usize::try_from(error.line).ok()?, usize::try_from(error.column).ok()?);
+    let line = usize::try_from(error.line).ok()?;
+    let column = usize::try_from(error.column).ok()?;
     let start: usize = text.split_inclusive('\n').take(line.checked_sub(1)?).map(str::len).sum();
     let in_line = text[start..].lines().next()?;
     let at = start + in_line.char_indices().nth(column.checked_sub(1)?)?.0;

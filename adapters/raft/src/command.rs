@@ -87,7 +87,8 @@ impl Command {
         let mut joined = Vec::with_capacity(1);
         let mut commands = commands.into_iter().peekable();
         while let Some(first) = commands.next() {
-            let (mut bytes, mut group) = (first.text().len(), vec![first]);
+            let mut bytes = first.text().len();
+            let mut group = vec![first];
             while group[0].is_commit()
                 && let Some(next) =
                     commands.next_if(|next| next.is_commit() && bytes + next.text().len() <= MAX_COMBINED_BYTES)
@@ -102,7 +103,8 @@ impl Command {
 
     /// Returns one command with the operations of several, in order.
     fn concat(commands: &[Command], bytes: usize) -> Result<Self, String> {
-        let (mut text, mut operations) = (Vec::with_capacity(bytes + commands.len() + 16), Vec::new());
+        let mut text = Vec::with_capacity(bytes + commands.len() + 16);
+        let mut operations = Vec::new();
         text.extend_from_slice(b"{\"all\":");
         write_list(&mut text, commands, |out, command| out.extend_from_slice(command.text()));
         text.push(b'}');

@@ -155,9 +155,12 @@ impl LocalDisk {
                 format!("{} is in use by another server: stop it, or choose another data directory", path.display()),
             ),
         })?;
-        let (log, snapshots, old_entries) =
-            (spawn_worker("raft-log", 0)?, spawn_worker("raft-images", NICE)?, spawn_worker("raft-past", 0)?);
-        let (path, open, closed) = (path.to_owned(), Mutex::default(), AtomicBool::new(false));
+        let log = spawn_worker("raft-log", 0)?;
+        let snapshots = spawn_worker("raft-images", NICE)?;
+        let old_entries = spawn_worker("raft-past", 0)?;
+        let path = path.to_owned();
+        let open = Mutex::default();
+        let closed = AtomicBool::new(false);
         Ok(LocalDisk { path, open, log, snapshots, old_entries, lock, closed, reserve: None })
     }
 

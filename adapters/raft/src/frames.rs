@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_valid_frame_after_damage_is_found() {
-        let (one, other) = (frame("1\n"), frame("2\n"));
+        let one = frame("1\n");
+        let other = frame("2\n");
         let mut both = [one.clone(), other].concat();
         both[HEADER_LEN] = b'x';
         assert!(has_frame_after(&both, 0));

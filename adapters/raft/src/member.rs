@@ -131,9 +131,12 @@ impl Member {
         let voters: Vec<_> = host.run(voters).await.map_err(|error| MemberError::Raft(error.to_string()))?;
         let is_only_voter = voters == [settings.id];
         let last_heartbeat = Mutex::new(settings.host.clock().now());
-        let (proposals, incoming_snapshot) = (PendingProposals::new(), tokio::sync::Mutex::default());
-        let (caught_up, disk_full) = (AtomicBool::new(false), AtomicBool::new(false));
-        let (recovery, halted) = (Recovery::default(), watch::Sender::default());
+        let proposals = PendingProposals::new();
+        let incoming_snapshot = tokio::sync::Mutex::default();
+        let caught_up = AtomicBool::new(false);
+        let disk_full = AtomicBool::new(false);
+        let recovery = Recovery::default();
+        let halted = watch::Sender::default();
         let member = Member(Arc::new(Inner {
             settings,
             raft,
@@ -179,7 +182,8 @@ impl Member {
     /// # Errors
     /// As [`Member::open`].
     pub async fn open_single(settings: Settings) -> Result<Self, MemberError> {
-        let (id, peer) = (settings.id, settings.peer.clone());
+        let id = settings.id;
+        let peer = settings.peer.clone();
         let member = Self::open(settings).await?;
         if !member.is_initialized().await {
             member.bootstrap([(id, peer)].into()).await?;
@@ -219,7 +223,8 @@ impl Member {
     async fn write_clean_stop(&self) -> io::Result<()> {
         self.0.log.synced().await?;
         let Some(marker) = CleanStop::new(&self.0.log, self.0.replica.revision().0) else { return Ok(()) };
-        let ((sender, written), disk) = (oneshot::channel(), self.0.settings.disk.clone());
+        let (sender, written) = oneshot::channel();
+        let disk = self.0.settings.disk.clone();
         // The caller may have been cancelled.
         self.0.settings.disk.spawn_blocking(IoQueue::Log, Box::new(move || drop(sender.send(marker.write(&*disk)))));
         written.await.map_err(io::Error::other)?

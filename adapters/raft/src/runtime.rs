@@ -183,7 +183,8 @@ impl AsyncRuntime for Runtime {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        let (host, (sender, receiver)) = (Host::current(), oneshot::channel());
+        let host = Host::current();
+        let (sender, receiver) = oneshot::channel();
         let mut result_sender = ResultSender(Some(sender));
         let spawner = host.spawner().clone();
         let task = async move {

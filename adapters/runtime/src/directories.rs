@@ -146,7 +146,8 @@ mod tests {
     #[tokio::test]
     async fn content_stays_until_removal_and_link_targets_survive_it() {
         let dir = tempfile::tempdir().unwrap();
-        let (root, outside) = (dir.path().join("volumes"), dir.path().join("outside"));
+        let root = dir.path().join("volumes");
+        let outside = dir.path().join("outside");
         fs::create_dir(&outside).unwrap();
         fs::write(outside.join("file"), "kept").unwrap();
         let directories = Directories::open(&root).unwrap();

@@ -80,7 +80,8 @@ mod tests {
     #[test]
     fn a_tree_of_any_depth_is_removed_and_links_are_not_followed() {
         let dir = tempfile::tempdir().unwrap();
-        let (tree, kept) = (dir.path().join("tree"), dir.path().join("kept/file"));
+        let tree = dir.path().join("tree");
+        let kept = dir.path().join("kept/file");
         std::fs::create_dir_all(&kept).unwrap();
         std::fs::create_dir_all(tree.join(".deep-1/taken")).unwrap();
         std::os::unix::fs::symlink("../kept", tree.join("link")).unwrap();

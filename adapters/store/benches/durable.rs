@@ -35,7 +35,8 @@ fn create(name: &str) -> Txn {
 
 async fn write(path: &Path, writers: usize) {
     let store = SqlStore::sqlite(path).await.expect("a store");
-    let (before, begin) = (groups(&store), Instant::now());
+    let before = groups(&store);
+    let begin = Instant::now();
     let first = store.head().await.expect("readable").revision.0;
     let writers_: Vec<_> = (0..writers)
         .map(|writer| {
@@ -55,7 +56,8 @@ async fn write(path: &Path, writers: usize) {
         writer.await.expect("it does not panic");
     }
     let commits = (store.head().await.expect("readable").revision.0 - first) as f64;
-    let (rate, shared) = (commits / begin.elapsed().as_secs_f64(), commits / (groups(&store) - before) as f64);
+    let rate = commits / begin.elapsed().as_secs_f64();
+    let shared = commits / (groups(&store) - before) as f64;
     println!("{writers} writers: {rate:.0} commits/s, {shared:.1} per write");
     store.close().await;
 }

@@ -83,8 +83,8 @@ fn resident_kib() -> f64 {
 /// mounts, volumes, and a status.
 fn pod(number: usize) -> String {
     let workload = number % WORKLOADS;
-    let (name, ip) =
-        (format!("web-{workload}-7d9f8c6b5-{number:06}"), format!("10.1.{}.{}", number / 250 % 250, number % 250));
+    let name = format!("web-{workload}-7d9f8c6b5-{number:06}");
+    let ip = format!("10.1.{}.{}", number / 250 % 250, number % 250);
     let mut env = String::new();
     for variable in 0..10 {
         let _ = write!(env, r#"{{"name":"SETTING_{variable}","value":"value {variable} of workload {workload}"}},"#);

@@ -244,7 +244,8 @@ impl KeyRing {
     pub fn next(&self) -> Result<String, KeyError> {
         // During a rotation, the file is ahead of the keys in memory.
         let _guard = self.0.file.lock();
-        let (active_id, on_disk) = (self.active_id(), read(&self.0.path)?);
+        let active_id = self.active_id();
+        let on_disk = read(&self.0.path)?;
         let waiting = on_disk.into_iter().next().filter(|key| key.id != active_id);
         Ok(waiting.unwrap_or_else(SealingKey::new).text)
     }
@@ -419,7 +420,8 @@ mod tests {
     #[test]
     fn other_kinds_are_left_as_they_are() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (ring, map) = (ring(&dir), Key::new(Kind::ConfigMap, "ns", "a"));
+        let ring = ring(&dir);
+        let map = Key::new(Kind::ConfigMap, "ns", "a");
         let json = Bytes::from_static(JSON);
         assert_eq!(ring.seal(&map, json.clone()).as_ptr(), json.as_ptr(), "not even copied");
         assert!(matches!(ring.unseal(&map, JSON), Ok(Cow::Borrowed(_))));

@@ -41,7 +41,8 @@ pub fn save_before_migration(
 
 /// Returns a state as text.
 fn text(state: &State, keys: &KeyRing) -> Result<StateText, StateFileError> {
-    let (items, revision) = (state.current.objects().cloned().collect(), state.current.revision);
+    let items = state.current.objects().cloned().collect();
+    let revision = state.current.revision;
     Ok(StateText::new(ListPage { items, revision, remaining: 0 }, state.current.time, Some(keys.clone()))?)
 }
 

@@ -89,7 +89,8 @@ impl Subscribers {
 
 impl Signal {
     pub(crate) fn new(value: u64) -> Self {
-        let (all, topics) = (Subscribers::default(), BTreeMap::new());
+        let all = Subscribers::default();
+        let topics = BTreeMap::new();
         Signal(Arc::new(Mutex::new(State { value, last_id: 0, all, topics })))
     }
 
@@ -211,7 +212,8 @@ mod tests {
 
     #[test]
     fn wakes_in_the_order_of_subscription() {
-        let (signal, woken) = (Signal::new(0), Arc::<StdMutex<Vec<usize>>>::default());
+        let signal = Signal::new(0);
+        let woken = Arc::<StdMutex<Vec<usize>>>::default();
         let mut all: Vec<Subscriber> = (0..100).map(|_| signal.subscribe(None)).collect();
         for (number, subscriber) in all.iter_mut().enumerate().rev() {
             assert!(!poll(subscriber, number, &woken));
@@ -225,7 +227,8 @@ mod tests {
 
     #[test]
     fn cancelled_wait_loses_no_notification_and_leaks_no_waker() {
-        let (signal, woken) = (Signal::new(0), Arc::<StdMutex<Vec<usize>>>::default());
+        let signal = Signal::new(0);
+        let woken = Arc::<StdMutex<Vec<usize>>>::default();
         let mut subscriber = signal.subscribe(None);
         assert!(!poll(&mut subscriber, 1, &woken), "the future is dropped here");
         signal.notify(1, &BTreeSet::new());
@@ -239,7 +242,8 @@ mod tests {
 
     #[test]
     fn topic_wakes_its_own_and_global_subscribers() {
-        let (signal, woken) = (Signal::new(0), Arc::<StdMutex<Vec<usize>>>::default());
+        let signal = Signal::new(0);
+        let woken = Arc::<StdMutex<Vec<usize>>>::default();
         let of = |node: &str| Topic::Node(node.into());
         let mut all = [Some("a"), None, Some("b"), Some("a")].map(|node| signal.subscribe(node.map(of)));
         let wait = |all: &mut [Subscriber; 4]| {

@@ -191,7 +191,8 @@ impl Consensus for SingleMemberGroup {
     async fn append(&self, data: Value) -> Result<u64, ConsensusError> {
         let mut log = self.log.lock();
         let entry = LogEntry { term: log.term, index: log.last + 1, data };
-        let (index, line) = (entry.index, line(&entry));
+        let index = entry.index;
+        let line = line(&entry);
         if line.len() > MAX_ENTRY_BYTES {
             return Err(ConsensusError::TooLarge { bytes: line.len(), most: MAX_ENTRY_BYTES });
         }
@@ -208,7 +209,8 @@ impl Consensus for SingleMemberGroup {
 
     async fn entries(&self, after: u64, limit: usize) -> Result<Vec<LogEntry>, ConsensusError> {
         let log = self.log.lock();
-        let (oldest, next) = (log.oldest(), after.saturating_add(1));
+        let oldest = log.oldest();
+        let next = after.saturating_add(1);
         if next < oldest {
             return Err(ConsensusError::Compacted { oldest });
         }

@@ -117,7 +117,8 @@ impl StateText {
     /// If there are no keys yet and none can be created.
     pub fn new(page: ListPage, time: Time, keys: Option<KeyRing>) -> Result<Self, KeyError> {
         keys.as_ref().map(KeyRing::ready).transpose()?;
-        let (revision, objects) = (page.revision, page.items.len());
+        let revision = page.revision;
+        let objects = page.items.len();
         let header = format!(
             "{{\"steersman\":\"state\",\"format\":{FORMAT},\"revision\":{revision},\"time\":\"{time}\",\"objects\":{objects}}}\n"
         );

@@ -184,7 +184,8 @@ mod tests {
             Ok(before)
         }
         async fn revision_at(&self, time: Time) -> Result<Revision, StoreError> {
-            let (wanted, oldest) = (Revision(time.since(self.start).as_secs()), self.oldest());
+            let wanted = Revision(time.since(self.start).as_secs());
+            let oldest = self.oldest();
             if time < self.start || wanted < oldest {
                 return Err(StoreError::Compacted { wanted, oldest });
             }
@@ -201,7 +202,8 @@ mod tests {
 
     fn fake_store(fails: bool) -> (Arc<ManualClock>, Arc<FakeStore>) {
         let clock = Arc::new(ManualClock::default());
-        let (start, term) = (clock.now(), AtomicU64::new(1));
+        let start = clock.now();
+        let term = AtomicU64::new(1);
         let past = FakeStore { clock: clock.clone(), start, oldest: Mutex::default(), term, fails };
         (clock, Arc::new(past))
     }

@@ -108,7 +108,8 @@ impl Provisioning {
     /// creates the node if there is none of that name. An unwanted node is removed after its pods
     /// have moved.
     pub fn keep_up(&self, name: &Str, wanted: bool) -> SpawnHandle {
-        let (this, name) = (self.clone(), name.clone());
+        let this = self.clone();
+        let name = name.clone();
         self.spawner.spawn("provisioning", Box::pin(async move { this.maintain(&name, wanted).await }))
     }
 

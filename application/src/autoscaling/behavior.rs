@@ -31,7 +31,9 @@ struct Bounds {
 
 /// Applies all limits to the replicas that the metrics request.
 pub(super) fn apply_limits(input: &ScaleInput<'_>, desired: i32) -> LimitedReplicas {
-    let (current, history, now) = (input.spec_replicas, input.history, input.now);
+    let current = input.spec_replicas;
+    let history = input.history;
+    let now = input.now;
     let spec = &input.autoscaler.spec;
     let (up, down) = match &spec.behavior {
         Some(behavior) => (behavior.scale_up.as_ref(), behavior.scale_down.as_ref()),
@@ -90,7 +92,8 @@ fn is_recent(time: Time, seconds: i32, now: Time) -> bool {
 
 /// Returns the recommendation that is stable over the window.
 fn stabilize(current: i32, desired: i32, up_window: i32, down_window: i32, history: &ScaleHistory, now: Time) -> i32 {
-    let (mut lowest, mut highest) = (desired, desired);
+    let mut lowest = desired;
+    let mut highest = desired;
     for (at, recommendation) in &history.recommendations {
         if is_recent(*at, up_window, now) {
             lowest = lowest.min(*recommendation);
@@ -143,7 +146,8 @@ fn limit_by_steps(
     up: Option<&ScalingRules>,
     down: Option<&ScalingRules>,
 ) -> (i32, (bool, &'static str, String)) {
-    let (current, history) = (input.spec_replicas, input.history);
+    let current = input.spec_replicas;
+    let history = input.history;
     let wanted = clamp_to_bounds(stable, bounds);
     let (rules, next, reason, message) = match wanted.0.cmp(&current) {
         Ordering::Equal => return wanted,

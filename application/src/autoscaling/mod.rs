@@ -39,7 +39,8 @@ fn no_change(reason: &str) -> ScaleDecision {
 }
 
 fn decide(input: &ScaleInput<'_>) -> ScaleDecision {
-    let (spec, current) = (&input.autoscaler.spec, input.spec_replicas);
+    let spec = &input.autoscaler.spec;
+    let current = input.spec_replicas;
     let min = input.autoscaler.min_replicas();
     if current == 0 && min != 0 {
         let message = "scaling is disabled since the replica count of the target is zero";
@@ -128,7 +129,8 @@ const MEMORY_UNAVAILABLE: &str = "the memory of functions cannot be separated fr
 /// Returns whether these pods never have this metric: functions share the memory of their host.
 /// Kubernetes has no such pods. Waiting for the metric would prevent every scale-down.
 fn is_unavailable(input: &ScaleInput<'_>, metric: &MetricSpec) -> bool {
-    let (of_pod, of_container) = (&metric.resource, &metric.container_resource);
+    let of_pod = &metric.resource;
+    let of_container = &metric.container_resource;
     let name = of_pod.as_ref().map(|m| &m.name).or(of_container.as_ref().map(|m| &m.name));
     let mut measured = input.metrics.iter().flatten().flat_map(|metrics| &metrics.containers).peekable();
     name.is_some_and(|name| name == "memory")
@@ -240,7 +242,8 @@ fn tolerances(input: &ScaleInput<'_>) -> Tolerances {
 /// Returns the history after a decision: the relevant part of `history`, with the new
 /// recommendation and the scaling.
 pub fn remember(input: &ScaleInput<'_>, decision: &ScaleDecision, applied: bool) -> ScaleHistory {
-    let (now, keep) = (input.now, behavior::history_window(input));
+    let now = input.now;
+    let keep = behavior::history_window(input);
     let fresh = |list: &[(Time, i32)]| -> Vec<(Time, i32)> {
         list.iter().filter(|(at, _)| *at <= now && now.since(*at) < keep.max(Duration::from_secs(1))).copied().collect()
     };

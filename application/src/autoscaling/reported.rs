@@ -52,7 +52,8 @@ pub(super) fn pods(input: &ScaleInput<'_>, source: &PodsMetricSource) -> Result<
 /// A metric of one object.
 pub(super) fn object(input: &ScaleInput<'_>, source: &ObjectMetricSource) -> Result<Proposal, Failure> {
     let failed = |error: String| ("FailedGetObjectMetric", format!("failed to get object metric value: {error}"));
-    let (metric, described) = (&source.metric, &source.described_object);
+    let metric = &source.metric;
+    let described = &source.described_object;
     let description = format!("metric {} of {} {}", metric.name, described.kind, described.name);
     let value = value(input, metric, Some((&described.kind, &described.name)), &description).map_err(failed)?;
     let (replicas, current) = replicas(input, value, &source.target).map_err(failed)?;
@@ -145,7 +146,8 @@ fn by_value(input: &ScaleInput<'_>, ratio: f64) -> Result<i32, String> {
 
 /// Returns the replicas and the current value per pod.
 fn per_pod(input: &ScaleInput<'_>, value: i64, target: i64) -> (i32, i64) {
-    let (value_, pods) = (value as f64, f64::from(input.status_replicas));
+    let value_ = value as f64;
+    let pods = f64::from(input.status_replicas);
     // Without pods the ratio is NaN or infinite, which no tolerance covers.
     let ratio = value_ / (target as f64 * pods);
     let replicas = if tolerances(input).covers(ratio) { input.status_replicas } else { ceil(value_ / target as f64) };

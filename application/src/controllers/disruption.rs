@@ -90,7 +90,8 @@ impl Reconciler for Disruptions {
 /// Returns an event about pods without a controller, which a budget based on controller scale does
 /// not expect.
 fn unmanaged_pods_event(budget: &PodDisruptionBudget, snapshot: &Snapshot) -> Option<Note> {
-    let (min, max) = (&budget.spec.min_available, &budget.spec.max_unavailable);
+    let min = &budget.spec.min_available;
+    let max = &budget.spec.max_unavailable;
     if matches!((min, max), (Some(IntOrString::Int(_)), _) | (None, None)) {
         return None;
     }

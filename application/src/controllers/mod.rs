@@ -68,8 +68,10 @@ pub fn of_api_server(api: &Arc<ApiBoard>) -> Vec<Box<dyn Reconciler>> {
 pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Reconciler>> {
     let (scheduler, profiles, runtime) = settings.placing.clone();
     let finder = NodeFinder::new(scheduler, profiles, &runtime);
-    let (healer, heartbeats) = (settings.healer.clone(), settings.signs.clone());
-    let (autoscaler, reported) = (settings.autoscaler.clone(), settings.reported.clone());
+    let healer = settings.healer.clone();
+    let heartbeats = settings.signs.clone();
+    let autoscaler = settings.autoscaler.clone();
+    let reported = settings.reported.clone();
     let garbage = garbage::GarbageConfig { node_grace: settings.node_grace, ..garbage::GarbageConfig::default() };
     vec![
         Box::new(NamespaceReconciler),

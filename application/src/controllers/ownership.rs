@@ -10,7 +10,8 @@ use steersman_domain::{Object, OwnerReference, Pod, Resource};
 
 /// Returns an owner reference with `controller: true`.
 pub(crate) fn controller_reference<T: Resource>(owner: &T) -> OwnerReference {
-    let (info, meta) = (T::KIND.info(), owner.meta());
+    let info = T::KIND.info();
+    let meta = owner.meta();
     OwnerReference {
         api_version: info.api_version.into(),
         kind: info.kind.into(),
@@ -32,7 +33,8 @@ pub(crate) fn claim<T: Resource>(
     outcome: &mut Outcome,
 ) -> Vec<Arc<Pod>> {
     let mut pods = Vec::new();
-    let (uid, is_deleting) = (&owner.meta().uid, owner.meta().is_deleting());
+    let uid = &owner.meta().uid;
+    let is_deleting = owner.meta().is_deleting();
     for pod in snapshot.controlled::<Pod>(uid).filter(|p| include(p)) {
         if selector.matches(&pod.metadata.labels) {
             pods.push(pod.clone());

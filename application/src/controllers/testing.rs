@@ -140,7 +140,8 @@ impl TestCluster {
             return Err(ApiError::AlreadyExists(key));
         }
         self.uids += 1;
-        let (uid, now) = (format!("uid-{}", self.uids), self.now().time);
+        let uid = format!("uid-{}", self.uids);
+        let now = self.now().time;
         let meta = object.meta_mut();
         meta.uid = uid.as_str().into();
         meta.creation_timestamp = Some(now);
@@ -151,7 +152,8 @@ impl TestCluster {
     fn apply_update(&mut self, new: Object, part: Part) -> WriteResult {
         let key = new.key();
         let old = self.stored(&key).ok_or_else(|| ApiError::NotFound(key.clone()))?;
-        let (requested, found) = (new.meta(), old.object.meta());
+        let requested = new.meta();
+        let found = old.object.meta();
         let is_other = !requested.uid.0.is_empty() && requested.uid != found.uid;
         if is_other || requested.resource_version.0 != 0 && requested.resource_version != old.revision {
             return Err(ApiError::Conflict { key, message: "stale".into() });
@@ -295,7 +297,8 @@ impl TestCluster {
         }
         for set in self.all::<ReplicaSet>() {
             let pods = self.snapshot.controlled::<Pod>(&set.metadata.uid).count();
-            let (meta, ready) = (&set.metadata, set.status.ready_replicas);
+            let meta = &set.metadata;
+            let ready = set.status.ready_replicas;
             lines.push(format!("set {} wants {} has {pods} ready {ready}", meta.name, set.replicas()));
         }
         lines

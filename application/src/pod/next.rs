@@ -121,7 +121,8 @@ fn next_container_step(
     now: Time,
     until: &mut Earliest,
 ) -> Option<Step> {
-    let (name, deadlines) = (&container.name, &observed.deadlines);
+    let name = &container.name;
+    let deadlines = &observed.deadlines;
     let start = || Some(Step::Start { container: container.name.clone(), attempt: run.next_attempt() });
     match &run.phase {
         ContainerPhase::Waiting { .. } => {

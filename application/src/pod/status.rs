@@ -249,7 +249,8 @@ fn back_off_message(pod: &Pod, container: &str, seconds: u64) -> String {
 
 /// Returns the message of the event about a container that has exited and waits for its restart.
 pub fn back_off_event(pod: &Pod, observed: &PodRuntimeState, name: &str) -> Option<String> {
-    let (run, (role, _)) = (observed.run(name)?, find_container(pod, name)?);
+    let run = observed.run(name)?;
+    let (role, _) = find_container(pod, name)?;
     let ContainerPhase::Exited(end) = &run.phase else { return None };
     let delay = backoff::delay(run.crashes);
     let waits = observed.termination.is_none() && !delay.is_zero() && policy(pod, role).restarts(end.exit_code.0);

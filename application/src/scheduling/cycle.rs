@@ -34,7 +34,8 @@ pub(super) struct CycleState<'a> {
 
 impl<'a> CycleState<'a> {
     pub(super) fn new(profile: &'a Profile, selection: &'a FilterSelection, input: &CycleInput<'a>) -> Self {
-        let (filters, scores) = (Vec::new(), Vec::new());
+        let filters = Vec::new();
+        let scores = Vec::new();
         let mut cycle = CycleState {
             demand: input.demand,
             profile,
@@ -168,7 +169,8 @@ impl<'a> CycleState<'a> {
             if i64::from(group.total) + self.max_score < best_total {
                 break;
             }
-            let (first, search) = (found.len(), GroupSearch { infos, group, need, limit });
+            let first = found.len();
+            let search = GroupSearch { infos, group, need, limit };
             self.gather(&search, order, |_| true, found);
             // The first nodes of the order may have more siblings than others that score hardly
             // worse.
@@ -199,7 +201,8 @@ impl<'a> CycleState<'a> {
         found: &mut Vec<Candidate>,
     ) {
         let GroupSearch { infos, group, need, limit } = *search;
-        let (first, scores) = (found.len(), pack_scores(group.scores));
+        let first = found.len();
+        let scores = pack_scores(group.scores);
         let mut take = |node: u32, rank: Rank| {
             let info = &infos[node as usize];
             if need.fits(&info.free()) && self.passes(info) {

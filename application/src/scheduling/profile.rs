@@ -286,7 +286,8 @@ impl Profile {
         if info.node.is_none() || !self.node_filters().all(|f| f.passes(demand, info)) {
             return None;
         }
-        let (mut total, mut values) = (0, [0; MAX_SCORES]);
+        let mut total = 0;
+        let mut values = [0; MAX_SCORES];
         for (value, (score, weight)) in values.iter_mut().zip(&self.scores) {
             if score.basis() == Basis::Node {
                 let points = score.of(demand, info).clamp(0, 100);

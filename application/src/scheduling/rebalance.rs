@@ -104,7 +104,8 @@ pub fn rebalance(
         return Plan::default();
     }
     balance.replicas = count_ready_replicas(nodes);
-    let (improved, changed) = (nodes.improved, nodes.changed);
+    let improved = nodes.improved;
+    let changed = nodes.changed;
     let mut moved = Vec::new();
     while moved.len() < max.min(settings.at_once)
         && let Some(before) = balance.step(nodes)
@@ -154,11 +155,13 @@ impl<'a> Balance<'a> {
         }
         let mut capacity = Weight::default();
         for info in nodes.infos.iter().filter(|info| info.node.is_some()) {
-            let (cpu_milli, memory_bytes) = (info.allocatable.cpu_milli, info.allocatable.memory_bytes);
+            let cpu_milli = info.allocatable.cpu_milli;
+            let memory_bytes = info.allocatable.memory_bytes;
             capacity.add(Weight { cpu_milli, memory_bytes });
         }
         let budgets = nodes.budgets.values().map(|budget| budget.allowed).collect();
-        let (replicas, plan) = (Lookup::default(), Plan::default());
+        let replicas = Lookup::default();
+        let plan = Plan::default();
         Balance { context, settings, now, loads, capacity, replicas, budgets, tried: 0, plan }
     }
 
@@ -168,7 +171,8 @@ impl<'a> Balance<'a> {
 
     /// Returns the utilization of cpu and memory of a node with `more` added.
     fn shares(&self, nodes: &Nodes, at: u32, more: Weight) -> [i64; 2] {
-        let (allocatable, taken) = (&nodes.infos[at as usize].allocatable, self.loads[at as usize]);
+        let allocatable = &nodes.infos[at as usize].allocatable;
+        let taken = self.loads[at as usize];
         [
             share(taken.cpu_milli.saturating_add(more.cpu_milli), allocatable.cpu_milli),
             share(taken.memory_bytes.saturating_add(more.memory_bytes), allocatable.memory_bytes),
@@ -284,10 +288,12 @@ impl<'a> Balance<'a> {
     fn improves_balance(&self, nodes: &Nodes, weight: Weight, from: u32, to: u32) -> bool {
         let without = Weight { cpu_milli: -weight.cpu_milli, memory_bytes: -weight.memory_bytes };
         let sides = |at, change| {
-            let (now, then) = (self.shares(nodes, at, Weight::default()), self.shares(nodes, at, change));
+            let now = self.shares(nodes, at, Weight::default());
+            let then = self.shares(nodes, at, change);
             [now[0] + then[0], now[1] + then[1]]
         };
-        let (from, to) = (sides(from, without), sides(to, weight));
+        let from = sides(from, without);
+        let to = sides(to, weight);
         let part = |of: i64, all: i64| i128::from(of) * SHARE_SCALE / i128::from(all.max(1));
         let parts =
             [part(weight.cpu_milli, self.capacity.cpu_milli), part(weight.memory_bytes, self.capacity.memory_bytes)];
@@ -299,7 +305,8 @@ impl<'a> Balance<'a> {
     fn record_move(&mut self, nodes: &Nodes, before: &PlacedPod, to: u32) {
         let percent = |at| self.utilization(nodes, at) * 100 / WHOLE;
         let name = |at: u32| nodes.infos[at as usize].name.clone();
-        let (from, weight) = (before.node, before.load.weight);
+        let from = before.node;
+        let weight = before.load.weight;
         let reason = format!("{} is {} % full, {} {} %", name(from), percent(from), name(to), percent(to));
         self.plan.moves.push(Move { pod: before.pod.clone(), from: name(from), to: name(to), why: reason });
         self.loads[from as usize].subtract(weight);

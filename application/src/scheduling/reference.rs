@@ -25,8 +25,8 @@ pub(super) fn select_node(nodes: &mut Nodes, pod: &Arc<Pod>, context: &Schedulin
     });
     let spread = siblings.spread(pod, &summary).filter(|_| demand.terms.spread.is_empty());
     let spread = spread.filter(|_| profile.default_spread.is_some());
-    let (selection, input) =
-        (context.select(&demand)?, CycleInput { pod, demand: &demand, nodes, eligible: &eligible });
+    let selection = context.select(&demand)?;
+    let input = CycleInput { pod, demand: &demand, nodes, eligible: &eligible };
     let cycle = CycleState::new(profile, &selection, &input).with_spread(spread);
     // Groups have equal scores that depend on the node object alone.
     let fixed = |c: &Candidate| -> Vec<u8> {

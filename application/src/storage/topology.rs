@@ -66,6 +66,7 @@ fn term(term: &NodeSelectorTerm) -> Option<(Vec<Requirement>, Vec<Requirement>)>
     let read = |list: &[steersman_domain::LabelSelectorRequirement]| -> Option<Vec<Requirement>> {
         list.iter().map(|r| Requirement::new(&r.key, &r.operator, &r.values).ok()).collect()
     };
-    let (labels, names) = (read(&term.match_expressions)?, read(&term.match_fields)?);
+    let labels = read(&term.match_expressions)?;
+    let names = read(&term.match_fields)?;
     (!labels.is_empty() || !names.is_empty()).then_some((labels, names))
 }

@@ -86,7 +86,9 @@ pub fn defined_kind(definition: &Object) -> Option<DynamicKind> {
 /// Returns the status that a definition should have among `all` definitions.
 pub fn status(definition: &Object, all: &mut dyn Iterator<Item = &Object>, now: Time) -> Value {
     let Some(dynamic) = Dynamic::of(definition) else { return Value::Null };
-    let (spec, old, name) = (spec(dynamic), dynamic.status_value(), &definition.meta().name);
+    let spec = spec(dynamic);
+    let old = dynamic.status_value();
+    let name = &definition.meta().name;
     let others = all.filter(|other| other.meta().name != *name && spec.group == group_of(&other.meta().name));
     let taken = others.filter_map(Dynamic::of).map(|other| other.status_value()["acceptedNames"].clone());
     let taken: Vec<Value> = taken.chain(builtin_names(&spec)).collect();
@@ -122,7 +124,8 @@ fn texts(value: &Value) -> impl Iterator<Item = &str> {
 /// Returns the names that a definition gets, and the reason and message of its last conflict. A
 /// field with a conflict keeps its `current` value.
 fn accept_names(requested: &Value, current: &Value, taken: &[Value]) -> (Value, Option<(&'static str, String)>) {
-    let (mut accepted, mut conflict) = (requested.as_object().cloned().unwrap_or_default(), None);
+    let mut accepted = requested.as_object().cloned().unwrap_or_default();
+    let mut conflict = None;
     for fields in [RESOURCE_NAMES, KIND_NAMES] {
         let has = |names: &Value, name: &str| fields.iter().any(|(field, _)| texts(&names[field]).any(|n| n == name));
         for (field, reason) in fields {

@@ -20,7 +20,8 @@ pub struct DynamicKind {
 impl DynamicKind {
     /// Returns the kind of the dynamic object with a key.
     pub fn of(key: &Key) -> Option<Self> {
-        let (names, namespaced) = (key.kind_names(), !key.object_namespace().is_empty());
+        let names = key.kind_names();
+        let namespaced = !key.object_namespace().is_empty();
         key.is_dynamic().then(|| DynamicKind {
             group: names.group.into(),
             kind: names.kind.into(),

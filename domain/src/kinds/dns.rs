@@ -44,7 +44,8 @@ impl Pod {
 
     /// Returns the fully qualified domain name of the pod, if it has one below a service.
     pub fn full_name(&self) -> Option<String> {
-        let (spec, namespace) = (&self.spec, &self.metadata.namespace);
+        let spec = &self.spec;
+        let namespace = &self.metadata.namespace;
         let has_subdomain = !spec.subdomain.is_empty();
         has_subdomain.then(|| format!("{}.{}.{namespace}.svc.{CLUSTER_DOMAIN}", self.hostname(), spec.subdomain))
     }

@@ -440,7 +440,8 @@ impl Pod {
 
     fn annotated_gang(&self) -> Option<Gang<'_>> {
         let annotations = &self.metadata.annotations;
-        let (name, size) = (annotations.get(GANG)?, annotations.get(GANG_SIZE)?);
+        let name = annotations.get(GANG)?;
+        let size = annotations.get(GANG_SIZE)?;
         let size = size.parse().ok().filter(|size| (1..=MAX_GANG_SIZE).contains(size))?;
         Some(Gang { namespace: &self.metadata.namespace, name, size })
     }

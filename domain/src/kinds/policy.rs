@@ -49,17 +49,20 @@ impl PodDisruptionBudget {
     /// Returns whether the eviction of a covered pod uses up a disruption. Unhealthy pods do not,
     /// as long as enough others are healthy.
     pub fn is_charged(&self, pod: &Pod) -> bool {
-        let (current, desired) = (self.status.current_healthy.0, self.status.desired_healthy.0);
+        let current = self.status.current_healthy.0;
+        let desired = self.status.desired_healthy.0;
         pod.is_ready() || !(self.always_allows_unhealthy() || desired > 0 && current >= desired)
     }
 
     /// Returns why no disruption is allowed now, or `None` if one is.
     pub fn refusal(&self) -> Option<String> {
-        let (name, status) = (&self.metadata.name, &self.status);
+        let name = &self.metadata.name;
+        let status = &self.status;
         if status.observed_generation < self.metadata.generation {
             return Some(format!("The disruption budget {name} is still being processed by the server."));
         }
-        let (current, desired) = (status.current_healthy.0, status.desired_healthy.0);
+        let current = status.current_healthy.0;
+        let desired = status.desired_healthy.0;
         (status.disruptions_allowed.0 <= 0)
             .then(|| format!("The disruption budget {name} needs {desired} healthy pods and has {current} currently"))
     }

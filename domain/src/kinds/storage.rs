@@ -181,7 +181,8 @@ impl PersistentVolume {
     /// Returns why the volume does not satisfy the claim, regardless of its binding; `None` if it
     /// does. The text continues a sentence that starts with "it".
     pub fn lacks(&self, claim: &PersistentVolumeClaim) -> Option<String> {
-        let (own, wanted) = (&self.spec, &claim.spec);
+        let own = &self.spec;
+        let wanted = &claim.spec;
         let missing = wanted.access_modes.iter().find(|mode| !own.access_modes.contains(mode));
         if self.metadata.is_deleting() {
             Some("is being deleted".into())

@@ -129,7 +129,8 @@ pub fn registry_key_matches(key: &str, reference: &ImageReference) -> bool {
         .find_map(|api| path.strip_prefix(api).filter(|p| p.is_empty() || p.starts_with('/')))
         .unwrap_or(path);
     let host = canonical_registry(host);
-    let (patterns, labels) = (host.split('.'), reference.registry().split('.'));
+    let patterns = host.split('.');
+    let labels = reference.registry().split('.');
     let matches = |(pattern, label): (&str, &str)| match pattern.split_once('*') {
         Some((start, end)) => label.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
         None => pattern == label,

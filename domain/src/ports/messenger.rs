@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn errors_round_trip_by_reason_and_text() {
-        let (to, waited) = (Recipient::pod("d", "echo"), Duration::from_secs(1));
+        let to = Recipient::pod("d", "echo");
+        let waited = Duration::from_secs(1);
         for error in [
             MessageError::NotFound(to.clone()),
             MessageError::NotReady(to.clone()),

@@ -112,7 +112,8 @@ enum VerdictStorage {
 impl NodeVerdicts {
     /// Stores the best of many nodes; those beyond [`MAX_EXPLAINED_NODES`] are dropped.
     pub fn best(names: Arc<NameTable>, nodes: impl IntoIterator<Item = ScoredNode>) -> Self {
-        let (mut compact, mut count) = ([ScoredNode::default(); MAX_EXPLAINED_NODES], 0);
+        let mut compact = [ScoredNode::default(); MAX_EXPLAINED_NODES];
+        let mut count = 0;
         for (slot, node) in compact.iter_mut().zip(nodes) {
             *slot = node;
             count += 1;

@@ -128,7 +128,9 @@ fn scopes_select_claims_by_attributes_class() {
         class.into_iter().for_each(|class| spec["volumeAttributesClassName"] = class.into());
         object(Kind::PersistentVolumeClaim, json!({"spec": spec}))
     };
-    let (fast, slow, plain) = (claim(Some("fast")), claim(Some("slow")), claim(None));
+    let fast = claim(Some("fast"));
+    let slow = claim(Some("slow"));
+    let plain = claim(None);
     let there = ledger(&[fast.clone(), fast.clone(), slow.clone(), plain.clone(), pod(json!({}))]);
     let class = |operator: &str, values: Value| {
         let expression = json!({"scopeName": "VolumeAttributesClass", "operator": operator, "values": values});

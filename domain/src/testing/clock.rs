@@ -26,8 +26,10 @@ pub async fn conformance(clock: &dyn Clock, advance: impl Fn(Duration)) {
     }
     clock.sleep(Duration::ZERO).await;
 
-    let (started, before) = (clock.monotonic(), clock.now());
-    let (mut long, mut short) = (clock.sleep(SHORT_WAIT), clock.sleep(SHORT_WAIT / 5));
+    let started = clock.monotonic();
+    let before = clock.now();
+    let mut long = clock.sleep(SHORT_WAIT);
+    let mut short = clock.sleep(SHORT_WAIT / 5);
     assert!(!is_ready(&mut long) && !is_ready(&mut short), "a sleep was over before any time had passed");
     let mut cancelled = clock.sleep(SHORT_WAIT * 1000);
     assert!(!is_ready(&mut cancelled), "a sleep was over before any time had passed");

@@ -70,7 +70,8 @@ async fn members_agree_on_leader(group: &Group) {
     let leader = leader(group).await.state().await;
     let names: BTreeSet<_> = states(group).await.into_iter().map(|state| state.member).collect();
     for member in group {
-        let (leadership, name) = (member.leadership(), member.state().await.member);
+        let leadership = member.leadership();
+        let name = member.state().await.member;
         assert_eq!(leadership.term, leader.term, "{name}");
         assert_eq!(leadership.leader.as_ref().map(|leader| &leader.name), Some(&leader.member), "{name}");
         assert_eq!(leadership.is_self, name == leader.member, "{name}");
@@ -94,7 +95,8 @@ async fn read(member: &dyn Consensus, after: u64, limit: usize) -> Vec<LogEntry>
 
 async fn logs_match(group: &Group) {
     let leader = leader(group).await;
-    let (before, term) = (leader.state().await.commit_index, leader.state().await.term);
+    let before = leader.state().await.commit_index;
+    let term = leader.state().await.term;
     let data = [json!({"action": "schedule_pod", "pod_id": "p"}), json!("text\nof two lines"), Value::Null];
     let mut indexes = Vec::new();
     for data in &data {
@@ -109,7 +111,8 @@ async fn logs_match(group: &Group) {
     let expected = data.iter().zip(&indexes).map(|(data, index)| LogEntry { term, index: *index, data: data.clone() });
     assert_eq!(appended, expected.collect::<Vec<_>>(), "entries come back as they were written");
     for member in group {
-        let (commit_index, theirs) = (member.state().await.commit_index, read(&**member, before, usize::MAX).await);
+        let commit_index = member.state().await.commit_index;
+        let theirs = read(&**member, before, usize::MAX).await;
         let leaders = read(&*leader, before, theirs.len()).await;
         assert_eq!(theirs, leaders, "no member has another log, though one may be behind");
         assert!(

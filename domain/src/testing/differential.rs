@@ -96,7 +96,8 @@ struct StoreUnderTest {
 
 /// Formats an object briefly.
 fn summary(stored: &Stored) -> String {
-    let (json, mut hasher) = (stored.json(), DefaultHasher::new());
+    let json = stored.json();
+    let mut hasher = DefaultHasher::new();
     hasher.write(&json);
     format!("{}@{} by {:?}#{}:{:x}", stored.key, stored.revision, stored.by, json.len(), hasher.finish())
 }

@@ -75,7 +75,8 @@ pub fn conformance(meter: &dyn Meter) {
         meter.read(&mut checks);
         checks.monotonic
     };
-    let (before, after) = (read(), read());
+    let before = read();
+    let after = read();
     for (series, values) in &before {
         let now = after.get(series).unwrap_or_else(|| panic!("{series:?} is no longer reported"));
         let decreased = values.iter().zip(now).any(|(before, now)| now < before);

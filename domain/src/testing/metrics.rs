@@ -16,7 +16,8 @@ type CpuTimes = BTreeMap<(Uid, Str, u32), u64>;
 /// # Panics
 /// When the source does not conform; the message says how.
 pub async fn conformance(source: &dyn MetricsSource, clock: &dyn Clock, running: &[(Uid, Str)]) {
-    let (mut before, mut machine_before) = (CpuTimes::new(), None::<MachineReading>);
+    let mut before = CpuTimes::new();
+    let mut machine_before = None::<MachineReading>;
     for _ in 0..3 {
         let cpu_times = read(&source.usage().await);
         for (pod, container) in running {

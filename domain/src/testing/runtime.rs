@@ -97,7 +97,8 @@ impl Suite<'_> {
     async fn check_sandboxes(&self) {
         assert!(self.list().await.is_empty(), "a new runtime has no pods");
         assert!(!self.runtime.handler().is_empty(), "runtime classes name it by its handler");
-        let (a, b) = (self.run_sandbox("a").await, self.run_sandbox("b").await);
+        let a = self.run_sandbox("a").await;
+        let b = self.run_sandbox("b").await;
         assert_ne!(a, b, "each pod has an address of its own");
         assert_eq!(self.run_sandbox("a").await, a, "a retry returns the same result");
         let found: Vec<(Str, Ipv4Addr)> = self.list().await.iter().map(|s| (s.spec.uid.0.clone(), s.ip)).collect();
@@ -119,7 +120,8 @@ impl Suite<'_> {
     }
 
     async fn check_start(&self) {
-        let (pod, ip) = (Uid::from("a"), self.run_sandbox("a").await);
+        let pod = Uid::from("a");
+        let ip = self.run_sandbox("a").await;
         let first = self.start(&self.programs.stays, "a", 0).await.expect("it starts");
         assert_eq!((first.name.as_str(), first.attempt, &first.exit), ("main", 0, &None));
         let again = self.start(&self.programs.stays, "a", 0).await.expect("a retried start succeeds");

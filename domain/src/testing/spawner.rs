@@ -52,7 +52,8 @@ pub async fn conformance(spawner: &dyn Spawner, clock: &dyn Clock) {
 
     // Tasks run without being polled by the caller.
     let (runs, ends, _) = signals();
-    let (signal, guard) = (runs.clone(), Guard(ends.clone()));
+    let signal = runs.clone();
+    let guard = Guard(ends.clone());
     let handle = spawner.spawn(
         "ends",
         Box::pin(async move {
@@ -66,7 +67,9 @@ pub async fn conformance(spawner: &dyn Spawner, clock: &dyn Clock) {
 
     // Dropping the handle ends the task and drops its data.
     let (runs, ends, never) = signals();
-    let (signal, guard, resumed) = (runs.clone(), Guard(ends.clone()), never.clone());
+    let signal = runs.clone();
+    let guard = Guard(ends.clone());
+    let resumed = never.clone();
     let handle = spawner.spawn(
         "is-aborted",
         Box::pin(async move {
@@ -83,7 +86,8 @@ pub async fn conformance(spawner: &dyn Spawner, clock: &dyn Clock) {
 
     // A detached task keeps running.
     let (go, done, _) = signals();
-    let (wait, signal) = (go.clone(), done.clone());
+    let wait = go.clone();
+    let signal = done.clone();
     let detached = async move {
         wait.wait().await;
         signal.set();

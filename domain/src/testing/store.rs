@@ -100,7 +100,8 @@ async fn preconditions(store: &dyn Store) {
 
 async fn atomicity(store: &dyn Store) {
     set(store, "a", "0").await;
-    let (a, b) = (key("a"), key("b"));
+    let a = key("a");
+    let b = key("b");
     let batch = vec![
         txn(vec![], vec![put(&a, "1"), put(&b, "1")]),
         txn(vec![Precondition::Absent(b.clone())], vec![put(&a, "spoiled"), put(&key("c"), "spoiled")]),
@@ -342,7 +343,8 @@ async fn terms(store: &dyn Store) {
 }
 
 async fn requests(store: &dyn Store) {
-    let (one, other) = (RequestId::new(u64::MAX), RequestId::new(1));
+    let one = RequestId::new(u64::MAX);
+    let other = RequestId::new(1);
     let once = |request, ops| txn(vec![Precondition::Once(request)], ops);
     let first = commit(store, once(one, vec![put(&key("a"), "1"), put(&key("b"), "1")])).await.expect("the first time");
     let done = Err(Rejected::Done { request: one, revision: first });

@@ -11,7 +11,8 @@ const MAX_PERIOD_SECONDS: i32 = 3600;
 /// Validates an autoscaler.
 pub(super) fn check(autoscaler: &HorizontalPodAutoscaler, errors: &mut Errors) {
     let root = Path::root();
-    let (path, spec) = (root.field("spec"), &autoscaler.spec);
+    let path = root.field("spec");
+    let spec = &autoscaler.spec;
     let target = path.field("scaleTargetRef");
     for (field, value) in [("kind", &spec.scale_target_ref.kind), ("name", &spec.scale_target_ref.name)] {
         if value.is_empty() {

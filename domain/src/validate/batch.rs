@@ -51,7 +51,8 @@ pub(super) fn job(job: &Job, errors: &mut Errors) {
 /// Validates a CronJob.
 pub(super) fn cron_job(cron: &CronJob, errors: &mut Errors) {
     let root = Path::root();
-    let (path, spec) = (root.field("spec"), &cron.spec);
+    let path = root.field("spec");
+    let spec = &cron.spec;
     if cron.metadata.name.len() > MAX_CRON_JOB_NAME {
         let metadata = root.field("metadata");
         let detail = format!("must be no more than {MAX_CRON_JOB_NAME} characters: its Jobs add a time suffix");
@@ -289,13 +290,16 @@ pub(super) fn update_job(new: &Job, old: &Job, errors: &mut Errors) {
     let paused = |job: &Job| {
         job.is_suspended() || condition(&job.status.conditions, "Suspended").is_some_and(Condition::is_true)
     };
-    let (begun, before) = (new.status.start_time, old.status.start_time);
+    let begun = new.status.start_time;
+    let before = old.status.start_time;
     if before.is_some() && begun != before && !paused(old) && !paused(new) {
         let path = root.field("status");
         let detail = "cannot change while the Job is not suspended";
         errors.invalid(&path.field("startTime"), begun.map(|time| time.to_string()), detail);
     }
-    let (new, old, started) = (&new.spec, &old.spec, old.status.start_time.is_some());
+    let new = &new.spec;
+    let started = old.status.start_time.is_some();
+    let old = &old.spec;
     let can_move = old.completion_mode == "Indexed"
         && new.completions == new.parallelism
         && new.completions.is_some()

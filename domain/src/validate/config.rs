@@ -11,7 +11,8 @@ const IMMUTABLE: &str = "field is immutable when `immutable` is set";
 /// Validates a ConfigMap.
 pub(super) fn config_map(map: &ConfigMap, errors: &mut Errors) {
     let root = Path::root();
-    let (data, binary) = (root.field("data"), root.field("binaryData"));
+    let data = root.field("data");
+    let binary = root.field("binaryData");
     let mut size = 0;
     for (key, value) in map.data.iter() {
         errors.check_name(&data.key(key), key, names::config_key(key));
@@ -53,7 +54,8 @@ pub(super) fn base64_len(text: &str) -> Option<usize> {
 /// Decodes standard base64.
 fn decode(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(base64_len(text)?);
-    let (mut buffer, mut bits) = (0_u32, 0);
+    let mut buffer = 0_u32;
+    let mut bits = 0;
     for c in text.trim_end_matches('=').bytes() {
         let digit = match c {
             b'A'..=b'Z' => c - b'A',

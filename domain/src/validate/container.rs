@@ -146,7 +146,8 @@ fn env_source(source: &EnvVarSource, path: &Path<'_>, errors: &mut Errors) {
         _ => errors.invalid(path, "", "may not have more than one field specified at a time"),
     }
     if let Some(field) = &source.field_ref {
-        let (path, text) = (path.field("fieldRef"), field.field_path.as_str());
+        let path = path.field("fieldRef");
+        let text = field.field_path.as_str();
         let by_key = ["metadata.labels['", "metadata.annotations['"];
         let known = FIELDS.contains(&text) || text.ends_with("']") && by_key.iter().any(|p| text.starts_with(p));
         if text.is_empty() {
@@ -191,7 +192,8 @@ fn env_from(source: &EnvFromSource, path: &Path<'_>, errors: &mut Errors) {
 /// Validates requests and limits: not negative, integers for indivisible resources, requests within
 /// limits.
 fn resources(r: &ResourceRequirements, path: &Path<'_>, errors: &mut Errors) {
-    let (requests, limits) = (path.field("requests"), path.field("limits"));
+    let requests = path.field("requests");
+    let limits = path.field("limits");
     amounts(&r.requests, &requests, errors);
     amounts(&r.limits, &limits, errors);
     for (name, request) in r.requests.iter() {

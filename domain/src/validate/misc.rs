@@ -69,7 +69,8 @@ pub(super) fn lease(lease: &Lease, errors: &mut Errors) {
 pub(super) fn event(event: &Event, errors: &mut Errors) {
     let root = Path::root();
     let path = root.field("involvedObject");
-    let (about, own) = (&event.involved_object.namespace, &event.metadata.namespace);
+    let about = &event.involved_object.namespace;
+    let own = &event.metadata.namespace;
     let ok = if about.is_empty() { own == "default" || own == "kube-system" } else { about == own };
     if !ok {
         errors.invalid(&path.field("namespace"), about.as_str(), "does not match event.namespace");

@@ -37,7 +37,8 @@ const SCOPES: &[(&str, &str)] = &[
 /// Validates a quota: known resources with valid amounts, and compatible scopes.
 pub(super) fn resource_quota(quota: &ResourceQuota, errors: &mut Errors) {
     let root = Path::root();
-    let (spec, hard) = (root.field("spec"), &quota.spec.hard);
+    let spec = root.field("spec");
+    let hard = &quota.spec.hard;
     let path = spec.field("hard");
     for (name, quantity) in hard.iter() {
         let path = path.key(name);

@@ -13,7 +13,8 @@ const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"
 /// Validates a Service: the fields of its type, and unique ports.
 pub(super) fn check(service: &Service, errors: &mut Errors) {
     let root = Path::root();
-    let (path, spec) = (root.field("spec"), &service.spec);
+    let path = root.field("spec");
+    let spec = &service.spec;
     if !spec.kind.is_empty() {
         errors.one_of(&path.field("type"), &spec.kind, TYPES);
     }
@@ -109,7 +110,8 @@ fn node_ports(service: &Service, path: &Path<'_>, errors: &mut Errors) {
         if !service.has_node_ports() {
             errors.forbidden(&path, "may not be used when `type` is 'ClusterIP'");
         } else if !NODE_PORTS.contains(&port.node_port) {
-            let (first, last) = (NODE_PORTS.start(), NODE_PORTS.end());
+            let first = NODE_PORTS.start();
+            let last = NODE_PORTS.end();
             errors.invalid(&path, port.node_port, format!("must be between {first} and {last}"));
         } else if !seen.insert((port.protocol, port.node_port)) {
             errors.duplicate(&path, port.node_port);
@@ -137,7 +139,8 @@ fn addresses(service: &Service, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn ports(ports: &[ServicePort], path: &Path<'_>, errors: &mut Errors) {
-    let (mut seen_names, mut seen_ports) = (BTreeSet::new(), BTreeSet::new());
+    let mut seen_names = BTreeSet::new();
+    let mut seen_ports = BTreeSet::new();
     for (at, port) in ports.iter().enumerate() {
         let path = path.index(at);
         if port.name.is_empty() {

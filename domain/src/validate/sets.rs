@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 /// Validates a DaemonSet.
 pub(super) fn daemon_set(set: &DaemonSet, errors: &mut Errors) {
     let root = Path::root();
-    let (path, spec) = (root.field("spec"), &set.spec);
+    let path = root.field("spec");
+    let spec = &set.spec;
     errors.not_negative(&path.field("minReadySeconds"), spec.min_ready_seconds.into());
     errors.not_negative(&path.field("revisionHistoryLimit"), spec.revision_history_limit.unwrap_or(0).into());
     selector(&spec.selector, &spec.template, "daemonset", errors);
@@ -27,8 +28,10 @@ fn daemon_strategy(strategy: &DaemonSetUpdateStrategy, path: &Path<'_>, errors: 
         ("" | "RollingUpdate", Some(update)) => update,
         (other, _) => return errors.unsupported(&path.field("type"), other, &["RollingUpdate", "OnDelete"]),
     };
-    let (one, none) = (IntOrString::Int(1), IntOrString::Int(0));
-    let (unavailable, surge) = (rolling.field("maxUnavailable"), rolling.field("maxSurge"));
+    let one = IntOrString::Int(1);
+    let none = IntOrString::Int(0);
+    let unavailable = rolling.field("maxUnavailable");
+    let surge = rolling.field("maxSurge");
     let down = update.max_unavailable.as_ref().unwrap_or(&one);
     let up = update.max_surge.as_ref().unwrap_or(&none);
     if !(int_or_percent(down, &unavailable, errors) & int_or_percent(up, &surge, errors)) {
@@ -44,7 +47,8 @@ fn daemon_strategy(strategy: &DaemonSetUpdateStrategy, path: &Path<'_>, errors: 
 /// Validates a StatefulSet.
 pub(super) fn stateful_set(set: &StatefulSet, errors: &mut Errors) {
     let root = Path::root();
-    let (path, spec) = (root.field("spec"), &set.spec);
+    let path = root.field("spec");
+    let spec = &set.spec;
     errors.not_negative(&path.field("replicas"), spec.replicas.unwrap_or(0).into());
     errors.not_negative(&path.field("minReadySeconds"), spec.min_ready_seconds.into());
     errors.not_negative(&path.field("revisionHistoryLimit"), spec.revision_history_limit.unwrap_or(0).into());
@@ -74,7 +78,8 @@ fn claims(set: &StatefulSet, path: &Path<'_>, errors: &mut Errors) {
     let mut taken = BTreeSet::new();
     for (at, template) in set.spec.volume_claim_templates.iter().enumerate() {
         let path = templates.index(at);
-        let (metadata, meta) = (path.field("metadata"), &template.metadata);
+        let metadata = path.field("metadata");
+        let meta = &template.metadata;
         if meta.name.is_empty() {
             errors.required(&metadata.field("name"), "set the name by which containers mount the claim");
         } else {
@@ -152,7 +157,8 @@ pub(super) fn controller_revision(revision: &ControllerRevision, errors: &mut Er
 /// Validates a disruption budget.
 pub(super) fn disruption_budget(budget: &PodDisruptionBudget, errors: &mut Errors) {
     let root = Path::root();
-    let (path, spec) = (root.field("spec"), &budget.spec);
+    let path = root.field("spec");
+    let spec = &budget.spec;
     match (&spec.min_available, &spec.max_unavailable) {
         (Some(_), Some(_)) => errors.invalid(&path, "", "minAvailable and maxUnavailable cannot be both set"),
         (Some(min), None) => percent(min, &path.field("minAvailable"), errors),

@@ -13,7 +13,8 @@ const IMMUTABLE_SOURCE: &str = "spec.persistentvolumesource is immutable after c
 
 /// Validates a volume.
 pub(super) fn volume(volume: &PersistentVolume, errors: &mut Errors) {
-    let (root, spec) = (Path::root(), &volume.spec);
+    let root = Path::root();
+    let spec = &volume.spec;
     let path = root.field("spec");
     access_modes(&spec.access_modes, &path, errors);
     let capacity = path.field("capacity");
@@ -69,7 +70,9 @@ fn source(volume: &PersistentVolume, path: &Path<'_>, errors: &mut Errors) {
 
 /// Validates changes to a volume.
 pub(super) fn update_volume(new: &PersistentVolume, old: &PersistentVolume, errors: &mut Errors) {
-    let (root, new, old) = (Path::root(), &new.spec, &old.spec);
+    let root = Path::root();
+    let new = &new.spec;
+    let old = &old.spec;
     let path = root.field("spec");
     let sources = |spec: &crate::PersistentVolumeSpec| {
         let mut carried = spec.extra.clone();
@@ -109,7 +112,8 @@ pub(super) fn claim_spec(spec: &PersistentVolumeClaimSpec, path: &Path<'_>, erro
 
 /// Validates changes to a claim: a volume and a class can be set once, and the size can grow.
 pub(super) fn update_claim(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, errors: &mut Errors) {
-    let (root, is_bound) = (Path::root(), old.status.phase == "Bound");
+    let root = Path::root();
+    let is_bound = old.status.phase == "Bound";
     let path = root.field("spec");
     let mut as_new = old.spec.clone();
     if old.spec.volume_name.is_empty() {

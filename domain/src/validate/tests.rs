@@ -463,7 +463,8 @@ fn ratcheting_rules_apply_to_new_objects_and_changed_fields() {
 #[test]
 fn running_job_keeps_its_start_time_and_errors_show_values_as_written() {
     let began = |time: &str| json!({"status": {"startTime": time}});
-    let (first, later) = ("2026-01-02T03:04:05Z", "2026-01-02T03:04:06Z");
+    let first = "2026-01-02T03:04:05Z";
+    let later = "2026-01-02T03:04:06Z";
     check_update(Kind::Job, began(first), began(later), Some("status.startTime: Invalid value"));
     let paused = json!({"spec": {"suspend": true}, "status": {"startTime": first}});
     check_update(Kind::Job, paused, began(later), None);
@@ -473,7 +474,8 @@ fn running_job_keeps_its_start_time_and_errors_show_values_as_written() {
 
 #[track_caller]
 fn check_update(kind: Kind, before: Value, after: Value, expected: Option<&str>) {
-    let (mut old, mut new) = (valid(kind), valid(kind));
+    let mut old = valid(kind);
+    let mut new = valid(kind);
     merge_patch(&mut old, &before);
     merge_patch(&mut new, &before);
     merge_patch(&mut new, &after);

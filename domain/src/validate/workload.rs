@@ -8,7 +8,8 @@ use crate::{Deployment, DeploymentStrategy, IntOrString, LabelSelector, PodTempl
 /// Validates a Deployment.
 pub(super) fn deployment(deployment: &Deployment, errors: &mut Errors) {
     let root = Path::root();
-    let (path, spec) = (root.field("spec"), &deployment.spec);
+    let path = root.field("spec");
+    let spec = &deployment.spec;
     errors.not_negative(&path.field("replicas"), spec.replicas.unwrap_or(0).into());
     errors.not_negative(&path.field("minReadySeconds"), spec.min_ready_seconds.into());
     errors.not_negative(&path.field("revisionHistoryLimit"), spec.revision_history_limit.unwrap_or(0).into());
@@ -66,11 +67,13 @@ fn strategy(strategy: &DeploymentStrategy, path: &Path<'_>, errors: &mut Errors)
             errors.forbidden(&rolling, "may not be specified when strategy `type` is 'Recreate'");
         }
         ("" | "RollingUpdate", Some(update)) => {
-            let (unavailable, surge) = (rolling.field("maxUnavailable"), rolling.field("maxSurge"));
+            let unavailable = rolling.field("maxUnavailable");
+            let surge = rolling.field("maxSurge");
             let quarter = IntOrString::Text("25%".into());
             let down = update.max_unavailable.as_ref().unwrap_or(&quarter);
             let up = update.max_surge.as_ref().unwrap_or(&quarter);
-            let (down_ok, up_ok) = (int_or_percent(down, &unavailable, errors), int_or_percent(up, &surge, errors));
+            let down_ok = int_or_percent(down, &unavailable, errors);
+            let up_ok = int_or_percent(up, &surge, errors);
             if let IntOrString::Text(text) = down
                 && down_ok
                 && down.scaled(100, true).is_some_and(|percent| percent > 100)

@@ -107,7 +107,9 @@ impl BackupTask {
 
     async fn back_up(&self) -> Result<(), BackupError> {
         let state = self.admin.save(SavedSecrets::Encrypted).await?;
-        let (dir, series, time) = (self.dir.clone(), self.series.clone(), self.clock.now());
+        let dir = self.dir.clone();
+        let series = self.series.clone();
+        let time = self.clock.now();
         let retention = self.options.retention;
         let backup = blocking(move || {
             let backup = dir.save(&series, time, state)?;

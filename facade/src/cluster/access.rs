@@ -58,7 +58,9 @@ impl EndpointPublisher {
 
     /// Keeps the published endpoints in line with the current set of servers.
     pub(super) fn run(self, core: &Core) -> Task {
-        let (consensus, clock, published) = (core.consensus.clone(), core.clock.clone(), core.api_access.clone());
+        let consensus = core.consensus.clone();
+        let clock = core.clock.clone();
+        let published = core.api_access.clone();
         Box::pin(async move {
             loop {
                 published.put(self.endpoints(&consensus.members().await));

@@ -105,7 +105,8 @@ impl CurrentStore {
                 return refused("a running server can move to sqlite:PATH, with an absolute path, and to postgres://…");
             }
         }
-        let (marker, to) = (store_files::marker_path(options), options.clone().storage(storage.clone()));
+        let marker = store_files::marker_path(options);
+        let to = options.clone().storage(storage.clone());
         let target = to.clone();
         let mark_moved = move || store_files::mark_moved(marker, &target);
         match self.backend.clone() {
@@ -327,7 +328,8 @@ impl ClusterBuilder {
             return Err(StartError::Others(others.join(", ")));
         }
         let initial = objects.backend.initial_state().ok_or(StartError::NoPlace)?;
-        let (marker, target) = (store_files::marker_path(self), self.clone().storage(to));
+        let marker = store_files::marker_path(self);
+        let target = self.clone().storage(to);
         storage::open_local(&target, data_dir, Some(initial)).await?.lease.release().await;
         store_files::mark_moved(marker, &target).map_err(StartError::Note)
     }

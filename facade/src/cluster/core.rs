@@ -61,7 +61,8 @@ impl Core {
         let ports =
             ApiPorts { store: store.clone(), clock: clock.clone(), entropy: entropy.clone(), logs: logs.clone() };
         let api = Arc::new(Api::new(ports, config.clone()));
-        let (records, reasons) = (Records::default(), ReasonLog::default());
+        let records = Records::default();
+        let reasons = ReasonLog::default();
         api.set_explainer(Arc::new(RecordExplainer {
             records: records.clone(),
             reasons: reasons.clone(),
@@ -71,7 +72,8 @@ impl Core {
         }));
         let placing = (scheduling.scheduler.clone(), scheduling.profiles.clone(), config.default_runtime.clone());
         let settings = Settings { placing, reported: api.reported().clone(), ..Settings::default() };
-        let (meters, scheduler_meter) = (Meters::default(), Arc::new(SchedulerMeter::default()));
+        let meters = Meters::default();
+        let scheduler_meter = Arc::new(SchedulerMeter::default());
         let controller_meter = Arc::new(ControllerMeter::new(clock.clone()));
         meters.add(controller_meter.clone());
         meters.add(scheduler_meter.clone());
@@ -119,7 +121,8 @@ impl Core {
 
     /// Runs these tasks whenever this server is the leader.
     pub(crate) fn run_when_leader(self: &Arc<Self>, spawner: Arc<dyn Spawner>) -> Task {
-        let (consensus, store) = (self.consensus.clone(), self.store.clone());
+        let consensus = self.consensus.clone();
+        let store = self.store.clone();
         let gate = Gate { consensus, store, clock: self.clock.clone(), spawner };
         Box::pin(gate.run(self.clone().leader_tasks()))
     }

@@ -83,7 +83,8 @@ pub(super) fn open(
     if options.api_server.tls.is_some() {
         return Ok((ApiEndpoint { host, kubeconfig: None, kubeconfig_path: None, listener }, kubeconfig));
     }
-    let (authority, router) = (authority.clone(), listener.router.clone());
+    let authority = authority.clone();
+    let router = listener.router.clone();
     let ip_sans = BTreeSet::new();
     let cluster_ip = core.config.service_cidr.of_api().into();
     let mut api =

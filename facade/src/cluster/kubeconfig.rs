@@ -78,7 +78,8 @@ impl Kubeconfig {
 
     /// Rewrites the file whenever the set of servers changes.
     pub(super) fn run(self: Arc<Self>, core: &Core) -> Task {
-        let (consensus, clock) = (core.consensus.clone(), core.clock.clone());
+        let consensus = core.consensus.clone();
+        let clock = core.clock.clone();
         Box::pin(async move {
             loop {
                 let local_name = consensus.state().await.member;

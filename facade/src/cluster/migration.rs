@@ -28,7 +28,9 @@ struct Inner {
 
 impl ReplaceableStore {
     pub(super) fn new(first: MeteredStore) -> Self {
-        let (current, gate, lease) = (RwLock::new(first), tokio::sync::RwLock::default(), Mutex::default());
+        let current = RwLock::new(first);
+        let gate = tokio::sync::RwLock::default();
+        let lease = Mutex::default();
         ReplaceableStore(Arc::new(Inner { current, gate, lease }))
     }
 

@@ -75,7 +75,8 @@ async fn start_provisioned(
             (Arc::new(local.clone()), Some(local))
         }
     };
-    let (api, consensus) = (core.api.clone(), core.consensus.clone());
+    let api = core.api.clone();
+    let consensus = core.consensus.clone();
     let issuer = TokenIssuer { api, authority, server: server.into(), consensus };
     ProvisionedNodes::start(core, backend, local, issuer, &node_names(options, cluster.data_dir.as_ref()).1)
         .await
@@ -95,7 +96,9 @@ async fn start_data_path(
     let nodes: Vec<&str> = names.iter().map(Str::as_str).collect();
     let identity = authority.node(&nodes)?;
     let keys = Arc::new(TunnelKeys::new(authority.certificate(), &identity)?);
-    let (renewed, issuer, owned_names) = (keys.clone(), authority.clone(), names.clone());
+    let renewed = keys.clone();
+    let issuer = authority.clone();
+    let owned_names = names.clone();
     certificates.add("node", &identity.certificate, move || {
         let nodes: Vec<&str> = owned_names.iter().map(Str::as_str).collect();
         let identity = issuer.node(&nodes).map_err(|error| error.to_string())?;
@@ -182,7 +185,9 @@ pub(super) async fn start_nodes(
         let stop = cluster.stop_nodes.subscribe();
         let running = match &cluster.data_dir {
             Some(data_dir) => {
-                let (data_dir, addresses, shim) = (data_dir.dir.path(), &data_dir.addresses, options.shim.clone());
+                let addresses = &data_dir.addresses;
+                let data_dir = data_dir.dir.path();
+                let shim = options.shim.clone();
                 ports.process_node(ProcessNode { share, data_dir, addresses, shim }, stop).await?
             }
             None => ports.function_node(share, stop),
@@ -194,7 +199,8 @@ pub(super) async fn start_nodes(
     let prefix = options.node_name.as_ref().map(|name| format!("{name}-")).unwrap_or_default();
     for index in 0..options.simulated_nodes {
         let name = format!("{prefix}simulated-{:04}", index + 1);
-        let (address, stop) = (host.to_string().into(), cluster.stop_nodes.subscribe());
+        let address = host.to_string().into();
+        let stop = cluster.stop_nodes.subscribe();
         // The nodes divide 10.0.0.0/10 for their pods.
         let offset = (1 << 22) / u32::from(options.simulated_nodes) * u32::from(index);
         let first_address = std::net::Ipv4Addr::from(0x0a00_0001 + offset);

@@ -179,7 +179,8 @@ impl OldState {
 }
 
 fn interrupted(dir: &Path, former: &Path) -> StartError {
-    let (dir, former) = (dir.display(), former.display());
+    let dir = dir.display();
+    let former = former.display();
     StartError::from(ClusterAdminError::Refused(format!(
         "a restore into {dir} was interrupted: run `steer backup restore` again; the previous state is kept in {former}"
     )))

@@ -146,7 +146,8 @@ async fn bind_api(address: Option<SocketAddr>) -> Result<Option<ApiListener>, St
 
 /// Reports the state of the servers in the log and in `/readyz`.
 fn watch_servers(cluster: &mut Cluster, core: &Core) {
-    let (service, membership) = (cluster.service.clone(), cluster.membership.clone());
+    let service = cluster.service.clone();
+    let membership = cluster.membership.clone();
     let conditions =
         HealthMonitor { consensus: core.consensus.clone(), membership, clock: core.clock.clone(), service };
     cluster.loops.push(spawn(conditions.watch()));

@@ -237,7 +237,8 @@ async fn open_replicated(
     }
     let member = Arc::new(group.member().clone());
     let store = ReplaceableStore::new((member.clone(), Some(Arc::new(member.view().clone()))));
-    let (closing, ending) = (group.clone(), store.clone());
+    let closing = group.clone();
+    let ending = store.clone();
     let end = async move {
         closing.close().await;
         ending.release().await;
@@ -265,7 +266,8 @@ pub(super) async fn open_local(
         if initial.is_some() {
             return Err(StartError::NoPlace);
         }
-        let (lease, backend) = (StoreLease::default(), ConcreteStore::Host);
+        let lease = StoreLease::default();
+        let backend = ConcreteStore::Host;
         return Ok(OpenStore {
             store: store.clone(),
             meter: None,
@@ -315,7 +317,8 @@ pub(super) async fn open_local(
 
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 fn database(store: SqlStore, keys: KeyRing) -> OpenStore {
-    let (backend, closing) = (ConcreteStore::Sql(store.clone()), store.clone());
+    let backend = ConcreteStore::Sql(store.clone());
+    let closing = store.clone();
     let lease = StoreLease::default().with(async move { closing.close().await });
     let store = Arc::new(store);
     OpenStore {

@@ -121,7 +121,8 @@ impl AsyncOrchestrator {
         let snapshot = log_error(self.handle.snapshot().await).unwrap_or_default();
         let events = log_error(self.handle.healing_events(MAX_HEALING_EVENTS).await).unwrap_or_default();
         let group = self.consensus.state().await;
-        let (mut capacity, mut requested) = (Resources::default(), Resources::default());
+        let mut capacity = Resources::default();
+        let mut requested = Resources::default();
         for node in snapshot.all::<steersman_domain::Node>() {
             capacity.add(&Resources::of_list(&node.status.capacity));
             requested.add(&objects::requested(&snapshot, &node.metadata.name));

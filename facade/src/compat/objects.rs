@@ -154,7 +154,8 @@ fn foreign(object: &steersman_domain::Pod) -> Pod {
 
 /// Returns a pod with its current state.
 pub(super) fn pod(object: &steersman_domain::Pod) -> Pod {
-    let (meta, status) = (&object.metadata, &object.status);
+    let meta = &object.metadata;
+    let status = &object.status;
     let mut pod = original_spec(object).unwrap_or_else(|| foreign(object));
     if object.spec.runtime_class_name == "simulated" {
         pod.labels.insert(RUNTIME.into(), "simulated".into());
@@ -223,8 +224,8 @@ fn taint(taint: &Taint) -> String {
 pub(super) fn node(snapshot: &Snapshot, object: &Arc<steersman_domain::Node>) -> Node {
     let id = &object.metadata.name;
     let hostname = object.status.addresses.iter().find(|address| address.kind == "Hostname");
-    let (capacity, allocatable) =
-        (Resources::of_list(&object.status.capacity), Resources::of_list(&object.status.allocatable));
+    let capacity = Resources::of_list(&object.status.capacity);
+    let allocatable = Resources::of_list(&object.status.allocatable);
     let used = requested(snapshot, id);
     let renewed = snapshot.get::<Lease>(LEASE_NAMESPACE, id).and_then(|lease| lease.spec.renew_time);
     let created = || MicroTime(object.metadata.creation_timestamp.unwrap_or_default());

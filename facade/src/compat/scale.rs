@@ -170,7 +170,8 @@ impl AsyncOrchestrator {
             return Err(NotConfigured::NoName);
         }
         let _guard = self.replicas_lock.lock().await;
-        let (namespace, name) = (namespace(&config.namespace), object_name(&config.deployment_name));
+        let namespace = namespace(&config.namespace);
+        let name = object_name(&config.deployment_name);
         self.ensure_namespace(&namespace).await?;
         let has_deployment = self.handle.find::<Deployment>(&namespace, &name).await?.is_some();
         let desired = autoscaler(&config, if has_deployment { "Deployment" } else { "ReplicaSet" });
@@ -245,7 +246,8 @@ impl AsyncOrchestrator {
 
     /// Requests an evaluation of one deployment, and waits for the result.
     async fn evaluate(&self, scaler: &HorizontalPodAutoscaler) -> Result<ScalingDirection, WaitError> {
-        let (namespace, name) = (&scaler.metadata.namespace, &scaler.metadata.name);
+        let namespace = &scaler.metadata.namespace;
+        let name = &scaler.metadata.name;
         let before = self.replicas(scaler).await?;
         let request = |scaler: &mut HorizontalPodAutoscaler| {
             scaler.metadata.annotations.insert(LOOK_NOW, "".into());
@@ -264,7 +266,8 @@ impl AsyncOrchestrator {
 
     /// Returns the desired number of pods of a deployment.
     async fn replicas(&self, scaler: &HorizontalPodAutoscaler) -> Result<i32, ApiError> {
-        let (namespace, name) = (&scaler.metadata.namespace, &scaler.spec.scale_target_ref.name);
+        let namespace = &scaler.metadata.namespace;
+        let name = &scaler.spec.scale_target_ref.name;
         Ok(match scaler.spec.scale_target_ref.kind.as_str() {
             "Deployment" => self.handle.find::<Deployment>(namespace, name).await?.map_or(0, |d| d.replicas()),
             _ => self.handle.find::<ReplicaSet>(namespace, name).await?.map_or(0, |set| set.replicas()),

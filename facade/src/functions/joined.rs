@@ -95,7 +95,8 @@ async fn forward(mailbox: RemoteMailbox, to: Recipient, link: Arc<MessageLink>) 
             continue;
         }
         let Ok(permit) = permits.clone().acquire_owned().await else { return };
-        let (link, to) = (link.clone(), to.clone());
+        let link = link.clone();
+        let to = to.clone();
         let mut request = Box::pin(async move {
             match link.ask(&to, value, MAX_WAIT).await {
                 Ok(response) => reply.answer(response),

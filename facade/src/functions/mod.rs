@@ -134,7 +134,8 @@ impl Functions {
     /// Returns an API service that delivers messages to the functions and knows their names.
     pub(crate) fn api_service(&self, api: Arc<Api>, config: ServiceConfig) -> ApiService {
         let service = ApiService::new(api, ServiceConfig { messenger: Some(Arc::new(self.board.clone())), ..config });
-        let (registry, workers) = (self.registry.clone(), JoinedWorkers::new(self.board.clone()));
+        let registry = self.registry.clone();
+        let workers = JoinedWorkers::new(self.board.clone());
         service.set_functions(FunctionNames::new(move || registry.names()), Arc::new(workers));
         service
     }

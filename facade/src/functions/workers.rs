@@ -38,7 +38,8 @@ impl Default for Echo {
 
 /// Responds with `PREFIX: VALUE`.
 async fn echo(mut ctx: Context, parameters: Echo) {
-    let (prefix, worker) = (parameters.prefix, ctx.worker().clone());
+    let prefix = parameters.prefix;
+    let worker = ctx.worker().clone();
     worker.log(format!("echo worker started with prefix {prefix:?}"));
     ctx.answer_each(|value: Value| {
         let response = format!("{prefix}: {}", plain(&value));
@@ -119,7 +120,8 @@ async fn aggregate(mut ctx: Context, parameters: Aggregate) -> Result<(), String
         return Err("window_size is 0: it must be at least 1".into());
     }
     ctx.log(format!("aggregator worker started with windows of {}", parameters.window_size));
-    let (mut window, mut replies): (Vec<Value>, Vec<Reply>) = (Vec::new(), Vec::new());
+    let mut window: Vec<Value> = Vec::new();
+    let mut replies: Vec<Reply> = Vec::new();
     while let Some(message) = ctx.next().await {
         let Ok((value, reply)) = message.open::<Value>() else { continue };
         ctx.log(format!("received {}", plain(&value)));

@@ -45,7 +45,8 @@ pub(super) async fn apply(client: &dyn Client, yaml: &str, now: Time) -> Result<
 
 /// Returns the object with the defaults of its kind, as the API sets them for remote clients.
 pub(crate) fn with_defaults(object: &Object) -> Result<Object, ApiError> {
-    let (kind, info) = (object.kind(), object.kind().info());
+    let kind = object.kind();
+    let info = object.kind().info();
     let invalid = |error: String| ApiError::BadRequest(format!("{kind} {:?}: {error}", object.meta().name));
     let mut value: Value = serde_json::from_slice(&object.encode()).map_err(|error| invalid(error.to_string()))?;
     apply_defaults(Gvk { group: info.group, version: info.version, kind: info.kind }, &mut value);
@@ -57,7 +58,8 @@ fn text(value: &Value) -> &str {
 }
 
 async fn apply_one(client: &dyn Client, mut document: Value, now: Time) -> Result<Arc<Stored>, ApplyError> {
-    let (version, kind) = (text(&document["apiVersion"]).to_owned(), text(&document["kind"]).to_owned());
+    let version = text(&document["apiVersion"]).to_owned();
+    let kind = text(&document["kind"]).to_owned();
     let subject = format!("{kind} {:?}", text(&document["metadata"]["name"]));
     let invalid = |message: String| ApplyError::Object { what: subject.clone(), message };
     let target = Target::find(client, Gvk::from_api_version(&version, &kind)).await?;

@@ -50,7 +50,8 @@ fn format_state(snapshot: &Snapshot) -> String {
     }
     let pods = snapshot.all::<Pod>().count();
     for pod in snapshot.all::<Pod>().take(MAX_PODS_SHOWN) {
-        let (meta, ready) = (&pod.metadata, if pod.is_ready() { "ready" } else { "not ready" });
+        let meta = &pod.metadata;
+        let ready = if pod.is_ready() { "ready" } else { "not ready" };
         let ending = if meta.is_deleting() { ", ending" } else { "" };
         let node = if pod.spec.node_name.is_empty() { "no node" } else { pod.spec.node_name.as_str() };
         let conditions = pod.status.conditions.iter().filter(|condition| !condition.is_true());

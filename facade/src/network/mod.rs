@@ -232,7 +232,8 @@ impl Network {
     }
 
     fn event(&self, service: &Service, reason: &str, message: String) -> Write {
-        let (now, meta) = (self.clock.now(), &service.metadata);
+        let now = self.clock.now();
+        let meta = &service.metadata;
         let suffix = format!(".{:016x}", self.entropy.random());
         let source = EventSource { component: "service-proxy".into(), ..EventSource::default() };
         Write::Create(Object::Event(Arc::new(Event {

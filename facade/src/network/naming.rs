@@ -92,7 +92,8 @@ impl DnsNames {
                 return service.is_headless().then(|| self.headless(key, slices, local, &mut changes));
             };
             let ports = service.spec.ports.iter().filter_map(|port| {
-                let (protocol, number) = (transport(port.protocol)?, u16::try_from(port.port).ok()?);
+                let protocol = transport(port.protocol)?;
+                let number = u16::try_from(port.port).ok()?;
                 Some(NamedPort { name: port.name.as_str().into(), protocol, port: number })
             });
             Some(NamedService::Virtual { address, ports: ports.collect() })
@@ -132,7 +133,8 @@ impl DnsNames {
             // The port does not matter here: only the pod, its state and its node.
             let Some(target) = endpoint(found, 1, local).filter(|e| e.state == EndpointState::Ready) else { continue };
             let ports = slice.ports.iter().filter_map(|port| {
-                let (protocol, number) = (transport(port.protocol)?, u16::try_from(port.port?).ok()?);
+                let protocol = transport(port.protocol)?;
+                let number = u16::try_from(port.port?).ok()?;
                 Some(NamedPort { name: port.name.as_deref().unwrap_or_default().into(), protocol, port: number })
             });
             let ports: Vec<NamedPort> = ports.collect();
@@ -217,7 +219,8 @@ mod tests {
 
     #[tokio::test]
     async fn remote_pods_get_a_stable_local_address() {
-        let (mut names, local_nodes) = (names().await, LocalNodeNames(vec!["here".into()]));
+        let mut names = names().await;
+        let local_nodes = LocalNodeNames(vec!["here".into()]);
         let key = ServiceKey::new("data", "db");
         let service: Service = decode(json!({"spec": {"clusterIP": "None"}}));
         let slice = |there: &str| -> Arc<EndpointSlice> {
@@ -228,7 +231,8 @@ mod tests {
         };
         let first = names.update(&key, Some(&service), &[&slice("there")], &local_nodes);
         let [remote] = &first.remote[..] else { panic!("{first:?}") };
-        let (address, port) = (remote.virtual_ip, &remote.ports[0]);
+        let address = remote.virtual_ip;
+        let port = &remote.ports[0];
         assert_eq!(address.octets()[..2], [127, 96]);
         assert_eq!((port.port, port.endpoints[0].address.to_string().as_str()), (5432, "127.72.0.1:5432"));
         assert_eq!(port.endpoints[0].node.as_deref(), Some("there"));

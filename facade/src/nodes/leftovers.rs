@@ -149,7 +149,9 @@ impl Leftovers {
         let mut ending = JoinSet::new();
         for RunningPod { runtime, uid, name, containers } in self.pods {
             for container in containers {
-                let (runtime, uid, pod) = (runtime.clone(), uid.clone(), name.clone());
+                let runtime = runtime.clone();
+                let uid = uid.clone();
+                let pod = name.clone();
                 ending.spawn(async move {
                     let stopped = runtime.stop_container(&uid, &container, grace).await;
                     stopped.map(drop).map_err(|source| LeftoversError::Pod { pod, source })

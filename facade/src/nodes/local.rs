@@ -188,7 +188,8 @@ impl NodePorts {
         if let Some(dir) = self.program_name.as_ref().and_then(|name| link_program(data_dir, &config.shim, name)) {
             config.path_prefix = Some(dir);
         }
-        let (volumes, scratch) = (config.data_dir.join("volumes"), config.data_dir.join("functions"));
+        let volumes = config.data_dir.join("volumes");
+        let scratch = config.data_dir.join("functions");
         let mailboxes = config.data_dir.join("mailboxes");
         let containers = self.containers(data_dir, &config).await?;
         let processes: Option<Arc<dyn Runtime>> = match self.offers("process") {
@@ -223,7 +224,8 @@ impl NodePorts {
         let images = LocalImages::open(data_dir, self.images.clone(), processes.shim.clone());
         let path = self.images.directory.as_deref().unwrap_or(data_dir).to_owned();
         let images = images.map_err(|source| OpenError::Directory { path, source })?;
-        let (data_dir, pod_subnet) = (processes.data_dir.join(CONTAINERS_DIR), container_subnet(processes.pod_subnet));
+        let data_dir = processes.data_dir.join(CONTAINERS_DIR);
+        let pod_subnet = container_subnet(processes.pod_subnet);
         share_logs(&data_dir).map_err(|source| OpenError::Directory { path: data_dir.clone(), source })?;
         let config = ProcessConfig { data_dir, pod_subnet, ..processes.clone() };
         Ok(Some((Arc::new(ProcessRuntime::open_for_containers(config, images.clone()).await?), images)))
@@ -349,7 +351,9 @@ impl NodePorts {
         let logs = self.logs.clone();
         logs.register(&name, first_logs.clone());
         let task = spawn(async move {
-            let (mut agent, mut source, mut pause) = (first, first_logs, MIN_BACKOFF);
+            let mut agent = first;
+            let mut source = first_logs;
+            let mut pause = MIN_BACKOFF;
             loop {
                 let started = ports.clock.monotonic();
                 let mut running = JoinSet::new();

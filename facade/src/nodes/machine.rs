@@ -111,7 +111,8 @@ pub(crate) fn default_route_address() -> Option<IpAddr> {
 
 /// Returns all addresses of this host except link-local ones, from the routing tables.
 pub(crate) fn addresses() -> Vec<IpAddr> {
-    let (v4, v6) = (fs::read_to_string("/proc/net/fib_trie"), fs::read_to_string("/proc/net/if_inet6"));
+    let v4 = fs::read_to_string("/proc/net/fib_trie");
+    let v6 = fs::read_to_string("/proc/net/if_inet6");
     let mut addresses: Vec<IpAddr> = local_v4(&v4.unwrap_or_default()).into_iter().map(IpAddr::V4).collect();
     addresses.extend(local_v6(&v6.unwrap_or_default()).into_iter().map(IpAddr::V6));
     addresses.sort_unstable();
@@ -188,7 +189,8 @@ mod tests {
     #[test]
     fn host_names_become_valid_and_stay_distinct() {
         assert_eq!(valid_name("Web-1.example"), "web-1.example");
-        let (one, other) = (valid_name("my_host"), valid_name("my.-host"));
+        let one = valid_name("my_host");
+        let other = valid_name("my.-host");
         assert!(one.starts_with("my-host-") && one != other, "{one} {other}");
         for odd in ["_", "-a-", "käse_brot", &"x_".repeat(90), "(none)", ""] {
             let name = valid_name(odd);

@@ -384,7 +384,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_certificate_is_renewed_while_the_node_runs_and_lasts_longer_than_the_first() {
-        let (server, home) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+        let server = tempfile::tempdir().expect("a directory");
+        let home = tempfile::tempdir().expect("a directory");
         let brief = Duration::from_secs(6);
         let builder = Cluster::builder().data_dir(server.path()).listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
         let cluster = builder.nodes(0).node_certificate_lifetime(brief).start().await.expect("starts");

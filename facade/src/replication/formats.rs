@@ -79,7 +79,8 @@ mod tests {
     const FAIL: Step = Step {
         read: RENAME.read,
         migrate: |path, _| {
-            let (path, source) = (path.to_owned(), std::io::Error::other("no power"));
+            let path = path.to_owned();
+            let source = std::io::Error::other("no power");
             Box::pin(async move { Err(GroupError::Io { path, source }) })
         },
     };

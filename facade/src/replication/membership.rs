@@ -212,7 +212,8 @@ impl Membership for Group {
     }
 
     async fn resign(&self) {
-        let (status, own_id) = (self.member.status().await, self.member.id());
+        let status = self.member.status().await;
+        let own_id = self.member.id();
         let successor = status.members.iter().filter(|other| other.id != own_id && other.role == GroupRole::Voter);
         let successor = successor
             .filter(|other| other.last_contact.is_some_and(|silence| silence < MAX_SILENCE))

@@ -282,7 +282,8 @@ pub(crate) async fn bootstrap_from(
 ) -> Result<(), GroupError> {
     // Built beside its final path and renamed when complete, so that an interrupted start is
     // repeated.
-    let (temp, target) = (path.join(format!("{RAFT_DIR}.new")), path.join(RAFT_DIR));
+    let temp = path.join(format!("{RAFT_DIR}.new"));
+    let target = path.join(RAFT_DIR);
     let failed = |source| GroupError::Io { path: temp.clone(), source };
     if temp.exists() {
         std::fs::remove_dir_all(&temp).map_err(failed)?;

@@ -76,9 +76,12 @@ fn unreachable_servers(status: &GroupStatus, tenure: Duration) -> BTreeSet<Str> 
 impl HealthMonitor {
     /// Checks the servers while it is polled.
     pub(crate) async fn watch(self) {
-        let (mut before, mut leader_since, mut leaderless) = (None::<Health>, None, None);
+        let mut before = None::<Health>;
+        let mut leader_since = None;
+        let mut leaderless = None;
         loop {
-            let (leadership, now) = (self.consensus.leadership(), self.clock.monotonic());
+            let leadership = self.consensus.leadership();
+            let now = self.clock.monotonic();
             let tenure = leadership.is_self.then(|| now.saturating_sub(*leader_since.get_or_insert(now)));
             if tenure.is_none() {
                 leader_since = None;
@@ -134,7 +137,8 @@ mod tests {
 
     #[test]
     fn each_event_is_one_line() {
-        let (healthy, quiet) = (health(3, Some("a"), &[]), health(3, Some("a"), &["c"]));
+        let healthy = health(3, Some("a"), &[]);
+        let quiet = health(3, Some("a"), &["c"]);
         assert_eq!(healthy.events_since(&Health::default()), ["a is the leader in term 3"]);
         assert_eq!(healthy.events_since(&healthy), Vec::<String>::new());
         assert_eq!(quiet.events_since(&healthy), ["c is unreachable"]);

@@ -355,7 +355,8 @@ impl SimulationBuilder {
     }
 
     fn cluster(mut self, executor: &Executor) -> SimulatedCluster {
-        let (clock, spawner) = (executor.clock().clone(), executor.spawner());
+        let clock = executor.clock().clone();
+        let spawner = executor.spawner();
         let recorder = Arc::new(Recorder::new(clock.clone(), self.recording));
         let ports = CorePorts {
             store: Arc::new(HeartbeatStore::new(recorder.clone())),

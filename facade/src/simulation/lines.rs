@@ -99,7 +99,8 @@ fn created(after: &Stored) -> String {
 }
 
 fn deletion(before: &Stored, after: &Stored) -> Option<String> {
-    let (old, new) = (before.object.meta(), after.object.meta());
+    let old = before.object.meta();
+    let new = after.object.meta();
     if old.is_deleting() || !new.is_deleting() {
         return None;
     }
@@ -144,7 +145,8 @@ fn describe_pod(before: &Pod, after: &Pod) -> Vec<String> {
     if before.spec.node_name != after.spec.node_name {
         parts.push(format!("bound to {}", after.spec.node_name));
     }
-    let (old, new) = (&before.status, &after.status);
+    let old = &before.status;
+    let new = &after.status;
     let waits = |pod: &Pod| condition(&pod.status.conditions, "PodScheduled").filter(|c| !c.is_true()).cloned();
     if let Some(reason) = waits(after).filter(|reason| waits(before).is_none_or(|old| old.message != reason.message)) {
         parts.push(format!("unschedulable: {}", reason.message));
@@ -264,7 +266,8 @@ fn describe_endpoints(slice: &EndpointSlice) -> String {
 
 /// Formats the changed fields in one line. Returns `None` if none is relevant.
 fn describe_fields(before: &Stored, after: &Stored) -> Option<String> {
-    let (old, new) = (leaves(before), leaves(after));
+    let old = leaves(before);
+    let new = leaves(after);
     let mut parts = Vec::new();
     for path in old.keys().chain(new.keys().filter(|path| !old.contains_key(*path))) {
         match (old.get(path), new.get(path)) {

@@ -94,7 +94,8 @@ impl Client for NetworkLink {
     async fn watch(&self, selection: &Selection, after: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
         self.shared.transmit().await?;
         let inner = self.api.watch(selection, after).await?;
-        let (up, delivered) = (self.shared.up.subscribe(), inner.progress());
+        let up = self.shared.up.subscribe();
+        let delivered = inner.progress();
         Ok(Box::new(LinkWatch { inner, up, shared: self.shared.clone(), in_flight: None, delivered }))
     }
 

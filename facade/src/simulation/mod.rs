@@ -123,7 +123,8 @@ impl Simulation {
     /// # Panics
     /// When the thread cannot be started.
     pub fn run<T: Send>(&mut self, test: impl AsyncFnOnce(&SimulatedCluster) -> T + Send) -> Result<T, Stalled> {
-        let (executor, cluster) = (&mut self.executor, &self.cluster);
+        let executor = &mut self.executor;
+        let cluster = &self.cluster;
         std::thread::scope(|scope| {
             let run = move || executor.run(test(cluster));
             let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK_SIZE);

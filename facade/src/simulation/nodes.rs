@@ -261,7 +261,9 @@ impl Nodes {
         config.default_runtime = "simulated".into();
         let (simulated, others) = self.runtimes(&new.name, first_address);
         let directories = Arc::new(SimulatedDirectories::new(format!("/simulated/{}/volumes", new.name)));
-        let (agent, provisioned, failing_starts) = (None, None, 0);
+        let agent = None;
+        let provisioned = None;
+        let failing_starts = 0;
         let machine =
             Machine { link, config, simulated, others, directories, agent, first_address, provisioned, failing_starts };
         machines.insert(new.name, machine);
@@ -276,7 +278,8 @@ impl Nodes {
             script: shared.life.clone(),
             ..SimulatedConfig::default()
         };
-        let (clock, spawner) = (Arc::new(shared.clock.clone()), Arc::new(shared.spawner.clone()));
+        let clock = Arc::new(shared.clock.clone());
+        let spawner = Arc::new(shared.spawner.clone());
         let simulated = SimulatedRuntime::new(config, clock.clone(), spawner.clone());
         let others = shared.factories.iter().map(|make| {
             let entropy = Arc::new(self.next_rng());

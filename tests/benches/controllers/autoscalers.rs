@@ -41,7 +41,8 @@ fn build_snapshot(usage_at: i64) -> Snapshot {
         })
         .collect();
     for n in 0..AUTOSCALERS {
-        let (app, set) = (format!("app-{n:04}"), format!("set-{n:04}"));
+        let app = format!("app-{n:04}");
+        let set = format!("set-{n:04}");
         let template = json!({"metadata": {"labels": {"app": app}}});
         let spec = json!({"replicas": PODS, "selector": {"matchLabels": {"app": app}}, "template": template});
         put(
@@ -53,7 +54,8 @@ fn build_snapshot(usage_at: i64) -> Snapshot {
         let meta = json!({"name": set, "namespace": "d", "uid": set, "ownerReferences": of_app});
         put(&mut snapshot, Kind::ReplicaSet, json!({"metadata": meta, "spec": spec}));
         for p in 0..PODS {
-            let (name, node) = (format!("{set}-{p}"), (n * PODS + p) % NODES);
+            let name = format!("{set}-{p}");
+            let node = (n * PODS + p) % NODES;
             let meta =
                 json!({"name": name, "namespace": "d", "uid": name, "ownerReferences": owner("ReplicaSet", &set)});
             let container = json!({"name": "main", "image": "i", "resources": {"requests": {"cpu": "100m"}}});
@@ -96,7 +98,8 @@ fn build_snapshot(usage_at: i64) -> Snapshot {
 
 /// Prints the duration of a pass.
 pub(crate) fn measure() {
-    let (first, second) = (build_snapshot(NOW), build_snapshot(NOW + 10));
+    let first = build_snapshot(NOW);
+    let second = build_snapshot(NOW + 10);
     let mut controller = Autoscalers::default();
     let mut times = Vec::new();
     let mut seen = 0;
@@ -114,7 +117,8 @@ pub(crate) fn measure() {
     }
     assert_eq!(seen, AUTOSCALERS * PASSES, "each is at its target");
     times.sort_unstable();
-    let (middle, max) = (times[PASSES / 2].as_secs_f64() * 1e3, times[PASSES - 1].as_secs_f64() * 1e3);
+    let middle = times[PASSES / 2].as_secs_f64() * 1e3;
+    let max = times[PASSES - 1].as_secs_f64() * 1e3;
     println!(
         "a pass over {AUTOSCALERS} autoscalers of {} pods on {NODES} nodes: {middle:.1} ms in the median, {max:.1} ms at most",
         AUTOSCALERS * PODS

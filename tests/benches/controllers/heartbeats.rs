@@ -43,7 +43,8 @@ pub(crate) async fn cost() {
     bare::register_nodes(&cluster, NODES, 10).await;
     let share = async || {
         tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-        let (before, begin) = (cpu_seconds(), Instant::now());
+        let before = cpu_seconds();
+        let begin = Instant::now();
         tokio::time::sleep(DURATION).await;
         (cpu_seconds() - before) / begin.elapsed().as_secs_f64() * 100.0
     };

@@ -215,7 +215,8 @@ impl Connection {
     /// server-side apply.
     pub(crate) async fn request(&mut self, method: &str, path: &str, body: &str) -> u16 {
         let media_type = if method == "PATCH" { "application/apply-patch+yaml" } else { "application/json" };
-        let (headers, length) = (&self.headers, body.len());
+        let headers = &self.headers;
+        let length = body.len();
         let request = format!(
             "{method} {path} HTTP/1.1\r\n{headers}\r\ncontent-type: {media_type}\r\ncontent-length: {length}\r\n\r\n{body}"
         );

@@ -61,7 +61,8 @@ pub(crate) fn resident(pid: u32) -> f64 {
 pub(crate) fn idle() {
     let steer = steer(&[]);
     std::thread::sleep(Duration::from_secs(3));
-    let (before, begin) = (ticks(steer.pid()), Instant::now());
+    let before = ticks(steer.pid());
+    let begin = Instant::now();
     std::thread::sleep(Duration::from_secs(20));
     let used = (ticks(steer.pid()) - before) as f64 / 100.0 / begin.elapsed().as_secs_f64();
     println!("idle: {:.1} MiB resident, {:.2} % of a core over 20 s", resident(steer.pid()), used * 100.0);

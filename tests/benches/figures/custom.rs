@@ -125,7 +125,8 @@ pub(crate) fn definitions() {
         }
     }
     std::thread::sleep(Duration::from_secs(20));
-    let (ours, theirs) = (resident(servers.steer.pid()), servers.kubernetes.pids().map(resident).sum::<f64>());
+    let ours = resident(servers.steer.pid());
+    let theirs = servers.kubernetes.pids().map(resident).sum::<f64>();
     let size = definition(0, 100).len() / 1000;
     println!("definitions: {ours:.1} MiB with 100 of {size} kB, kube-apiserver and etcd {theirs:.0} MiB");
 
@@ -140,7 +141,8 @@ pub(crate) fn definitions() {
 
 /// Creates a definition, and returns the time until its objects can be listed.
 async fn define(target: &Target, kind: usize, extra_fields: usize) -> Duration {
-    let (body, mut connection) = (definition(kind, extra_fields), target.connect().await);
+    let body = definition(kind, extra_fields);
+    let mut connection = target.connect().await;
     let start = Instant::now();
     assert_eq!(connection.request("POST", DEFINITIONS, &body).await, 201);
     while connection.request("GET", &collection(kind), "").await != 200 {

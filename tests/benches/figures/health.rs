@@ -95,7 +95,8 @@ spec: {{selector: {{app: web}}, ports: [{{port: 8080}}]}}
     let service = kubectl.service_address("web", 8080);
     let target = Target::new(steer.kubeconfig());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let (mut proxy, mut slice) = (Vec::new(), Vec::new());
+    let mut proxy = Vec::new();
+    let mut slice = Vec::new();
     for _ in 0..ROUNDS {
         until("the service answers", || responds(service));
         let mut watch = runtime.block_on(async { target.connect().await });

@@ -19,13 +19,15 @@ fn runtime() -> tokio::runtime::Runtime {
 /// without watches is subtracted.
 pub(crate) fn watchers() {
     let steer = steer(&["--nodes", "0"]);
-    let (target, runtime) = (Target::new(steer.kubeconfig()), runtime());
+    let target = Target::new(steer.kubeconfig());
+    let runtime = runtime();
     let used = |round: usize, watchers: usize| {
         runtime.block_on(async {
             let last = format!("\"last-{round}\"");
             let mut open = Vec::new();
             for _ in 0..watchers {
-                let (mut connection, last) = (target.connect().await, last.clone());
+                let mut connection = target.connect().await;
+                let last = last.clone();
                 // Existing objects are not sent.
                 let watch = "watch=1&sendInitialEvents=false&resourceVersionMatch=NotOlderThan";
                 connection.start_request(&format!("{MAPS}?{watch}")).await;
@@ -76,7 +78,8 @@ pub(crate) fn list() {
     let empty = resident(steer.pid());
     let seconds = time_to_bind(&steer, 500, PODS);
     println!("list: {PODS} pods on 500 nodes bound in {:.1} s", seconds);
-    let (target, runtime) = (Target::new(steer.kubeconfig()), runtime());
+    let target = Target::new(steer.kubeconfig());
+    let runtime = runtime();
     let running = || {
         let text = runtime
             .block_on(async { target.connect().await.read("/api/v1/pods?fieldSelector=status.phase%3DRunning").await });
@@ -87,7 +90,8 @@ pub(crate) fn list() {
         assert!(begin.elapsed() < Duration::from_secs(300), "{} of {PODS} pods run", running());
         std::thread::sleep(Duration::from_secs(2));
     }
-    let (mut times, mut bytes) = (Vec::new(), 0);
+    let mut times = Vec::new();
+    let mut bytes = 0;
     for _ in 0..LISTS {
         let begin = Instant::now();
         bytes = runtime.block_on(async { target.connect().await.length("/api/v1/pods").await });

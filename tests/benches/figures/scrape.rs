@@ -30,11 +30,14 @@ pub(crate) fn scrape() {
         std::thread::sleep(Duration::from_secs(5));
     }
     for (label, path) in [("with", "/metrics"), ("without", "/metrics?pods=false")] {
-        let (mut times, mut bytes) = (Vec::new(), 0);
-        let (idle, begin) = (ticks(steer.pid()), Instant::now());
+        let mut times = Vec::new();
+        let mut bytes = 0;
+        let idle = ticks(steer.pid());
+        let begin = Instant::now();
         std::thread::sleep(Duration::from_secs(10));
         let idle = (ticks(steer.pid()) - idle) as f64 / begin.elapsed().as_secs_f64();
-        let (before, begin) = (ticks(steer.pid()), Instant::now());
+        let before = ticks(steer.pid());
+        let begin = Instant::now();
         for _ in 0..SCRAPES {
             let one = Instant::now();
             bytes = runtime.block_on(ask(path)).len();

@@ -48,7 +48,8 @@ pub(crate) fn failover() {
         let follower = server(&url, Some(leader.data().path()));
         let target = Target::new(follower.kubeconfig());
         runtime.block_on(async {
-            let (mut watch, mut writer) = (target.connect().await, target.connect().await);
+            let mut watch = target.connect().await;
+            let mut writer = target.connect().await;
             watch.start_request("/apis/apps/v1/replicasets?watch=true").await;
             // Spreads the crashes over the interval of lease renewals.
             tokio::time::sleep(Duration::from_millis(70) * round).await;
@@ -77,7 +78,8 @@ async fn creates(targets: &[Target], round: usize) -> f64 {
     let clients = (0..CLIENTS).map(|client| {
         let target = targets[client % targets.len()].clone();
         tokio::spawn(async move {
-            let (mut connection, mut made) = (target.connect().await, 0);
+            let mut connection = target.connect().await;
+            let mut made = 0;
             while begin.elapsed() < ROUND {
                 let body = format!(
                     r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"c{round}-{client}-{made}"}},"data":{{"key":"{made:0100}"}}}}"#

@@ -38,13 +38,16 @@ pub(crate) fn versus_direct() {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
     let measure = |title: &str, unit: &str, once: &dyn Fn(&str) -> f64| {
-        let (mut direct, mut proxied) = (Vec::new(), Vec::new());
+        let mut direct = Vec::new();
+        let mut proxied = Vec::new();
         for _ in 0..ROUNDS {
             direct.push(once(&pod));
             proxied.push(once(&service));
         }
-        let (direct, proxied) = (median(direct), median(proxied));
-        let (ratio, added) = (proxied / direct, proxied - direct);
+        let direct = median(direct);
+        let proxied = median(proxied);
+        let ratio = proxied / direct;
+        let added = proxied - direct;
         println!(
             "services: {title}: direct {direct:.1} {unit}, by the service {proxied:.1}: {ratio:.2} of it, {added:+.1}"
         );
@@ -81,7 +84,8 @@ async fn throughput(address: &str, keep_alive: bool) -> f64 {
 }
 
 async fn request_for(window: Duration, address: String, keep_alive: bool) -> u32 {
-    let (begin, mut answered) = (Instant::now(), 0);
+    let begin = Instant::now();
+    let mut answered = 0;
     let mut stream = connect(&address).await;
     while begin.elapsed() < window {
         if keep_alive {
@@ -113,7 +117,8 @@ async fn connect(address: &str) -> TcpStream {
 /// Sends one request and reads the complete response, which ends with the version.
 async fn round_trip(stream: &mut TcpStream) {
     stream.write_all(b"GET / HTTP/1.1\r\nhost: web\r\n\r\n").await.expect("a request is taken");
-    let (mut response, mut length) = ([0; 1024], 0);
+    let mut response = [0; 1024];
+    let mut length = 0;
     while !response[..length].ends_with(b" v1\n") {
         let read = stream.read(&mut response[length..]).await.expect("an answer comes");
         assert!(read > 0, "the answer was cut on its way");

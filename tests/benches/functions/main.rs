@@ -51,7 +51,8 @@ async fn ask_bare_with_timeout(to: Bare, value: u64) -> u64 {
 
 /// Starts a function that returns the next number.
 async fn function() -> Address {
-    let (clock, entropy) = (Arc::new(SystemClock::new()), Arc::new(OsEntropy));
+    let clock = Arc::new(SystemClock::new());
+    let entropy = Arc::new(OsEntropy);
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
     let registry = Registry::new();
     let next = async |mut ctx: Context, (): ()| {
@@ -128,7 +129,8 @@ where
 type Turn<'a> = Box<dyn Fn(u64) -> std::pin::Pin<Box<dyn Future<Output = f64> + Send>> + 'a>;
 
 async fn run() {
-    let (channel, address) = (bare(), function().await);
+    let channel = bare();
+    let address = function().await;
     let all: Vec<(&str, Turn<'_>)> = vec![
         ("a bare mpsc channel with a oneshot", {
             let channel = channel.clone();
@@ -206,7 +208,8 @@ async fn starts() {
         all.sort_by(|a, b| of(a).total_cmp(&of(b)));
         (of(&all[TURNS]), of(&all[2 * TURNS]))
     };
-    let ((start, late_start), (run, late_run)) = (middle(|t| t.0), middle(|t| t.1));
+    let (start, late_start) = middle(|t| t.0);
+    let (run, late_run) = middle(|t| t.1);
     println!("from the builder to a started cluster: {start:.1} ms in the median, {late_start:.1} ms at most");
     println!("from the builder to the first function running: {run:.1} ms in the median, {late_run:.1} ms at most");
 }

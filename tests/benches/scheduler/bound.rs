@@ -67,7 +67,8 @@ fn measure_in(cluster: ClusterBuilder, nodes: usize, pods: usize) {
         }).collect();
         let begin = Instant::now();
         let bound = tokio::spawn(async move {
-            let (mut bound, mut last) = (std::collections::BTreeSet::new(), Duration::ZERO);
+            let mut bound = std::collections::BTreeSet::new();
+            let mut last = Duration::ZERO;
             while bound.len() < pods {
                 let event = tokio::time::timeout(Duration::from_secs(60), watch.next()).await;
                 match event.unwrap_or_else(|_| panic!("{} of {pods} are bound, and nothing happens", bound.len())) {

@@ -204,7 +204,8 @@ impl BenchCluster {
         loop {
             let batch = self.batch(1000);
             let placed = self.schedule(&batch);
-            let (mut taken, mut of) = ((0, 0), (0, 0));
+            let mut taken = (0, 0);
+            let mut of = (0, 0);
             for (_, info) in self.nodes.iter() {
                 taken.0 += info.taken.allocated.cpu_milli;
                 taken.1 += info.taken.allocated.memory_bytes >> 20;

@@ -69,7 +69,8 @@ impl Reference {
     pub(crate) fn new(nodes: usize, shapes: &[Value]) -> Self {
         let templates: Vec<Pod> = shapes.iter().map(pod).collect();
         let requests = templates.iter().map(Pod::requests).map(|r| (r.cpu_milli, r.memory_bytes)).collect();
-        let (index, times) = (Index::new(nodes), Vec::new());
+        let index = Index::new(nodes);
+        let times = Vec::new();
         let mut reference =
             Reference { index, templates, requests, rng: Rng::new(), created: 0, running: Vec::new(), times };
         for node in 0..nodes {

@@ -65,7 +65,9 @@ fn measure_interleaved(
     let mut cluster = BenchCluster::new(nodes, &fixture::plain());
     cluster.fill(80);
     cluster.templates(shapes);
-    let (mut decided, mut times, mut placed) = (0, Vec::new(), 0);
+    let mut decided = 0;
+    let mut times = Vec::new();
+    let mut placed = 0;
     for _ in 0..rounds {
         let batch = cluster.batch(BATCH);
         let (there, time) = cluster.timed(&batch);
@@ -131,7 +133,10 @@ fn preempt() {
         })
         .collect();
     cluster.templates(&high);
-    let (mut decided, mut times, mut preempted, mut victims) = (0, Vec::new(), 0, 0);
+    let mut decided = 0;
+    let mut times = Vec::new();
+    let mut preempted = 0;
+    let mut victims = 0;
     for _ in 0..40 {
         let batch = cluster.batch(250);
         let (ended, time) = cluster.preempt(&batch);
@@ -155,7 +160,9 @@ fn gangs() {
     let mut cluster = BenchCluster::new(5000, &fixture::plain());
     cluster.fill(80);
     cluster.templates(&(0..16).map(|size| fixture::with(size, json!({}))).collect::<Vec<_>>());
-    let (mut decided, mut times, mut placed) = (0, Vec::new(), 0);
+    let mut decided = 0;
+    let mut times = Vec::new();
+    let mut placed = 0;
     for _ in 0..100 {
         let batch = cluster.gangs(BATCH / 8, 8);
         let (there, time) = cluster.timed(&batch);

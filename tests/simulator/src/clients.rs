@@ -36,8 +36,10 @@ pub(crate) async fn client(sim: Arc<Sim>, number: usize, rng: SeededRng) {
             continue;
         }
         written += 1;
-        let (id, name) = (server.id, format!("{number}-{written}"));
-        let (txn, floor) = (put(&name, &sim), sim.oracle().floor());
+        let id = server.id;
+        let name = format!("{number}-{written}");
+        let txn = put(&name, &sim);
+        let floor = sim.oracle().floor();
         let response = sim.call(&server.tasks, async move { server.member.commit(vec![txn]).await }).await;
         match response {
             Some(Ok(results)) => {
@@ -54,7 +56,9 @@ pub(crate) async fn client(sim: Arc<Sim>, number: usize, rng: SeededRng) {
 }
 
 async fn read(sim: &Sim, number: usize, server: Server) {
-    let (id, floor, stale) = (server.id, sim.oracle().floor(), sim.bug == Some(Bug::StaleReads));
+    let id = server.id;
+    let floor = sim.oracle().floor();
+    let stale = sim.bug == Some(Bug::StaleReads);
     let request = async move {
         if !stale {
             server.member.fresh().await?;

@@ -74,7 +74,9 @@ impl Client for Connection {
     }
 
     async fn watch(&self, selection: &Selection, after: Revision) -> Result<Box<dyn WatchStream>, ApiError> {
-        let (selection, address, network) = (selection.clone(), self.address, self.network.clone());
+        let selection = selection.clone();
+        let address = self.address;
+        let network = self.network.clone();
         let open = move |server: Server| async move {
             let remote = RemoteWatch {
                 inner: server.api.watch(&selection, after).await?,
@@ -89,7 +91,8 @@ impl Client for Connection {
     }
 
     async fn write(&self, writes: Vec<Write>, options: &WriteOptions) -> Vec<Result<Arc<Stored>, ApiError>> {
-        let (count, options) = (writes.len(), options.clone());
+        let count = writes.len();
+        let options = options.clone();
         let writes: Vec<_> = writes.into_iter().map(round_trip).collect();
         let written = self.call(move |server| async move { Ok(server.api.write(writes, &options).await) }).await;
         written.unwrap_or_else(|error| vec![Err(error); count])

@@ -60,12 +60,14 @@ impl ServerConfig {
             _ => Arc::new(self.member.clone()),
         };
         let leader = HeartbeatForwarder { id: self.id, member: self.member.clone(), network: self.network.clone() };
-        let (leader, tracker) = (Arc::new(leader), Arc::<HeartbeatTracker>::default());
+        let leader = Arc::new(leader);
+        let tracker = Arc::<HeartbeatTracker>::default();
         let heartbeats = Arc::new(HeartbeatStore::with_observer(objects, leader.clone()));
         let store: Arc<dyn Store> = heartbeats.clone();
         let polling = leader.poll_heartbeats(heartbeats, tracker.clone(), self.clock.clone());
         self.tasks.spawn("heartbeats", Box::pin(polling)).detach();
-        let (clock, entropy) = (self.clock.clone(), Arc::new(SeededRng::of(self.seed, 1)));
+        let clock = self.clock.clone();
+        let entropy = Arc::new(SeededRng::of(self.seed, 1));
         let logs = Arc::<LogRegistry>::default();
         let ports = ApiPorts { store: store.clone(), clock: clock.clone(), entropy, logs };
         let service_cidr = ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("a range that Kubernetes uses");
@@ -88,7 +90,8 @@ impl ServerConfig {
     /// Starts the leader's components for a term.
     fn leader_tasks(self, api: Arc<Api>, store: Arc<dyn Store>, tracker: Arc<HeartbeatTracker>) -> Leading {
         Box::new(move |term| {
-            let (clock, profiles) = (self.clock.clone(), default_profiles());
+            let clock = self.clock.clone();
+            let profiles = default_profiles();
             let client: Arc<dyn Client> = Arc::new(AttributedClient { client: api.clone(), term });
             let client: Arc<dyn Client> = match self.bug {
                 Some(Bug::MissedFence) => client,

@@ -97,7 +97,8 @@ pub(crate) async fn inject_faults(servers: &mut Servers) {
 }
 
 async fn inject(servers: &mut Servers, kind: FaultKind) {
-    let (id, addresses) = (servers.random_id(), servers.addresses());
+    let id = servers.random_id();
+    let addresses = servers.addresses();
     let machine = FIRST_ADDRESS + servers.rng.below(COUNT as usize) as u64;
     let subset = |rng: &SeededRng| addresses.iter().copied().filter(|_| rng.below(2) == 0).collect::<BTreeSet<_>>();
     match kind {
@@ -115,7 +116,8 @@ async fn inject(servers: &mut Servers, kind: FaultKind) {
         FaultKind::Reconnect => servers.network.cut(BTreeSet::new()),
         FaultKind::LinkQuality => {
             let delay = servers.rng.duration(Duration::from_millis(150));
-            let (loss, duplication) = (servers.rng.below(20), servers.rng.below(20));
+            let loss = servers.rng.below(20);
+            let duplication = servers.rng.below(20);
             servers.network.set_quality(LinkQuality { delay, loss, duplication });
         }
         FaultKind::Disk => {

@@ -67,7 +67,8 @@ impl Invariants {
         }
         self.snapshot.apply(change);
         if let (Some(old), Some(new)) = (old, new) {
-            let (from, to) = (&old.spec.node_name, &new.spec.node_name);
+            let from = &old.spec.node_name;
+            let to = &new.spec.node_name;
             if old.metadata.uid == new.metadata.uid && !from.is_empty() && from != to {
                 violations.push(format!("{} moved from {from} to {to}", new.metadata.name));
             }
@@ -136,8 +137,8 @@ impl Invariants {
     fn check_capacity(&self, pod: &Pod, violations: &mut Vec<String>) {
         let name = &pod.spec.node_name;
         let Some(node) = self.snapshot.get::<Node>("", name) else { return };
-        let (allocated, allocatable) =
-            (amounts(&self.allocated(name)), amounts(&Resources::of_list(&node.status.allocatable)));
+        let allocated = amounts(&self.allocated(name));
+        let allocatable = amounts(&Resources::of_list(&node.status.allocatable));
         if allocated.iter().zip(allocatable).any(|(allocated, allocatable)| *allocated > allocatable) {
             violations.push(format!(
                 "{} was bound to {name}, where {allocated:?} are taken of {allocatable:?}",
@@ -168,7 +169,8 @@ impl Invariants {
         let Some(deployment) = self.snapshot.get::<Deployment>(namespace, name) else { return };
         let pods = self.snapshot.in_namespace::<Pod>(namespace);
         let is_replica = |pod: &&Arc<Pod>| pod.metadata.labels.get(APP) == Some(name) && pod.is_active();
-        let (active, surge) = (pods.filter(is_replica).count(), surge(deployment));
+        let active = pods.filter(is_replica).count();
+        let surge = surge(deployment);
         if i32::try_from(active).unwrap_or(i32::MAX) > deployment.replicas() + surge {
             let desired = deployment.replicas();
             violations.push(format!("{name} has {active} pods, and wants {desired} and {surge} more"));
@@ -177,7 +179,8 @@ impl Invariants {
 
     /// Checks invariants between transactions and returns violations.
     pub(crate) fn check_transaction(&mut self) -> Vec<String> {
-        let (mut violations, at) = (Vec::new(), self.snapshot.revision());
+        let mut violations = Vec::new();
+        let at = self.snapshot.revision();
         std::mem::take(&mut self.touched).iter().for_each(|node| self.check_ledger(node, &mut violations));
         violations.into_iter().map(|violations| format!("revision {at}: {violations}")).collect()
     }

@@ -49,13 +49,15 @@ pub(crate) struct Machines {
 /// Ports open after a second, and a shutdown takes two, so that pods are unready or terminating
 /// long enough to matter.
 fn container_behavior() -> SimulatedLife {
-    let (ports_open_after, ends_in) = (Duration::from_secs(1), Duration::from_secs(2));
+    let ports_open_after = Duration::from_secs(1);
+    let ends_in = Duration::from_secs(2);
     SimulatedLife { ports_open_after, ends_in, ..SimulatedLife::default() }
 }
 
 impl Machines {
     pub(crate) fn new(network: Arc<Network>, spawner: TaskSpawner, seed: u64) -> Arc<Self> {
-        let (running, agents) = (Mutex::default(), Mutex::default());
+        let running = Mutex::default();
+        let agents = Mutex::default();
         Arc::new(Machines { network, spawner, seed, running, agents })
     }
 

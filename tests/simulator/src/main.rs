@@ -29,7 +29,8 @@ struct Options {
 }
 
 fn parse_args() -> Option<Options> {
-    let (mut count, mut first) = (None, None);
+    let mut count = None;
+    let mut first = None;
     let mut options = Options { seeds: 0..0, bug: None, trace: false, report: false };
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
@@ -78,7 +79,8 @@ fn main() -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
-    let (count, mut failed) = (seeds.clone().count(), 0);
+    let count = seeds.clone().count();
+    let mut failed = 0;
     let mut on_report = |seed, report| failed += usize::from(!print_report(seed, &report));
     match std::env::current_exe() {
         Ok(program) if !trace => run_parallel(&program, seeds, bug, on_report),

@@ -158,7 +158,8 @@ pub(crate) struct Transport {
 #[async_trait::async_trait]
 impl Peers for Transport {
     async fn call(&self, to: MemberId, _: &Peer, request: Vec<u8>) -> Result<Vec<u8>, Unreachable> {
-        let (network, quality) = (&self.network, self.network.lock().0);
+        let network = &self.network;
+        let quality = self.network.lock().0;
         let skips_floor = matches!(network.sim.bug, Some(Bug::LostVotes | Bug::UncheckedRestarts));
         if let (true, [format, RESTARTED, ..]) = (skips_floor, &request[..]) {
             // The response of a member to an unknown request, without a reason.
@@ -179,7 +180,8 @@ mod tests {
 
     #[test]
     fn partitions_are_isolated_and_a_bridge_reaches_all() {
-        let (ids, side) = ([1, 2, 3, 4, 5], BTreeSet::from([1, 2]));
+        let ids = [1, 2, 3, 4, 5];
+        let side = BTreeSet::from([1, 2]);
         let links = partition(&ids, &side, true);
         assert_eq!((links.len(), links.contains(&(1, 3)), links.contains(&(3, 1))), (12, true, true));
         let links = partition(&ids, &side, false);

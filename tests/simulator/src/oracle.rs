@@ -82,7 +82,8 @@ fn difference(one: &Replica, other: &Replica) -> String {
         let page = now_or_never(replica.view().list(ListQuery::default()));
         page.and_then(Result::ok).map(|page| page.items).unwrap_or_default()
     };
-    let (ones, others) = (objects(one), objects(other));
+    let ones = objects(one);
+    let others = objects(other);
     let pair =
         ones.iter().zip(&others).find(|(one, other)| (one.revision, &one.object) != (other.revision, &other.object));
     pair.map_or_else(|| "their number".into(), |(one, other)| format!("{one:?} and {other:?}"))
@@ -139,7 +140,8 @@ impl Oracle {
     /// Property of Raft).
     fn match_logs(&mut self, id: MemberId, pending: &[EntryDigest]) {
         for pair in pending.windows(2) {
-            let (entry, at) = ((pair[1].hash, pair[0].term), (pair[1].term, pair[1].index));
+            let entry = (pair[1].hash, pair[0].term);
+            let at = (pair[1].term, pair[1].index);
             let first = *self.pending.entry(at).or_insert(entry);
             self.expect(first == entry, || format!("the log of member {id} has {pair:?}, and another something else"));
         }
@@ -185,7 +187,8 @@ impl Oracle {
 
     /// All sources must report the same change for a revision.
     fn check_agreement(&mut self, change: &Change) {
-        let (revision, hash) = (change.revision(), digest(change));
+        let revision = change.revision();
+        let hash = digest(change);
         let first = *self.revisions.entry(revision).or_insert(hash);
         self.expect(first == hash, || format!("revision {revision} has two different changes, one of them {change:?}"));
     }

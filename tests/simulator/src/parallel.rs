@@ -46,7 +46,8 @@ pub fn run_parallel(
             });
         }
         drop(sender);
-        let (mut buffered, mut due) = (BTreeMap::new(), 0);
+        let mut buffered = BTreeMap::new();
+        let mut due = 0;
         for (index, report) in receiver {
             buffered.insert(index, report);
             while let Some((seed, report)) = buffered.remove(&due) {

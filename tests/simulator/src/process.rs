@@ -110,7 +110,8 @@ pub(crate) struct DriftingClock {
 
 impl DriftingClock {
     fn scaled(duration: Duration, by: i32, of: i32) -> Duration {
-        let (by, of) = (by.unsigned_abs(), of.unsigned_abs());
+        let by = by.unsigned_abs();
+        let of = of.unsigned_abs();
         duration.saturating_mul(by) / of
     }
 }

@@ -43,7 +43,8 @@ fn describe(change: &Change) -> String {
         Change::Delete { last, .. } => (last, "removes"),
     };
     let pod = stored.typed::<Pod>().map(|pod| {
-        let (node, ending) = (&pod.spec.node_name, pod.metadata.is_deleting());
+        let node = &pod.spec.node_name;
+        let ending = pod.metadata.is_deleting();
         format!(": on {node:?} {:?} ready={} ending={ending}", pod.status.phase, pod.is_ready())
     });
     format!("revision {}: {:?} {verb} {}{}", stored.revision, stored.by, stored.key, pod.unwrap_or_default())

@@ -99,7 +99,8 @@ async fn replay_history(sim: &Sim, server: &Server) -> Result<(), StoreError> {
 pub fn simulate(plan: Plan) -> Report {
     let mut executor = Executor::new(Order::Seeded(plan.seed));
     executor.set_limit(plan.fault_period + Duration::from_secs(1200));
-    let (clock, spawner) = (executor.clock().clone(), executor.spawner());
+    let clock = executor.clock().clone();
+    let spawner = executor.spawner();
     let trace = Trace::new(clock.clone(), plan.trace);
     let sim = Sim::new(clock, trace.clone(), plan.bug);
     let network = Network::new(sim.clone(), SeededRng::of(plan.seed, 1001));
@@ -120,21 +121,27 @@ pub fn simulate(plan: Plan) -> Report {
     }
     let (hash, events) = trace.finish();
     let oracle = sim.oracle();
-    let (writes, reads, terms, watched) = (oracle.writes, oracle.reads, oracle.terms(), oracle.watched);
-    let (ordered, revisions) = (oracle.record.responses(), oracle.checked().0);
+    let writes = oracle.writes;
+    let reads = oracle.reads;
+    let terms = oracle.terms();
+    let watched = oracle.watched;
+    let ordered = oracle.record.responses();
+    let revisions = oracle.checked().0;
     Report { hash, events, writes, reads, ordered, watched, revisions, terms, crashes: servers.crashes, violations }
 }
 
 /// Creates a user of the cluster.
 fn user(servers: &Servers, number: u64) -> User {
-    let (sim, network, rng) =
-        (servers.sim.clone(), servers.network.clone(), |purpose| SeededRng::of(servers.plan.seed, purpose));
+    let sim = servers.sim.clone();
+    let network = servers.network.clone();
+    let rng = |purpose| SeededRng::of(servers.plan.seed, purpose);
     User::new(sim, Connection::new(USER_ADDRESS, network, rng(number)), rng(number + 10))
 }
 
 /// Starts all clients of the store.
 fn start_clients(servers: &Servers) {
-    let (sim, spawner) = (&servers.sim, &servers.spawner);
+    let sim = &servers.sim;
+    let spawner = &servers.spawner;
     let rng = |number| SeededRng::of(servers.plan.seed, number);
     for number in 0..CLIENTS {
         spawner.spawn("client", Box::pin(client(sim.clone(), number as usize, rng(10 + number)))).detach();
@@ -156,7 +163,8 @@ async fn run_phases(servers: &mut Servers) {
         result.unwrap_or_else(|error| servers.sim.violation(error.to_string()));
     }
     start_clients(servers);
-    let (sim, over) = (servers.sim.clone(), ResultSlot::<()>::new());
+    let sim = servers.sim.clone();
+    let over = ResultSlot::<()>::new();
     let checks = async move {
         while timeout(&sim.clock, Duration::from_millis(10), over.take()).await.is_none() {
             sim.check().await;

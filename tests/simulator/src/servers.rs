@@ -88,7 +88,8 @@ impl Servers {
     }
 
     fn disk(&mut self, id: MemberId, tasks: &TaskGroup) -> Arc<SimulatedDisk> {
-        let (clock, rng) = (self.sim.clock.clone(), self.next_rng());
+        let clock = self.sim.clock.clone();
+        let rng = self.next_rng();
         let perform = slow_disk(tasks.clone(), clock, rng, Duration::from_millis(8));
         let disk = match self.disks.get(&id) {
             Some(before) => before.after_crash(&self.rng, perform),
@@ -115,7 +116,8 @@ impl Servers {
     /// Starts a server with the data on its disk.
     pub(crate) async fn start(&mut self, id: MemberId) {
         let tasks = TaskGroup::new(self.spawner.clone());
-        let (disk, rng) = (self.disk(id, &tasks), self.next_rng());
+        let disk = self.disk(id, &tasks);
+        let rng = self.next_rng();
         // The drift belongs to the machine; the wall-clock time can be changed.
         let drift = i32::try_from(SeededRng::of(self.plan.seed, id).below(80)).unwrap_or_default() - 40;
         let offset = self.offsets.entry(id).or_default().clone();
@@ -129,7 +131,8 @@ impl Servers {
         self.sim.oracle().on_start(id);
         match timeout(&self.sim.clock, Duration::from_secs(30), Member::open(settings)).await {
             Some(Ok(member)) => {
-                let (network, bug) = (self.network.clone(), self.plan.bug);
+                let network = self.network.clone();
+                let bug = self.plan.bug;
                 let api = ServerConfig { id, member: member.clone(), tasks: tasks.clone(), clock, seed, network, bug }
                     .serve();
                 self.sim.servers().insert(id, Server { id, member, tasks, api });
@@ -244,7 +247,8 @@ impl Servers {
     /// Starts or continues the replacement of a server. The result is checked later.
     pub(crate) async fn replace_server(&mut self) {
         if self.poll_replacement() {
-            let (old, new) = (self.random_id(), 100 + self.rng_streams);
+            let old = self.random_id();
+            let new = 100 + self.rng_streams;
             self.sim.trace.record(format_args!("server {new} is to replace server {old}"));
             self.replacement = Some(Replacement { old, new, done: Arc::default() });
             self.ids.push(new);

@@ -22,7 +22,8 @@ const MAX_ATTEMPTS: usize = 4;
 
 /// Works until the end of the run.
 pub(crate) async fn shared_client(sim: Arc<Sim>, number: u64, rng: SeededRng) {
-    let (mut written, mut known) = (0, BTreeMap::<String, Revision>::new());
+    let mut written = 0;
+    let mut known = BTreeMap::<String, Revision>::new();
     while !sim.is_over() {
         sim.clock.sleep(rng.duration(Duration::from_millis(150))).await;
         let Some(server) = sim.random_server(&rng) else { continue };
@@ -90,8 +91,10 @@ enum Attempt {
 
 /// Sends a request once.
 async fn attempt(sim: &Sim, server: Server, name: &str, operation: ClientOp, request: u64) -> Attempt {
-    let (id, bug) = (server.id, sim.bug);
-    let (key, at) = (Key::new(Kind::ConfigMap, NAMESPACE, name), sim.clock.now());
+    let id = server.id;
+    let bug = sim.bug;
+    let key = Key::new(Kind::ConfigMap, NAMESPACE, name);
+    let at = sim.clock.now();
     let call = async move {
         match (operation, bug) {
             (ClientOp::Read, Some(Bug::StaleReads)) => read(&server.member, &key).await,

@@ -47,7 +47,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Sim {
     pub(crate) fn new(clock: VirtualClock, trace: Trace, bug: Option<Bug>) -> Arc<Self> {
-        let (oracle, servers, machines) = (Mutex::default(), Mutex::default(), Mutex::default());
+        let oracle = Mutex::default();
+        let servers = Mutex::default();
+        let machines = Mutex::default();
         Arc::new(Sim { clock, trace, bug, oracle, servers, machines, over: Mutex::default() })
     }
 

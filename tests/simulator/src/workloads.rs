@@ -156,7 +156,8 @@ impl User {
         match wanted(is_maintained) {
             wanted if wanted == is_maintained => return Ok(stored),
             true => {
-                let (key, effect) = (MAINTENANCE.into(), "NoExecute".into());
+                let key = MAINTENANCE.into();
+                let effect = "NoExecute".into();
                 node.spec.taints.push(Taint { key, effect, ..Taint::default() });
             }
             false => node.spec.taints.retain(|taint| taint.key != MAINTENANCE),
@@ -284,9 +285,12 @@ fn is_healthy(cluster: &Cluster, version: &str) -> bool {
 fn describe(cluster: &Cluster) -> String {
     let nodes = cluster.all::<Node>().map(|node| format!("{} ready={}", node.metadata.name, node.is_ready()));
     let pods = cluster.all::<Pod>().map(|pod| {
-        let (meta, image) =
-            (&pod.metadata, pod.spec.containers.first().map_or("", |container| container.image.as_str()));
-        let (node, phase, ready, ending) = (&pod.spec.node_name, pod.status.phase, pod.is_ready(), meta.is_deleting());
+        let meta = &pod.metadata;
+        let image = pod.spec.containers.first().map_or("", |container| container.image.as_str());
+        let node = &pod.spec.node_name;
+        let phase = pod.status.phase;
+        let ready = pod.is_ready();
+        let ending = meta.is_deleting();
         format!("{} {image} on {node:?} {phase:?} ready={ready} ending={ending}", meta.name)
     });
     let sets = cluster.all::<ReplicaSet>().map(|set| format!("{} wants {}", set.metadata.name, set.replicas()));

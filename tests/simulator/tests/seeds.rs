@@ -11,7 +11,10 @@ const MIN_SEEDS: u64 = 24;
 
 #[test]
 fn clusters_survive_random_faults() {
-    let (mut failed, mut all, mut seen, began) = (Vec::new(), 0, 0, Instant::now());
+    let mut failed = Vec::new();
+    let mut all = 0;
+    let mut seen = 0;
+    let began = Instant::now();
     let seeds = (0..).take_while(|seed| *seed < MIN_SEEDS || began.elapsed() < TIME_BUDGET);
     run_parallel(env!("CARGO_BIN_EXE_steersman-simulator").as_ref(), seeds, None, |seed, report| {
         eprintln!("seed {seed}: {report}");
@@ -28,7 +31,9 @@ fn clusters_survive_random_faults() {
 #[test]
 fn the_seed_determines_the_run() {
     let traced = |seed| simulate(Plan { trace: true, fault_period: Duration::from_secs(10), ..Plan::new(seed) });
-    let (one, again, other) = (traced(7), traced(7), traced(8));
+    let one = traced(7);
+    let again = traced(7);
+    let other = traced(8);
     let differs = one.events.iter().zip(&again.events).find(|(one, again)| one != again);
     assert_eq!(differs, None, "the first event that differs");
     assert_eq!(one, again);

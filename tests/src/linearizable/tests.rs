@@ -68,7 +68,8 @@ fn random_request(rng: &SeededRng) -> Request {
 
 #[test]
 fn the_checker_agrees_with_a_naive_search() {
-    let (mut holds, mut broken) = (0, 0);
+    let mut holds = 0;
+    let mut broken = 0;
     for seed in 0..20_000 {
         let rng = SeededRng::new(seed);
         let mut history: History = Vec::new();
@@ -96,7 +97,8 @@ fn the_checker_agrees_with_a_naive_search() {
 fn histories_of_one_object_are_linearizable_in_the_returned_order() {
     for seed in 0..300 {
         let rng = SeededRng::new(seed);
-        let (mut history, mut number): (History, u8) = (Vec::new(), 0);
+        let mut history: History = Vec::new();
+        let mut number: u8 = 0;
         // Six clients. Each operation takes effect at some time, and its response arrives later or
         // never.
         let mut clients = [None::<(usize, Option<u8>)>; 6];

@@ -58,7 +58,8 @@ fn with_length(message: &[u8]) -> Vec<u8> {
 
 /// Returns the rows received until the server is ready for the next query.
 fn read_rows(stream: &mut TcpStream) -> Result<Vec<String>, Error> {
-    let (mut rows, mut failure) = (Vec::new(), None);
+    let mut rows = Vec::new();
+    let mut failure = None;
     loop {
         let mut head = [0; 5];
         match stream.read_exact(&mut head) {
@@ -79,7 +80,8 @@ fn read_rows(stream: &mut TcpStream) -> Result<Vec<String>, Error> {
 
 /// Parses a row: the number of columns, then each with its length, which is negative for NULL.
 fn row(message: &[u8]) -> String {
-    let (mut columns, mut rest) = (Vec::new(), message.get(2..).unwrap_or_default());
+    let mut columns = Vec::new();
+    let mut rest = message.get(2..).unwrap_or_default();
     while let Some((length, after)) = rest.split_first_chunk::<4>() {
         let length = usize::try_from(i32::from_be_bytes(*length)).ok();
         let (column, after) = after.split_at(length.unwrap_or_default());

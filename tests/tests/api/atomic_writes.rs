@@ -23,7 +23,9 @@ async fn binds_on_several_nodes_are_one_transaction() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;
     env.node("n2", 1000).await;
-    let (a, b, c) = (env.pod("a", 600).await, env.pod("b", 600).await, env.pod("c", 400).await);
+    let a = env.pod("a", 600).await;
+    let b = env.pod("b", 600).await;
+    let c = env.pod("c", 400).await;
     let before = env.store.commits.load(Ordering::Relaxed);
     let results = env.api.write(vec![bind(&a, "n1"), bind(&b, "n2"), bind(&c, "n1")], &atomic()).await;
     assert_eq!(env.store.commits.load(Ordering::Relaxed), before + 1);
@@ -39,7 +41,8 @@ async fn one_rejected_write_aborts_the_transaction_and_is_named() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;
     env.node("n2", 1000).await;
-    let (a, b) = (env.pod("a", 600).await, env.pod("b", 1200).await);
+    let a = env.pod("a", 600).await;
+    let b = env.pod("b", 1200).await;
     let results = env.api.write(vec![bind(&a, "n1"), bind(&b, "n2")], &atomic()).await;
     let errors: Vec<String> = results.into_iter().map(|a| a.expect_err("refused").to_string()).collect();
     assert!(errors[1].contains("insufficient cpu: requested 1200, free 1000"), "{errors:?}");

@@ -27,7 +27,9 @@ impl TestEnv {
 async fn bindings_in_a_batch_fail_independently() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;
-    let (a, b, c) = (env.pod("a", 600).await, env.pod("b", 600).await, env.pod("c", 300).await);
+    let a = env.pod("a", 600).await;
+    let b = env.pod("b", 600).await;
+    let c = env.pod("c", 300).await;
     let gone = Key::new(Kind::Pod, "default", "gone");
     let results = env.write(vec![bind(&a, "n1"), bind(&gone, "n1"), bind(&b, "n1"), bind(&c, "n1")]).await;
     assert!(results[0].is_ok() && results[3].is_ok(), "{results:?}");
@@ -45,7 +47,8 @@ async fn bindings_in_a_batch_fail_independently() {
 async fn capacity_is_released_when_a_pod_ends() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;
-    let (a, b) = (env.pod("a", 600).await, env.pod("b", 400).await);
+    let a = env.pod("a", 600).await;
+    let b = env.pod("b", 400).await;
     env.write(vec![bind(&a, "n1"), bind(&b, "n1")]).await;
     assert_eq!(allocated(&env, "n1").await, (1000, 2));
     env.update::<Pod>(&a, Part::Status, |p| p.status.phase = PodPhase::Failed).await.expect("ends");

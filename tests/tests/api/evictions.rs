@@ -48,7 +48,8 @@ fn options() -> DeleteOptions {
 async fn an_eviction_updates_the_budget_atomically() {
     let env = TestEnv::new().await;
     env.node("n1", 1000).await;
-    let (a, b) = (running(&env, "a", true).await, running(&env, "b", true).await);
+    let a = running(&env, "a", true).await;
+    let b = running(&env, "b", true).await;
     let budget = budget(&env, "two", json!({}), 2, 1, 1).await;
     let plain = options();
     let (first, second) = tokio::join!(env.api.evict(&a, &plain), env.api.evict(&b, &plain));

@@ -98,7 +98,8 @@ impl TestEnv {
     pub(crate) async fn with(authority: Option<Arc<Authority>>) -> Self {
         let store =
             Arc::new(CountingStore { inner: MemoryStore::new(), commits: AtomicUsize::new(0), ends: Mutex::default() });
-        let (clock, logs) = (Arc::new(ManualClock::default()), Arc::new(LogRegistry::default()));
+        let clock = Arc::new(ManualClock::default());
+        let logs = Arc::new(LogRegistry::default());
         let ports = ApiPorts {
             store: store.clone(),
             clock: clock.clone(),

@@ -136,7 +136,8 @@ async fn a_node_writes_only_permitted_fields_of_its_objects() {
     env.node("n2", 1000).await;
     let lift = |node: &mut Node| node.spec.taints.clear();
     env.update::<Node>(&Key::cluster(Kind::Node, "n1"), Part::Main, lift).await.expect("an operator may");
-    let (mine, other) = (bound(env, "a", "s", "n1").await, bound(env, "b", "s", "n2").await);
+    let mine = bound(env, "a", "s", "n1").await;
+    let other = bound(env, "b", "s", "n2").await;
     forbidden(client.get(&other).await, "not bound to node n1");
     forbidden(client.delete(&other, &DeleteOptions::default()).await, "not bound to node n1");
     forbidden(client.list(&selection(Kind::Pod, "")).await, "fieldSelector=spec.nodeName=n1");
@@ -159,7 +160,8 @@ async fn a_node_writes_only_permitted_fields_of_its_objects() {
 async fn a_node_renews_its_certificate_and_uses_it_for_new_connections() {
     let mut served = TestServer::new().await;
     let client = served.node("n1").await;
-    let (first, second) = (client.renew().await.expect("renewed"), client.renew().await.expect("again"));
+    let first = client.renew().await.expect("renewed");
+    let second = client.renew().await.expect("again");
     assert!(first.certificate != second.certificate && first.key != second.key);
     let admin = served.client("admin", "system:masters");
     forbidden(admin.renew().await, "only nodes renew");
@@ -168,7 +170,8 @@ async fn a_node_renews_its_certificate_and_uses_it_for_new_connections() {
     for name in ["n1", "n2"] {
         served.env.node(name, 1000).await;
     }
-    let (one, two) = (bound(&served.env, "a", "s", "n1").await, bound(&served.env, "b", "s", "n2").await);
+    let one = bound(&served.env, "a", "s", "n1").await;
+    let two = bound(&served.env, "b", "s", "n2").await;
     client.show(served.authority.certificate(), &other).expect("a certificate");
     client.get(&one).await.expect("the connection that stands stays");
     served.restart().await;

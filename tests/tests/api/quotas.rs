@@ -30,7 +30,8 @@ fn no_grace() -> DeleteOptions {
 #[tokio::test]
 async fn a_quota_tracks_existing_objects() {
     let env = TestEnv::new().await;
-    let (a, b) = (env.pod("a", 300).await, env.pod("b", 400).await);
+    let a = env.pod("a", 300).await;
+    let b = env.pod("b", 400).await;
     env.update::<Pod>(&b, Part::Status, |p| p.status.phase = PodPhase::Succeeded).await.expect("ends");
     let hard = json!({"requests.cpu": "1", "pods": "5", "count/pods": "9", "configmaps": "1"});
     env.create(Kind::ResourceQuota, quota("all", hard)).await;
@@ -190,7 +191,8 @@ async fn churn(api: Arc<Api>, mut rng: Rng, turns: usize) {
     };
     for _ in 0..turns {
         let name = format!("o{}", rng.below(12));
-        let (amount, scope) = (rng.below(8), rng.below(3));
+        let amount = rng.below(8);
+        let scope = rng.below(3);
         match rng.below(12) {
             0..=3 => {
                 let some = (0..=rng.below(3)).map(|at| {
@@ -298,7 +300,8 @@ async fn check_history(env: &TestEnv) -> usize {
     let newest = env.store.head().await.expect("a head").revision;
     let ends = env.store.ends.lock().expect("no holder panics").clone();
     let mut watch = env.store.watch(Scope::default(), Revision(0)).await.expect("a watch");
-    let (mut present, mut seen) = (State::default(), Revision(0));
+    let mut present = State::default();
+    let mut seen = Revision(0);
     while seen < newest {
         for change in watch.next().await.expect("changes") {
             seen = change.revision();

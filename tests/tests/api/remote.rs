@@ -229,7 +229,8 @@ async fn a_node_joins_once_and_accesses_only_its_objects() {
     node.create(make("n1"), &options).await.expect("its own");
     assert!(matches!(node.create(make("n2"), &options).await, Err(ApiError::Forbidden { .. })));
     env.node("n2", 1000).await;
-    let (mine, other) = (env.pod("mine", 1).await, env.pod("other", 1).await);
+    let mine = env.pod("mine", 1).await;
+    let other = env.pod("other", 1).await;
     for (pod, node) in [(&mine, "n1"), (&other, "n2")] {
         let bind = Write::Bind { pod: pod.clone(), uid: Uid::default(), node: node.into() };
         env.write(vec![bind]).await.pop().expect("an answer").expect("binds");

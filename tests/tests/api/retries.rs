@@ -97,7 +97,8 @@ impl Fixture {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let server = format!("https://{}", listener.local_addr().expect("an address"));
         let tls = served.authority.server_config(&["localhost"], &["127.0.0.1".parse().expect("an address")]);
-        let (router, plan) = (Arc::new(SniRouter::default()), Arc::<FaultPlan>::default());
+        let router = Arc::new(SniRouter::default());
+        let plan = Arc::<FaultPlan>::default();
         let service = served.env.service.clone();
         router.open(Arc::new(tls.expect("TLS")), LossyServer { service, plan: plan.clone() });
         let serving = tokio::spawn(serve(listener, router, std::future::pending()));

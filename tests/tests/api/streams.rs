@@ -133,7 +133,8 @@ impl Socket {
             offered.join(", ")
         );
         stream.write_all(request.as_bytes()).await.expect("sent");
-        let (head, selected) = (head(&mut stream).await, offered.last().expect("a protocol"));
+        let head = head(&mut stream).await;
+        let selected = offered.last().expect("a protocol");
         assert!(head.starts_with("HTTP/1.1 101 ") && head.contains(&format!("protocol: {selected}\r\n")), "{head}");
         Socket(WebSocketStream::from_raw_socket(stream, Role::Client, None).await)
     }
@@ -208,7 +209,8 @@ async fn port_forward_has_two_channels_for_each_port() {
 
 #[tokio::test]
 async fn a_stream_that_is_not_read_holds_up_only_itself() {
-    let (served, agent) = (with_pod().await, FakeAgent::default());
+    let served = with_pod().await;
+    let agent = FakeAgent::default();
     let chunks = agent.flooded_chunks.clone();
     let client = connect_agent(&served, agent).await;
     let mut flood = open_port(&served, FLOOD_PORT).await.expect("opens");

@@ -128,7 +128,8 @@ async fn lists_come_in_chunks_and_by_selectors() {
         value["metadata"]["labels"] = json!({"odd": if n % 2 == 1 { "yes" } else { "no" }});
         env.create(Kind::ConfigMap, value).await;
     }
-    let (mut path, mut names) = ("/api/v1/configmaps?limit=2".to_owned(), Vec::new());
+    let mut path = "/api/v1/configmaps?limit=2".to_owned();
+    let mut names = Vec::new();
     loop {
         let page = env.request("GET", &path, Value::Null).await.json();
         let items = page["items"].as_array().expect("items").clone();

@@ -126,7 +126,8 @@ fn a_data_directory_of_a_newer_version_is_reported_and_left_unchanged() {
     assert!(original.contains("\"format\":1,"), "{original}");
     let newer = original.replace("\"format\":1,", "\"format\":2,");
     std::fs::write(&member, &newer).expect("written");
-    let (location, log) = (data.path().to_str().expect("UTF-8"), data.path().join("raft"));
+    let location = data.path().to_str().expect("UTF-8");
+    let log = data.path().join("raft");
     let before = contents(&log);
     // Another cluster has taken its address block meanwhile.
     let addresses = data.path().join("addresses");

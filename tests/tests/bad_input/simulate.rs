@@ -14,10 +14,13 @@ fn nowhere() -> &'static Path {
 
 #[test]
 fn a_simulation_outputs_tables_json_and_svg() {
-    let (inputs, dir) = (examples(), tempfile::tempdir().expect("a temporary folder"));
+    let inputs = examples();
+    let dir = tempfile::tempdir().expect("a temporary folder");
     let picture = dir.path().join("timeline.svg");
     let file = |name: &str| format!("{inputs}/{name}");
-    let (web, nodes, jobs) = (file("web.yaml"), file("nodes.yaml"), file("jobs.csv"));
+    let web = file("web.yaml");
+    let nodes = file("nodes.yaml");
+    let jobs = file("jobs.csv");
     let common =
         ["simulate", "-f", &web, "--nodes", &nodes, "--trace", &jobs, "--fail", "large-1@30m+1h", "--seed", "7"];
     let svg = picture.display().to_string();
@@ -36,9 +39,12 @@ fn a_simulation_outputs_tables_json_and_svg() {
 
 #[test]
 fn invalid_input_is_refused_with_its_position() {
-    let (inputs, dir) = (examples(), tempfile::tempdir().expect("a temporary folder"));
+    let inputs = examples();
+    let dir = tempfile::tempdir().expect("a temporary folder");
     let file = |name: &str| format!("{inputs}/{name}");
-    let (web, nodes, jobs) = (file("web.yaml"), file("nodes.yaml"), file("jobs.csv"));
+    let web = file("web.yaml");
+    let nodes = file("nodes.yaml");
+    let jobs = file("jobs.csv");
     let write = |name: &str, text: &str| {
         let path = dir.path().join(name);
         std::fs::write(&path, text).expect("written");

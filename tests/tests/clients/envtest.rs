@@ -200,7 +200,8 @@ fn self_signed_rsa_certificates_work_as_in_kube_api_test() {
 
 #[test]
 fn etcd_is_healthy() {
-    let (assets, port) = (Assets::new(), free_port());
+    let assets = Assets::new();
+    let port = free_port();
     let _etcd =
         Running::start(assets.program("etcd", &format!("-data-dir . --listen-client-urls http://0.0.0.0:{port}")));
     let mut stream =

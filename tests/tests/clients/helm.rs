@@ -66,7 +66,8 @@ fn a_chart_is_installed_upgraded_rolled_back_tested_and_uninstalled() {
 #[test]
 fn hooks_give_an_operator_its_certificate_and_its_webhooks_are_called() {
     let steer = SteerUp::start();
-    let (kubectl, helm) = (steer.kubectl(), |line: &str| ok(helm_with(steer.kubeconfig(), line)));
+    let kubectl = steer.kubectl();
+    let helm = |line: &str| ok(helm_with(steer.kubeconfig(), line));
     let mut python = Command::new(tool("python3"));
     python.args(["-c", "import sys; print(sys.executable, end='')"]);
     let newest = steersman_tests::kubectl::binaries().last().expect("a kubectl").display();

@@ -47,7 +47,8 @@ impl Drop for TestCluster {
 
 #[test]
 fn clusters_are_isolated_and_their_pods_become_ready() {
-    let (first, second) = (TestCluster::start(&["--nodes", "2"]), TestCluster::start(&[]));
+    let first = TestCluster::start(&["--nodes", "2"]);
+    let second = TestCluster::start(&[]);
     let kubectl = first.kubectl();
     assert_eq!(kubectl.ok(&["get", "nodes", "--no-headers"]).matches(" Ready ").count(), 2);
     kubectl.ok(&["create", "deployment", "web", "--image=nginx"]);
@@ -128,7 +129,8 @@ fn the_cluster_ends_with_its_parent() {
     let mut shell = Command::new("sh");
     shell.args(["-c", r#""$0" test-cluster & echo "pid $!"; wait"#]).arg(steersman_tests::steer::binary());
     let mut parent = shell.stdout(Stdio::piped()).spawn().expect("sh starts");
-    let (mut pid, mut is_ready) = (None, false);
+    let mut pid = None;
+    let mut is_ready = false;
     let mut lines = BufReader::new(parent.stdout.take().expect("piped")).lines();
     while pid.is_none() || !is_ready {
         let line = lines.next().expect("a kubeconfig").expect("text");

@@ -23,8 +23,10 @@ fn image(data: &Path, args: &[&str], input: &[u8]) -> Result<String, String> {
 
 #[test]
 fn images_move_between_hosts_in_archives() {
-    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (first, second) = (first.path(), second.path());
+    let first = tempfile::tempdir().unwrap();
+    let second = tempfile::tempdir().unwrap();
+    let first = first.path();
+    let second = second.path();
     let layer = || Layer::new().file("a", "1");
     let small =
         crate::image::Image::default().with(layer()).with_packed(Layer::new().file("b", "2"), gzip).with(layer());
@@ -45,7 +47,8 @@ fn images_move_between_hosts_in_archives() {
     assert_eq!(image(second, &["list", "-o", "name"], b"").as_deref(), Ok("example.com/team/app:2\n"));
     assert_eq!(image(second, &["load", saved], b"").as_deref(), Ok(both), "the failed save has left the archive");
 
-    let (link, target) = (second.join("link"), second.join("target"));
+    let link = second.join("link");
+    let target = second.join("target");
     std::os::unix::fs::symlink(&target, &link).unwrap();
     image(second, &["save", "myapp:dev", "-o", link.to_str().unwrap()], b"").unwrap();
     assert!(link.is_symlink() && target.metadata().unwrap().len() > 0, "a link is written through");

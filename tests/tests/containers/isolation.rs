@@ -131,7 +131,8 @@ fn the_security_context_changes_them() {
 #[test]
 #[ignore = "needs root"]
 fn links_in_an_image_do_not_lead_to_the_host() {
-    let ((_up, k), host) = (cluster(), tempfile::tempdir().unwrap());
+    let (_up, k) = cluster();
+    let host = tempfile::tempdir().unwrap();
     let outside = host.path().to_str().unwrap();
     let links = Layer::new().link("data", outside).link("etc/hosts", &format!("../../../..{outside}/hosts"));
     let links = links.link("magic", &format!("/proc/self/root{outside}"));

@@ -37,7 +37,8 @@ pub(crate) fn check_cluster_network(k: &Kubectl, user: u32) {
     let ports =
         json!([{"name": "low", "port": 81, "targetPort": 80}, {"name": "high", "port": 8081, "targetPort": 80}]);
     start(k, &[server("one", user), server("two", user), client, service("one", ports)]);
-    let (own, other) = (pod_ip(k, "client"), pod_ip(k, "two"));
+    let own = pod_ip(k, "client");
+    let other = pod_ip(k, "two");
     assert!(own.is_private() && other.is_private() && own != other, "{own} {other}");
     let addresses = shell(k, "client", "ip -o address | awk '{ print $2, $4 }' | xargs");
     assert_eq!(addresses, format!("lo 127.0.0.1/10 lo ::1/128 eth0 {own}/24"));
@@ -65,7 +66,8 @@ pub(crate) fn check_egress(k: &Kubectl) {
     let port = listener.local_addr().unwrap().port();
     // It responds only after the end of the input, and so needs a half-closed connection.
     let echo = std::thread::spawn(move || {
-        let (mut stream, mut bytes) = (listener.accept().unwrap().0, Vec::new());
+        let mut stream = listener.accept().unwrap().0;
+        let mut bytes = Vec::new();
         stream.read_to_end(&mut bytes).unwrap();
         stream.write_all(&bytes).unwrap();
     });
@@ -141,8 +143,8 @@ while True: threading.Thread(target=serve, args=[tcp.accept()[0]]).start()";
         json!({"image": "python:3", "command": ["python3", "-c", echo], "ports": [{"containerPort": 7007}]});
     let ports = json!([{"name": "t", "port": 7007}, {"name": "u", "port": 7007, "protocol": "UDP"}]);
     start(&k, &[pod("echo", json!({}), container), service("echo", ports)]);
-    let (address, closed) =
-        (k.service_address("echo", 7007), UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port());
+    let address = k.service_address("echo", 7007);
+    let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let client = format!(
         "import socket
 socket.setdefaulttimeout(20)

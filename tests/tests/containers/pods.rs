@@ -33,10 +33,8 @@ fn the_image_gives_the_defaults() {
     let show =
         Layer::new().file("show", "#!/bin/sh\necho \"$@\" $(id -un) $(id -G) $HOME $PWD $A $B $PORT > /dev/stdout\n");
     let run = json!({"Entrypoint": ["/show", "entry"], "Cmd": ["cmd"], "User": "app", "WorkingDir": "/made", "Env": ["A=1", "B=2"]});
-    let (image, empty) = (
-        registry().push("defaults:1", &busybox().with(show).running(run)),
-        registry().push("empty:1", &busybox().running(json!({}))),
-    );
+    let image = registry().push("defaults:1", &busybox().with(show).running(run));
+    let empty = registry().push("empty:1", &busybox().running(json!({})));
     let cases = [
         (
             "image",
@@ -185,9 +183,11 @@ pub(crate) fn check_sharing(k: &Kubectl) {
 #[test]
 #[ignore = "needs root"]
 fn containers_share_their_pod() {
-    let ((_up, k), dir) = (cluster(), tempfile::tempdir().unwrap());
+    let (_up, k) = cluster();
+    let dir = tempfile::tempdir().unwrap();
     check_sharing(&k);
-    let (sent, received) = (dir.path().join("sent"), dir.path().join("received"));
+    let sent = dir.path().join("sent");
+    let received = dir.path().join("received");
     std::fs::write(&sent, "there and back").unwrap();
     k.ok(&["cp", "-c", "main", sent.to_str().unwrap(), "apart:/tmp/file"]);
     k.ok(&["cp", "-c", "main", "apart:/tmp/file", received.to_str().unwrap()]);
@@ -287,8 +287,10 @@ fn a_killed_template_is_replaced_and_its_pods_go_on() {
 #[test]
 #[ignore = "needs root"]
 fn nodes_in_other_processes_share_images_and_use_the_secrets_of_the_account() {
-    let (private, up) = (Registry::start(), SteerUp::start_with(options(&["--nodes", "2", "--node-name", "n"])));
-    let (k, image) = (up.kubectl(), private.push("team/app:1", &busybox()));
+    let private = Registry::start();
+    let up = SteerUp::start_with(options(&["--nodes", "2", "--node-name", "n"]));
+    let k = up.kubectl();
+    let image = private.push("team/app:1", &busybox());
     private.filter(|request, response| match request.header("authorization") {
         "Basic YWRhOnNlY3JldA==" => response,
         _ => Response::error(401, "members only").header("www-authenticate: Basic"),
@@ -316,7 +318,8 @@ fn nodes_in_other_processes_share_images_and_use_the_secrets_of_the_account() {
 #[test]
 #[ignore = "needs root"]
 fn a_slow_pull_shows_its_progress_and_ends_with_its_pod() {
-    let (slow, (up, k)) = (Registry::start(), cluster());
+    let slow = Registry::start();
+    let (up, k) = cluster();
     let image = slow.push("slow:1", &busybox());
     slow.filter(|_, response| match response.body.len() > 500_000 {
         true => Response { cut_at: Some(500_000), hangs: true, ..response },

@@ -47,7 +47,8 @@ impl Fixture {
     }
 
     fn with(change: impl FnOnce(&mut ImageSettings)) -> Self {
-        let (registry, dir) = (Registry::start(), tempfile::tempdir().unwrap());
+        let registry = Registry::start();
+        let dir = tempfile::tempdir().unwrap();
         let image = Image::default().with(Layer::new().file("data", vec![7; 300_000]));
         Fixture { name: registry.push("team/app:1", &image), store: open(dir.path(), change), registry, dir, image }
     }
@@ -98,7 +99,8 @@ impl Fixture {
 #[tokio::test]
 async fn the_store_conforms() {
     let f = Fixture::new();
-    let (present, missing) = (f.name.parse().unwrap(), format!("{}0", f.name).parse().unwrap());
+    let present = f.name.parse().unwrap();
+    let missing = format!("{}0", f.name).parse().unwrap();
     steersman_domain::testing::images::conformance(&f.store, &present, &missing).await;
 }
 
@@ -218,7 +220,8 @@ async fn unusable_images_are_named_as_such() {
 
 #[tokio::test]
 async fn a_link_cannot_lead_a_write_to_the_host() {
-    let (f, host) = (Fixture::new(), tempfile::tempdir().unwrap());
+    let f = Fixture::new();
+    let host = tempfile::tempdir().unwrap();
     let outside = host.path().to_str().unwrap();
     let layer = Layer::new().directory(&outside[1..], 0o755, 0).link("out", outside).file("out/file", "x");
     f.pull(&f.registry.push("links:1", &Image::default().with(layer)), &[]).await.unwrap();
@@ -229,7 +232,8 @@ async fn a_link_cannot_lead_a_write_to_the_host() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_full_disk_fails_the_pull_until_there_is_room() {
-    let (disk, mut f) = (Disk::new(100), Fixture::new());
+    let disk = Disk::new(100);
+    let mut f = Fixture::new();
     f.store = open(&disk.path(), |_| {});
     let bomb = Image::default().with_packed(Layer::new().file("zeros", vec![0; 40 << 20]), gzip);
     has(&f.failure(&f.registry.push("bomb:1", &bomb)).await, "no space left on the disk of the images");
@@ -269,7 +273,8 @@ async fn accounts_are_tried_in_order() {
 
 #[tokio::test]
 async fn tokens_are_fetched_and_stay_with_the_registry() {
-    let (f, storage) = (Fixture::new(), Registry::start());
+    let f = Fixture::new();
+    let storage = Registry::start();
     storage.push("team/app:1", &f.image);
     let challenge = format!("www-authenticate: Bearer realm=\"http://{}/token\",service=\"r\"", f.registry.host());
     let location = format!("location: http://{}", storage.host());
@@ -293,7 +298,8 @@ async fn tokens_are_fetched_and_stay_with_the_registry() {
 
 #[tokio::test]
 async fn a_registry_that_is_redirected_to_gets_its_own_token_and_no_account() {
-    let (f, front) = (Fixture::new(), Registry::start());
+    let f = Fixture::new();
+    let front = Registry::start();
     let location = format!("location: http://{}", f.registry.host());
     front.filter(move |request, _| {
         Response { status: 307, ..Response::ok("") }.header(format!("{location}{}", request.path))
@@ -370,7 +376,8 @@ async fn a_private_authority_must_be_named() {
 async fn a_layer_that_may_have_been_lost_in_a_crash_is_unpacked_again() {
     let f = Fixture::new();
     f.store.load(&f.image.docker_archive(&["app:1"])[..], None).unwrap();
-    let (layer, name) = (f.entries("layers").remove(0), "app:1".parse().unwrap());
+    let layer = f.entries("layers").remove(0);
+    let name = "app:1".parse().unwrap();
     let crash = || {
         std::fs::write(layer.join("boot"), "an earlier boot").unwrap();
         std::fs::write(layer.join("fs/data"), "").unwrap();

@@ -80,7 +80,8 @@ impl Registry {
         std::thread::spawn(move || {
             for (number, stream) in listener.incoming().flatten().enumerate() {
                 let _only_faster = stream.set_nodelay(true);
-                let (server, tls) = (server.clone(), tls.clone());
+                let server = server.clone();
+                let tls = tls.clone();
                 std::thread::spawn(move || match tls {
                     Some(tls) => server
                         .serve(rustls::StreamOwned::new(rustls::ServerConnection::new(tls).unwrap(), stream), number),
@@ -102,7 +103,8 @@ impl Registry {
         let entry = |architecture: &str, manifest: &[u8]| json!({"digest": digest(manifest), "size": manifest.len(), "platform": {"os": "linux", "architecture": architecture}});
         let index =
             json!({"schemaVersion": 2, "manifests": [entry("s390x", b"other"), entry(architecture(), &manifest)]});
-        let (index, content) = (index.to_string().into_bytes(), &mut self.state.lock().unwrap().content);
+        let index = index.to_string().into_bytes();
+        let content = &mut self.state.lock().unwrap().content;
         content.insert(name.replace(':', "/manifests/"), index.clone());
         let blobs = image.blobs.iter().cloned().chain([image.config(), manifest, index]);
         content.extend(blobs.map(|blob| (digest(&blob), blob)));
@@ -138,7 +140,8 @@ impl Registry {
             .iter()
             .filter_map(|line| line.split_once(": "))
             .map(|(name, value)| (name.to_lowercase(), value.into()));
-        let (method, path) = (words.next().unwrap(), words.next().unwrap());
+        let method = words.next().unwrap();
+        let path = words.next().unwrap();
         let mut request = Request { method, path, body: String::new(), connection, headers: headers.collect() };
         stream
             .by_ref()

@@ -11,7 +11,8 @@ use steersman_tests::steer::{SteerUp, binary};
 /// Starts a cluster after a shell command in its mount namespace.
 fn cluster(setup: &str) -> (SteerUp, Kubectl, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
-    let (root, steer) = (dir.path().display(), binary().display());
+    let root = dir.path().display();
+    let steer = binary().display();
     let programs =
         ["newuidmap", "newgidmap"].map(|name| packaged(&format!("usr/bin/{name}")).display().to_string()).join(" ");
     let script = format!(

@@ -31,12 +31,14 @@ fn program(script: &str) -> ContainerSpec {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn the_runtime_of_containers_conforms() {
-    let (dir, count) = (tempfile::tempdir().unwrap(), AtomicU8::new(0));
+    let dir = tempfile::tempdir().unwrap();
+    let count = AtomicU8::new(0);
     let images = crate::pulls::open(dir.path(), |_| {});
     images.load(&busybox().docker_archive(&["busybox:1"])[..], None).unwrap();
     let open = async || {
         let index = count.fetch_add(1, Ordering::Relaxed);
-        let (subnet, shim) = (Ipv4Addr::new(10, 223, 255 - index, 0), vec![binary().into(), "__shim".into()]);
+        let subnet = Ipv4Addr::new(10, 223, 255 - index, 0);
+        let shim = vec![binary().into(), "__shim".into()];
         let mut config = ProcessConfig::new(dir.path().join(index.to_string()), subnet, shim);
         config.cgroup_parent = format!("steersman/conformance-{index}");
         Arc::new(ProcessRuntime::open_for_containers(config, images.clone()).await.unwrap()) as Arc<dyn Runtime>

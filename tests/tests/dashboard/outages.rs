@@ -7,7 +7,8 @@ use steersman_tests::steer::{Options, SteerUp, free_address};
 
 #[tokio::test]
 async fn the_dashboard_resumes_after_a_server_restart() {
-    let (listen, site) = (Some(free_address()), free_address());
+    let listen = Some(free_address());
+    let site = free_address();
     let options = Options::with(&["--simulated-nodes", "1", "--nodes", "0", "--dashboard", &site]);
     let (mut up, link) = cluster(Options { listen: listen.clone(), ..options });
     let browser = Browser::start();

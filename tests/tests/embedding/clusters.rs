@@ -137,7 +137,8 @@ async fn clusters_in_one_process_are_isolated() {
         cluster.functions().register("who/am_i", response).expect("free");
         cluster
     };
-    let (one, two) = (start("one").await, start("two").await);
+    let one = start("one").await;
+    let two = start("two").await;
     let pod = "{apiVersion: v1, kind: Pod, metadata: {name: who}, spec: {containers: [{name: main, image: who/am_i}]}}";
     for cluster in [&one, &two] {
         cluster.apply(pod).await.expect("applied");

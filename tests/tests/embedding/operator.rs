@@ -17,7 +17,8 @@ use steersman::domain;
 
 async fn reconcile(map: Arc<ConfigMap>, client: Arc<Client>) -> Result<Action, kube::Error> {
     let namespace = map.namespace().unwrap_or_default();
-    let (name, client) = (map.name_any(), Client::clone(&client));
+    let name = map.name_any();
+    let client = Client::clone(&client);
     let wanted: i32 = map.data.as_ref().and_then(|data| data.get("greeters")?.parse().ok()).unwrap_or(0);
     let deployments: Api<Deployment> = Api::namespaced(client.clone(), &namespace);
     let owner = map.controller_owner_ref(&()).expect("it is stored");

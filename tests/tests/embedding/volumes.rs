@@ -39,7 +39,8 @@ async fn diary(mut ctx: Context, (): ()) -> Result<(), String> {
     }
     std::fs::write(scratch, "").map_err(|error| error.to_string())?;
     ctx.answer_each(|line: String| {
-        let (pages, greeting) = (pages.clone(), String::from_utf8_lossy(&greeting).into_owned());
+        let pages = pages.clone();
+        let greeting = String::from_utf8_lossy(&greeting).into_owned();
         async move {
             let mut file = std::fs::File::options().create(true).append(true).open(&pages)?;
             writeln!(file, "{greeting} {line}")?;

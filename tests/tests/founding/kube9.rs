@@ -106,8 +106,8 @@ fn every_route_returns_its_fields() {
     let made = node(up, "Fields <b>1</b>", 3);
     has_fields(&made, "id name node_type cpu_cores status container_id node_ip message");
     assert_eq!((&made["name"], &made["node_type"]), (&json!("Fields <b>1</b>"), &json!("worker")));
-    let (id, common) =
-        (made["id"].clone(), "id name node_type cpu_cores_total cpu_cores_avail health_status components");
+    let id = made["id"].clone();
+    let common = "id name node_type cpu_cores_total cpu_cores_avail health_status components";
     let added = "docker_container_id recovery_attempts max_recovery_attempts last_heartbeat container";
     let nodes = get(up, "/nodes/");
     let listed = nodes.as_array().expect("a list").iter().find(|node| node["id"] == id).expect("it is listed");
@@ -327,7 +327,8 @@ fn nodes_and_pods_survive_a_restart_and_nothing_is_left_behind() {
     assert_eq!(node(&up, "new", 1)["id"], 2);
 
     // After a crash the pod processes keep running, and the next start adopts them.
-    let (mut up, before) = (up, running());
+    let mut up = up;
+    let before = running();
     let data = up.data();
     up.stop(Signal::KILL);
     let up = SteerUp::start_command("kube9", Options { data: Some(data), ..Options::default() });

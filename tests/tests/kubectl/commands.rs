@@ -90,7 +90,8 @@ fn every_command_works_as_the_support_page_says() {
         let spec = format!("{{request: {request}, signerName: example.com/signer, usages: [client auth]}}");
         let kind = "apiVersion: certificates.k8s.io/v1\nkind: CertificateSigningRequest";
         crate::apply(k, &format!("{kind}\nmetadata: {{name: jane}}\nspec: {spec}"));
-        let (node, dir) = (k.ok(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]), steer.data());
+        let node = k.ok(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]);
+        let dir = steer.data();
         for (line, expected) in lines() {
             let line = line.replace("NODE", &node).replace("DIR", &dir.path().to_string_lossy());
             let args: Vec<&str> = line.split(' ').collect();

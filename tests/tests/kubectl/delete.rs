@@ -58,7 +58,8 @@ fn foreground_deletion_removes_the_owner_last() {
 fn orphans_stay_and_are_adopted() {
     each("orphan", |k| {
         running(k);
-        let (sets, pods) = (names(k, "replicasets"), names(k, "pods"));
+        let sets = names(k, "replicasets");
+        let pods = names(k, "pods");
         k.ok(&["delete", "deployment", "web", "--cascade=orphan"]);
         let owners = "jsonpath={.items[*].metadata.ownerReferences}";
         assert_eq!(k.ok(&["get", "replicasets", "--selector", "app=web", "--output", owners]), "");

@@ -94,7 +94,8 @@ fn exec_and_cp_work_inside_the_container() {
         check_exec(k);
         check_command_ends_with_client(k, 1);
         let dir = tempfile::tempdir().expect("a folder");
-        let (there, back) = (dir.path().join("there"), dir.path().join("back"));
+        let there = dir.path().join("there");
+        let back = dir.path().join("back");
         let bytes: Vec<u8> = (0..=255).cycle().take(300_000).collect();
         std::fs::write(&there, &bytes).expect("written");
         k.ok(&["cp", there.to_str().expect("text"), "web:/data/file"]);

@@ -35,7 +35,8 @@ fn stateful_set_pods_read_the_data_of_their_predecessors() {
         wait_for_log(k, "diary-1", "a day of diary-1\na day of diary-1\n");
 
         // After scaling down, one volume is deleted and the other stays.
-        let (retained, released) = (directory(k, "pvc/page-diary-0"), directory(k, "pvc/page-diary-1"));
+        let retained = directory(k, "pvc/page-diary-0");
+        let released = directory(k, "pvc/page-diary-1");
         assert!(retained.join("log").is_file() && released.join("log").is_file(), "{retained:?} {released:?}");
         k.ok(&["scale", "statefulset/diary", "--replicas=1"]);
         k.wait_for(TIMEOUT, "pvc", "{.items[*].metadata.name}", "notes page-diary-0");

@@ -37,7 +37,8 @@ fn with_robot(up: &SteerUp) -> Kubectl {
 #[test]
 fn kubectl_in_a_pod_has_the_roles_of_its_account_on_local_and_joined_nodes() {
     let up = SteerUp::start_with(Options::with(&["--default-runtime", "process", "--node-name", "near"]));
-    let (k, _far) = (with_robot(&up), Agent::join(&up, "far"));
+    let k = with_robot(&up);
+    let _far = Agent::join(&up, "far");
     // Without credentials, kubectl would try a default address.
     let script = format!(
         "test -s {CREDENTIALS}/token -o -s \"$KUBECONFIG\" || exit; \

@@ -116,8 +116,10 @@ fn backups_run_on_schedule_and_failures_are_reported() {
 fn backups_are_listed_pruned_and_restored() {
     let mut up = SteerUp::start_with(Options::with(&["--nodes", "0", "--backup-schedule-cron", "off"]));
     let file = with_backup(&up);
-    let (data, file) = (up.data(), file.as_str());
-    let (dir, copies) = (text(data.path()), text(&data.path().join("copies")));
+    let data = up.data();
+    let file = file.as_str();
+    let dir = text(data.path());
+    let copies = text(&data.path().join("copies"));
     let name = Path::new(file).file_name().expect("a file").to_string_lossy().into_owned();
     assert!(ok(&backup(&up, &["list", "--backup-dir", &copies])).contains(&name));
     ok(&backup(&up, &["save", "--backup-dir", &copies, "--name", "second"]));
@@ -160,7 +162,8 @@ fn backups_are_listed_pruned_and_restored() {
 fn an_interrupted_restore_blocks_the_start_and_can_be_repeated() {
     let mut up = SteerUp::start_with(Options::with(&["--nodes", "0", "--backup-schedule-cron", "off"]));
     let file = with_backup(&up);
-    let (data, dir) = (up.data(), text(up.data().path()));
+    let data = up.data();
+    let dir = text(up.data().path());
     up.stop(Signal::KILL);
     let restore = ["restore", file.as_str(), "--data-dir", &dir];
     let note = data.path().join("restore.unfinished");
@@ -192,7 +195,8 @@ fn databases_are_restored_and_keep_the_old_state() {
     for store in [sqlite, postgres.url("restored")] {
         let mut up = restart(Arc::new(tempfile::tempdir().expect("a folder")), &["--store", &store]);
         let file = with_backup(&up);
-        let (data, dir) = (up.data(), text(up.data().path()));
+        let data = up.data();
+        let dir = text(up.data().path());
         // The server has the store.
         let other = tempfile::tempdir().expect("a folder");
         std::fs::copy(data.path().join("encryption.keys"), other.path().join("encryption.keys")).expect("copied");
@@ -220,7 +224,8 @@ fn a_restored_server_starts_a_new_group_that_the_old_one_cannot_overwrite() {
     let others = [0, 1].map(|_| together.another(&first, &[]));
     together.wait_for_voters(&first.kubectl());
     let file = with_backup(&first);
-    let (data, listen) = (first.data(), first.url().trim_start_matches("https://").to_owned());
+    let data = first.data();
+    let listen = first.url().trim_start_matches("https://").to_owned();
     let former = others.map(|mut other| {
         other.stop(Signal::KILL);
         (other.data(), other.url().trim_start_matches("https://").to_owned())

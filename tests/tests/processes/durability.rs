@@ -74,7 +74,8 @@ enum ObjectState {
 pub(crate) fn client(up: &SteerUp) -> Arc<RemoteClient> {
     let authority = Authority::open(up.data().path()).expect("the keys are there");
     let identity = Some(authority.client("admin", "system:masters").expect("a certificate"));
-    let (server, authority) = (up.url().to_owned(), authority.certificate().to_owned());
+    let server = up.url().to_owned();
+    let authority = authority.certificate().to_owned();
     Arc::new(RemoteClient::new(&RemoteConfig { server, authority, identity, token: None }).expect("a client"))
 }
 
@@ -100,7 +101,8 @@ async fn write(
             ObjectMeta { name: format!("{of}-{number}").into(), namespace: "default".into(), ..ObjectMeta::default() };
         let map = ConfigMap { metadata, ..ConfigMap::default() };
         let key = map.key();
-        let (object, options) = (ConfigMap::into_object(Arc::new(map)), WriteOptions::default());
+        let object = ConfigMap::into_object(Arc::new(map));
+        let options = WriteOptions::default();
         let made = unless_ended(client.create(object, &options), &mut ended).await;
         all.push((key.clone(), made.as_ref().map_or(ObjectState::Unknown, |made| ObjectState::At(made.revision))));
         if made.is_some() && number % 3 == 0 {
@@ -122,9 +124,11 @@ async fn write(
 pub(crate) async fn check_durability(backend: Backend, within: &Path, crashes: usize, end: impl Fn(&mut SteerUp)) {
     let mut up = backend.start(within);
     up.kubectl().ok_with(&["apply", "-f", "-"], QUOTA);
-    let (mut known, mut newest) = (BTreeMap::new(), Revision(0));
+    let mut known = BTreeMap::new();
+    let mut newest = Revision(0);
     for number in 0..crashes {
-        let (client_now, results) = (client(&up), Arc::<AtomicUsize>::default());
+        let client_now = client(&up);
+        let results = Arc::<AtomicUsize>::default();
         let ended = watch::Sender::new(false);
         let write =
             |writer| write(client_now.clone(), format!("c{number}-{writer}"), results.clone(), ended.subscribe());
@@ -158,7 +162,9 @@ pub(crate) async fn check_durability(backend: Backend, within: &Path, crashes: u
             (found != wanted).then(|| format!("{key}: {found:?} instead of {wanted:?}"))
         });
         let wrong: Vec<_> = wrong.collect();
-        let (count, all, at) = (wrong.len(), known.len(), maps.revision);
+        let count = wrong.len();
+        let all = known.len();
+        let at = maps.revision;
         assert!(
             wrong.is_empty(),
             "{backend:?}, crash {number}: {count} of {all} are wrong at {at}, as {:?}",

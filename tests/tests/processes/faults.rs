@@ -103,7 +103,8 @@ async fn execute(client: &RemoteClient, name: &str, op: ClientOp) -> Outcome {
 
 /// Reads and writes until the end, alternating between the servers.
 async fn work(clients: Vec<Arc<RemoteClient>>, number: u64, record: Arc<Mutex<Record>>, stop: Arc<AtomicBool>) {
-    let (mut rng, mut last) = (Rng(number), BTreeMap::<String, Revision>::new());
+    let mut rng = Rng(number);
+    let mut last = BTreeMap::<String, Revision>::new();
     let mut value = number << 32;
     while !stop.load(Ordering::Relaxed) {
         let epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970").as_secs() / EPOCH;
@@ -251,7 +252,8 @@ impl Group {
 
     /// Restarts servers concurrently, since each waits for a quorum.
     fn restart(&mut self, killed: Vec<(usize, Arc<tempfile::TempDir>)>) {
-        let (lan, envs) = (&self.lan, &self.envs);
+        let lan = &self.lan;
+        let envs = &self.envs;
         let start = |(server, data): (usize, Arc<tempfile::TempDir>)| {
             let options = Options { data: Some(data), ..Self::options(lan, &envs[server], server, &[]) };
             (server, lan.on(server, || SteerUp::start_with(options)))
@@ -302,7 +304,8 @@ impl Group {
                 assert!(lost.iter().all(|lost| *lost > 0), "not all were cut: {lost:?} of {links:?}");
             }
             6 => {
-                let (disk, pid) = (&self.envs[leader].disk, self.servers[leader].as_ref().expect("it runs").pid());
+                let disk = &self.envs[leader].disk;
+                let pid = self.servers[leader].as_ref().expect("it runs").pid();
                 let brake = disk.throttle(pid, 20);
                 let each = brake.write_latency(disk);
                 assert!(each > Duration::from_millis(20), "the disk is not slow: {each:?}");
@@ -407,9 +410,13 @@ fn responses_are_linearizable_while_servers_fail() {
     let mut group = Group::new();
     let _agents = group.populate();
     let pods = group.pods();
-    let (record, stop) = (group.record.clone(), Arc::<AtomicBool>::default());
+    let record = group.record.clone();
+    let stop = Arc::<AtomicBool>::default();
     let load = {
-        let (lan, clients, record, stop) = (group.lan.clone(), group.clients.clone(), record.clone(), stop.clone());
+        let lan = group.lan.clone();
+        let clients = group.clients.clone();
+        let record = record.clone();
+        let stop = stop.clone();
         std::thread::spawn(move || {
             lan.on(CLIENT_HOST, || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
@@ -425,7 +432,8 @@ fn responses_are_linearizable_while_servers_fail() {
     };
     let answers = || record.lock().unwrap_or_else(PoisonError::into_inner).responses();
     let number = |name| std::env::var(name).ok().and_then(|number| number.parse::<u64>().ok());
-    let (faults, seed) = (number("STEERSMAN_FAULTS").unwrap_or(FAULTS), number("STEERSMAN_FAULTS_SEED"));
+    let faults = number("STEERSMAN_FAULTS").unwrap_or(FAULTS);
+    let seed = number("STEERSMAN_FAULTS_SEED");
     let mut rng = Rng(seed.unwrap_or(7));
     for number in 0..faults {
         // First each type once, then at random; with an explicit seed always at random.

@@ -37,7 +37,8 @@ fn agents_of_one_host_share_a_service_and_its_proxy() {
     k.wait_for(TIMEOUT, "node/first", READY, "True");
     let _second = Agent::join(&up, "second");
     k.wait_for(TIMEOUT, "node/second", READY, "True");
-    let (old, new) = (version("agents-old"), version("agents-new"));
+    let old = version("agents-old");
+    let new = version("agents-new");
     let web = Web { replicas: 4, version: &old, ..Web::named("web") };
     let address = serve(&k, &web);
     let pods: BTreeSet<String> = ["first", "second"].iter().flat_map(|node| pods_on(&k, node)).collect();
@@ -74,7 +75,8 @@ fn pods_of_two_hosts_serve_clients_of_both() {
         k.wait_for(TIMEOUT, "node/second", READY, "True");
         let internal = "{.status.addresses[?(@.type==\"InternalIP\")].address}";
         k.wait_for(TIMEOUT, "node/second", internal, &hosts.address(1).to_string());
-        let (old, new) = (version("hosts-old"), version("hosts-new"));
+        let old = version("hosts-old");
+        let new = version("hosts-new");
         let web = Web { replicas: 4, version: &old, ..Web::named("web") };
         let address = serve(&k, &web);
         let there = pods_on(&k, "second");

@@ -14,7 +14,9 @@ fn pods_survive_an_update_and_stop_with_steer_down() {
     let mut up = SteerUp::start_with(Options::with(&LEAVE_PODS));
     let version = version("leaving");
     serve(&up.kubectl(), &Web { version: &version, ..Web::named("web") });
-    let (before, processes, data) = (pods(&up.kubectl()), serving(&version), up.data());
+    let before = pods(&up.kubectl());
+    let processes = serving(&version);
+    let data = up.data();
     assert!(up.stop(Signal::TERM).success(), "{}", up.output());
     assert_eq!(serving(&version), processes, "they serve without it");
 

@@ -105,7 +105,8 @@ fn a_killed_process_loses_only_requests_in_flight() {
 fn a_rolling_update_under_load_loses_nothing() {
     let up = SteerUp::start();
     let k = up.kubectl();
-    let (old, new) = (version("old"), version("new"));
+    let old = version("old");
+    let new = version("new");
     let web = Web { replicas: 3, version: &old, ..Web::named("web") };
     let address = serve(&k, &web);
     let load = Load::start(address, LoadConfig::default());
@@ -132,7 +133,8 @@ fn a_rolling_update_under_load_loses_nothing() {
 fn a_rolling_update_behind_a_plain_port_loses_nothing() {
     let up = SteerUp::start();
     let k = up.kubectl();
-    let (old, new) = (version("plain-old"), version("plain-new"));
+    let old = version("plain-old");
+    let new = version("plain-new");
     let web = Web { replicas: 3, version: &old, ..Web::named("web") };
     k.ok_with(&["apply", "-f", "-"], &web.service().replace(", appProtocol: http", ""));
     k.ok_with(&["apply", "-f", "-"], &web.deployment());
@@ -185,7 +187,8 @@ fn a_crash_of_steer_leaves_processes_that_are_adopted_with_their_real_exit_codes
     let waiting = || process::find_by_args(|words| words.last() == Some(&script) && words[0].ends_with("sh"));
     // A shell that is forking its next `sleep` appears twice.
     until(TIMEOUT, "its shell runs", || waiting().len() == 1, || format!("{:?}", waiting()));
-    let (before, served) = (pods(&k), serving(&version));
+    let before = pods(&k);
+    let served = serving(&version);
     let data = up.data();
     up.stop(Signal::KILL);
     assert_eq!(serving(&version), served, "processes outlive the crash");
@@ -214,7 +217,8 @@ fn gated(web: &Web<'_>, gates: &Path) -> String {
 fn a_rollout_resumes_after_a_crash_of_steer() {
     let mut up = SteerUp::start();
     let k = up.kubectl();
-    let (old, new) = (version("before"), version("after"));
+    let old = version("before");
+    let new = version("after");
     let web = Web { replicas: 3, version: &old, ..Web::named("web") };
     k.ok_with(&["apply", "-f", "-"], &web.deployment());
     k.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
@@ -234,7 +238,10 @@ fn a_rollout_resumes_after_a_crash_of_steer() {
     reach((3, 1));
     open(&k);
     reach((2, 2));
-    let (before, was_old, was_new, data) = (pods(&k), serving(&old), serving(&new), up.data());
+    let before = pods(&k);
+    let was_old = serving(&old);
+    let was_new = serving(&new);
+    let data = up.data();
     up.stop(Signal::KILL);
 
     let args = Options::with(&["--default-runtime", "process"]).args;
@@ -308,7 +315,8 @@ fn a_second_interrupt_kills_slow_pods() {
     let up = SteerUp::start_with(Options { args, data: Some(data), ..Options::default() });
     let k = up.kubectl();
     k.ok(&["wait", "--for=condition=Ready", "pod/stubborn", "--timeout=30s"]);
-    let (uid, again) = (before.first().expect("one").split(' ').nth(1), pods(&k));
+    let uid = before.first().expect("one").split(' ').nth(1);
+    let again = pods(&k);
     assert_eq!(again.first().expect("one").split(' ').nth(1), uid, "the same pod runs again: {again:?}");
     k.ok(&["delete", "pod", "stubborn", "--now"]);
 }

@@ -40,7 +40,8 @@ struct Servers {
 
 impl Servers {
     async fn open(postgres: &Postgres, name: &str) -> Self {
-        let (url, keys) = (postgres.url(name), keys(postgres));
+        let url = postgres.url(name);
+        let keys = keys(postgres);
         let open = async || SqlStore::postgres(&url, keys.clone()).await.expect("whole");
         Servers { stores: Arc::new([open().await, open().await, open().await]), turn: Arc::default() }
     }
@@ -192,7 +193,8 @@ async fn servers_elect_a_leader_through_their_database() {
 
     let url = postgres.url("lease");
     SqlStore::postgres(&url, keys(&postgres)).await.expect("new").close().await;
-    let (a, b) = (join(&url, "a").await, join(&url, "b").await);
+    let a = join(&url, "a").await;
+    let b = join(&url, "b").await;
     let first = b.leadership();
     assert_eq!((first.term, first.leader.map(|leader| leader.name), first.is_self), (1, Some("a".into()), false));
     // A leaving server is replaced immediately, a silent one after its lease expires.

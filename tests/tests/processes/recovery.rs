@@ -84,7 +84,8 @@ fn steer(up: &SteerUp, words: &[&str]) -> String {
 fn killed_agents_are_restarted_without_affecting_their_pods() {
     let version = version("agents-killed");
     let (up, before) = three_nodes(&version, &[]);
-    let (k, processes) = (up.kubectl(), serving(&version));
+    let k = up.kubectl();
+    let processes = serving(&version);
     let initial_pods = pods(&k);
     for victims in [1, 2] {
         let before = agents(up.data().path());
@@ -103,7 +104,8 @@ fn killed_agents_are_restarted_without_affecting_their_pods() {
 fn an_agent_that_is_stopped_is_replaced() {
     let version = version("agent-stopped");
     let (up, agents) = three_nodes(&version, &["--node-grace", "5"]);
-    let (k, processes) = (up.kubectl(), serving(&version));
+    let k = up.kubectl();
+    let processes = serving(&version);
     let (node, pid) = agents.iter().next_back().expect("there are two");
     assert!(process::signal(*pid, Signal::STOP));
     recovered(&k, up.data().path(), &BTreeMap::from([(node.clone(), *pid)]));
@@ -116,7 +118,8 @@ fn an_agent_that_is_stopped_is_replaced() {
 fn a_restart_adopts_leftover_processes_and_a_clean_stop_leaves_none() {
     let version = version("all-killed");
     let (mut up, agents) = three_nodes(&version, &[]);
-    let (processes, data) = (serving(&version), up.data());
+    let processes = serving(&version);
+    let data = up.data();
     up.stop(Signal::KILL);
     drop(up);
     assert!(agents.values().all(|pid| process::is_running(*pid)), "agents outlive their parent");
@@ -125,7 +128,8 @@ fn a_restart_adopts_leftover_processes_and_a_clean_stop_leaves_none() {
     let words = Options::with(&["--default-runtime", "process", "--nodes", "2"]);
     let mut up = SteerUp::start_with(Options { data: Some(data), ..words });
     let k = up.kubectl();
-    let (second, third) = (agents.keys().next().expect("two"), agents.keys().next_back().expect("two"));
+    let second = agents.keys().next().expect("two");
+    let third = agents.keys().next_back().expect("two");
     recovered(&k, up.data().path(), &BTreeMap::from([(second.clone(), agents[second])]));
     until(TIMEOUT, "the third node is gone", || !k.ok(&["get", "nodes"]).contains(third), || k.ok(&["get", "nodes"]));
     assert!(agents.values().all(|pid| !process::is_running(*pid)), "no agent of the former life is left");

@@ -29,9 +29,11 @@ fn the_history_is_readable_before_and_after_a_restart() {
     let revision = |name: &str| kubectl.ok(&["get", "configmap", name, "-o", "jsonpath={.metadata.resourceVersion}"]);
     kubectl.wait_for_output(super::TIMEOUT, &["get", "configmaps"], &["kube-root-ca.crt"]);
     kubectl.ok(&["create", "configmap", "menu", "--from-literal=dish=soup"]);
-    let (first, soup) = (revision("menu"), now());
+    let first = revision("menu");
+    let soup = now();
     kubectl.ok(&["patch", "configmap", "menu", "-p", r#"{"data":{"dish":"stew"}}"#]);
-    let (second, stew) = (revision("menu"), now());
+    let second = revision("menu");
+    let stew = now();
     kubectl.ok(&["delete", "configmap", "menu"]);
     kubectl.ok(&["create", "secret", "generic", "key", "--from-literal=a=b"]);
     kubectl.ok(&["patch", "secret", "key", "-p", r#"{"stringData":{"a":"c"}}"#]);

@@ -205,7 +205,8 @@ fn check_paused_leader(backend: &Backend) {
     until(TIMEOUT, "the first leads", || is_leader(&a), || first.output());
     let second = backend.another(&first, &["--simulated-nodes", "2"]);
     let third = backend.another(&first, &[]);
-    let (b, c) = (second.kubectl(), third.kubectl());
+    let b = second.kubectl();
+    let c = third.kubectl();
     backend.wait_for_voters(&a);
     a.ok_with(&["apply", "-f", "-"], &deployment("web", 2));
     b.wait_for(TIMEOUT, "deployment/web", "{.status.readyReplicas}", "2");
@@ -259,7 +260,8 @@ fn a_node_fails_over_and_its_pods_are_reached_through_any_server() {
     let second = backend.another(&first, &[]);
     let _third = backend.another(&first, &[]);
     backend.wait_for_voters(&first.kubectl());
-    let (a, b) = (first.kubectl(), second.kubectl());
+    let a = first.kubectl();
+    let b = second.kubectl();
     let both = format!("{},{}", first.url(), second.url());
     let _agent = Agent::start_at(&both, &token(&first), "worker");
     let pod = r#"{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "talker"}, "spec": {"runtimeClassName": "process",
@@ -327,7 +329,8 @@ fn steer_fails_over_when_the_server_of_its_kubeconfig_is_gone() {
 #[test]
 fn a_change_of_leader_gives_a_silent_node_no_more_time() {
     const GRACE: Duration = Duration::from_secs(12);
-    let (backend, grace) = (Backend::Raft, ["--node-grace", "12"]);
+    let backend = Backend::Raft;
+    let grace = ["--node-grace", "12"];
     let first = backend.first(&grace);
     let second = backend.another(&first, &grace);
     let third = backend.another(&first, &grace);
@@ -342,7 +345,8 @@ fn a_change_of_leader_gives_a_silent_node_no_more_time() {
     // Killed and not restarted.
     let _gone = agent.crash();
     std::thread::sleep(GRACE * 2 / 3);
-    let (mut servers, kubectls) = ([first, second, third], [&a, &b, &c]);
+    let mut servers = [first, second, third];
+    let kubectls = [&a, &b, &c];
     let leader = wait_for_leader(&kubectls);
     let killed = Instant::now();
     servers[leader].stop(Signal::KILL);
@@ -383,7 +387,8 @@ fn a_removed_server_closes_its_watches_and_exits() {
     let first = backend.first(&[]);
     let mut second = backend.another(&first, &[]);
     let _third = backend.another(&first, &[]);
-    let (a, b) = (first.kubectl(), second.kubectl());
+    let a = first.kubectl();
+    let b = second.kubectl();
     backend.wait_for_voters(&a);
     let watching = b.start(&["get", "configmaps", "--watch", "--output=name"]);
     a.ok(&["create", "configmap", "before"]);
@@ -422,7 +427,8 @@ fn start_error(words: &[&str], data: &std::path::Path) -> String {
 
 #[test]
 fn a_failed_join_reports_the_reason() {
-    let (first, mut stranger) = (Backend::Raft.first(&[]), Backend::Raft.first(&[]));
+    let first = Backend::Raft.first(&[]);
+    let mut stranger = Backend::Raft.first(&[]);
     let new = tempfile::tempdir().expect("a folder");
     let join = |server: &SteerUp, token: &str| start_error(&["--join", server.url(), "--token", token], new.path());
     let good = server_token(&first);

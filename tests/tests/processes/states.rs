@@ -51,7 +51,9 @@ fn a_saved_cluster_is_restored_with_its_running_pods() {
     assert!(ok(&state(&up, &["save", &file])).contains("keep a backup"), "the Secret in it is encrypted");
     assert!(!std::fs::read_to_string(&file).expect("written").contains("Y2FuYXJ5"));
 
-    let (before, served, data) = (pods(&k), serving(&version), up.data());
+    let before = pods(&k);
+    let served = serving(&version);
+    let data = up.data();
     k.ok(&["create", "configmap", "later"]);
     k.ok(&["delete", "secret", "bird"]);
 
@@ -105,7 +107,8 @@ fn every_store_can_begin_with_a_saved_state() {
     let sqlite = format!("sqlite:{}", text(&dir.path().join("loaded.db")));
     for store in [sqlite, postgres.url("loaded"), "raft".to_owned()] {
         let data = Arc::new(tempfile::tempdir().expect("a folder"));
-        let (dir, store_args) = (text(data.path()), ["--store", &store, "--encryption-keys", &keys]);
+        let dir = text(data.path());
+        let store_args = ["--store", &store, "--encryption-keys", &keys];
         let load = [&["load", &file, "--data-dir", &dir], &store_args[..]].concat();
         ok(&state(&up, &load));
         let refused = state(&up, &load);
@@ -180,7 +183,9 @@ fn a_stopped_cluster_migrates_to_another_store() {
     let version = version("moved");
     serve(&k, &Web { replicas: 2, version: &version, ..Web::named("web") });
     k.ok(&["create", "configmap", "in-sqlite"]);
-    let (before, served, data) = (pods(&k), serving(&version), up.data());
+    let before = pods(&k);
+    let served = serving(&version);
+    let data = up.data();
     let dir = text(data.path());
     let from_here = ["move", &url, "--data-dir", &dir, "--store", &left];
     let in_use = state(&up, &from_here);
@@ -235,7 +240,9 @@ fn a_cluster_moves_to_another_store_while_it_runs() {
     let k = up.kubectl();
     let version = version("alive");
     serve(&k, &Web { replicas: 2, version: &version, ..Web::named("web") });
-    let (before, served, data) = (pods(&k), serving(&version), up.data());
+    let before = pods(&k);
+    let served = serving(&version);
+    let data = up.data();
     let watch = k.start(&["get", "configmaps", "--watch", "--output", "name"]);
     let stop = AtomicBool::new(false);
     let write = || {

@@ -39,7 +39,8 @@ async fn running(cluster: &SimulatedCluster) -> usize {
 /// Checks four times per second that the pod does not run twice, and counts the checks at which it
 /// ran.
 fn monitor_uniqueness(env: &TestEnv) -> (steersman_driver::spawner::SpawnHandle, Arc<AtomicUsize>) {
-    let (cluster, seen) = (env.cluster.clone(), Arc::new(AtomicUsize::new(0)));
+    let cluster = env.cluster.clone();
+    let seen = Arc::new(AtomicUsize::new(0));
     let checks = seen.clone();
     let watch = env.cluster.spawn("watch", async move {
         loop {

@@ -96,7 +96,8 @@ pub(crate) fn check(
 
 impl TestEnv {
     fn of(cluster: &SimulatedCluster, schedulers: usize) -> TestEnv {
-        let (cluster, api) = (cluster.clone(), cluster.api().clone());
+        let api = cluster.api().clone();
+        let cluster = cluster.clone();
         let mut env = TestEnv { cluster, api, schedulers: Vec::new(), created: 0 };
         for _ in 1..schedulers {
             env.add_scheduler();
@@ -113,7 +114,9 @@ impl TestEnv {
         holds: impl Fn(&State) -> bool,
     ) -> usize {
         let crashes = Arc::new(AtomicUsize::new(0));
-        let (client, clock, counted) = (self.cluster.client(), self.cluster.clock(), crashes.clone());
+        let client = self.cluster.client();
+        let clock = self.cluster.clock();
+        let counted = crashes.clone();
         self.cluster.kill_controllers();
         let crashing_parts = self.cluster.spawn("mortal-controllers", async move {
             loop {
@@ -136,7 +139,8 @@ impl TestEnv {
     fn scheduler(&mut self) -> SchedulerCore {
         let context = SchedulingContext::new(default_profiles(), "simulated");
         self.created += 1;
-        let (clock, entropy) = (self.cluster.clock(), self.cluster.entropy(self.created));
+        let clock = self.cluster.clock();
+        let entropy = self.cluster.entropy(self.created);
         SchedulerCore::new(Arc::new(DefaultScheduler), context, Records::default(), clock, entropy)
     }
 

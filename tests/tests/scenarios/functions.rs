@@ -193,7 +193,8 @@ fn a_stalled_function_is_killed_and_a_failed_start_is_reported() {
 fn waiting_for_a_service_returns_once_ready_or_fails_with_a_reason() {
     simulate(3, async |cluster| {
         let missing = cluster.reach("service/nobody", "default").expect("a name");
-        let (before, within) = (cluster.now(), Duration::from_secs(2));
+        let before = cluster.now();
+        let within = Duration::from_secs(2);
         assert!(matches!(missing.ready(within).await, Err(MessageError::NotFound(_))));
         assert_eq!(cluster.now() - before, within, "it was waited for");
         let web = cluster.reach("service/web", "default").expect("a name");

@@ -92,7 +92,9 @@ impl fmt::Display for State {
         }
         // Forty are enough to show the problem.
         for p in self.all::<Pod>().take(40) {
-            let (name, spec, status) = (&p.metadata.name, &p.spec, &p.status);
+            let name = &p.metadata.name;
+            let spec = &p.spec;
+            let status = &p.status;
             let ending = if p.metadata.is_deleting() { " ending" } else { "" };
             writeln!(
                 to,
@@ -145,14 +147,16 @@ impl History {
     /// `from`: at least `min` available and at most `max` active pods. Returns the number of
     /// revisions checked.
     pub(crate) fn check_bounds(&self, app: &str, from: impl Fn(&State) -> bool, min: usize, max: usize) -> usize {
-        let (mut started, mut looked) = (false, 0);
+        let mut started = false;
+        let mut looked = 0;
         self.each(|step| {
             started |= from(step.state);
             if !started || !step.ends_transaction {
                 return;
             }
             looked += 1;
-            let (serve, active) = (step.state.available(app), step.state.active(app).len());
+            let serve = step.state.available(app);
+            let active = step.state.active(app).len();
             let at = step.change.revision();
             assert!(serve >= min, "revision {at}: {serve} of {min} serve\n{}", step.state);
             assert!(active <= max, "revision {at}: {active} pods, {max} are allowed\n{}", step.state);
@@ -216,7 +220,8 @@ pub(crate) fn check_invariants(history: &History) {
 
 fn check_quota_usage(step: &Step<'_>) {
     for ledger in step.state.all::<QuotaLedger>().filter(|ledger| step.ends_transaction && ledger.counted) {
-        let (at, namespace) = (step.change.revision(), &ledger.metadata.name);
+        let at = step.change.revision();
+        let namespace = &ledger.metadata.name;
         let mut sum = QuotaLedger::default();
         for kind in Kind::ALL.iter().filter(|kind| is_counted(**kind, namespace)) {
             step.state.0.objects_in(*kind, namespace).for_each(|object| sum.enter(&charge(object)));
@@ -265,7 +270,8 @@ fn check_pod_transition(before: &Pod, after: &Pod, at: Revision) {
         assert!(after.status.container_statuses.is_empty(), "revision {at}: {name} is new and has a past");
         return;
     }
-    let (from, to) = (&before.spec.node_name, &after.spec.node_name);
+    let from = &before.spec.node_name;
+    let to = &after.spec.node_name;
     assert!(from.is_empty() || from == to, "revision {at}: {name} moved from {from} to {to}");
     if before.status.phase != after.status.phase {
         assert!(

@@ -59,7 +59,8 @@ fn max_active(history: &History) -> usize {
 
 /// The success and failure counts in the status never exceed the actual ones and never decrease.
 fn check_counts(history: &History) {
-    let (mut succeeded, mut failed) = (BTreeSet::new(), BTreeSet::new());
+    let mut succeeded = BTreeSet::new();
+    let mut failed = BTreeSet::new();
     let mut last = (0, 0);
     history.each(|step| {
         if let Change::Put { after, .. } = step.change {

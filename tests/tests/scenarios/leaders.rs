@@ -123,12 +123,18 @@ struct Server {
 
 impl Server {
     fn start(env: &TestEnv) -> Self {
-        let (election, pause) = (Arc::new(FakeConsensus(watch::Sender::default())), Arc::<PauseSwitch>::default());
-        let (api, applied, refused) = (env.cluster.client(), AtomicU64::new(0), AtomicU64::new(0));
+        let election = Arc::new(FakeConsensus(watch::Sender::default()));
+        let pause = Arc::<PauseSwitch>::default();
+        let api = env.cluster.client();
+        let applied = AtomicU64::new(0);
+        let refused = AtomicU64::new(0);
         let counter = Arc::new(CountingClient { api, applied, refused });
-        let (consensus, clock, spawner) = (election.clone(), env.cluster.clock(), env.cluster.spawner());
+        let consensus = election.clone();
+        let clock = env.cluster.clock();
+        let spawner = env.cluster.spawner();
         let gate = Gate { consensus, store: env.cluster.store(), clock: clock.clone(), spawner };
-        let (client, held) = (counter.clone(), pause.clone());
+        let client = counter.clone();
+        let held = pause.clone();
         let leading = move |term| -> Vec<(&'static str, Task)> {
             let host = ControllerHost::new(reconcile::all(&reconcile::Settings::default()), ReasonLog::default());
             let run = controllers::run(host, Arc::new(Fenced::new(client.clone(), term)), clock.clone());
@@ -150,7 +156,8 @@ fn a_former_leader_that_resumes_changes_nothing() {
         Setup::default(),
         async |env| {
             env.cluster.kill_controllers();
-            let (old, new) = (Server::start(env), Server::start(env));
+            let old = Server::start(env);
+            let new = Server::start(env);
             old.set_leadership(1, true);
             env.create(Web::default().deployment()).await;
             env.until("the first leads", ready(3)).await;

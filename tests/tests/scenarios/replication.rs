@@ -42,7 +42,8 @@ fn quotas_count_replication_controllers_and_limit_their_pods() {
     check(
         Setup::default(),
         async |env| {
-            let (web, quota) = (REPLICATION_CONTROLLER.key("default", "web"), key(Kind::ResourceQuota, "few"));
+            let web = REPLICATION_CONTROLLER.key("default", "web");
+            let quota = key(Kind::ResourceQuota, "few");
             env.create(controller("web", 0)).await;
             let hard = json!({"replicationcontrollers": "1", "pods": "1"});
             env.create(json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": hard}})).await;

@@ -115,10 +115,13 @@ impl ScriptRunner {
 
     fn start(&mut self, case: &mut TestCase) -> Outcome {
         let mut args = Args(case);
-        let (nodes, size, seed) = (args.number("nodes", 3)?, args.size()?, args.number("seed", 0)?);
+        let nodes = args.number("nodes", 3)?;
+        let size = args.size()?;
+        let seed = args.number("seed", 0)?;
         let mut says_yes = |what| args.text(what).map(|response| response.is_some_and(|response| response == "yes"));
-        let (rebalance, founding, provisioned) =
-            (says_yes("rebalance")?, says_yes("founding")?, says_yes("provisioned")?);
+        let rebalance = says_yes("rebalance")?;
+        let founding = says_yes("founding")?;
+        let provisioned = says_yes("provisioned")?;
         args.end()?;
         let builder = Simulation::builder().seed(seed).order(Order::Arrival);
         let builder = match founding {
@@ -150,7 +153,8 @@ impl ScriptRunner {
 
     fn pods(&self) -> String {
         let Some(simulation) = &self.simulation else { return "error: a script begins with `cluster`\n".into() };
-        let (snapshot, trace) = (simulation.cluster().snapshot(), simulation.trace());
+        let snapshot = simulation.cluster().snapshot();
+        let trace = simulation.trace();
         let mut lines: Vec<String> = snapshot.all::<Pod>().map(|pod| trace.counted(&pod_line(pod))).collect();
         lines.sort();
         lines.concat()
@@ -173,7 +177,9 @@ async fn act(cluster: &SimulatedCluster, case: &mut TestCase) -> Outcome {
     match directive.as_str() {
         "apply" => cluster.apply(&manifest).await.map(drop).map_err(|error| error.to_string())?,
         "node" => {
-            let (zone, size, name) = (args.text("zone")?, args.size()?, args.name()?);
+            let zone = args.text("zone")?;
+            let size = args.size()?;
+            let name = args.name()?;
             let node = SimulatedNode::new(&name, size);
             cluster.add_machine(match zone {
                 Some(zone) => node.label("topology.kubernetes.io/zone", &zone),
@@ -195,7 +201,9 @@ async fn act(cluster: &SimulatedCluster, case: &mut TestCase) -> Outcome {
             rest.map_err(|error| error.to_string())?;
         }
         "crash" => {
-            let (code, namespace, counted) = (args.number("code", 1)?, args.namespace()?, args.name()?);
+            let code = args.number("code", 1)?;
+            let namespace = args.namespace()?;
+            let counted = args.name()?;
             let name = real_pod(cluster, &counted);
             cluster.crash_pod(&namespace, &name, code).await.map_err(|error| error.to_string())?;
         }

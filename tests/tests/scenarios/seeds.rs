@@ -41,7 +41,8 @@ fn bad_crashes(spec: &ContainerSpec) -> SimulatedLife {
 /// Combined failures: a rollout while a node is lost, pods crash, an agent is slow and the
 /// scheduler crashes.
 async fn inject_faults(env: &mut TestEnv) {
-    let (lost, slow) = (node_name(0), node_name(1));
+    let lost = node_name(0);
+    let slow = node_name(1);
     env.create(Web::service()).await;
     env.create(Web { replicas: 4, ..Web::default() }.deployment()).await;
     env.until("web serves", |s| s.rolled_out("web", "v1", 4)).await;
@@ -79,11 +80,14 @@ fn a_seed_gives_the_same_trace_twice_and_no_seed_breaks_a_rule() {
     let began = Instant::now();
     let mut hashes: BTreeSet<TraceHash> = BTreeSet::new();
     let mut played = 0_u32;
-    let (mut revisions, mut lived) = (0, Duration::ZERO);
+    let mut revisions = 0;
+    let mut lived = Duration::ZERO;
     each_seed("a_seed_gives", |seed| {
-        let (first, second) = (play(seed).trace, play(seed).trace);
+        let first = play(seed).trace;
+        let second = play(seed).trace;
         if first.hash() != second.hash() {
-            let (first, second) = (first.to_string(), second.to_string());
+            let first = first.to_string();
+            let second = second.to_string();
             let differs = first.lines().zip(second.lines()).find(|(a, b)| a != b);
             panic!("seed {seed} gives two traces; they part at {differs:?}");
         }
@@ -136,7 +140,8 @@ fn virtual_time_skips_idle_periods() {
         }
     });
     ran.expect("it ends");
-    let (took, trace) = (began.elapsed(), simulation.trace());
+    let took = began.elapsed();
+    let trace = simulation.trace();
     eprintln!(
         "an hour of 60 rollouts and a crash loop: {} revisions, {} steps in {took:?}",
         trace.entries().len(),

@@ -27,7 +27,8 @@ fn claim_locations(state: &State) -> BTreeMap<String, (String, String)> {
     let claims = state.all::<PersistentVolumeClaim>();
     let location = |claim: &PersistentVolumeClaim| {
         let volume = state.get::<PersistentVolume>(&claim.spec.volume_name)?;
-        let (name, node) = (volume.metadata.name.to_string(), volume.made_by()?.to_string());
+        let name = volume.metadata.name.to_string();
+        let node = volume.made_by()?.to_string();
         Some((claim.metadata.name.to_string(), (name, node)))
     };
     claims.filter_map(location).collect()

@@ -35,7 +35,8 @@ async fn discovered(env: &TestEnv) -> Value {
 
 #[tokio::test]
 async fn authorized_requests_reach_the_server_with_their_user() {
-    let (env, server) = (TestEnv::new().await, TlsServer::start(garden).await);
+    let env = TestEnv::new().await;
+    let server = TlsServer::start(garden).await;
     let service = json!({"metadata": {"name": "hook"}, "spec": {"ports": [{"port": 443}]}});
     env.post("/api/v1/namespaces/default/services", &service).await.expect(201);
     let slice = json!({"metadata": {"name": "hook", "labels": {"kubernetes.io/service-name": "hook"}}, "addressType": "IPv4",
@@ -56,7 +57,8 @@ async fn authorized_requests_reach_the_server_with_their_user() {
 
 #[tokio::test]
 async fn a_missing_service_makes_the_group_unavailable() {
-    let (env, server) = (TestEnv::new().await, TlsServer::start(garden).await);
+    let env = TestEnv::new().await;
+    let server = TlsServer::start(garden).await;
     assert_eq!(register(&env, &server).await["reason"], "ServiceNotFound");
     assert_eq!(discovered(&env).await["freshness"], "Stale");
     assert!(env.get(FLOWERS).await.failure(503, "ServiceUnavailable").ends_with(r#"service "hook" not found"#));

@@ -103,7 +103,8 @@ async fn time_of_a_manager_advances_only_with_a_change() {
 #[tokio::test]
 async fn pod_keeps_what_admission_added() {
     let env = TestEnv::new().await;
-    let (path, mut config) = (format!("{PODS}/a"), pod("a"));
+    let path = format!("{PODS}/a");
+    let mut config = pod("a");
     config["spec"]["tolerations"] = json!([{"key": "a", "operator": "Exists"}]);
     config["spec"]["runtimeClassName"] = Value::Null;
     config["spec"]["serviceAccountName"] = "".into();

@@ -39,7 +39,8 @@ async fn write_status(env: &TestEnv, user: User, subresource: &str, status: Valu
 
 #[tokio::test]
 async fn an_approved_request_gets_a_client_certificate() {
-    let (env, admin) = (with_authority().await, || User::master("admin"));
+    let env = with_authority().await;
+    let admin = || User::master("admin");
     let message = env.post(REQUESTS, &request(include_str!("master.csr"), CLIENT)).await.failure(403, "Forbidden");
     assert!(message.ends_with("with system:masters group is not allowed"), "{message}");
     let created = env.post(REQUESTS, &request(include_str!("jane.csr"), CLIENT)).await.expect(201);
@@ -66,11 +67,13 @@ async fn an_approved_request_gets_a_client_certificate() {
 
 #[tokio::test]
 async fn approving_and_signing_need_their_verbs_on_the_signer() {
-    let (env, ann) = (with_authority().await, || User::new("ann", &[]));
+    let env = with_authority().await;
+    let ann = || User::new("ann", &[]);
     env.post(REQUESTS, &request(include_str!("jane.csr"), "example.com/mine")).await.expect(201);
     let rbac =
         |kind: &str| json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": kind, "metadata": {"name": "ann"}});
-    let (mut role, mut binding) = (rbac("ClusterRole"), rbac("ClusterRoleBinding"));
+    let mut role = rbac("ClusterRole");
+    let mut binding = rbac("ClusterRoleBinding");
     let rule = |verb: &str, resource: &str, names: &[&str]| json!({"apiGroups": ["certificates.k8s.io"], "verbs": [verb], "resources": [resource], "resourceNames": names});
     role["rules"] = json!([rule("patch", "*", &[])]);
     (binding["roleRef"], binding["subjects"]) =

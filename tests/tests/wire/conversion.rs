@@ -11,7 +11,8 @@ const V2: &str = "/apis/example.com/v2/namespaces/default/widgets";
 
 /// Converts `colour` of `v1` to `color` of `v2` and back, and rejects the colour `none`.
 fn convert(_: &http::request::Parts, review: Value) -> Value {
-    let (request, mut status) = (&review["request"], "Success");
+    let request = &review["request"];
+    let mut status = "Success";
     let mut objects = request["objects"].as_array().cloned().unwrap_or_default();
     for object in &mut objects {
         let colour = object["spec"].as_object().and_then(|spec| spec.values().next()).cloned();

@@ -20,7 +20,8 @@ fn definition(name: &str, versions: &[Value]) -> Value {
 
 /// Returns a cluster with widgets that have a colour, after `change` to their spec.
 pub(crate) async fn with_widgets(change: impl FnOnce(&mut Value)) -> TestEnv {
-    let (env, v1) = (TestEnv::new().await, version("v1", &json!({"colour": {"type": "string"}})));
+    let env = TestEnv::new().await;
+    let v1 = version("v1", &json!({"colour": {"type": "string"}}));
     let mut widgets = definition("widgets.example.com", &[v1]);
     change(&mut widgets["spec"]);
     env.post(DEFINITIONS, &widgets).await.expect(201);

@@ -11,7 +11,8 @@ fn with_containers(containers: &Value) -> Value {
 #[tokio::test]
 async fn only_the_subresource_adds_ephemeral_containers_and_it_changes_nothing_else() {
     let env = TestEnv::new().await;
-    let (path, mut manifest) = (format!("{PODS}/a/ephemeralcontainers"), pod("a"));
+    let path = format!("{PODS}/a/ephemeralcontainers");
+    let mut manifest = pod("a");
     manifest["spec"]["ephemeralContainers"] = json!([{"name": "d", "image": "x", "stdin": true}]);
     assert!(env.post(PODS, &manifest).await.failure(422, "Invalid").contains("cannot be set on create"));
     env.post(PODS, &pod("a")).await.expect(201);

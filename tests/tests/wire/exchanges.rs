@@ -11,10 +11,12 @@ use steersman_tests::tree::root;
 async fn replay(script: &Path) -> Vec<String> {
     let env = TestEnv::new().await;
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
-    let (requests, recorded) = (exchanges::parse(&read(script)), read(&script.with_extension("jsonl")));
+    let requests = exchanges::parse(&read(script));
+    let recorded = read(&script.with_extension("jsonl"));
     let name = script.file_name().unwrap_or_default().display();
     assert_eq!(requests.len(), recorded.lines().count(), "record {name} with `cargo xtask compare`");
-    let (mut normalizer, mut errors) = (Normalizer::default(), Vec::new());
+    let mut normalizer = Normalizer::default();
+    let mut errors = Vec::new();
     for (request, expected) in requests.into_iter().zip(recorded.lines()) {
         let expected: Value = serde_json::from_str(expected).expect("JSON");
         let method = request.method.parse().expect("a method");

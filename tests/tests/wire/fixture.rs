@@ -110,7 +110,8 @@ impl TestEnv {
 
     /// Creates a cluster with another default runtime, and one for pods without an image.
     pub(crate) async fn with_runtime(default: &str, imageless: Option<&str>) -> Self {
-        let (store, clock) = (MemoryStore::new(), Arc::new(ManualClock::default()));
+        let store = MemoryStore::new();
+        let clock = Arc::new(ManualClock::default());
         let ports = ApiPorts {
             store: Arc::new(store.clone()),
             clock: clock.clone(),

@@ -17,7 +17,8 @@ async fn a_change_of_type_allocates_and_releases_addresses() {
     assert_eq!((&alias.expect(201)["spec"]["clusterIP"], alias.warnings()), (&Value::Null, vec![]));
 
     let balanced = change(json!({"type": "LoadBalancer", "ports": [{"port": 80}]})).await;
-    let (address, port) = (&balanced["clusterIP"], &balanced["ports"][0]["nodePort"]);
+    let address = &balanced["clusterIP"];
+    let port = &balanced["ports"][0]["nodePort"];
     assert!(address.is_string() && port.is_number(), "{balanced}");
     let same =
         service("b", json!({"type": "NodePort", "clusterIP": address, "ports": [{"port": 80, "nodePort": port}]}));
@@ -63,7 +64,8 @@ async fn invalid_changes_are_refused_at_their_fields() {
 
 #[tokio::test]
 async fn an_ingress_without_a_class_gets_the_default_one() {
-    let (env, group) = (TestEnv::new().await, "/apis/networking.k8s.io/v1");
+    let env = TestEnv::new().await;
+    let group = "/apis/networking.k8s.io/v1";
     let metadata = json!({"name": "main", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}});
     let class = json!({"metadata": metadata, "spec": {"controller": "example.com/main"}});
     env.post(&format!("{group}/ingressclasses"), &class).await.expect(201);

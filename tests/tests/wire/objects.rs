@@ -39,8 +39,8 @@ async fn an_object_is_created_read_replaced_and_deleted() {
 async fn names_can_be_generated_and_are_taken_once() {
     let env = TestEnv::new().await;
     let manifest = json!({"metadata": {"generateName": "job-"}});
-    let (one, two) =
-        (env.post(CONFIG_MAPS, &manifest).await.expect(201), env.post(CONFIG_MAPS, &manifest).await.expect(201));
+    let one = env.post(CONFIG_MAPS, &manifest).await.expect(201);
+    let two = env.post(CONFIG_MAPS, &manifest).await.expect(201);
     let name = one["metadata"]["name"].as_str().expect("a name");
     assert!(name.starts_with("job-") && name.len() == "job-".len() + 5, "{name}");
     assert_ne!(one["metadata"]["name"], two["metadata"]["name"]);

@@ -100,7 +100,8 @@ async fn the_placement_of_a_pod_can_be_queried() {
 
 #[tokio::test]
 async fn the_address_of_a_pod_is_the_first_of_its_addresses() {
-    let (env, path) = (bound().await, format!("{PODS}/a/status"));
+    let env = bound().await;
+    let path = format!("{PODS}/a/status");
     for (status, ip) in
         [(json!({"podIPs": [{"ip": "10.0.0.1"}]}), "10.0.0.1"), (json!({"podIP": "10.0.0.2"}), "10.0.0.2")]
     {

@@ -104,7 +104,8 @@ async fn revisions_are_found_by_time_and_differences_between_them() {
 async fn the_cluster_history_requires_full_read_access() {
     let env = TestEnv::new().await;
     env.config_map("a", "x").await;
-    let (node, unprivileged) = (User::new("system:node:n", &["system:nodes"]), User::new("somebody", &[]));
+    let node = User::new("system:node:n", &["system:nodes"]);
+    let unprivileged = User::new("somebody", &[]);
     for user in [node, unprivileged] {
         for path in [REVISIONS, &format!("{CHANGES}?from=1"), &format!("{CONFIG_MAPS}/a/history")] {
             env.request_as(user.clone(), Method::GET, path).send().await.failure(403, "Forbidden");

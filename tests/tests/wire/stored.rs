@@ -15,7 +15,8 @@ impl TestEnv {
         let name = value["metadata"]["name"].as_str().expect("a name").to_owned();
         let key = Key::new(kind, "default", &name);
         let object = Object::from_value(kind, value).expect("decodes");
-        let (preconditions, ops) = (vec![Precondition::Absent(key.clone())], vec![Op::Put(key, object)]);
+        let preconditions = vec![Precondition::Absent(key.clone())];
+        let ops = vec![Op::Put(key, object)];
         let txn = Txn { preconditions, ops, at: Default::default(), by: Default::default() };
         self.store
             .commit(vec![txn])

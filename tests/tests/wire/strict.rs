@@ -34,7 +34,8 @@ async fn only_a_strict_api_demands_images_and_consistent_counts() {
 #[tokio::test]
 async fn only_a_strict_api_orphans_the_pods_of_a_job_by_default() {
     for is_strict in [false, true] {
-        let (env, path) = (cluster(is_strict).await, format!("{JOBS}/a"));
+        let env = cluster(is_strict).await;
+        let path = format!("{JOBS}/a");
         env.post(JOBS, &json!({"metadata": {"name": "a"}, "spec": {"template": template("Never")}})).await.expect(201);
         let response = env.delete(&path).await;
         assert_eq!(response.expect(200)["metadata"]["finalizers"] == json!(["orphan"]), is_strict);

@@ -49,14 +49,15 @@ async fn describe(env: &TestEnv, base: &str, resource: &Value) -> String {
 
 #[tokio::test]
 async fn the_support_page_lists_the_served_kinds() {
-    let (env, mut table) =
-        (TestEnv::new().await, String::from("| API version | Kinds, with their verbs and subresources |\n|---|---|\n"));
+    let env = TestEnv::new().await;
+    let mut table = String::from("| API version | Kinds, with their verbs and subresources |\n|---|---|\n");
     let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
     for prefix in ["/api", "/apis"] {
         let groups = env.request(Method::GET, prefix).header(header::ACCEPT, accept).send().await.expect(200);
         for (group, version) in items(&groups, "items").flat_map(|g| items(g, "versions").map(move |v| (g, v))) {
             let name = format!("{}/{}", text(&group["metadata"]["name"]), text(&version["version"]));
-            let (name, mut cells) = (name.trim_start_matches('/'), Vec::new());
+            let name = name.trim_start_matches('/');
+            let mut cells = Vec::new();
             for resource in items(version, "resources") {
                 cells.push(describe(&env, &format!("{prefix}/{name}"), resource).await);
             }

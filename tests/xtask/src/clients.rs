@@ -51,7 +51,8 @@ impl Tool {
 pub(crate) fn environment() -> Result<Vec<(&'static str, OsString)>> {
     // In parallel, since each download also waits for its registry.
     let (tools, kopf, node) = std::thread::scope(|scope| {
-        let (kopf, node) = (scope.spawn(python_libraries), scope.spawn(node_libraries));
+        let kopf = scope.spawn(python_libraries);
+        let node = scope.spawn(node_libraries);
         (programs(), kopf.join(), node.join())
     });
     let (Ok(kopf), Ok(node)) = (kopf, node) else { bail!("a download has panicked") };
@@ -96,7 +97,8 @@ fn python_libraries() -> Result<PathBuf> {
 }
 
 fn node_libraries() -> Result<PathBuf> {
-    let (dir, lock) = (tools_dir()?.join("client-node"), read_example("node/package-lock.json")?);
+    let dir = tools_dir()?.join("client-node");
+    let lock = read_example("node/package-lock.json")?;
     // Written last, so that an interrupted download is repeated, and one of other versions too.
     let mark = dir.join("installed");
     if !std::fs::read_to_string(&mark).is_ok_and(|installed| installed == lock) {

@@ -117,8 +117,8 @@ pub(crate) fn dist(args: &[&str]) -> Result<()> {
 
 /// Writes the SHA-256 sum of a file beside it, as `sha256sum --check` reads it.
 fn write_checksum(file: &Path) -> Result<()> {
-    let (dir, name) =
-        (file.parent().context("the file has no parent directory")?, file.file_name().unwrap_or_default());
+    let dir = file.parent().context("the file has no parent directory")?;
+    let name = file.file_name().unwrap_or_default();
     let sum = capture(Command::new("sha256sum").arg(name).current_dir(dir))?;
     let path = dir.join(format!("{}.sha256", name.to_string_lossy()));
     std::fs::write(&path, sum).with_context(|| format!("cannot write {}", path.display()))
@@ -138,8 +138,8 @@ impl Program {
         }
         let name = self.arch.name();
         let qemu = crate::vm::unpack("qemu-user-static")?.join(format!("usr/bin/qemu-{name}-static"));
-        let (libc, gcc) =
-            (format!("libc6-{}-cross", self.arch.debian()), format!("libgcc-s1-{}-cross", self.arch.debian()));
+        let libc = format!("libc6-{}-cross", self.arch.debian());
+        let gcc = format!("libgcc-s1-{}-cross", self.arch.debian());
         let libraries = crate::vm::unpack(&libc)?.join(format!("usr/{name}-linux-gnu"));
         let more = crate::vm::unpack(&gcc)?.join(format!("usr/{name}-linux-gnu/lib"));
         let mut command = Command::new(qemu);

@@ -27,7 +27,8 @@ pub(crate) fn programs(package: &str, names: &[&str]) -> Result<PathBuf> {
         std::fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     }
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
-    let (file, unpacked) = (download(package, &dir)?, dir.join("unpacked"));
+    let file = download(package, &dir)?;
+    let unpacked = dir.join("unpacked");
     run(Command::new("dpkg-deb").arg("-x").arg(&file).arg(&unpacked))?;
     std::fs::create_dir_all(&bin).with_context(|| format!("cannot make {}", bin.display()))?;
     for name in names {
@@ -144,7 +145,8 @@ fn download_all(packages: &[&str], dir: &Path) -> Result<Vec<PathBuf>> {
     let mut get = Command::new("apt-get");
     run(get.args(&options).args(["--quiet", "download"]).args(packages).current_dir(dir).stdin(Stdio::null()))?;
     let files = package_files(dir)?;
-    let (found, wanted) = (files.len(), packages.len());
+    let found = files.len();
+    let wanted = packages.len();
     ensure!(found == wanted, "apt-get download left {found} packages in {}, not {wanted}", dir.display());
     Ok(files)
 }

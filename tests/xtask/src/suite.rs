@@ -60,7 +60,8 @@ pub(crate) fn test(filter: Option<&str>) -> Result<()> {
     let mut documentation = cargo(&[&["test", "--doc", "--no-fail-fast"][..], &binaries::SELECTED].concat())?;
     documentation.args(filter);
     run_suite("documentation", &mut documentation, &environment, &mut tally)?;
-    let (started, output) = (Instant::now(), simulator.wait_with_output().context("cannot wait for the simulator")?);
+    let started = Instant::now();
+    let output = simulator.wait_with_output().context("cannot wait for the simulator")?;
     println!("\n-- simulator");
     for line in String::from_utf8_lossy(&output.stdout).lines() {
         println!("{line}");

@@ -197,7 +197,8 @@ fn start(qemu: &Path, kernel: &Path, image: &Path) -> Result<()> {
     command.args(["-append", "console=ttyS0 quiet panic=-1 cgroup_no_v1=all"]);
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot start timeout")?;
     let stdout = child.stdout.take().context("the machine has no console")?;
-    let (mut passed, mut limits) = (false, false);
+    let mut passed = false;
+    let mut limits = false;
     for line in BufReader::new(stdout).split(b'\n') {
         let line = line.context("cannot read the machine's console")?;
         let line = String::from_utf8_lossy(&line);

@@ -26,7 +26,8 @@ impl<'s> Call<'_, 's> {
         }
         let mut types: Vec<String> = self.types.iter().map(Type::to_string).collect();
         let target = if self.is_method { types.remove(0) + "." } else { String::new() };
-        let (name, arguments) = (self.name, types.join(", "));
+        let name = self.name;
+        let arguments = types.join(", ");
         reject(self.id, format!("found no matching overload for '{name}' applied to '{target}({arguments})'"))
     }
 

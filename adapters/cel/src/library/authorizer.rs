@@ -26,7 +26,8 @@ pub(super) fn call<'a>(name: &str, arguments: &[Val<'a>], _: &mut Budget) -> Out
         ("errored", []) => return Ok(Val::Bool(false)),
         ("reason" | "error", []) => return Ok(Val::string(state[name].as_str().unwrap_or_default())),
         ("serviceAccount", [Val::Str(namespace), Val::Str(account)]) => {
-            let (namespace, account) = (&**namespace, &**account);
+            let namespace = &**namespace;
+            let account = &**account;
             let groups = ["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
             state["user"] =
                 json!({"username": format!("system:serviceaccount:{namespace}:{account}"), "groups": groups});

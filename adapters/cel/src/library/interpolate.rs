@@ -12,7 +12,9 @@ const MAX_PRECISION: usize = 100;
 
 pub(super) fn call<'a>(_: &str, arguments: &[Val<'a>], budget: &mut Budget) -> Outcome<'a> {
     let [Val::Str(template), Val::List(values)] = arguments else { return Err(Fault::NoOverload) };
-    let (mut out, mut characters, mut used) = (String::new(), template.chars().peekable(), 0);
+    let mut out = String::new();
+    let mut characters = template.chars().peekable();
+    let mut used = 0;
     while let Some(c) = characters.next() {
         if c != '%' || characters.next_if_eq(&'%').is_some() {
             out.push(c);

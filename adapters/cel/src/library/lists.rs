@@ -61,7 +61,8 @@ pub(super) fn query<'a>(name: &str, arguments: &[Val<'a>], budget: &mut Budget) 
         ("first", []) => Val::optional(list.get(0).transpose()?)?,
         ("last", []) => Val::optional(list.get(list.len().saturating_sub(1)).transpose()?)?,
         (_, [Val::List(other)]) if name.starts_with("sets.") => {
-            let (left, right) = (members(list, budget)?, members(other, budget)?);
+            let left = members(list, budget)?;
+            let right = members(other, budget)?;
             Val::Bool(match name {
                 "sets.contains" => left.is_superset(&right),
                 "sets.equivalent" => left == right,

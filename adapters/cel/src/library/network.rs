@@ -65,7 +65,8 @@ fn address(text: &str) -> Result<IpAddr, Fault> {
 
 fn network(text: &str) -> Result<(IpAddr, u8), Fault> {
     let parsed = text.split_once('/').and_then(|(ip, length)| {
-        let (ip, bits) = (address(ip).ok()?, length.parse::<u8>().ok()?);
+        let ip = address(ip).ok()?;
+        let bits = length.parse::<u8>().ok()?;
         (bits.to_string() == length && bits <= if ip.is_ipv4() { 32 } else { 128 }).then_some((ip, bits))
     });
     parsed.ok_or_else(|| Fault::Failed(format!("network address parse error during conversion from string: {text:?}")))

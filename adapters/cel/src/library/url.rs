@@ -79,7 +79,8 @@ fn escape(byte: u8) -> String {
 }
 
 fn decode(text: &str) -> Option<String> {
-    let (mut decoded, mut bytes) = (Vec::new(), text.bytes());
+    let mut decoded = Vec::new();
+    let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
         let mut digit = || char::from(bytes.next()?).to_digit(16);
         decoded.push(if byte == b'%' { u8::try_from(digit()? * 16 + digit()?).ok()? } else { byte });

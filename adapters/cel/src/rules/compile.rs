@@ -243,9 +243,12 @@ fn field_path(mut rest: &str, mut schema: &Value) -> Option<String> {
 /// Formats a rule as kube-apiserver shows it in an error.
 fn as_go_struct(source: &Value) -> String {
     let text = |name: &str| Value::from(source[name].as_str().unwrap_or_default());
-    let (rule, message, expression, path) =
-        (text("rule"), text("message"), text("messageExpression"), text("fieldPath"));
-    let (reason, optional) = (&source["reason"], &source["optionalOldSelf"]);
+    let rule = text("rule");
+    let message = text("message");
+    let expression = text("messageExpression");
+    let path = text("fieldPath");
+    let reason = &source["reason"];
+    let optional = &source["optionalOldSelf"];
     let json = format!(
         "{{\"Rule\":{rule},\"Message\":{message},\"MessageExpression\":{expression},\"Reason\":{reason},\
          \"FieldPath\":{path},\"OptionalOldSelf\":{optional}}}"

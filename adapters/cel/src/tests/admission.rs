@@ -10,7 +10,8 @@ fn evaluate(variables: &[String], condition: &str) -> Result<Value, String> {
         let variables: Vec<_> = named.map(|(index, source)| compiler.variable(&format!("v{index}"), source)).collect();
         (variables, compiler.expression(condition, ResultType::Bool))
     })?;
-    let (none, mut access) = (&Value::Null, Access::default());
+    let none = &Value::Null;
+    let mut access = Access::default();
     let inputs = Inputs { object: &json!({"a": null}), old_object: none, request: none, params: none, namespace: none };
     loop {
         let result = Evaluation::new(inputs, &variables, &mut access).value(&condition);

@@ -101,7 +101,8 @@ impl Informers {
     }
 
     async fn get(&self, api: &Api) -> Result<StageSnapshot, ApiError> {
-        let (webhooks, bindings) = (self.webhooks.get(api).await?, self.bindings.get(api).await?);
+        let webhooks = self.webhooks.get(api).await?;
+        let bindings = self.bindings.get(api).await?;
         let policies = if bindings.is_empty() { None } else { Some(self.policies.get(api).await?) };
         Ok(StageSnapshot { webhooks, bindings, policies })
     }
@@ -133,7 +134,9 @@ impl StageSnapshot {
                 && policy.matcher.resource(request).is_some()
                 && binding.matcher.resource(request).is_some()
             {
-                let (policy, binding, binding_name) = (policy.clone(), binding.clone(), binding_name.clone());
+                let policy = policy.clone();
+                let binding = binding.clone();
+                let binding_name = binding_name.clone();
                 stage.policies.push(BoundPolicy { policy, binding, binding_name });
             }
         }

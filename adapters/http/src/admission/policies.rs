@@ -37,7 +37,8 @@ impl Review {
             Ok(all_params) => all_params,
             Err(error) => return self.fail(bound, "ValidatingAdmissionPolicy", error),
         };
-        let (subject, namespace) = (self.subject(&policy.matcher, object, old).await?, self.namespace().await?);
+        let subject = self.subject(&policy.matcher, object, old).await?;
+        let namespace = self.namespace().await?;
         let mut denial = None;
         for params in &all_params {
             let evaluate = |access: &mut Access| {
@@ -59,8 +60,10 @@ impl Review {
 
     /// Takes the actions `Warn` and `Audit`.
     fn report(&self, bound: &BoundPolicy, violations: &[Violation], annotations: &[(Str, String)]) {
-        let (policy, binding) = (bound.binding.policy.as_str(), bound.binding_name.as_str());
-        let (object, user) = (self.key(), self.attributes.user["username"].as_str());
+        let policy = bound.binding.policy.as_str();
+        let binding = bound.binding_name.as_str();
+        let object = self.key();
+        let user = self.attributes.user["username"].as_str();
         for Violation { message, index, .. } in violations {
             if bound.binding.has_action("Warn") {
                 let source = format!("ValidatingAdmissionPolicy '{policy}' with binding '{binding}'");
@@ -106,7 +109,8 @@ impl Review {
         subject: &mut Subject<'_>,
         params: &Value,
     ) -> Result<(), Failure> {
-        let (policy, namespace) = (&bound.policy, self.namespace().await?);
+        let policy = &bound.policy;
+        let namespace = self.namespace().await?;
         let hold = |access: &mut Access| {
             policy.conditions.hold(&mut Evaluation::new(inputs(subject, params, namespace), &[], access))
         };
@@ -136,7 +140,8 @@ impl Review {
     }
 
     fn denied(&self, bound: &BoundPolicy, noun: &str, violation: &Violation) -> Failure {
-        let (policy, binding) = (&bound.binding.policy, &bound.binding_name);
+        let policy = &bound.binding.policy;
+        let binding = &bound.binding_name;
         let message = format!("{noun} '{policy}' with binding '{binding}' denied request: {}", violation.message);
         let (code, reason) = match violation.reason.as_str() {
             "Forbidden" => (StatusCode::FORBIDDEN, "Forbidden"),
@@ -189,7 +194,8 @@ impl Review {
         namespace: &str,
         wanted: &ParamRef,
     ) -> Result<Vec<Value>, Failure> {
-        let (api, key) = (self.service.api(), wire.key(namespace, &wanted.name));
+        let api = self.service.api();
+        let key = wire.key(namespace, &wanted.name);
         let found = if wanted.name.is_empty() {
             let scope =
                 wire.dynamic.as_ref().map_or_else(|| Scope::namespaced(key.kind, namespace), |kind| kind.scope());

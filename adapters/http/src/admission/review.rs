@@ -105,7 +105,8 @@ impl Review {
     /// Starts a review, unless no rule names the request.
     pub(crate) fn start(service: &ApiService, configurations: &Snapshot, request: Request<'_>) -> Option<Box<Review>> {
         let Request { address, identity, .. } = request;
-        let (equivalents, subresource) = (equivalents(&address.wire), address.subresource.split('/').next()?);
+        let equivalents = equivalents(&address.wire);
+        let subresource = address.subresource.split('/').next()?;
         let mut attributes = Attributes {
             operation: request.operation,
             resource: describe(&address.wire),
@@ -182,7 +183,8 @@ impl Review {
     /// Returns the Namespace of the object; null for cluster scope.
     pub(super) async fn namespace(&self) -> Result<&Value, Failure> {
         let load = || async {
-            let (api, key) = (self.service.api(), Key::cluster(Kind::Namespace, &self.attributes.namespace));
+            let api = self.service.api();
+            let key = Key::cluster(Kind::Namespace, &self.attributes.namespace);
             let stored = match api.get_local(&key).await {
                 _ if key.name.is_empty() => return Ok(Value::Null),
                 Ok(stored) => stored,
@@ -211,7 +213,8 @@ impl Review {
         old: &'a Value,
     ) -> Result<Subject<'a>, Failure> {
         let resource: &admission::Resource = matcher.resource(&self.attributes).unwrap_or(&self.attributes.resource);
-        let (address, request) = (self.address.clone(), self.attributes.request(resource));
+        let address = self.address.clone();
+        let request = self.attributes.request(resource);
         let mut subject = Subject { address, object: Cow::Borrowed(object), old: Cow::Borrowed(old), request };
         let other = self.equivalents.iter().find(|other| other.gvk() == resource.gvk());
         if let Some(other) = other.filter(|_| self.attributes.payload.is_none()) {
@@ -234,7 +237,8 @@ impl Review {
     pub(super) async fn with_authorizer<T>(&self, evaluate: impl Fn(&mut Access) -> T) -> Result<T, Failure> {
         let mut access = Access::default();
         loop {
-            let (result, questions) = (evaluate(&mut access), access.take_questions());
+            let result = evaluate(&mut access);
+            let questions = access.take_questions();
             if questions.is_empty() {
                 return Ok(result);
             }
@@ -256,7 +260,8 @@ impl Review {
             None if self.is_local => return Ok(true),
             None => self.user.clone(),
         };
-        let (verb, path) = (text("verb"), text("path"));
+        let verb = text("verb");
+        let path = text("path");
         if !path.is_empty() {
             return Ok(user.is_master() || self.service.is_granted(&user, Permission::Path { verb, path }).await?);
         }

@@ -10,8 +10,10 @@ impl Review {
     ///
     /// Those that ask for it run a second time if the object has changed after their turn.
     pub(crate) async fn mutate(&self, object: &Value, old: &Value) -> Result<Option<Value>, Failure> {
-        let (policies, webhooks) = (&self.mutating.policies, &self.mutating.webhooks);
-        let (mut changed, mut changes) = (None, 0);
+        let policies = &self.mutating.policies;
+        let webhooks = &self.mutating.webhooks;
+        let mut changed = None;
+        let mut changes = 0;
         // For each step that may run again, the number of changes that it has seen.
         let mut seen = vec![None; policies.len() + webhooks.len()];
         for is_repeat in [false, true] {

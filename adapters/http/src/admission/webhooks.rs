@@ -94,7 +94,8 @@ impl Review {
     }
 
     async fn meets_conditions(&self, webhook: &Webhook, subject: &Subject<'_>) -> Result<bool, Failure> {
-        let (params, namespace) = (&Value::Null, &Value::Null);
+        let params = &Value::Null;
+        let namespace = &Value::Null;
         let inputs =
             Inputs { object: &subject.object, old_object: &subject.old, request: &subject.request, params, namespace };
         let hold = |access: &mut Access| webhook.conditions.hold(&mut Evaluation::new(inputs, &[], access));
@@ -108,7 +109,8 @@ impl Review {
     /// Sends the review. After a timeout, writes from inside the process fail at once for as long
     /// again, so that one silent webhook cannot hold up all controllers.
     async fn exchange(&self, endpoint: &Endpoint, subject: &Subject<'_>) -> Result<Verdict, String> {
-        let (api, webhook) = (self.service.api(), &endpoint.webhook);
+        let api = self.service.api();
+        let webhook = &endpoint.webhook;
         let now_ms = || u64::try_from(api.clock().monotonic().as_millis()).unwrap_or(u64::MAX);
         if self.is_local && now_ms() < endpoint.silent_until_ms.load(Ordering::Relaxed) {
             return Err("failed to call webhook: its last call timed out".into());

@@ -31,10 +31,12 @@ pub(crate) struct RemoteApi {
 impl RemoteApi {
     fn parse(stored: &Stored) -> Option<RemoteApi> {
         let object = Dynamic::of(&stored.object)?.value();
-        let (spec, is_available) = (&object["spec"], object["status"]["conditions"][0]["status"] == "True");
+        let spec = &object["spec"];
+        let is_available = object["status"]["conditions"][0]["status"] == "True";
         let mut config = ClientConfig::parse(spec).ok()?;
         config.trusted.take_if(|_| spec["insecureSkipTLSVerify"] == true);
-        let (group, version): (Str, Str) = (spec["group"].as_str()?.into(), spec["version"].as_str()?.into());
+        let group: Str = spec["group"].as_str()?.into();
+        let version: Str = spec["version"].as_str()?.into();
         let is_builtin = is_builtin(&group, &version);
         Some(RemoteApi { group, version, config, resources: Mutex::default(), is_available, is_builtin })
     }

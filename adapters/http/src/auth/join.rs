@@ -162,8 +162,8 @@ pub(crate) async fn check_join_token(api: &Api, token: &str, joins: Joins) -> Re
     // The usage is revealed only to clients that know the secret.
     let usage = entry(record, USAGE).unwrap_or_else(|| Joins::Node.as_str().to_owned());
     if usage != joins.as_str() {
-        let (message, expected) =
-            (format!("this token is for a {usage}, not for a {}", joins.as_str()), joins.as_str());
+        let message = format!("this token is for a {usage}, not for a {}", joins.as_str());
+        let expected = joins.as_str();
         return Err(Failure::forbidden(format!(
             "{message}: create one for a {expected} with `{}`",
             joins.create_command()

@@ -127,7 +127,8 @@ impl Authority {
     /// # Errors
     /// If the files cannot be read or written, or do not contain a certificate and its key.
     pub fn open(directory: &Path) -> Result<Self, PkiError> {
-        let (certificate_path, key_path) = (directory.join("ca.crt"), directory.join("ca.key"));
+        let certificate_path = directory.join("ca.crt");
+        let key_path = directory.join("ca.key");
         let read = |path: &Path| fs::read_to_string(path);
         match (read(&certificate_path), read(&key_path)) {
             (Ok(certificate), Ok(key)) => Self::from_pem(certificate, &key),
@@ -321,11 +322,9 @@ impl Authority {
     /// lists the other servers, for clients that support it. The key is in SEC 1 format, which
     /// every client reads: some take a `PRIVATE KEY` for an RSA key.
     pub fn kubeconfig(&self, server: &str, others: &[Str], identity: &Identity) -> String {
-        let (ca, certificate, key) = (
-            STANDARD.encode(&self.certificate),
-            STANDARD.encode(&identity.certificate),
-            STANDARD.encode(sec1::from_pkcs8(&identity.key).as_ref().unwrap_or(&identity.key)),
-        );
+        let ca = STANDARD.encode(&self.certificate);
+        let certificate = STANDARD.encode(&identity.certificate);
+        let key = STANDARD.encode(sec1::from_pkcs8(&identity.key).as_ref().unwrap_or(&identity.key));
         let others = match others {
             [] => String::new(),
             others => format!(

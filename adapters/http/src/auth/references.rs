@@ -162,7 +162,9 @@ mod tests {
         };
         let delete = |last: &Arc<Stored>| Change::Delete { before: last.clone(), last: last.clone() };
         let mut counts = RefCounts::default();
-        let (open, a, b) = (stored("a", "", "s"), stored("a", "n1", "s"), stored("b", "n1", "s"));
+        let open = stored("a", "", "s");
+        let a = stored("a", "n1", "s");
+        let b = stored("b", "n1", "s");
         counts.apply(&put(None, &open));
         assert_eq!(counts, RefCounts::default(), "an unbound pod adds no references");
         counts.apply(&put(Some(&open), &a));

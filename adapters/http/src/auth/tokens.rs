@@ -123,7 +123,8 @@ impl Tokens {
         audiences: &[&'a str],
     ) -> Result<(Identity, Vec<&'a str>), TokenError> {
         let verified = self.verify(token).ok_or(TokenError::Unknown)?;
-        let (claims, now) = (&verified.claims, api.now().secs());
+        let claims = &verified.claims;
+        let now = api.now().secs();
         let invalid = |reason: &str| Err(TokenError::Invalid(reason.to_owned()));
         if claims.exp.is_some_and(|expiry| expiry <= now) {
             return invalid("service account token has expired");

@@ -102,7 +102,8 @@ pub async fn join_servers(server: &str, token: &JoinToken, name: &str) -> Result
     };
     let id = reply["id"].as_u64().ok_or_else(|| missing("server ID"))?;
     let client = RemoteClient::new(&config)?;
-    let (path, key) = ("/apis/steersman.io/v1/inheritance", Key::cluster(Kind::Node, ""));
+    let path = "/apis/steersman.io/v1/inheritance";
+    let key = Key::cluster(Kind::Node, "");
     let body = client.exchange(Method::GET, path, Bytes::new(), &key).await;
     let body = body.map_err(|error| match error {
         ApiError::Unavailable(reason) => ClientError::Unreachable(reason),

@@ -214,7 +214,8 @@ impl RemoteClient {
 
     /// Sends an encryption key to the server, which stores it.
     pub(crate) async fn send_key(&self, key: &str) -> Result<(), ApiError> {
-        let (path, body) = ("/apis/steersman.io/v1/encryptionkeys", json!({"key": key}).to_string());
+        let path = "/apis/steersman.io/v1/encryptionkeys";
+        let body = json!({"key": key}).to_string();
         self.exchange(Method::POST, path, body.into(), &Key::cluster(Kind::Secret, "")).await.map(drop)
     }
 
@@ -236,7 +237,10 @@ impl RemoteClient {
             }
             while let Some(end) = buffer.iter().position(|b| *b == b'\n') {
                 let line = buffer.split_to(end + 1);
-                let (client, source, node, path) = (self.clone(), source.clone(), node.to_owned(), path.clone());
+                let client = self.clone();
+                let source = source.clone();
+                let node = node.to_owned();
+                let path = path.clone();
                 tokio::spawn(async move {
                     match decode_stream_request(&line) {
                         Some(id) => client.serve_stream(id, &*source, &node).await,
@@ -339,7 +343,8 @@ struct ListMeta {
 #[async_trait::async_trait]
 impl Client for RemoteClient {
     async fn request_token(&self, request: &TokenRequest) -> Result<Token, ApiError> {
-        let (key, body) = (&request.account, token::encode(request));
+        let key = &request.account;
+        let body = token::encode(request);
         let response = self.exchange(Method::POST, &format!("{}/token", paths::object(key)), body.into(), key).await?;
         token::decode(&response, self.0.authority.clone())
     }
@@ -389,7 +394,8 @@ impl Client for RemoteClient {
             return writes.iter().map(|_| Err(ApiError::NotSupported(message.into()))).collect();
         }
         let mut results = Vec::with_capacity(writes.len());
-        let (mut batch, mut touched) = (Vec::new(), BTreeSet::new());
+        let mut batch = Vec::new();
+        let mut touched = BTreeSet::new();
         for write in writes {
             // Writes to different objects run concurrently. Writes to the same object run in order.
             if !touched.insert(paths::key_of_write(&write)) {

@@ -63,7 +63,8 @@ impl Peers {
         if let Some(client) = clients.get(&member.address) {
             return Ok(client.clone());
         }
-        let (server, authority) = (member.address.to_string(), self.authority.clone());
+        let server = member.address.to_string();
+        let authority = self.authority.clone();
         let identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let config = RemoteConfig { server, authority, identity: Some(identity), token: None };
         let unusable = |error: ClientError| ApiError::Unavailable(format!("the server {}: {error}", member.name));

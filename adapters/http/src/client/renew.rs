@@ -141,7 +141,8 @@ mod tests {
 
     #[test]
     fn renewal_is_jittered_and_well_before_expiry() {
-        let (from, until) = (Time::from_secs(1000), Time::from_secs(1000 + 300));
+        let from = Time::from_secs(1000);
+        let until = Time::from_secs(1000 + 300);
         assert_eq!(renewal_time(from, until, 0), Time::from_secs(1200));
         let times: Vec<Time> =
             [3, 70, 29_999, u64::MAX].iter().map(|random| renewal_time(from, until, *random)).collect();

@@ -37,9 +37,11 @@ impl RemoteClient {
         key: &Key,
         options: &WriteOptions,
     ) -> Result<Bytes, ApiError> {
-        let (body, mut idempotency) = (body.into(), options.request.unwrap_or_else(new_idempotency_key));
+        let body = body.into();
+        let mut idempotency = options.request.unwrap_or_else(new_idempotency_key);
         self.0.ready().await?;
-        let (started, initial_age) = (Instant::now(), idempotency.told.unwrap_or_default());
+        let started = Instant::now();
+        let initial_age = idempotency.told.unwrap_or_default();
         let deadline = started + REQUEST_TIMEOUT;
         let mut last_reason = None;
         loop {

@@ -70,7 +70,8 @@ impl ServerPool {
     /// Replaces the discovered servers. Configured servers stay. Invalid addresses are skipped.
     fn set_discovered(&self, servers: &[String]) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        let (current, configured) = (known.all[known.current].0.clone(), known.configured);
+        let current = known.all[known.current].0.clone();
+        let configured = known.configured;
         known.all.truncate(configured);
         for server in servers.iter().filter_map(|server| parse_address(server).ok()) {
             if !known.all.iter().any(|(authority, _)| *authority == server.0) {
@@ -89,7 +90,8 @@ impl RemoteClient {
     /// `NotSupported` if the servers do not replicate their store, `Unavailable` if none can be
     /// reached.
     pub async fn learn_servers(&self) -> Result<Vec<String>, ApiError> {
-        let (path, key) = ("/apis/steersman.io/v1/servers", Key::cluster(Kind::Node, ""));
+        let path = "/apis/steersman.io/v1/servers";
+        let key = Key::cluster(Kind::Node, "");
         let response = self.exchange(Method::GET, path, Bytes::new(), &key).await?;
         let response: Value = serde_json::from_slice(&response).map_err(super::connection::lost)?;
         let servers = response["servers"].as_array().into_iter().flatten();

@@ -110,7 +110,8 @@ impl ApiService {
             return Err("no response provided".into());
         };
         let converted = response.remove("convertedObjects");
-        let (response, result) = (&review["response"], &review["response"]["result"]);
+        let response = &review["response"];
+        let result = &review["response"]["result"];
         if version == "v1" && response["uid"] != uid.as_str() {
             return Err(format!("expected response.uid={:?}, got {}", uid.as_str(), response["uid"]));
         }
@@ -146,7 +147,8 @@ fn replace(object: &mut Value, mut converted: Value, api_version: &str) -> Resul
     if converted["kind"] != object["kind"] {
         return Err(format!("invalid kind (expected {}, received {})", object["kind"], converted["kind"]));
     }
-    let (mut metadata, returned) = (object["metadata"].take(), &converted["metadata"]);
+    let mut metadata = object["metadata"].take();
+    let returned = &converted["metadata"];
     if let Some(field) = ["name", "namespace", "uid"].into_iter().find(|field| returned[field] != metadata[field]) {
         return Err(format!("must have the same {field}: {} != {}", metadata[field], returned[field]));
     }

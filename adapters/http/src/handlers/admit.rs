@@ -100,7 +100,8 @@ impl Call<'_> {
         let Some(review) = self.start_review(self.request(address, Operation::Update, options)).await? else {
             return self.update_admitted(address, object, options, tracker).await;
         };
-        let (is_unconditional, mut attempts) = (object.meta().resource_version == Revision::default(), 1..MAX_REVIEWS);
+        let is_unconditional = object.meta().resource_version == Revision::default();
+        let mut attempts = 1..MAX_REVIEWS;
         loop {
             let result = Box::pin(self.update_reviewed(&review, address, object.clone(), options, tracker)).await;
             self.warnings.extend(review.take_warnings());
@@ -119,7 +120,8 @@ impl Call<'_> {
         options: &WriteOptions,
         tracker: &dyn FieldTracker,
     ) -> Committed {
-        let (key, expected) = (object.key(), object.meta().resource_version);
+        let key = object.key();
+        let expected = object.meta().resource_version;
         let old = match self.api().get(&key).await {
             Ok(old) if expected == Revision::default() || expected == old.revision => old,
             Ok(_) => return Ok(Err(ApiError::Conflict { key, message: MODIFIED.into() })),
@@ -127,7 +129,8 @@ impl Call<'_> {
         };
         let old = self.service.present(&address.wire, old).await?;
         object.meta_mut().resource_version = old.revision;
-        let (new, before) = (Stored::new(key.clone(), old.revision, object), view(address, &old));
+        let new = Stored::new(key.clone(), old.revision, object);
+        let before = view(address, &old);
         let mut object = match review.mutate(&view(address, &new), &before).await? {
             Some(changed) if address.subresource == "scale" => rescaled(address, &new, &changed)?,
             Some(changed) => self.decode_object(address, changed, Some(&old))?,
@@ -189,8 +192,8 @@ impl Call<'_> {
         let Some(configurations) = self.service.admission().get(self.api()).await? else {
             return Ok(self.api().delete_selected(selection, delete, options).await?);
         };
-        let (items, request) =
-            (self.api().list(selection).await?.items, self.request(address, Operation::Delete, options));
+        let items = self.api().list(selection).await?.items;
+        let request = self.request(address, Operation::Delete, options);
         let is_named = |stored: &Arc<Stored>| {
             Review::start(self.service, &configurations, Request { name: stored.key.object_name(), ..request })
                 .is_some()

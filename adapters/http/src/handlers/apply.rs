@@ -45,7 +45,8 @@ impl Call<'_> {
             let error = FieldError::new(FieldErrorKind::Required, "fieldManager", "is required for apply patch");
             return Err(Failure::invalid_patch_options(&error));
         }
-        let (options, force) = (self.write_options()?, self.query.flag("force")?);
+        let options = self.write_options()?;
+        let force = self.query.flag("force")?;
         let apply = Apply { address, config: self.apply_body(address, body).await?, force, options };
         let mut attempts = 1..MAX_ATTEMPTS;
         loop {
@@ -83,7 +84,9 @@ impl Call<'_> {
         };
         let gvk = if address.subresource == "scale" { SCALE } else { address.gvk() };
         if Gvk::of(&config) != gvk {
-            let (found, version, kind) = (describe(Gvk::of(&config)), gvk.api_version(), gvk.kind);
+            let found = describe(Gvk::of(&config));
+            let version = gvk.api_version();
+            let kind = gvk.kind;
             return Err(Failure::bad_request(format!(
                 "invalid object type: {found}: set apiVersion: {version} and kind: {kind}"
             )));
@@ -134,7 +137,8 @@ impl Call<'_> {
         let live = managed_fields::content(&stored.object, address.gvk(), address.representation());
         let before = managed_fields::read(&stored.object).unwrap_or_default();
         let mut after = before.clone();
-        let (manager, is_converted) = (&apply.options.field_manager, address.wire.converted_kind().is_some());
+        let manager = &apply.options.field_manager;
+        let is_converted = address.wire.converted_kind().is_some();
         if is_converted {
             Box::pin(self.translate_last_apply(address, manager, [&live, &apply.config], &mut after)).await?;
         }
@@ -207,7 +211,8 @@ fn failure(address: &Address, mut error: ApplyError) -> Failure {
     }
     match &error {
         ApplyError::Malformed(fault) => {
-            let (key, kind) = (address.partial_key(), describe(address.gvk()));
+            let key = address.partial_key();
+            let kind = describe(address.gvk());
             let message = format!(
                 "failed to create typed patch object ({}/{}; {kind}): {fault}",
                 key.object_namespace(),

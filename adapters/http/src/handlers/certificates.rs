@@ -61,8 +61,10 @@ impl Call<'_> {
 
     /// Returns the status after a write of `approval` or `status`.
     async fn changed_status(&self, subresource: &str, key: &Key, sent: &Value, old: &Value) -> Result<Value, Failure> {
-        let (before, signer) = (&old["status"], old["spec"]["signerName"].as_str().unwrap_or_default());
-        let (mut conditions, mut certificate) = (conditions_of(sent).to_vec(), before["certificate"].clone());
+        let before = &old["status"];
+        let signer = old["spec"]["signerName"].as_str().unwrap_or_default();
+        let mut conditions = conditions_of(sent).to_vec();
+        let mut certificate = before["certificate"].clone();
         if subresource == "approval" {
             self.require_verb("approve", signer, key).await?;
         } else {

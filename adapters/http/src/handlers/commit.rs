@@ -108,7 +108,8 @@ impl Call<'_> {
         options: &WriteOptions,
         tracker: &dyn FieldTracker,
     ) -> Committed {
-        let (key, expected) = (object.key(), object.meta().resource_version);
+        let key = object.key();
+        let expected = object.meta().resource_version;
         let stored = match self.api().get_local(&key).await {
             Ok(stored) if stored.revision == expected => stored,
             _ => match self.api().get(&key).await {
@@ -119,7 +120,8 @@ impl Call<'_> {
         };
         let old = self.service.present(&address.wire, stored).await?;
         let mut new = self.prepare(address, merge_parts(address, object, &old.object), Some(&old.object)).await?;
-        let (manager, now) = (&options.field_manager, self.api().now());
+        let manager = &options.field_manager;
+        let now = self.api().now();
         tracker.track(TrackedUpdate { old: &old, part: address.part(), manager, now }, &mut new);
         if address.wire.converted_kind().is_some() {
             Box::pin(self.release_converted(address, &old.object, &mut new)).await?;
@@ -195,7 +197,8 @@ fn merge_parts(address: &Address, update: &Object, old: &Object) -> Object {
             merged
         }
     };
-    let (meta, old) = (merged.meta_mut(), old.meta());
+    let meta = merged.meta_mut();
+    let old = old.meta();
     if meta.uid.0.is_empty() {
         meta.uid = old.uid.clone();
     }

@@ -57,7 +57,8 @@ impl Call<'_> {
             return Err(Failure::bad_request("you must specify at least one command for the container"));
         }
         let upgrade = Upgrade::of(self.headers, self.extensions)?;
-        let (command, stopping) = (Command { dialer, container, words, stdio }, self.service.stopping());
+        let command = Command { dialer, container, words, stdio };
+        let stopping = self.service.stopping();
         Ok(match upgrade.transport {
             Transport::Spdy => {
                 let protocol = upgrade.negotiate(&[V4])?;
@@ -80,7 +81,8 @@ impl Call<'_> {
         let listed = self.query.all("ports").flat_map(|list| list.split(',')).filter(|port| !port.is_empty());
         let listed = listed.map(parse).collect::<Result<Vec<_>, _>>()?;
         let dialer = Dialer::new(self.service, &*self.pod(&address.partial_key()).await?)?;
-        let (upgrade, stopping) = (Upgrade::of(self.headers, self.extensions)?, self.service.stopping());
+        let upgrade = Upgrade::of(self.headers, self.extensions)?;
+        let stopping = self.service.stopping();
         let protocol = match upgrade.transport {
             Transport::Spdy => upgrade.negotiate(&[PORT_FORWARD])?,
             Transport::WebSocket => upgrade.negotiate(&[TUNNELED_SPDY, V4, V4_BASE64, V1, V1_BASE64])?,
@@ -104,7 +106,9 @@ impl Call<'_> {
     pub(crate) fn serve_peer_stream(&self, node: &str, body: Body) -> Result<Response<Body>, Failure> {
         self.check_streams_allowed()?;
         let (link, response) = LinkBuilder::new();
-        let (api, node, mut stopping) = (self.api().clone(), node.to_owned(), self.service.stopping());
+        let api = self.api().clone();
+        let node = node.to_owned();
+        let mut stopping = self.service.stopping();
         let open = |pod, request| async move { api.open_stream(&node, &pod, &request).await };
         let serve = link.connect(body).serve(open);
         tokio::spawn(async move {

@@ -17,7 +17,8 @@ impl Call<'_> {
     /// Deletes an object, or starts its graceful deletion.
     pub(crate) async fn delete(mut self, address: &Address, body: Body) -> Result<Response<Body>, Failure> {
         let key = address.key().ok_or_else(Failure::no_such_path)?;
-        let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
+        let write_options = self.write_options()?;
+        let options = self.delete_options(body).await?;
         let options = self.with_default_policy(address, options).await;
         let stored = self.commit_delete(address, &key, &options, &write_options).await??;
         let stored = self.service.present(&address.wire, stored).await?;
@@ -66,7 +67,8 @@ impl Call<'_> {
         if self.idempotency_key()?.is_some() {
             return Err(Failure::bad_request(format!("{REQUEST} applies to single objects, not to collections")));
         }
-        let (write_options, options) = (self.write_options()?, self.delete_options(body).await?);
+        let write_options = self.write_options()?;
+        let options = self.delete_options(body).await?;
         let options = self.with_default_policy(address, options).await;
         let mut deleted = match self.selections(address)? {
             (selection, None) => self.commit_delete_all(address, &selection, &options, &write_options).await?,

@@ -59,7 +59,10 @@ impl Call<'_> {
         let bytes = body.read().await?;
         let (request, _) = parse(media_type(self.headers), &bytes)?;
         let text = |field: &str| request[field].as_str().unwrap_or_default().to_owned();
-        let (token, node, server, csr) = (text("token"), text("node"), text("server"), text("csr"));
+        let token = text("token");
+        let node = text("node");
+        let server = text("server");
+        let csr = text("csr");
         let joins = if server.is_empty() { Joins::Node } else { Joins::Server };
         let stored = check_join_token(self.api(), &token, joins).await?;
         let (certificate, registration) = match joins {

@@ -72,7 +72,8 @@ impl Call<'_> {
 }
 
 async fn servers_json(membership: &dyn Membership) -> serde_json::Value {
-    let (status, problems) = (membership.status().await, membership.troubles().await);
+    let status = membership.status().await;
+    let problems = membership.troubles().await;
     let server = |server: &steersman_domain::ports::ServerStatus| {
         let mut entry = json!({
             "id": server.id, "name": server.member.name, "address": server.member.address, "role": server.role,

@@ -55,7 +55,8 @@ impl Call<'_> {
 }
 
 fn failure(error: MessageError) -> Failure {
-    let (message, cause) = (error.to_string(), error.reason());
+    let message = error.to_string();
+    let cause = error.reason();
     let (code, reason) = match error {
         MessageError::NotFound(_) | MessageError::NotReady(_) | MessageError::NoEndpoint(_) => {
             (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable")

@@ -48,7 +48,8 @@ impl Call<'_> {
         let mut accepted = self.headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let protobuf = accepted.any(|value| value.contains("application/com.github.proto-openapi.spec.v2"));
         let (name, media_type) = if protobuf { ("v2.pb", openapi::V2_PROTOBUF) } else { ("v2", "application/json") };
-        let (definitions, mut custom) = (self.service.definitions().await?, Published::default());
+        let definitions = self.service.definitions().await?;
+        let mut custom = Published::default();
         for kind in definitions.values() {
             kind.served().for_each(|(_, version)| custom.add(kind, version));
         }

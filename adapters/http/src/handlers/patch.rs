@@ -47,7 +47,8 @@ impl Call<'_> {
         patched: &Value,
         duplicates: Vec<String>,
     ) -> Result<(), Failure> {
-        let (gvk, mut added) = (address.gvk(), address.wire.check_fields(patched));
+        let gvk = address.gvk();
+        let mut added = address.wire.check_fields(patched);
         if !added.is_empty() {
             let existing = address.wire.check_fields(original);
             added.retain(|problem| !existing.contains(problem));

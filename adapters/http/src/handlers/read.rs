@@ -149,6 +149,7 @@ fn check_selectable(address: &Address, fields: &FieldSelector) -> Result<(), Fai
         None => supported.extend(selectable_fields(address.gvk())),
     }
     let Some(field) = fields.0.iter().find(|field| !supported.contains(&field.path.as_str())) else { return Ok(()) };
-    let (path, plural) = (&field.path, &address.wire.plural);
+    let path = &field.path;
+    let plural = &address.wire.plural;
     Err(Failure::bad_request(format!("field label not supported: {path}: {plural} support {}", supported.join(", "))))
 }

@@ -141,7 +141,8 @@ impl Call<'_> {
     }
 
     async fn metric_values(&self, path: &ReportedPath) -> Result<Vec<Value>, Failure> {
-        let (all, now) = (self.api().reported().read(), self.api().now());
+        let all = self.api().reported().read();
+        let now = self.api().now();
         let metric = (path.namespace.as_str(), path.metric.as_str());
         let parse = |name: &str| Selector::parse(self.query.get(name)).map_err(Failure::bad_request);
         let Some((resource, kind, name)) = &path.object else {

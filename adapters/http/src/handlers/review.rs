@@ -180,7 +180,8 @@ fn labels(selector: &Value) -> Selector {
 
 /// Validates the spec of a review of another user, which may be limited to a namespace.
 fn subject_errors(spec: &Value, user: &User, namespace: Option<&str>) -> Vec<FieldError> {
-    let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
+    let resource = &spec["resourceAttributes"];
+    let path = &spec["nonResourceAttributes"];
     let mut errors = Vec::new();
     let mut invalid = |field: &str, detail: &str| errors.push(FieldError::new(FieldErrorKind::Invalid, field, detail));
     if resource.is_null() == path.is_null() {

@@ -140,7 +140,8 @@ impl Call<'_> {
     async fn watch_definition(&self, address: &Address) -> Result<Option<Box<dyn WatchStream>>, Failure> {
         let Some((kind, _)) = address.wire.custom() else { return Ok(None) };
         let fields = FieldSelector::parse(&format!("metadata.name={}", kind.object.meta().name));
-        let (scope, fields) = (CUSTOM_RESOURCE_DEFINITION.scope(), fields.map_err(Failure::bad_request)?);
+        let scope = CUSTOM_RESOURCE_DEFINITION.scope();
+        let fields = fields.map_err(Failure::bad_request)?;
         let selection = Selection { scope, fields, ..Selection::default() };
         Ok(Some(self.api().watch(&selection, self.api().local_revision().await?).await?))
     }

@@ -247,7 +247,8 @@ fn scaled(document: &Document, stored: &Stored) -> Result<Value, String> {
 
 /// Returns the typed object with the defaults of its kind.
 fn object(key: &Key, mut value: Value) -> Result<Object, ApiError> {
-    let (info, kind) = (key.kind.info(), key.kind.info().kind);
+    let info = key.kind.info();
+    let kind = key.kind.info().kind;
     let gvk = Gvk::new(info.group, info.version, kind);
     value["metadata"]["namespace"] = key.namespace.as_str().into();
     let invalid = |error: String| ApiError::BadRequest(format!("{kind} {:?}: {error}", key.name));

@@ -30,7 +30,8 @@ fn document_with_status(stored: &Stored) -> Option<Value> {
 
 /// Sort key: by creation time, and replicas, which are created together, by their index.
 fn sort_key(stored: &Stored) -> (i64, String, u64) {
-    let (meta, name) = (stored.object.meta(), stored.key.name.as_str());
+    let meta = stored.object.meta();
+    let name = stored.key.name.as_str();
     let digits = name.len() - name.trim_end_matches(|c: char| c.is_ascii_digit()).len();
     let (start, number) = name.split_at(name.len() - digits);
     let applied = meta.annotations.get(APPLIED).and_then(|micros| micros.parse().ok());
@@ -97,7 +98,8 @@ impl Call<'_> {
         let text = std::str::from_utf8(&bytes).map_err(|_| Failure::bad_request("the body is not UTF-8"))?;
         let documents = yaml_documents(text)
             .map_err(|error| Failure::bad_request(format!("the body is not valid YAML: {error}")))?;
-        let (mut items, mut first) = (Vec::new(), None::<Failure>);
+        let mut items = Vec::new();
+        let mut first = None::<Failure>;
         for document in documents.iter().filter(|document| !document.is_null()) {
             let mut item = json!({"kind": document["kind"], "name": document["metadata"]["name"]});
             match self.apply_one(namespace, document, &options).await {

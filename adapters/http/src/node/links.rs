@@ -153,13 +153,17 @@ impl MessageLink {
             reply.into_iter().for_each(|reply| drop(reply.send(outcome.clone())));
             return None;
         }
-        let (id, timeout) = (value["id"].as_u64()?, Duration::from_millis(value["millis"].as_u64()?));
-        let (namespace, name) = (value["namespace"].as_str()?, value["name"].as_str()?);
+        let id = value["id"].as_u64()?;
+        let timeout = Duration::from_millis(value["millis"].as_u64()?);
+        let namespace = value["namespace"].as_str()?;
+        let name = value["name"].as_str()?;
         let to = match value["kind"].as_str()? {
             "service" => Recipient::service(namespace, name),
             _ => Recipient::pod(namespace, name),
         };
-        let (this, local, permit) = (self.clone(), local.clone(), permits.clone().try_acquire_owned());
+        let this = self.clone();
+        let local = local.clone();
+        let permit = permits.clone().try_acquire_owned();
         let wants_reply = value["asks"] == true;
         let message = value["value"].take();
         tokio::spawn(async move {
@@ -180,7 +184,8 @@ impl MessageLink {
 
     /// Handles the lines of a body until it ends.
     async fn listen(self: &Arc<Self>, mut body: Body, local: Arc<dyn Messenger>, mut on_open: impl FnMut(&PodNames)) {
-        let (mut buffer, permits) = (BytesMut::new(), Arc::new(Semaphore::new(MAX_CALLS)));
+        let mut buffer = BytesMut::new();
+        let permits = Arc::new(Semaphore::new(MAX_CALLS));
         while let Some(Ok(frame)) = body.frame().await {
             buffer.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
             while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
@@ -318,7 +323,8 @@ mod tests {
 
     #[tokio::test]
     async fn mailboxes_are_offered_until_the_connection_closes() {
-        let (offers, (_running, stopping)) = (Arc::new(Offers::default()), watch::channel(false));
+        let offers = Arc::new(Offers::default());
+        let (_running, stopping) = watch::channel(false);
         let body = Body::whole("{\"open\": [[\"d\", \"a\"]]}\n");
         let lines = accept_link(body, offers.clone(), Arc::new(Uplink::default()), stopping);
         lines.collect_all().await.expect("ends with the connection");

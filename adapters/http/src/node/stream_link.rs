@@ -129,8 +129,10 @@ impl LinkBuilder {
 
     /// Starts to read the body of the other side.
     pub(crate) fn connect(self, body: Body) -> StreamLink {
-        let (credit, space) = (Arc::new(Semaphore::new(WINDOW_BYTES)), Arc::new(Semaphore::new(WINDOW_BYTES)));
-        let ((received, frames), (open, is_open)) = (mpsc::unbounded_channel(), watch::channel(()));
+        let credit = Arc::new(Semaphore::new(WINDOW_BYTES));
+        let space = Arc::new(Semaphore::new(WINDOW_BYTES));
+        let (received, frames) = mpsc::unbounded_channel();
+        let (open, is_open) = watch::channel(());
         let writer = Writer { frames: self.0.clone(), credit: credit.clone() };
         let reader = Reader { frames, space: space.clone(), replies: self.0, unreturned: 0 };
         tokio::spawn(async move {
@@ -155,7 +157,8 @@ async fn read_frames(
     while let Some(Ok(chunk)) = body.frame().await {
         buffer.extend_from_slice(chunk.data_ref().map_or(&[], |data| data));
         while let Some(mut header) = buffer.get(..HEADER_BYTES) {
-            let (kind, length) = (header.get_u8(), header.get_u32() as usize);
+            let kind = header.get_u8();
+            let length = header.get_u32() as usize;
             if length > MAX_PAYLOAD_BYTES {
                 return None;
             }
@@ -286,7 +289,8 @@ fn decode_input(mut frame: Frame) -> Option<StreamInput> {
         DATA => Some(StreamInput::Data(frame.payload)),
         END => Some(StreamInput::End),
         RESIZE => {
-            let (width, height) = (frame.payload.try_get_u16().ok()?, frame.payload.try_get_u16().ok()?);
+            let width = frame.payload.try_get_u16().ok()?;
+            let height = frame.payload.try_get_u16().ok()?;
             Some(StreamInput::Resize(TerminalSize { width, height }))
         }
         _ => None,

@@ -59,7 +59,8 @@ impl RemoteStreams {
     ) -> Result<PodStream, ApiError> {
         let full = |_| ApiError::BadRequest(format!("node {node} has {MAX_STREAMS} streams into pods: end some"));
         let permit = self.permits.clone().try_acquire_owned().map_err(full)?;
-        let (id, (reply, link)) = (pending.last_id.fetch_add(1, Ordering::Relaxed), oneshot::channel());
+        let id = pending.last_id.fetch_add(1, Ordering::Relaxed);
+        let (reply, link) = oneshot::channel();
         // Removes the entries of callers that gave up.
         pending.replies().retain(|_, reply| !reply.is_closed());
         pending.replies().insert((node.to_owned(), id), reply);

@@ -21,7 +21,8 @@ impl PathParams {
         if pattern.bytes().take_while(|byte| *byte != b'{').zip(path).any(|(expected, found)| expected != found) {
             return None;
         }
-        let (mut params, mut segments) = (Vec::new(), segments.iter());
+        let mut params = Vec::new();
+        let mut segments = segments.iter();
         for expected in pattern.trim_start_matches('/').split('/') {
             let Some(name) = parameter(expected) else {
                 segments.next().filter(|segment| **segment == expected)?;

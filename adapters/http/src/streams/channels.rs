@@ -36,7 +36,8 @@ impl Channels {
 
     /// Returns the channel and the data of a message, or `None` if it is malformed.
     pub(super) fn decode(self, message: &Bytes) -> Option<(u8, Bytes)> {
-        let (channel, data) = (*message.first()?, message.slice(1..));
+        let channel = *message.first()?;
+        let data = message.slice(1..);
         match self.is_base64 {
             true => Some((channel.checked_sub(b'0')?, BASE64_STANDARD.decode(data).ok()?.into())),
             false => Some((channel, data)),

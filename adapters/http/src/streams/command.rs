@@ -46,7 +46,8 @@ type Outcome = Result<i32, String>;
 impl Command {
     /// Serves a WebSocket with one of the protocols in [`channels`](super::channels).
     pub(crate) async fn over_websocket(self, protocol: &str, messages: Messages) {
-        let (Messages { mut incoming, outgoing }, channels) = (messages, Channels::of(protocol));
+        let Messages { mut incoming, outgoing } = messages;
+        let channels = Channels::of(protocol);
         // Clients wait for an empty message on the first channel that they read.
         let first = [(self.stdio.stdout, STDOUT), (self.stdio.stderr, STDERR)].into_iter().find(|(used, _)| *used);
         let _gone = outgoing.send(channels.encode(first.map_or(RESULT, |(_, channel)| channel), &[])).await;
@@ -168,7 +169,8 @@ pub(super) async fn alongside<T>(main: impl Future<Output = T>, other: impl Futu
 /// came in between.
 async fn accept_streams(session: &mut spdy::Session, stdio: StdioOptions) -> Option<([Option<u32>; 5], Vec<Event>)> {
     let expected = [stdio.stdin, stdio.stdout, stdio.stderr, true, stdio.terminal.is_some()];
-    let (mut streams, mut early) = ([None; 5], Vec::new());
+    let mut streams = [None; 5];
+    let mut early = Vec::new();
     while streams.map(|stream| stream.is_some()) != expected {
         match session.next().await? {
             Event::Open(id, headers) => match STREAM_TYPES.iter().position(|name| *name == headers.get("streamtype")) {

@@ -52,9 +52,12 @@ async fn forward(
 
 /// Serves a WebSocket with one connection to each port.
 pub(crate) async fn over_channels(dialer: Dialer, ports: Vec<u16>, protocol: &str, messages: Messages) {
-    let (Messages { mut incoming, outgoing }, channels) = (messages, Channels::of(protocol));
-    let (dialer, outgoing) = (&dialer, &outgoing);
-    let (mut inputs, mut connections) = (Vec::new(), Vec::new());
+    let Messages { mut incoming, outgoing } = messages;
+    let channels = Channels::of(protocol);
+    let dialer = &dialer;
+    let outgoing = &outgoing;
+    let mut inputs = Vec::new();
+    let mut connections = Vec::new();
     for (channel, port) in (0..=u8::MAX).step_by(2).zip(ports) {
         // Each channel starts with its port.
         for channel in [channel, channel + 1] {
@@ -114,7 +117,8 @@ struct Forwarder {
 
 /// Serves a SPDY session, in which the client opens connections at any time.
 pub(crate) async fn over_spdy(dialer: Dialer, messages: Messages) {
-    let (incomplete, connections) = (BTreeMap::new(), BTreeMap::new());
+    let incomplete = BTreeMap::new();
+    let connections = BTreeMap::new();
     let mut this =
         Forwarder { dialer, session: spdy::Session::new(messages), incomplete, connections, tasks: JoinSet::new() };
     loop {
@@ -193,7 +197,8 @@ impl Forwarder {
         if let Some(connection) = self.connections.get_mut(&data) {
             connection.reset = Some(reset);
         }
-        let (dialer, outgoing) = (self.dialer.clone(), self.session.sender());
+        let dialer = self.dialer.clone();
+        let outgoing = self.session.sender();
         self.tasks.spawn(async move {
             let result = tokio::select! {
                 biased;

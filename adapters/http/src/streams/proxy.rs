@@ -114,7 +114,8 @@ where
     let mut response = sender.send_request(request).await?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let theirs = client.get::<OnUpgrade>().cloned().ok_or("the client's connection cannot switch protocols")?;
-        let (pod, permit) = (hyper::upgrade::on(&mut response), client.get::<Permit>().cloned());
+        let pod = hyper::upgrade::on(&mut response);
+        let permit = client.get::<Permit>().cloned();
         tokio::spawn(async move {
             let _permit = permit;
             if let (Ok(client), Ok(pod)) = (theirs.await, pod.await) {

@@ -223,7 +223,8 @@ impl Writer {
 
 /// Moves messages between a connection and a session, until both have ended.
 async fn run<F: Future<Output = ()>>(mut reader: Reader, mut writer: Writer, session: impl FnOnce(Messages) -> F) {
-    let ((received, incoming), (outgoing, unsent)) = (mpsc::channel(MAX_QUEUED), mpsc::channel(MAX_QUEUED));
+    let (received, incoming) = mpsc::channel(MAX_QUEUED);
+    let (outgoing, unsent) = mpsc::channel(MAX_QUEUED);
     let read = async move {
         while let Some(message) = reader.next().await {
             let _session_ended = received.send(message).await;
@@ -234,8 +235,10 @@ async fn run<F: Future<Output = ()>>(mut reader: Reader, mut writer: Writer, ses
             tokio::time::sleep(CLOSE_TIMEOUT).await;
         }
     };
-    let (mut read, mut session) = (pin!(read), pin!(session(Messages { incoming, outgoing })));
-    let (mut is_reading, mut is_running) = (true, true);
+    let mut read = pin!(read);
+    let mut session = pin!(session(Messages { incoming, outgoing }));
+    let mut is_reading = true;
+    let mut is_running = true;
     let mut write = Box::pin(write);
     while is_reading {
         tokio::select! {

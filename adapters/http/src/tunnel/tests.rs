@@ -80,7 +80,8 @@ async fn bytes_arrive_intact_and_eof_differs_from_reset() {
 
 #[tokio::test]
 async fn both_ends_must_be_nodes_of_the_cluster() {
-    let (ours, theirs) = (authority(), authority());
+    let ours = authority();
+    let theirs = authority();
     let (address, _serving) = serve(node(&ours, "b")).await;
     let open = async |keys| TunnelClient::new(keys).open("b", address, &target("echo")).await.map(drop);
     open(node(&ours, "a")).await.expect("a node");

@@ -182,7 +182,8 @@ impl Body {
         if let Inner::Empty = &self.0 {
             return Ok(Bytes::new());
         }
-        let (mut buffer, mut length) = (BytesMut::new(), 0);
+        let mut buffer = BytesMut::new();
+        let mut length = 0;
         match tokio::time::timeout(BODY_TIMEOUT, self.read_into(&mut buffer, &mut length)).await {
             _ if length > MAX_BYTES => Err(BodyError::TooLarge(MAX_BYTES)),
             Ok(Ok(())) => Ok(buffer.freeze()),

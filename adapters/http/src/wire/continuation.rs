@@ -28,7 +28,8 @@ pub(crate) struct Continuation {
 
 impl Continuation {
     pub(crate) fn encode(&self) -> String {
-        let (ns, name) = (self.after.namespace.to_string(), self.after.name.to_string());
+        let ns = self.after.namespace.to_string();
+        let name = self.after.name.to_string();
         let token = Token { v: VERSION.into(), rv: self.at.map_or(0, |r| r.0), ns, name };
         URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token).unwrap_or_default())
     }

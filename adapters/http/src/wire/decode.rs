@@ -52,7 +52,9 @@ fn count_keys(value: &Value) -> usize {
 
 /// Returns the number of keys in valid JSON, which is that of its colons outside of strings.
 fn count_written_keys(json: &[u8]) -> usize {
-    let (mut bytes, mut is_in_string, mut count) = (json.iter(), false, 0);
+    let mut bytes = json.iter();
+    let mut is_in_string = false;
+    let mut count = 0;
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_in_string = !is_in_string,

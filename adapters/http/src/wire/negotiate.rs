@@ -62,7 +62,9 @@ fn parse_range(range: &str) -> Option<Format> {
     if !matches!(media_type, "application/json" | YAML | "application/*" | "*/*") {
         return None;
     }
-    let (mut kind, mut group, mut version) = ("", "", "");
+    let mut kind = "";
+    let mut group = "";
+    let mut version = "";
     for part in parts {
         match part.split_once('=') {
             Some(("as", value)) => kind = value,

@@ -102,14 +102,16 @@ impl Policy {
         });
         let validations = validations.collect();
         let annotations = listed("auditAnnotations").map(|(annotation, path)| {
-            let (source, path) = (&annotation["valueExpression"], format!("{path}.valueExpression"));
+            let source = &annotation["valueExpression"];
+            let path = format!("{path}.valueExpression");
             (text(&annotation["key"]).into(), sources.expression(source, ResultType::StringOrNull, path))
         });
         let annotations = annotations.collect();
         let mutations = listed("mutations").map(|(mutation, path)| {
             let is_json_patch = mutation["patchType"] == "JSONPatch";
             let field = if is_json_patch { "jsonPatch" } else { "applyConfiguration" };
-            let (source, path) = (&mutation[field]["expression"], format!("{path}.{field}.expression"));
+            let source = &mutation[field]["expression"];
+            let path = format!("{path}.{field}.expression");
             Mutation { expression: sources.expression(source, ResultType::Mutation, path), is_json_patch }
         });
         let kind = &spec["paramKind"];
@@ -228,7 +230,8 @@ pub struct ParamRef {
 impl Binding {
     /// Reads a binding.
     pub fn new(binding: &Value) -> Binding {
-        let (spec, params) = (&binding["spec"], &binding["spec"]["paramRef"]);
+        let spec = &binding["spec"];
+        let params = &binding["spec"]["paramRef"];
         Binding {
             policy: text(&spec["policyName"]).into(),
             matcher: Matcher::of_resources(&spec["matchResources"]),

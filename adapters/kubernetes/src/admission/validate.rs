@@ -14,7 +14,8 @@ use steersman_domain::validate::{FieldError, FieldErrorKind};
 
 /// Returns the errors of an object of the admission API, which has its defaults.
 pub fn validate(object: &Value) -> Vec<FieldError> {
-    let (root, mut errors) = (Field { value: object, path: String::new() }, Vec::new());
+    let root = Field { value: object, path: String::new() };
+    let mut errors = Vec::new();
     match text(&object["kind"]) {
         "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => {
             webhooks::check(&root, &mut errors);

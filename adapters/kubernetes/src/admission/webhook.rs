@@ -117,7 +117,8 @@ impl Webhook {
 
     fn check_strictly(&self, uid: &str, review: &Value) -> Result<(), String> {
         let response = &review["response"];
-        let (version, kind) = (text(&review["apiVersion"]), text(&review["kind"]));
+        let version = text(&review["apiVersion"]);
+        let kind = text(&review["kind"]);
         if text(&response["uid"]) != uid {
             return Err(format!("expected response.uid={uid:?}, got {:?}", text(&response["uid"])));
         }

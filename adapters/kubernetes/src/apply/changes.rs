@@ -47,7 +47,8 @@ impl Changes {
     }
 
     fn compare_members(&mut self, layout: Layout<'_>, old: Option<&Value>, new: Option<&Value>) {
-        let (old, new) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
+        let old = old.and_then(Value::as_object);
+        let new = new.and_then(Value::as_object);
         let present = new.into_iter().flatten().map(|(name, new)| (name, old.and_then(|old| old.get(name)), Some(new)));
         let gone = old.into_iter().flatten().filter(|(name, _)| new.is_none_or(|new| !new.contains_key(*name)));
         for (name, old, new) in present.chain(gone.map(|(name, old)| (name, Some(old), None))) {

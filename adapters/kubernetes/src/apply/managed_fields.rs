@@ -88,7 +88,8 @@ impl ManagedFields {
         config: &Value,
         force: bool,
     ) -> Result<Value, ApplyError> {
-        let (layout, version) = (writer.layout(), writer.gvk.api_version());
+        let layout = writer.layout();
+        let version = writer.gvk.api_version();
         let mut entry = Entry::new(writer, Operation::Apply, layout.fields_of(config).map_err(ApplyError::Malformed)?);
         writer.restrict(&mut entry.fields);
         let mut owners = self.clone();
@@ -145,7 +146,8 @@ impl ManagedFields {
         {
             written.subtract(&own);
         }
-        let (mut conflicts, version) = (Vec::new(), writer.gvk.api_version());
+        let mut conflicts = Vec::new();
+        let version = writer.gvk.api_version();
         for entry in &self.0 {
             let contested = convert(&entry.fields, &entry.api_version, &version).intersection(&written);
             let paths = convert(&contested, &version, &entry.api_version).paths();

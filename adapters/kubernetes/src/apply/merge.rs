@@ -53,7 +53,8 @@ fn merge_items(layout: Layout<'_>, live: Vec<Value>, config: &[Value]) -> Vec<Va
         merge(layout.item(), &mut item, config);
         item
     });
-    let (mut merged, mut taken) = (Vec::new(), 0);
+    let mut merged = Vec::new();
+    let mut taken = 0;
     for slot in slots {
         match slot {
             Slot::Other(item) => merged.push(item),

@@ -37,8 +37,10 @@ pub(super) fn convert<'a>(set: &'a FieldSet, from: &str, to: &str) -> Cow<'a, Fi
 
 fn swap(set: &mut FieldSet, names: &[(&str, &str)]) {
     for (a, b) in names {
-        let (a, b) = (field_element(a), field_element(b));
-        let (below_a, below_b) = (set.take(&a), set.take(&b));
+        let a = field_element(a);
+        let b = field_element(b);
+        let below_a = set.take(&a);
+        let below_b = set.take(&b);
         set.insert(a, below_b);
         set.insert(b, below_a);
     }

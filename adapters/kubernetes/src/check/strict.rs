@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn a_status_is_checked_only_when_it_is_written() {
-        let (gvk, set) = (Gvk::new("apps", "v1", "ReplicaSet"), json!({"status": {"replicas": 1, "readyReplicas": 2}}));
+        let gvk = Gvk::new("apps", "v1", "ReplicaSet");
+        let set = json!({"status": {"replicas": 1, "readyReplicas": 2}});
         assert_eq!(paths(gvk, &set, Written::Status), ["status.readyReplicas"]);
         assert!(paths(gvk, &set, Written::Main).is_empty());
         let job = json!({"status": {"conditions": [{"type": "Failed", "status": "True"}]}});

@@ -97,7 +97,8 @@ impl Structural {
         if old == Some(value) || value.is_null() && self.nullable || errors.0.len() >= MAX_ERRORS {
             return;
         }
-        let (expected, found) = (self.ty.names(), type_name(value));
+        let expected = self.ty.names();
+        let found = type_name(value);
         if !(expected.is_empty() || expected.contains(&found) || self.ty == Type::Number && value.is_number()) {
             return errors.wrong_type(path, &expected.join(","), found);
         }
@@ -148,7 +149,8 @@ impl Structural {
             old_items.iter().filter_map(|item| Some((self.identity(item)?.to_string(), item))).collect();
         let mut seen = BTreeSet::new();
         for (index, item) in items.iter().enumerate() {
-            let (path, identity) = (Path::Item(path, index), self.identity(item));
+            let path = Path::Item(path, index);
+            let identity = self.identity(item);
             let key = identity.as_ref().map(Value::to_string);
             if let Some(schema) = &self.items {
                 schema.check(item, key.as_ref().and_then(|key| by_key.get(key).copied()), &path, errors);
@@ -235,7 +237,9 @@ impl Checks {
             errors.0.extend(causes);
         };
         let nearest = |results: Vec<Vec<FieldError>>| results.into_iter().min_by_key(Vec::len).unwrap_or_default();
-        let (any, one, all) = (results(&self.any_of), results(&self.one_of), results(&self.all_of));
+        let any = results(&self.any_of);
+        let one = results(&self.one_of);
+        let all = results(&self.all_of);
         if !any.is_empty() && valid(&any) == 0 {
             report("validate at least one schema (anyOf)", nearest(any));
         }

@@ -220,7 +220,8 @@ impl Version {
     /// Returns the errors of a coerced object that replaces `old`.
     #[must_use]
     pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        let (compiled, mut errors) = (self.compiled(), Errors::default());
+        let compiled = self.compiled();
+        let mut errors = Errors::default();
         compiled.structural.check(object, old, &Path::Root(""), &mut errors);
         if let Some(scale) = self.scale() {
             scale.check(object, &mut errors);

@@ -57,7 +57,8 @@ fn is_established(definition: &Value) -> bool {
 }
 
 fn check_identity(definition: &Definition, metadata: &Value, errors: &mut Errors) {
-    let (group, path) = (definition.group.as_str(), Path::Root("spec.group"));
+    let group = definition.group.as_str();
+    let path = Path::Root("spec.group");
     if metadata["name"] != format!("{}.{group}", definition.names.plural) {
         errors.invalid(&Path::Root("metadata.name"), &metadata["name"], "must be spec.names.plural+\".\"+spec.group");
     }
@@ -122,7 +123,8 @@ fn check_names(names: &Names, errors: &mut Errors) {
 }
 
 fn check_versions(definition: &Definition, versions: &Value, old: Option<&Value>, errors: &mut Errors) {
-    let (root, versions) = (Path::Root("spec.versions"), list(versions));
+    let root = Path::Root("spec.versions");
+    let versions = list(versions);
     let names: Vec<&str> = definition.versions.iter().map(|version| version.name.as_str()).collect();
     if names.iter().collect::<BTreeSet<_>>().len() < names.len() {
         errors.invalid(&root, &names.clone().into(), "must contain unique version names");
@@ -133,10 +135,12 @@ fn check_versions(definition: &Definition, versions: &Value, old: Option<&Value>
     let old_versions = old.map(|old| list(&old["spec"]["versions"])).unwrap_or_default();
     // Kubernetes reports what all versions have in common once, under the path of an older format.
     let is_common = |field: &str| versions.iter().all(|version| version[field] == versions[0][field]);
-    let (same_schema, same_subresources) = (is_common("schema"), is_common("subresources"));
+    let same_schema = is_common("schema");
+    let same_subresources = is_common("subresources");
     let mut checker = SchemaChecker::default();
     for (index, (version, json)) in definition.versions.iter().zip(versions).enumerate() {
-        let (path, schema) = (Path::Item(&root, index), &json["schema"]["openAPIV3Schema"]);
+        let path = Path::Item(&root, index);
+        let schema = &json["schema"]["openAPIV3Schema"];
         check_label(&Path::Member(&path, "name"), &version.name, errors);
         if !schema.is_object() {
             errors.required(&Path::Member(&path, "schema.openAPIV3Schema"), "");
@@ -194,7 +198,8 @@ fn check_columns(version: &Version, parent: &Path<'_>, errors: &mut Errors) {
 }
 
 fn check_selectable_fields(version: &Version, schema: &Value, parent: &Path<'_>, errors: &mut Errors) {
-    let (root, count) = (Path::Member(parent, "selectableFields"), version.selectable_fields.len());
+    let root = Path::Member(parent, "selectableFields");
+    let count = version.selectable_fields.len();
     if count > MAX_SELECTABLE_FIELDS {
         let detail = format!("must have at most {MAX_SELECTABLE_FIELDS} items");
         errors.push(FieldErrorKind::TooMany, &root, Some(&count.into()), &detail);
@@ -220,8 +225,10 @@ fn check_selectable_fields(version: &Version, schema: &Value, parent: &Path<'_>,
 }
 
 fn check_conversion(definition: &Definition, errors: &mut Errors) {
-    let (strategy, webhook) = (definition.conversion.strategy.as_str(), &definition.conversion.webhook);
-    let (config, path) = (&webhook["clientConfig"], Path::Root("spec.conversion.webhookClientConfig"));
+    let strategy = definition.conversion.strategy.as_str();
+    let webhook = &definition.conversion.webhook;
+    let config = &webhook["clientConfig"];
+    let path = Path::Root("spec.conversion.webhookClientConfig");
     match strategy {
         "None" if config.is_null() => return,
         "None" => return errors.forbidden(&path, "should not be set when strategy is not set to Webhook"),
@@ -239,8 +246,8 @@ fn check_conversion(definition: &Definition, errors: &mut Errors) {
         }
         _ => {}
     }
-    let (versions, path) =
-        (&webhook["conversionReviewVersions"], Path::Root("spec.conversion.conversionReviewVersions"));
+    let versions = &webhook["conversionReviewVersions"];
+    let path = Path::Root("spec.conversion.conversionReviewVersions");
     if list(versions).is_empty() {
         errors.required(&path, "");
     } else if !list(versions).iter().any(|version| version == "v1" || version == "v1beta1") {

@@ -23,7 +23,8 @@ enum Step {
 impl JsonPath {
     /// Returns `None` if the path is malformed, or needs more than this module supports.
     pub(crate) fn parse(text: &str) -> Option<JsonPath> {
-        let (mut steps, mut rest) = (Vec::new(), text.trim());
+        let mut steps = Vec::new();
+        let mut rest = text.trim();
         while !rest.is_empty() {
             let (step, after) = match rest.strip_prefix('.') {
                 Some(after) if after.starts_with('[') => subscript(after)?,
@@ -48,7 +49,8 @@ impl JsonPath {
 
 /// Parses a name, in which a backslash escapes the next character.
 fn member(text: &str) -> (Step, &str) {
-    let (mut name, mut chars) = (String::new(), text.chars());
+    let mut name = String::new();
+    let mut chars = text.chars();
     while !chars.as_str().starts_with(['.', '[']) {
         match chars.next() {
             Some('\\') => name.extend(chars.next()),

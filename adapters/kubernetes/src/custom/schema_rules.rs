@@ -40,7 +40,8 @@ pub(super) struct SchemaChecker<'a> {
 
 impl<'a> SchemaChecker<'a> {
     pub(super) fn check_root(&mut self, schema: &'a Value, path: &str, errors: &mut Errors) {
-        let (root, before) = (Path::Root(path), errors.0.len());
+        let root = Path::Root(path);
+        let before = errors.0.len();
         if schema["type"].as_str().is_some_and(|name| name != "object") {
             errors.invalid(&Path::Member(&root, "type"), &schema["type"], "must be object at the root");
         }
@@ -191,7 +192,9 @@ fn check_extensions(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
             );
         }
     }
-    let (items, keys, keys_path) = (&schema["items"], list(&schema[LIST_KEYS]), Path::Member(path, LIST_KEYS));
+    let items = &schema["items"];
+    let keys = list(&schema[LIST_KEYS]);
+    let keys_path = Path::Member(path, LIST_KEYS);
     match schema[LIST_TYPE].as_str() {
         Some("map") if keys.is_empty() => {
             errors.required(&keys_path, "must not be empty if x-kubernetes-list-type is map")
@@ -209,7 +212,8 @@ fn check_extensions(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
     for key in keys {
         let name = key.as_str().unwrap_or_default();
-        let (property, properties) = (&items["properties"][name], Path::Member(path, "items.properties"));
+        let property = &items["properties"][name];
+        let properties = Path::Member(path, "items.properties");
         let path = Path::Key(&properties, name);
         if property.is_null() {
             errors.invalid(&keys_path, &schema[LIST_KEYS], "entries must all be names of item properties");
@@ -227,7 +231,9 @@ fn check_extensions(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
 /// Validates every default against its own schema.
 fn check_defaults(schema: &Structural, path: &Path<'_>, errors: &mut Errors) {
     if let Some(default) = &schema.default {
-        let (path, mut unknown, mut found) = (Path::Member(path, "default"), Vec::new(), Errors::default());
+        let path = Path::Member(path, "default");
+        let mut unknown = Vec::new();
+        let mut found = Errors::default();
         schema.unknown_fields(default, &path, &mut unknown);
         if !unknown.is_empty() {
             errors.invalid(&path, default, "must not have unknown fields");

@@ -18,7 +18,8 @@ const STATUS: Subresource = Subresource { name: "status", group: "", version: ""
 pub(super) fn add(document: &mut Value, definition: &Definition, version: &Version, dialect: Dialect) {
     let gvk = Gvk::new(&definition.group, &version.name, &definition.names.kind);
     let package = format!("{}.{}", gvk.group.rsplit('.').collect::<Vec<_>>().join("."), gvk.version);
-    let (name, list_name) = (format!("{package}.{}", gvk.kind), format!("{package}.{}", definition.names.list_kind));
+    let name = format!("{package}.{}", gvk.kind);
+    let list_name = format!("{package}.{}", definition.names.list_kind);
     let subresources: Vec<Subresource> =
         [version.scale().map(|_| SCALE), version.has_status().then_some(STATUS)].into_iter().flatten().collect();
     let target = Target {

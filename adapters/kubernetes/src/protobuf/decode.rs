@@ -194,7 +194,9 @@ impl Decoder {
     }
 
     fn int_or_string(&self, bytes: &[u8]) -> Result<Value, ProtobufError> {
-        let (mut kind, mut number, mut text) = (0, 0, "");
+        let mut kind = 0;
+        let mut number = 0;
+        let mut text = "";
         let mut reader = Reader::new(bytes);
         while let Some((field, value)) = reader.next().map_err(|problem| self.invalid(problem))? {
             match (field, value) {
@@ -214,7 +216,8 @@ impl Decoder {
     /// Decodes a Unix time of seconds and nanoseconds, formatted with `decimals` decimals. Both
     /// zero mean unset.
     fn time(&self, bytes: &[u8], decimals: u8) -> Result<Option<Value>, ProtobufError> {
-        let (mut seconds, mut nanos) = (0_i64, 0_i32);
+        let mut seconds = 0_i64;
+        let mut nanos = 0_i32;
         let mut reader = Reader::new(bytes);
         while let Some((field, value)) = reader.next().map_err(|problem| self.invalid(problem))? {
             match (field, value) {

@@ -15,7 +15,8 @@ const FAMILIES: [&[Kind]; 5] =
     [core_group::KINDS, workloads::KINDS, access::KINDS, infrastructure::KINDS, extensions::KINDS];
 
 const COUNT: usize = {
-    let (mut count, mut family) = (0, 0);
+    let mut count = 0;
+    let mut family = 0;
     while family < FAMILIES.len() {
         count += FAMILIES[family].len();
         family += 1;
@@ -26,7 +27,8 @@ const COUNT: usize = {
 /// All served kinds.
 pub const KINDS: &[Kind] = &{
     let mut all = [kind::CORE; COUNT];
-    let (mut filled, mut family) = (0, 0);
+    let mut filled = 0;
+    let mut family = 0;
     while family < FAMILIES.len() {
         let mut at = 0;
         while at < FAMILIES[family].len() {

@@ -44,7 +44,8 @@ pub(super) const SIGNING_REQUEST: Printer = Printer {
         column("Condition", "State of the request."),
     ],
     cells: |request, now| {
-        let (spec, status) = (&request["spec"], &request["status"]);
+        let spec = &request["spec"];
+        let status = &request["status"];
         let has = |kind: &&str| elements(status, "conditions").iter().any(|condition| condition["type"] == *kind);
         let mut states = vec![["Denied", "Approved"].into_iter().find(has).unwrap_or("Pending")];
         states.extend(Some("Failed").filter(has));

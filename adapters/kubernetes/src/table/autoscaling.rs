@@ -17,7 +17,8 @@ pub(super) const AUTOSCALER: Printer = Printer {
         AGE,
     ],
     cells: |autoscaler, now| {
-        let (spec, status) = (&autoscaler["spec"], &autoscaler["status"]);
+        let spec = &autoscaler["spec"];
+        let status = &autoscaler["status"];
         let target = &spec["scaleTargetRef"];
         let min = spec["minReplicas"].as_i64().map_or_else(|| "<unset>".into(), Value::from);
         vec![

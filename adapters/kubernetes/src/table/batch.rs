@@ -46,7 +46,8 @@ pub(super) const CRON_JOB: Printer = Printer {
         SELECTOR,
     ],
     cells: |cron, now| {
-        let (spec, status) = (&cron["spec"], &cron["status"]);
+        let spec = &cron["spec"];
+        let status = &cron["status"];
         let job = &spec["jobTemplate"]["spec"];
         let [names, images] = containers(&job["template"]);
         let last = &status["lastScheduleTime"];
@@ -81,7 +82,8 @@ fn state(job: &Value) -> &'static str {
 }
 
 fn completions(job: &Value) -> String {
-    let (spec, succeeded) = (&job["spec"], number(&job["status"], "succeeded"));
+    let spec = &job["spec"];
+    let succeeded = number(&job["status"], "succeeded");
     match (spec["completions"].as_i64(), spec["parallelism"].as_i64().unwrap_or(0)) {
         (Some(desired), _) => format!("{succeeded}/{desired}"),
         (None, parallelism) if parallelism > 1 => format!("{succeeded}/1 of {parallelism}"),

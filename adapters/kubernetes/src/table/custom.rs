@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 /// Like [`table`](super::table), for a version of a custom resource.
 #[must_use]
 pub fn custom_table(version: &Version, objects: &[Value], now: i64, include: IncludeObject) -> Value {
-    let (mut columns, mut paths) = (vec![column_definition(&NAME)], Vec::new());
+    let mut columns = vec![column_definition(&NAME)];
+    let mut paths = Vec::new();
     for column in &version.additional_printer_columns {
         columns.push(json!({"name": column.name, "type": column.kind, "format": column.format,
             "description": column.description, "priority": column.priority}));

@@ -94,7 +94,9 @@ pub(super) const RESOURCE_SLICE: Printer = Printer {
     ],
     cells: |slice, now| {
         let spec = &slice["spec"];
-        let (node, driver, pool) = (text(spec, "nodeName"), text(spec, "driver"), text(&spec["pool"], "name"));
+        let node = text(spec, "nodeName");
+        let driver = text(spec, "driver");
+        let pool = text(&spec["pool"], "name");
         vec![name(slice), node.into(), driver.into(), pool.into(), age(slice, now)]
     },
 };

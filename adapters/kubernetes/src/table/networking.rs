@@ -57,8 +57,8 @@ pub(super) const IP_ADDRESS: Printer = Printer {
     columns: &[NAME, column("ParentRef", "Object that has the address.")],
     cells: |address, _| {
         let parent = &address["spec"]["parentRef"];
-        let (resource, object) =
-            (present(parent, &["resource", "group"], "."), present(parent, &["namespace", "name"], "/"));
+        let resource = present(parent, &["resource", "group"], ".");
+        let object = present(parent, &["namespace", "name"], "/");
         vec![name(address), format!("{}/{object}", resource.to_lowercase()).into()]
     },
 };

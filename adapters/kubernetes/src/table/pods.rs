@@ -22,7 +22,8 @@ pub(super) const PRINTER: Printer = Printer {
 const IP: Column = wide("IP", "IP address of the pod.");
 
 fn cells(pod: &Value, now: i64) -> Vec<Value> {
-    let (spec, status) = (&pod["spec"], &pod["status"]);
+    let spec = &pod["spec"];
+    let status = &pod["status"];
     let state = State::of(pod);
     let restarts = match state.last_restart {
         Some(at) if state.restarts != 0 => {
@@ -69,7 +70,8 @@ struct State {
 
 impl State {
     fn of(pod: &Value) -> Self {
-        let (spec, status) = (&pod["spec"], &pod["status"]);
+        let spec = &pod["spec"];
+        let status = &pod["status"];
         let init = elements(spec, "initContainers");
         let sidecars = init.iter().filter(|c| is_sidecar(c)).count();
         let mut state = Self {
@@ -108,7 +110,8 @@ impl State {
         for (at, container) in elements(&pod["status"], "initContainerStatuses").iter().enumerate() {
             self.add_restarts(container);
             let sidecar = init.iter().any(|c| c["name"] == container["name"] && is_sidecar(c));
-            let (terminated, waiting) = (&container["state"]["terminated"], &container["state"]["waiting"]);
+            let terminated = &container["state"]["terminated"];
+            let waiting = &container["state"]["waiting"];
             if terminated.is_object() && number(terminated, "exitCode") == 0 {
                 continue;
             }
@@ -140,7 +143,8 @@ impl State {
         let mut running = false;
         for container in elements(&pod["status"], "containerStatuses").iter().rev() {
             self.add_restarts(container);
-            let (terminated, waiting) = (&container["state"]["terminated"], &container["state"]["waiting"]);
+            let terminated = &container["state"]["terminated"];
+            let waiting = &container["state"]["waiting"];
             if !text(waiting, "reason").is_empty() {
                 text(waiting, "reason").clone_into(&mut self.reason);
             } else if terminated.is_object() {

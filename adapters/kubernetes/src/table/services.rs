@@ -52,7 +52,8 @@ fn external_ip(service: &Value) -> String {
 
 fn ports(spec: &Value) -> String {
     let ports = elements(spec, "ports").iter().map(|p| {
-        let (port, protocol) = (number(p, "port"), text(p, "protocol"));
+        let port = number(p, "port");
+        let protocol = text(p, "protocol");
         match number(p, "nodePort") {
             0 => format!("{port}/{protocol}"),
             node => format!("{port}:{node}/{protocol}"),

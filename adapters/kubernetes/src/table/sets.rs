@@ -19,7 +19,8 @@ pub(super) const DAEMON_SET: Printer = Printer {
         SELECTOR,
     ],
     cells: |set, now| {
-        let (spec, status) = (&set["spec"], &set["status"]);
+        let spec = &set["spec"];
+        let status = &set["status"];
         let [names, images] = containers(&spec["template"]);
         vec![
             name(set),
@@ -40,7 +41,8 @@ pub(super) const DAEMON_SET: Printer = Printer {
 pub(super) const STATEFUL_SET: Printer = Printer {
     columns: &[NAME, column("Ready", "Number of ready and of desired pods."), AGE, CONTAINERS, IMAGES],
     cells: |set, now| {
-        let (spec, status) = (&set["spec"], &set["status"]);
+        let spec = &set["spec"];
+        let status = &set["status"];
         let [names, images] = containers(&spec["template"]);
         let ready = format!("{}/{}", number(status, "readyReplicas"), number(spec, "replicas"));
         vec![name(set), ready.into(), age(set, now), names, images]

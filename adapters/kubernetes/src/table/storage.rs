@@ -22,7 +22,8 @@ pub(super) const VOLUME: Printer = Printer {
         VOLUME_MODE,
     ],
     cells: |volume, now| {
-        let (spec, status) = (&volume["spec"], &volume["status"]);
+        let spec = &volume["spec"];
+        let status = &volume["status"];
         let claim = &spec["claimRef"];
         let claim = if claim.is_object() {
             format!("{}/{}", text(claim, "namespace"), text(claim, "name"))
@@ -56,7 +57,8 @@ pub(super) const CLAIM: Printer = Printer {
         VOLUME_MODE,
     ],
     cells: |claim, now| {
-        let (spec, status) = (&claim["spec"], &claim["status"]);
+        let spec = &claim["spec"];
+        let status = &claim["status"];
         // Capacity and access modes are shown only for bound claims.
         let volume = text(spec, "volumeName");
         let bound = if volume.is_empty() { &Value::Null } else { status };

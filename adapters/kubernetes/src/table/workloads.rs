@@ -20,7 +20,8 @@ pub(super) const DEPLOYMENT: Printer = Printer {
         SELECTOR,
     ],
     cells: |deployment, now| {
-        let (spec, status) = (&deployment["spec"], &deployment["status"]);
+        let spec = &deployment["spec"];
+        let status = &deployment["status"];
         let [names, images] = containers(&spec["template"]);
         vec![
             name(deployment),
@@ -47,7 +48,8 @@ pub(super) const REPLICA_SET: Printer = Printer {
         SELECTOR,
     ],
     cells: |set, now| {
-        let (spec, status) = (&set["spec"], &set["status"]);
+        let spec = &set["spec"];
+        let status = &set["status"];
         let [names, images] = containers(&spec["template"]);
         vec![
             name(set),
@@ -93,7 +95,8 @@ pub(super) const SCALE: Printer = Printer {
         AGE,
     ],
     cells: |scale, now| {
-        let (desired, current) = (number(&scale["spec"], "replicas"), number(&scale["status"], "replicas"));
+        let desired = number(&scale["spec"], "replicas");
+        let current = number(&scale["status"], "replicas");
         vec![name(scale), desired.into(), current.into(), age(scale, now)]
     },
 };

@@ -71,7 +71,8 @@ async fn call(connection: &Connection, method: &str, message: &[u8]) -> Option<B
     frame.put_u32(u32::try_from(message.len()).ok()?);
     frame.put_slice(message);
     body.send_data(frame.freeze(), true).ok()?;
-    let (mut answer, mut body) = (BytesMut::new(), response.await.ok()?.into_body());
+    let mut answer = BytesMut::new();
+    let mut body = response.await.ok()?.into_body();
     while let Some(data) = body.data().await {
         let data = data.ok()?;
         body.flow_control().release_capacity(data.len()).ok()?;
@@ -83,7 +84,8 @@ async fn call(connection: &Connection, method: &str, message: &[u8]) -> Option<B
 
 /// Parses a Protobuf varint and returns the remaining bytes.
 fn varint(mut bytes: &[u8]) -> Option<(u64, &[u8])> {
-    let (mut number, mut shift) = (0, 0);
+    let mut number = 0;
+    let mut shift = 0;
     loop {
         let (first, rest) = bytes.split_first()?;
         number |= u64::from(first & 0x7f) << shift;
@@ -161,15 +163,18 @@ pub(crate) async fn compare() {
         for _ in 0..count {
             connections.push(connect(leader).await.expect("it listens"));
         }
-        let (connections, value) = (Arc::new(connections), value.clone());
+        let connections = Arc::new(connections);
+        let value = value.clone();
         let theirs = clients(count, move |client, number| {
-            let (connections, value) = (connections.clone(), value.clone());
+            let connections = connections.clone();
+            let value = value.clone();
             async move {
                 let put = put(&format!("{client}-{number}"), &value);
                 call(&connections[client], "KV/Put", &put).await.expect("written");
             }
         });
-        let (theirs, ours) = (theirs.await, members(count, 0).await);
+        let theirs = theirs.await;
+        let ours = members(count, 0).await;
         println!(
             "{count} clients: {:.0} commits/s, p50 {:.2} ms; etcd {:.0}/s, {:.2} ms; {:.2} times its rate",
             ours.per_second(),

@@ -95,7 +95,9 @@ impl Group {
     /// Starts a member with its existing files.
     async fn start(&mut self, id: MemberId) -> Member {
         let disk = Arc::new(LocalDisk::open(&self.directory.join(id.to_string())).expect("free"));
-        let (host, peers, timing) = (host(id), Arc::new(self.network.clone()), self.timing);
+        let host = host(id);
+        let peers = Arc::new(self.network.clone());
+        let timing = self.timing;
         let settings = Settings { id, peer: peer(id), disk, keys: None, host, peers, timing };
         let member = Member::open(settings).await.expect("whole");
         self.network.join(id, member.clone());
@@ -200,7 +202,8 @@ async fn bare(count: usize) -> Latencies {
     let latencies = {
         let leader = leader.clone();
         clients(count, move |_, _| {
-            let (leader, text) = (leader.clone(), text.clone());
+            let leader = leader.clone();
+            let text = text.clone();
             async move { leader.write(text.as_bytes()).await }
         })
     };
@@ -212,7 +215,8 @@ async fn bare(count: usize) -> Latencies {
 /// Alternates between members and plain openraft.
 async fn compare_with_bare(count: usize) {
     for round in 0..3 {
-        let (bare, members) = (bare(count).await, members(count, round).await);
+        let bare = bare(count).await;
+        let members = members(count, round).await;
         println!(
             "{count} clients: {:.0} commits/s, p50 {:.2} ms, p99 {:.2} ms; plain openraft {:.0}/s, {:.2} ms, {:.2} \
                 ms; {:.2} of its rate, {:.2} of its p50",

@@ -34,10 +34,13 @@ pub(crate) async fn leader_failover() {
 
 /// Runs clients that together write at a fixed rate per second.
 async fn paced(member: &Member, name: &'static str, rate: f64, stop: Arc<AtomicBool>) -> f64 {
-    let (begin, written) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
+    let begin = Instant::now();
+    let written = Arc::new(AtomicUsize::new(0));
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| {
-            let (member, stop, written) = (member.clone(), stop.clone(), written.clone());
+            let member = member.clone();
+            let stop = stop.clone();
+            let written = written.clone();
             tokio::spawn(async move {
                 let each = Duration::from_secs_f64(CLIENTS as f64 / rate);
                 for number in 0u32.. {
@@ -69,7 +72,8 @@ pub(crate) async fn follower_catch_up() {
     for number in 0..100_000 {
         write(&leader, &format!("away-{number}")).await;
     }
-    let (stop, rate) = (Arc::new(AtomicBool::new(false)), max / 2.0);
+    let stop = Arc::new(AtomicBool::new(false));
+    let rate = max / 2.0;
     let later = stop.clone();
     let timer = tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(3)).await;
@@ -79,7 +83,8 @@ pub(crate) async fn follower_catch_up() {
     timer.await.expect("it does not panic");
     let stop = Arc::new(AtomicBool::new(false));
     let during = {
-        let (leader, stop) = (leader.clone(), stop.clone());
+        let leader = leader.clone();
+        let stop = stop.clone();
         tokio::spawn(async move { paced(&leader, "during", rate, stop).await })
     };
     let begin = Instant::now();
@@ -161,7 +166,8 @@ pub(crate) async fn snapshot() {
     }
     for round in 0..5 {
         for with in [false, true] {
-            let (stop, writer) = (Arc::new(AtomicBool::new(false)), leader.clone());
+            let stop = Arc::new(AtomicBool::new(false));
+            let writer = leader.clone();
             let writes = {
                 let stop = stop.clone();
                 tokio::spawn(async move {
@@ -184,7 +190,8 @@ pub(crate) async fn snapshot() {
             let drawn = begin.elapsed();
             stop.store(true, Ordering::Relaxed);
             let taken = writes.await.expect("it does not panic");
-            let (longest, median) = (taken[taken.len() - 1], taken[taken.len() / 2]);
+            let longest = taken[taken.len() - 1];
+            let median = taken[taken.len() / 2];
             println!(
                 "{} for {:.2} s: {} writes, p50 {:.2} ms, maximum {:.2} ms",
                 if with { "creating a snapshot" } else { "idle" },

@@ -230,8 +230,10 @@ impl<'de: 'a, 'a> Deserialize<'de> for OpText<'a> {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<OpText<'de>, A::Error> {
-                let (mut parsed_kind, mut namespace, mut name, mut object) =
-                    (None, Str::default(), Str::default(), None);
+                let mut parsed_kind = None;
+                let mut namespace = Str::default();
+                let mut name = Str::default();
+                let mut object = None;
                 while let Some(field) = fields.next_key::<&str>()? {
                     match (field, parsed_kind) {
                         ("kind", _) => parsed_kind = Some(parse_kind(fields.next_value()?).map_err(A::Error::custom)?),

@@ -125,7 +125,8 @@ impl EntryLocation {
         };
         let length = usize::try_from(self.bytes.end - self.bytes.start).map_err(io::Error::other)?;
         let bytes = disk.read(&name, self.bytes.start, length)?;
-        let (mut memory, mut offset) = (LogCache::default(), 0);
+        let mut memory = LogCache::default();
+        let mut offset = 0;
         while offset < length {
             let FrameRead::Frame(body) = frames::read_at(&bytes, offset) else {
                 return Err(damaged(offset, "checksum mismatch".into()));

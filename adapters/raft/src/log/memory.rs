@@ -99,7 +99,8 @@ impl LogCache {
         let mut removed = VecDeque::new();
         match record {
             Record::Entry(entry) => {
-                let (index, last) = (entry.log_id.index, self.entries.back().map(|last| last.log_id.index));
+                let index = entry.log_id.index;
+                let last = self.entries.back().map(|last| last.log_id.index);
                 if let Some(last) = last.filter(|last| last + 1 != index) {
                     return Err(format!("entry {index} follows entry {last}"));
                 }
@@ -126,8 +127,8 @@ impl LogCache {
     /// Evicts the oldest entries that are on disk, up to an index, until the rest uses at most
     /// `max` bytes. Uncommitted entries and the one before them stay, since they may be truncated.
     pub(crate) fn evict(&mut self, written: u64, max: usize) -> Vec<Entry> {
-        let (mut removed, evict_below) =
-            (Vec::new(), self.committed.map_or(0, |committed| committed.index).min(written));
+        let mut removed = Vec::new();
+        let evict_below = self.committed.map_or(0, |committed| committed.index).min(written);
         while self.bytes > max && self.entries.front().is_some_and(|first| first.log_id.index < evict_below) {
             let Some(first) = self.entries.pop_front() else { break };
             self.bytes -= entry_size(&first);

@@ -104,7 +104,9 @@ impl Log {
 
     fn with_limits(disk: Arc<dyn Disk>, keys: Option<KeyRing>, limits: LogLimits) -> Result<Self, LogError> {
         let (segments, memory) = Segments::open(disk.clone(), keys.clone(), limits)?;
-        let (memory, frame_index, segments) = (Mutex::new(memory), segments.frame_index(), Mutex::new(segments));
+        let memory = Mutex::new(memory);
+        let frame_index = segments.frame_index();
+        let segments = Mutex::new(segments);
         Ok(Log(Arc::new(Shared { disk, keys, limits, memory, queue: Mutex::default(), segments, frame_index })))
     }
 

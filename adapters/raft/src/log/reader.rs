@@ -26,7 +26,8 @@ impl Log {
     /// list if the range has no entries.
     fn find(&self, range: &impl RangeBounds<u64>, max: usize) -> io::Result<Lookup> {
         let memory = self.0.memory.lock();
-        let (range, mut budget) = (memory.clip(range), max);
+        let range = memory.clip(range);
+        let mut budget = max;
         let fits = |entry: &&Entry| {
             let fits = budget > 0 && entry.log_id.index < range.end;
             budget = budget.saturating_sub(entry_size(entry));
@@ -51,7 +52,8 @@ impl Log {
     /// # Errors
     /// If the disk cannot be read.
     pub(crate) fn read_range(&self, range: std::ops::Range<u64>) -> io::Result<Vec<Entry>> {
-        let (mut all, mut remaining) = (Vec::new(), range);
+        let mut all = Vec::new();
+        let mut remaining = range;
         loop {
             let found = match self.find(&remaining, usize::MAX)? {
                 Lookup::InMemory(entries) => entries,
@@ -78,7 +80,8 @@ impl EntryReader {
 
     /// Takes buffered entries before an index, up to about `max` bytes.
     fn take(&mut self, end: u64, max: usize) -> Vec<Entry> {
-        let (mut taken, mut budget) = (Vec::new(), max);
+        let mut taken = Vec::new();
+        let mut budget = max;
         while budget > 0 && self.buffer.front().is_some_and(|first| first.log_id.index < end) {
             let Some(first) = self.buffer.pop_front() else { break };
             budget = budget.saturating_sub(entry_size(&first));
@@ -116,7 +119,8 @@ impl EntryReader {
 
     /// Reads entries from disk.
     async fn fetch(&self, location: EntryLocation) -> io::Result<Vec<Entry>> {
-        let ((sender, receiver), log) = (oneshot::channel(), self.log.clone());
+        let (sender, receiver) = oneshot::channel();
+        let log = self.log.clone();
         // The caller may have been cancelled.
         let work = move || drop(sender.send(location.read(&*log.0.disk, log.0.keys.as_ref())));
         self.log.0.disk.spawn_blocking(IoQueue::OldEntries, Box::new(work));
@@ -129,7 +133,8 @@ impl RaftLogReader<Types> for EntryReader {
         &mut self,
         range: RB,
     ) -> io::Result<Vec<Entry>> {
-        let (mut all, mut remaining) = (Vec::new(), self.log.0.memory.lock().clip(&range));
+        let mut all = Vec::new();
+        let mut remaining = self.log.0.memory.lock().clip(&range);
         while !remaining.is_empty() {
             let mut found = self.read_batch(remaining.clone(), usize::MAX).await?;
             let (Some(first), Some(last)) = (found.first(), found.last()) else { break };

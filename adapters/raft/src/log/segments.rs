@@ -161,7 +161,8 @@ impl Segments {
         let file = self.all.back().map(Segment::name).unwrap_or_default();
         let bytes = self.disk.read(&file, 0, usize::MAX)?;
         let damaged = |offset, reason: String| LogError::Damaged { file: file.clone(), offset, reason };
-        let (mut offset, mut last) = (0, 0);
+        let mut offset = 0;
+        let mut last = 0;
         loop {
             let body = match frames::read_at(&bytes, offset) {
                 FrameRead::End => break,

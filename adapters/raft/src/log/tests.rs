@@ -65,7 +65,8 @@ impl CrashTest {
 
     /// Returns a random valid change of the log.
     fn random_change(&mut self, now: &LogCache) -> Vec<Record> {
-        let (last, next) = (now.last(), now.last().map_or(0, |last| last.index + 1));
+        let next = now.last().map_or(0, |last| last.index + 1);
+        let last = now.last();
         match self.random_below(12) {
             0 => {
                 self.term += 1;
@@ -211,7 +212,8 @@ fn writes_stop_after_a_disk_failure() {
     disk.inject(Fault::FailingSync);
     let error = append(&log, 1).expect_err("refused").to_string();
     assert!(error.contains("could not write"), "{error}");
-    let (before, error) = (disk.operations(), append(&log, 2).expect_err("refused").to_string());
+    let before = disk.operations();
+    let error = append(&log, 2).expect_err("refused").to_string();
     assert!(error.contains("nothing more until a restart"), "{error}");
     assert_eq!(disk.operations(), before);
     let left = open(&disk).expect("whole").index_range().end;

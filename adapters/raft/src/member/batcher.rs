@@ -64,8 +64,10 @@ impl<Q, A: Clone> Batcher<Q, A> {
 
     /// Returns the next batch, which has at least one request unless the queue is empty.
     fn next_batch(&self) -> (Vec<Q>, Vec<oneshot::Sender<A>>) {
-        let (mut queue, mut bytes) = (self.queue.lock(), 0);
-        let (mut requests, mut replies) = (Vec::new(), Vec::new());
+        let mut queue = self.queue.lock();
+        let mut bytes = 0;
+        let mut requests = Vec::new();
+        let mut replies = Vec::new();
         while queue.front().is_some_and(|next| requests.is_empty() || bytes + next.bytes <= MAX_BATCH_BYTES) {
             let Some(QueuedRequest { request, bytes: size, reply }) = queue.pop_front() else { break };
             bytes += size;
@@ -83,9 +85,11 @@ mod tests {
 
     #[tokio::test]
     async fn queued_requests_are_batched_and_all_complete() {
-        let (batcher, sent) = (Arc::new(Batcher::<usize, usize>::new(2)), Arc::new(Mutex::new(Vec::new())));
+        let batcher = Arc::new(Batcher::<usize, usize>::new(2));
+        let sent = Arc::new(Mutex::new(Vec::new()));
         let task = (0..50).map(|number| {
-            let (batcher, sent) = (batcher.clone(), sent.clone());
+            let batcher = batcher.clone();
+            let sent = sent.clone();
             // The last requests are so large that each is sent alone.
             let bytes = if number < 40 { 1 } else { MAX_BATCH_BYTES };
             tokio::spawn(async move {

@@ -53,7 +53,8 @@ impl CleanStop {
 
     /// Returns the last entry at the clean stop if the log has lost it since.
     pub(crate) fn lost_entry(&self, log: &Log) -> Option<LogId> {
-        let (started, last) = (log.start_count(), log_id(self.last.0, self.last.1));
+        let started = log.start_count();
+        let last = log_id(self.last.0, self.last.1);
         (started < self.started || started == self.started && log.last() < Some(last)).then_some(last)
     }
 }

@@ -55,7 +55,8 @@ impl Member {
 impl Consensus for Member {
     async fn state(&self) -> ConsensusState {
         let metrics = self.metrics();
-        let (own_id, term) = (self.0.settings.id, metrics.current_term);
+        let own_id = self.0.settings.id;
+        let term = metrics.current_term;
         let name = |id: MemberId| match metrics.membership_config.membership().get_node(&id) {
             Some(peer) => peer.name.clone(),
             None => Str::from(id.to_string().as_str()),
@@ -141,7 +142,8 @@ impl Consensus for Member {
             return Err(ConsensusError::Compacted { oldest: purged_count + 1 });
         }
         // Applied entries are committed. An index here is one more than in openraft.
-        let (mut range, mut found) = (after..self.0.results.applied_count().max(after), Vec::new());
+        let mut range = after..self.0.results.applied_count().max(after);
+        let mut found = Vec::new();
         let mut reader = EntryReader::new(self.0.log.clone());
         while found.len() < limit {
             let entries = reader.read_batch(range.clone(), SCAN_BYTES).await;

@@ -35,7 +35,9 @@ impl Member {
     }
 
     async fn check_disk(&self) {
-        let (log, timing, raft) = (&self.0.log, &self.0.settings.timing, &self.0.raft);
+        let log = &self.0.log;
+        let timing = &self.0.settings.timing;
+        let raft = &self.0.raft;
         let full = log.is_full() || self.0.settings.disk.free_space().is_ok_and(|left| left < MIN_FREE_BYTES);
         let server = &self.0.settings.peer.name;
         match (self.0.disk_full.swap(full, Ordering::Relaxed), full) {
@@ -61,7 +63,8 @@ impl Member {
         if log.bytes_from(snapshot_end) > timing.snapshot_after_bytes {
             let _ignored = raft.trigger().snapshot().await;
         }
-        let (first, left) = (log.first_index_within(timing.log_bytes_to_keep).min(snapshot_end), log.index_range());
+        let first = log.first_index_within(timing.log_bytes_to_keep).min(snapshot_end);
+        let left = log.index_range();
         if first > left.start && !left.is_empty() {
             let _ignored = raft.trigger().purge_log(first - 1).await;
         }

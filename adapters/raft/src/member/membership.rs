@@ -96,7 +96,8 @@ impl Member {
     /// Resolves once this member has been removed from the cluster, and never before. A removed
     /// member gets no notification, so without a leader it asks the other members.
     pub async fn removed(&self) {
-        let (host, limit) = (&self.0.settings.host, self.0.settings.timing.election * 4);
+        let host = &self.0.settings.host;
+        let limit = self.0.settings.timing.election * 4;
         let probe = Change::UpdatePeer(self.0.settings.id, self.0.settings.peer.clone());
         loop {
             host.clock().sleep(limit).await;
@@ -112,10 +113,12 @@ impl Member {
 
     /// Sends a change to the members in turn until one succeeds.
     async fn send_to_any(&self, known: &BTreeMap<MemberId, Peer>, change: Change) -> Result<(), MemberError> {
-        let (host, timeout) = (&self.0.settings.host, self.0.settings.timing.request_timeout);
+        let host = &self.0.settings.host;
+        let timeout = self.0.settings.timing.request_timeout;
         let others: Vec<_> = known.iter().filter(|(id, _)| **id != self.0.settings.id).collect();
         let work = async {
-            let (started, mut last_error) = (host.clock().monotonic(), "there are no other members".to_owned());
+            let started = host.clock().monotonic();
+            let mut last_error = "there are no other members".to_owned();
             while host.clock().monotonic().saturating_sub(started) < CHANGE_TIMEOUT && !others.is_empty() {
                 for (id, peer) in &others {
                     let connection = self.0.network.connect(**id, peer);
@@ -162,7 +165,8 @@ impl Member {
     }
 
     async fn request_change(&self, change: Change) -> Result<(), MemberError> {
-        let (host, timeout) = (&self.0.settings.host, self.0.settings.timing.request_timeout);
+        let host = &self.0.settings.host;
+        let timeout = self.0.settings.timing.request_timeout;
         let work = async {
             let started = host.clock().monotonic();
             loop {

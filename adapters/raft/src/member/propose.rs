@@ -99,8 +99,11 @@ impl Member {
     /// Sends a command to the leader, and retries until the leader has applied it or retrying is
     /// pointless.
     async fn send_to_leader(&self, command: &Command) -> ProposalOutcome {
-        let (clock, election) = (self.0.settings.host.clock(), self.0.settings.timing.election);
-        let (mut full_since, mut maybe_applied, bytes) = (None, false, command.text().len());
+        let clock = self.0.settings.host.clock();
+        let election = self.0.settings.timing.election;
+        let mut full_since = None;
+        let mut maybe_applied = false;
+        let bytes = command.text().len();
         let fail = |reason: String, maybe_applied| {
             ProposalOutcome::Failed(match maybe_applied {
                 true => StoreError::Late(format!("{reason}; the outcome of this write is unknown")),

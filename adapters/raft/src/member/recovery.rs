@@ -135,7 +135,8 @@ impl Member {
     async fn query_peers(&self, restart: Restart, others: Vec<MemberId>, mut findings: PeerReports) -> PeerReports {
         let clock = self.0.settings.host.clock();
         let mut responses = others.into_iter().map(|id| self.query_peer(restart, id)).collect::<FuturesUnordered<_>>();
-        let (mut next, mut deadline) = (responses.next().await, None);
+        let mut next = responses.next().await;
+        let mut deadline = None;
         while let Some((from, info)) = next {
             findings.merge(&restart, from, &info);
             // Persisted immediately: the member that knew this may be down at the next restart.
@@ -168,7 +169,8 @@ impl Member {
 
     /// Persists the findings that must survive another restart, and returns the start count.
     async fn persist_findings(&self, restart: &Restart, findings: &PeerReports) -> io::Result<u64> {
-        let (log, started) = (&self.0.log, findings.start_count(restart));
+        let log = &self.0.log;
+        let started = findings.start_count(restart);
         let must_persist = findings.floor.entry > log.last() || started != restart.started;
         if must_persist && (log.start_count(), log.floor()) != (started, findings.floor) {
             log.submit_and_sync(vec![Record::Floor(started, findings.floor)]).await?;
@@ -179,7 +181,8 @@ impl Member {
     /// Applies the findings to this member and persists them.
     async fn apply_findings(&self, restart: Restart, findings: PeerReports) -> Result<(), String> {
         let PeerReports { floor, term_source, lost, .. } = findings;
-        let (log, name) = (&self.0.log, &self.0.settings.peer.name);
+        let log = &self.0.log;
+        let name = &self.0.settings.peer.name;
         if lost.is_some() {
             tracing::error!(
                 server = %name,

@@ -34,7 +34,8 @@ impl Member {
     /// Returns the reasons why members cannot lead, such as a full disk, as they report them.
     /// Members that do not respond are omitted.
     pub async fn leadership_blockers(&self) -> BTreeMap<MemberId, String> {
-        let (own_id, timeout) = (self.0.settings.id, self.0.settings.timing.election);
+        let own_id = self.0.settings.id;
+        let timeout = self.0.settings.timing.election;
         let query = async |id: MemberId| {
             if id == own_id {
                 return Some((id, self.leadership_blocker()?));
@@ -56,7 +57,8 @@ impl Member {
 
     /// Returns this member's own view of the status.
     pub(crate) fn local_status(&self) -> GroupStatus {
-        let (metrics, own_id) = (self.metrics(), self.0.settings.id);
+        let metrics = self.metrics();
+        let own_id = self.0.settings.id;
         let leader = self.has_leader_lease(&metrics).then_some(own_id);
         let count = |last: Option<u64>| last.map_or(0, |last| last + 1);
         let members = &metrics.membership_config;

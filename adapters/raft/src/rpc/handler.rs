@@ -76,7 +76,8 @@ impl Member {
         if !request.entries.is_empty() && self.0.log.is_backlog_full() {
             return RaftResponse::DiskFull(format!("the disk of member {} is full", self.0.settings.id));
         }
-        let (leader, term) = (request.vote.leader_id.voted_for, request.vote.leader_id.term);
+        let leader = request.vote.leader_id.voted_for;
+        let term = request.vote.leader_id.term;
         if let Err(refusal) = self.wait_to_follow(leader).await {
             return refusal;
         }
@@ -177,7 +178,8 @@ impl Member {
 
     /// Installs a snapshot in a task, and returns a receiver for the result.
     fn install(&self, vote: Vote, snapshot: SnapshotOf<Types, SnapshotFile>) -> watch::Receiver<Option<RaftResponse>> {
-        let ((sender, receiver), raft) = (watch::channel(None), self.0.raft.clone());
+        let (sender, receiver) = watch::channel(None);
+        let raft = self.0.raft.clone();
         let install = async move {
             let reply = match raft.install_full_snapshot(vote, snapshot).await {
                 Ok(response) => RaftResponse::SnapshotInstalled(response.vote),

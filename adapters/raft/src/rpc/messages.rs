@@ -151,9 +151,12 @@ impl RaftRequest {
             1 => RaftRequest::Vote(read_vote_request(message)?),
             2 => RaftRequest::PreVote(read_vote_request(message)?),
             3 => {
-                let (vote, last_log_id, at) = (message.vote()?, message.log_id()?, message.log_id()?);
+                let vote = message.vote()?;
+                let last_log_id = message.log_id()?;
+                let at = message.log_id()?;
                 let last_membership = StoredMembership::new(at, message.json::<MembersText>()?.read()?);
-                let (offset, frame) = (message.number()?, message.bytes()?);
+                let offset = message.number()?;
+                let frame = message.bytes()?;
                 let frame = Some(frame.to_vec()).filter(|frame| !frame.is_empty());
                 RaftRequest::InstallSnapshot {
                     vote,
@@ -163,7 +166,8 @@ impl RaftRequest {
                 }
             }
             4 => {
-                let (vote, to): (Vote, MemberId) = (message.vote()?, message.number()?);
+                let vote: Vote = message.vote()?;
+                let to: MemberId = message.number()?;
                 RaftRequest::TransferLeader(TransferLeaderRequest::new(vote, to, message.log_id()?))
             }
             5 => RaftRequest::CheckCanLead,
@@ -292,7 +296,8 @@ mod tests {
         let note = || Command::new(None, Operation::HostEntry("it".into()));
         let payloads = [EntryPayload::Blank, EntryPayload::Normal(note()), EntryPayload::Membership(members())];
         let entries = payloads.into_iter().zip(7..).map(|(payload, at)| Entry { log_id: log_id(3, at), payload });
-        let (prev_log_id, leader_commit) = (Some(log_id(2, 6)), None);
+        let prev_log_id = Some(log_id(2, 6));
+        let leader_commit = None;
         let append = AppendEntriesRequest { vote, prev_log_id, leader_commit, entries: entries.collect() };
         let mut elect = VoteRequest::new(vote, Some(log_id(1, 0)));
         elect.leadership_transfer = true;

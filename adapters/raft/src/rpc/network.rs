@@ -96,7 +96,8 @@ type SharedPeer = Arc<Mutex<Peer>>;
 
 impl NetworkFactory {
     pub(crate) fn new(peers: Arc<dyn Peers>, append_timeout: Duration) -> Self {
-        let (votes, acknowledged) = (Arc::default(), Arc::default());
+        let votes = Arc::default();
+        let acknowledged = Arc::default();
         NetworkFactory {
             peers,
             votes,
@@ -197,7 +198,8 @@ impl RaftNetworkV2<Types> for PeerConnection {
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         // A late heartbeat is worthless. Entries are still useful, and get time for their size at
         // 10 MB a second or more.
-        let (is_heartbeat, term) = (request.entries.is_empty(), request.vote.leader_id.term);
+        let is_heartbeat = request.entries.is_empty();
+        let term = request.vote.leader_id.term;
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let message = RaftRequest::Append(request).encode();
         let timeout = self.network.append_timeout + Duration::from_micros(message.len() as u64 / 10);

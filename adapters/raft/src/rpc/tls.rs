@@ -83,8 +83,8 @@ impl PeerKeys {
         roots.add(CertificateDer::from_pem_slice(self.authority.as_bytes()).map_err(invalid)?).map_err(invalid)?;
         let roots = Arc::new(roots);
         let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
-        let (chain, key) =
-            (chain.map_err(invalid)?, PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(invalid)?);
+        let chain = chain.map_err(invalid)?;
+        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(invalid)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
         let server = ServerConfig::builder_with_provider(provider.clone())
@@ -158,8 +158,8 @@ impl TlsPeers {
     }
 
     async fn exchange(&self, to: MemberId, address: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
-        let (pool, request) =
-            (self.pools.lock().entry((to, address.to_owned())).or_default().clone(), Arc::new(request));
+        let pool = self.pools.lock().entry((to, address.to_owned())).or_default().clone();
+        let request = Arc::new(request);
         let round_trip = async |mut stream: Connection| {
             let request = request.clone();
             let work = async move {
@@ -213,7 +213,8 @@ pub async fn serve(listener: TcpListener, member: Member, keys: &PeerKeys) -> io
         let (stream, _) = listener.accept().await?;
         // Removes finished connections.
         while connections.try_join_next().is_some() {}
-        let (acceptor, member) = (acceptor.clone(), member.clone());
+        let acceptor = acceptor.clone();
+        let member = member.clone();
         connections.spawn(async move {
             let _permit = permit;
             // An error closes the connection, and the client handles it.

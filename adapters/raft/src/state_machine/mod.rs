@@ -55,7 +55,9 @@ impl std::fmt::Debug for StateMachine {
 impl StateMachine {
     /// Creates a state machine without applied entries.
     pub(crate) fn new(replica: Replica, log: Log, snapshots: Arc<SnapshotStore>, results: Arc<PendingResults>) -> Self {
-        let (applied, members, requests) = (None, StoredMembership::default(), AppliedRequests::default());
+        let applied = None;
+        let members = StoredMembership::default();
+        let requests = AppliedRequests::default();
         StateMachine { replica, applied, members, requests, log, snapshots, results }
     }
 
@@ -78,7 +80,9 @@ impl StateMachine {
             EntryPayload::Normal(command) => command.operations().map_err(unknown)?,
         };
         self.applied = Some(entry.log_id);
-        let (mut results, mut txn_counts, mut txns) = (Vec::with_capacity(operations.len()), Vec::new(), Vec::new());
+        let mut results = Vec::with_capacity(operations.len());
+        let mut txn_counts = Vec::new();
+        let mut txns = Vec::new();
         for (id, operation) in operations {
             // A command that was retried after a lost response is already applied.
             let is_new = id.is_some_and(|id| self.requests.starts_session(id));
@@ -146,7 +150,8 @@ impl RaftStateMachine<Types> for StateMachine {
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         // Otherwise a write-heavy cluster with a large state would create snapshots all the time.
         let (meta, last) = self.snapshots.current().unzip();
-        let (index, length) = (meta.and_then(|meta| meta.last_log_id), last.map_or(0, |last| last.length()));
+        let index = meta.and_then(|meta| meta.last_log_id);
+        let length = last.map_or(0, |last| last.length());
         let grown = || self.log.bytes_from(index.map_or(0, |last| last.index + 1)) > LOG_TO_SNAPSHOT_RATIO * length;
         if force || length < SMALL_SNAPSHOT_BYTES || self.snapshots.take_requested() || grown() {
             Some(self.get_snapshot_builder().await)

@@ -54,8 +54,11 @@ impl Drop for PendingResult<'_> {
 impl PendingResults {
     /// Creates the list for a member with this start count.
     pub(crate) fn new(member: u64, start_count: u64) -> Self {
-        let (waiting, removed, start_counts) = (Mutex::default(), Mutex::default(), Mutex::default());
-        let (start_count, applied) = (AtomicU64::new(start_count), AtomicU64::new(0));
+        let waiting = Mutex::default();
+        let removed = Mutex::default();
+        let start_counts = Mutex::default();
+        let start_count = AtomicU64::new(start_count);
+        let applied = AtomicU64::new(0);
         PendingResults { member, start_count, waiting, removed, start_counts, applied, changed: Notify::new() }
     }
 
@@ -106,7 +109,8 @@ impl PendingResults {
     /// Drops callers whose commands were applied as part of a snapshot, since their results are
     /// unknown. The others keep waiting.
     pub(super) fn drop_skipped(&self, requests: &AppliedRequests) {
-        let (member, start_count) = (self.member, self.start_count());
+        let member = self.member;
+        let start_count = self.start_count();
         let is_applied =
             |number| requests.contains(ProposalId { member, start_count, number, completed_below: number });
         self.waiting.lock().1.retain(|number, _| !is_applied(*number));

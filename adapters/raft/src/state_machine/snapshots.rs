@@ -143,7 +143,8 @@ impl SnapshotFile {
 
     /// Restores the state.
     fn read_state(&self, keys: Option<KeyRing>) -> io::Result<SnapshotReader> {
-        let (mut first, mut restored) = (true, SnapshotReader::new(keys));
+        let mut first = true;
+        let mut restored = SnapshotReader::new(keys);
         self.lines(|line| if std::mem::take(&mut first) { Ok(()) } else { restored.read_line(line) })?;
         restored.finished().map_err(|reason| damaged(&self.name(), 0, reason))
     }
@@ -209,7 +210,8 @@ impl SnapshotStore {
             file.read_header().map(|(meta, _)| (meta, file))
         });
         let current = Mutex::new(current.transpose()?);
-        let (temp_counter, requested) = (AtomicU64::new(0), AtomicBool::new(false));
+        let temp_counter = AtomicU64::new(0);
+        let requested = AtomicBool::new(false);
         Ok(Arc::new(SnapshotStore { disk, keys, current, temp_counter, requested }))
     }
 
@@ -267,12 +269,14 @@ impl SnapshotStore {
         requests: AppliedRequests,
         state: ReplicaSnapshot,
     ) -> io::Result<(SnapshotMeta, SnapshotFile)> {
-        let (store, temp) = (self.clone(), self.temp_file());
+        let store = self.clone();
+        let temp = self.temp_file();
         let work = move || {
             let mut writer = FrameWriter { file: temp.clone(), buffer: Vec::new() };
             frames::begin(&mut writer.buffer);
             let pair = |id: LogId| (id.leader_id.term, id.index);
-            let (members, at) = (meta.last_membership.membership().into(), *meta.last_membership.log_id());
+            let members = meta.last_membership.membership().into();
+            let at = *meta.last_membership.log_id();
             let header =
                 SnapshotHeader { last: meta.last_log_id.map(pair), members, members_at: at.map(pair), requests };
             writer.line(&serde_json::to_vec(&header)?)?;
@@ -308,7 +312,8 @@ impl SnapshotStore {
         if std::ptr::addr_eq(Arc::as_ptr(&file.0.disk), Arc::as_ptr(&self.disk)) {
             return Ok(file);
         }
-        let (temp, mut offset) = (self.temp_file(), 0);
+        let temp = self.temp_file();
+        let mut offset = 0;
         loop {
             let frame = file.frame(offset)?;
             if frame.is_empty() {
@@ -326,7 +331,8 @@ impl SnapshotStore {
             return Ok(current);
         }
         let (index, term) = meta.last_log_id.map_or((0, 0), |last| (last.index, last.leader_id.term));
-        let (from, to) = (file.name(), format!("{SNAPSHOT_PREFIX}{index:016x}-{term:016x}"));
+        let from = file.name();
+        let to = format!("{SNAPSHOT_PREFIX}{index:016x}-{term:016x}");
         self.disk.sync(&from)?;
         self.disk.rename(&from, &to)?;
         self.disk.sync_dir()?;

@@ -149,7 +149,8 @@ impl Bare {
     /// # Panics
     /// If it cannot start.
     pub async fn bootstrap(members: Vec<(Host, Arc<dyn Disk>)>) -> Bare {
-        let (network, mut peers) = (DirectNetwork::default(), BTreeMap::new());
+        let network = DirectNetwork::default();
+        let mut peers = BTreeMap::new();
         let config = Config { snapshot_policy: SnapshotPolicy::Never, ..Timing::default().config().expect("valid") };
         let config = Arc::new(config);
         for ((host, disk), id) in members.into_iter().zip(1..) {

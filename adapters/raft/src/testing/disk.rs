@@ -185,7 +185,9 @@ impl SimulatedDisk {
         let state = self.state.lock();
         for file in state.files.iter().filter(|(name, _)| name.starts_with("log-")).map(|(_, file)| file) {
             let mut file = file.lock();
-            let (mut offset, mut left, mut frame) = (0, Vec::new(), Vec::new());
+            let mut offset = 0;
+            let mut left = Vec::new();
+            let mut frame = Vec::new();
             while let FrameRead::Frame(body) = frames::read_at(&file.bytes, offset) {
                 frames::begin(&mut frame);
                 let lines = body.split_inclusive(|byte| *byte == b'\n');
@@ -220,11 +222,13 @@ impl Default for SimulatedDisk {
 /// Returns the content of a file after a crash. Each sector that changed since the last sync has
 /// its old or new content, and the length is between both.
 fn content_after_crash(file: &File, entropy: &dyn Entropy) -> Vec<u8> {
-    let (old, new) = (&file.durable, &file.bytes);
+    let old = &file.durable;
+    let new = &file.bytes;
     if old == new {
         return old.clone();
     }
-    let (short, long) = (old.len().min(new.len()), old.len().max(new.len()));
+    let short = old.len().min(new.len());
+    let long = old.len().max(new.len());
     let length = match entropy.random() % 4 {
         0 => short,
         1 => long,
@@ -263,7 +267,8 @@ impl Disk for SimulatedDisk {
         state.count_operation()?;
         if let Some(free) = &mut state.free {
             // A partial write fills the free space.
-            let (fits, full) = (bytes.len().min(*free), bytes.len() > *free);
+            let fits = bytes.len().min(*free);
+            let full = bytes.len() > *free;
             *free -= fits;
             if full {
                 state.files.entry(name.into()).or_default().lock().bytes.extend_from_slice(&bytes[..fits]);
@@ -280,7 +285,8 @@ impl Disk for SimulatedDisk {
     fn truncate(&self, name: &str, length: u64) -> io::Result<()> {
         let mut state = self.state.lock();
         state.count_operation()?;
-        let (mut file, length) = (state.file(name)?.lock(), usize::try_from(length).unwrap_or(usize::MAX));
+        let mut file = state.file(name)?.lock();
+        let length = usize::try_from(length).unwrap_or(usize::MAX);
         file.bytes.truncate(length);
         file.lost.retain(|lost| lost.start < length);
         file.lost.iter_mut().for_each(|lost| lost.end = lost.end.min(length));

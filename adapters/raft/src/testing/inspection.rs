@@ -38,7 +38,8 @@ impl Member {
     /// Returns the current state.
     pub fn inspect(&self) -> Inspection {
         let metrics = self.metrics();
-        let (applied, replica) = (self.0.results.applied_count(), self.0.replica.clone());
+        let applied = self.0.results.applied_count();
+        let replica = self.0.replica.clone();
         Inspection { term: metrics.current_term, is_leader: metrics.state == ServerState::Leader, applied, replica }
     }
 

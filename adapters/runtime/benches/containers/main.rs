@@ -79,10 +79,11 @@ fn field_kib(pid: &str, file: &str, name: &str) -> f64 {
 
 /// Starts so many pods at once on each side, in several rounds.
 async fn starts(runtime: &ProcessRuntime, peers: &Peers, image: &str, count: usize, rounds: usize) {
-    let (mut pairs, mut memory) = (Vec::new(), 0.0);
+    let mut pairs = Vec::new();
+    let mut memory = 0.0;
     for round in 0..rounds {
-        let (names, mut pids): (Vec<_>, _) =
-            ((0..count).map(|n| format!("p{count}-{round}-{n}")).collect(), Vec::new());
+        let names: Vec<_> = (0..count).map(|n| format!("p{count}-{round}-{n}")).collect();
+        let mut pids = Vec::new();
         let all = names.iter().map(|name| start(runtime.clone(), image.to_owned(), name.clone()));
         let ours = timed(async { pids = JoinSet::from_iter(all).join_all().await }).await;
         let shims = pids.iter().map(|pid| field_kib(&pid.to_string(), "status", "PPid:").to_string());
@@ -110,7 +111,8 @@ async fn starts(runtime: &ProcessRuntime, peers: &Peers, image: &str, count: usi
 fn large_layers() -> Vec<String> {
     let files = "find /usr/bin /usr/share /usr/lib -type f -size -20M -printf '%s %p\\n' | sort -k2";
     let layer = |index: u64| {
-        let (from, to) = (index * LAYER_BYTES, (index + 1) * LAYER_BYTES);
+        let from = index * LAYER_BYTES;
+        let to = (index + 1) * LAYER_BYTES;
         format!(
             "{files} | awk '{{ sum += $1; sub(/^[0-9]+ /, \"\") }} sum > {from} && sum <= {to}' | tar c --hard-dereference -T - 2> /dev/null"
         )
@@ -120,7 +122,8 @@ fn large_layers() -> Vec<String> {
 
 async fn pulls(images: &LocalImages, peers: &Peers) {
     let name = peers.publish("large", &large_layers());
-    let (request, mut pairs) = (PullRequest::new(name.parse().expect("a name")), Vec::new());
+    let request = PullRequest::new(name.parse().expect("a name"));
+    let mut pairs = Vec::new();
     for _ in 0..ROUNDS {
         let ours = timed(async { drop(images.pull(&request, &|_| {}).await.expect("a pull")) }).await;
         let theirs = timed(async { drop(run(&mut peers.ctr(&["images", "pull", "--plain-http", &name]))) }).await;

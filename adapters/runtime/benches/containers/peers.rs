@@ -43,7 +43,8 @@ impl Peers {
                 started.unwrap_or_else(|error| panic!("{name}: {error}: install Debian's package"))
             },
         );
-        let (peers, start) = (Peers { dir: dir.to_owned(), registry, servers }, Instant::now());
+        let peers = Peers { dir: dir.to_owned(), registry, servers };
+        let start = Instant::now();
         while !dir.join("socket").exists() || TcpStream::connect(&peers.registry).is_err() {
             assert!(start.elapsed() < Duration::from_secs(30), "containerd or the registry does not start");
             std::thread::sleep(Duration::from_millis(50));
@@ -59,7 +60,8 @@ impl Peers {
 
     /// Pushes an image whose layers are the output of shell commands, and returns its name.
     pub(crate) fn publish(&self, name: &str, layers: &[String]) -> String {
-        let (dir, name) = (self.dir.join(name), format!("{}/{name}:1", self.registry));
+        let dir = self.dir.join(name);
+        let name = format!("{}/{name}:1", self.registry);
         fs::create_dir(&dir).expect("a directory");
         let pack = |(index, script)| {
             let sum = shell(&dir, &format!("{script} > {index}; sha256sum {index}; gzip -1 {index}"));

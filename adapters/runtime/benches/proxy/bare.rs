@@ -24,12 +24,14 @@ pub(crate) fn relay(listener: &TcpListener, to: SocketAddrV4) -> io::Result<()> 
         for event in events.drain(..) {
             let from = event.data.u64();
             if from == listening {
-                let (client, server) = (listener.accept()?.0, TcpStream::connect(to)?);
+                let client = listener.accept()?.0;
+                let server = TcpStream::connect(to)?;
                 for socket in [&client, &server] {
                     socket.set_nodelay(true)?;
                     watch(&epoll, socket)?;
                 }
-                let (here, there) = (number(&client), number(&server));
+                let here = number(&client);
+                let there = number(&server);
                 sockets.insert(here, (client, there));
                 sockets.insert(there, (server, here));
                 continue;

@@ -49,7 +49,9 @@ const CONNECTIONS: usize = 16;
 const LATENCY_REQUESTS: usize = 10_000;
 
 fn main() -> Outcome<()> {
-    let (server, middle, client) = (runtime()?, runtime()?, runtime()?);
+    let server = runtime()?;
+    let middle = runtime()?;
+    let client = runtime()?;
     server.spawn(serve_hyper(server.block_on(TcpListener::bind((SERVERS, HYPER[0])))?));
     server.spawn(serve_bare(server.block_on(TcpListener::bind((SERVERS, BARE[0])))?));
     let proxy = {
@@ -141,7 +143,8 @@ async fn connect(address: SocketAddr) -> Outcome<TcpStream> {
 }
 
 async fn request(stream: &mut TcpStream) -> Outcome<()> {
-    let (mut answer, mut length) = ([0; 512], 0);
+    let mut answer = [0; 512];
+    let mut length = 0;
     stream.write_all(REQUEST).await?;
     while !answer[..length].ends_with(BODY) {
         match stream.read(&mut answer[length..]).await? {
@@ -179,7 +182,8 @@ async fn throughput(address: SocketAddr, keep_alive: bool) -> Outcome<f64> {
 }
 
 async fn count_requests(window: Duration, address: SocketAddr, keep_alive: bool) -> Outcome<u32> {
-    let (begun, mut count) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut count = 0;
     let mut stream = connect(address).await?;
     while begun.elapsed() < window {
         request(&mut stream).await?;

@@ -61,7 +61,8 @@ pub(super) fn respond_with(query: &[u8], zone: &Zone, transport: Transport, foll
     if question.qclass() != Class::IN || !zone.is_authoritative(name) {
         return Reply::Forward;
     }
-    let (kind, chain) = (question.qtype(), zone.follow(name));
+    let kind = question.qtype();
+    let chain = zone.follow(name);
     let aliases = || chain.iter().map(|target| RecordData::Alias((*target).to_owned()));
     let found = match (chain.last(), followed) {
         (None, _) => zone.find(name, query_type(kind)),
@@ -205,9 +206,13 @@ fn push_record(answer: &mut AnswerBuilder<Target>, name: &Name<Vec<u8>>, data: &
 fn authority(answer: AnswerBuilder<Target>, zone: &Zone) -> Result<AdditionalBuilder<Target>, EncodeError> {
     let mut authority = answer.authority();
     let domain = Name::vec_from_str(zone.domain())?;
-    let (host, hostmaster) = (format!("ns.dns.{}", zone.domain()), format!("hostmaster.{}", zone.domain()));
-    let (host, hostmaster) = (Name::vec_from_str(&host)?, Name::vec_from_str(&hostmaster)?);
-    let (refresh, retry, expire) = (Ttl::from_secs(7200), Ttl::from_secs(1800), Ttl::from_secs(86400));
+    let host = format!("ns.dns.{}", zone.domain());
+    let hostmaster = format!("hostmaster.{}", zone.domain());
+    let host = Name::vec_from_str(&host)?;
+    let hostmaster = Name::vec_from_str(&hostmaster)?;
+    let refresh = Ttl::from_secs(7200);
+    let retry = Ttl::from_secs(1800);
+    let expire = Ttl::from_secs(86400);
     authority.push((domain, TTL, Soa::new(host, hostmaster, Serial::from(1), refresh, retry, expire, TTL)))?;
     Ok(authority.additional())
 }

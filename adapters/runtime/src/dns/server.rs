@@ -131,7 +131,9 @@ async fn serve_udp(inner: Arc<Inner>, socket: Arc<UdpSocket>) {
             Reply::Response(response) => drop(socket.send_to(&response, client).await),
             Reply::Ignore => {}
             Reply::Forward | Reply::Follow(_) => {
-                let (inner, socket, query) = (inner.clone(), socket.clone(), query.to_vec());
+                let inner = inner.clone();
+                let socket = socket.clone();
+                let query = query.to_vec();
                 tokio::spawn(async move {
                     let Ok(_permit) = inner.forward_permits.try_acquire() else { return };
                     if let Some(response) = inner.complete(&query, reply, Transport::Datagram).await {

@@ -81,7 +81,8 @@ fn names_resolve_as_the_schema_specifies() {
 #[test]
 fn addresses_that_moved_keep_their_new_names() {
     let mut zone = zone();
-    let (old, new) = (ServiceKey::new("default", "web"), ServiceKey::new("default", "heir"));
+    let old = ServiceKey::new("default", "web");
+    let new = ServiceKey::new("default", "heir");
     let address = Ipv4Addr::new(127, 64, 0, 9);
     zone.put(&new, NamedService::Virtual { address, ports: Vec::new() });
     zone.remove(&old);

@@ -111,7 +111,8 @@ fn normalize(path: &Path) -> PathBuf {
 
 /// Stores every file as a blob, and returns them by path. The paths never reach the file system.
 fn add_blobs(disk: &Disk, archive: impl Read) -> io::Result<BTreeMap<PathBuf, Descriptor>> {
-    let (mut files, mut links) = (BTreeMap::new(), Vec::new());
+    let mut files = BTreeMap::new();
+    let mut links = Vec::new();
     for_each_entry(&mut BufReader::with_capacity(BUFFER_BYTES, decompress(archive)?), |entry| {
         let path = normalize(&entry.path);
         if entry.kind.is_symlink() || entry.kind.is_hard_link() {
@@ -184,11 +185,14 @@ pub(super) fn save(disk: &Disk, references: &[ImageReference], output: impl Writ
 
 fn write(disk: &Disk, records: &[Record], output: impl Write) -> io::Result<()> {
     let path = |digest: &str| format!("blobs/sha256/{}", file_name(digest));
-    let (mut documents, mut blobs) = (BTreeMap::new(), BTreeMap::new());
-    let (mut index, mut docker) = (Vec::new(), Vec::new());
+    let mut documents = BTreeMap::new();
+    let mut blobs = BTreeMap::new();
+    let mut index = Vec::new();
+    let mut docker = Vec::new();
     for Record { image, manifest } in records {
         let text = manifest_json(disk, manifest)?.to_string();
-        let (digest, name) = (digest_of(text.as_bytes()), &image.name);
+        let digest = digest_of(text.as_bytes());
+        let name = &image.name;
         let annotations = json!({FULL_NAME: name, REFERENCE_NAME: name});
         index.push(
             json!({"mediaType": MANIFEST_TYPE, "digest": digest, "size": text.len(), "annotations": annotations}),

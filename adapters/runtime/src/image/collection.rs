@@ -18,7 +18,8 @@ const MAX_PARTIAL_AGE: Duration = Duration::from_secs(3600);
 
 /// Removes images, the least recently used first, if the disk is fuller than `threshold` percent.
 pub(super) fn collect(disk: &Disk, threshold: u8) -> Result<Vec<Image>, ImageError> {
-    let (threshold, mut removed) = (u64::from(threshold), Vec::new());
+    let threshold = u64::from(threshold);
+    let mut removed = Vec::new();
     if !sweep(disk, MAX_PARTIAL_AGE)? || threshold >= 100 || used_percent(disk)? < threshold {
         return Ok(removed);
     }

@@ -45,7 +45,8 @@ pub(super) struct Record {
 impl Record {
     pub(super) fn new(reference: &ImageReference, digest: &str, manifest: Manifest, is_loaded: bool) -> Self {
         let size_bytes = manifest.layers.iter().fold(0_u64, |sum, layer| sum.saturating_add(layer.size));
-        let (name, id) = (reference.to_string().into(), manifest.config.digest.as_str().into());
+        let name = reference.to_string().into();
+        let id = manifest.config.digest.as_str().into();
         Record { image: Image { name, id, digest: digest.into(), size_bytes, is_loaded }, manifest }
     }
 }
@@ -157,7 +158,8 @@ impl Disk {
     }
 
     pub(super) fn contents(&self, id: &str) -> Result<Contents, ImageError> {
-        let (config, mut layers) = (self.config(id)?, Vec::new());
+        let config = self.config(id)?;
+        let mut layers = Vec::new();
         for diff_id in config.diff_ids().iter().rev() {
             // overlayfs refuses a directory twice, and the lower occurrence is hidden anyway.
             let layer = self.path(LAYERS, diff_id).join(LAYER_CONTENT);

@@ -48,7 +48,8 @@ pub(super) async fn fetch_layer(
     diff_id: String,
     progress: &(dyn Fn(u64) + Send + Sync),
 ) -> Result<(), ImageError> {
-    let (blob, partial) = (disk.path(BLOBS, &layer.digest), disk.path(PARTIAL, &layer.digest).with_extension("blob"));
+    let blob = disk.path(BLOBS, &layer.digest);
+    let partial = disk.path(PARTIAL, &layer.digest).with_extension("blob");
     let lock = File::create(partial.with_extension("lock")).map_err(|error| disk.failed(error))?;
     while let Err(error) = lock.try_lock() {
         match error {
@@ -58,7 +59,8 @@ pub(super) async fn fetch_layer(
     }
     let turn = Arc::new(Turn { disk, layer, partial, _locks: (lock, protected) });
     let unpack = || {
-        let (turn, diff_id) = (turn.clone(), diff_id.clone());
+        let turn = turn.clone();
+        let diff_id = diff_id.clone();
         blocking(move || turn.disk.unpack(&turn.layer.digest, &diff_id))
     };
     if blob.exists() {
@@ -112,7 +114,8 @@ async fn download(
     };
     let (written, received) = tokio::join!(writing, receiving);
     let written = written?;
-    let (length, size) = (written.length(), layer.size);
+    let length = written.length();
+    let size = layer.size;
     let truncated = |reason: String| format!("layer {} ends after {length} of {size} bytes{reason}", layer.digest);
     match received {
         _ if written.digest() == layer.digest => Ok(()),

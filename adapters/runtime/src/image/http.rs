@@ -99,7 +99,8 @@ impl Http {
         body: Bytes,
     ) -> Result<Response<Body>, HttpError> {
         for _ in 0..=MAX_REDIRECTS {
-            let (mut request, origin) = (Request::new(Full::new(body.clone())), Origin::of(&uri));
+            let mut request = Request::new(Full::new(body.clone()));
+            let origin = Origin::of(&uri);
             (*request.method_mut(), *request.headers_mut()) = (method.clone(), headers.clone());
             request
                 .headers_mut()
@@ -244,7 +245,8 @@ async fn tunnel(stream: Box<dyn Stream>, proxy: &Intercept, target: &str) -> Res
 
 /// Resolves the target of a redirect.
 fn resolve(base: &Uri, location: &str) -> Option<Uri> {
-    let (scheme, authority) = (base.scheme_str()?, base.authority()?);
+    let scheme = base.scheme_str()?;
+    let authority = base.authority()?;
     let absolute = match location {
         _ if location.starts_with("http://") || location.starts_with("https://") => location.to_owned(),
         _ if location.starts_with("//") => format!("{scheme}:{location}"),

@@ -64,7 +64,8 @@ impl Platform {
         // Attestations have the platform unknown/unknown.
         let known = offered.filter(|platform| platform.os != "unknown").take(16);
         let offered: Vec<_> = known.map(|p| printable(&format!("{}/{}", p.os, p.architecture))).collect();
-        let (host, offered) = (Self::architecture_of_host(), offered.join(", "));
+        let host = Self::architecture_of_host();
+        let offered = offered.join(", ");
         ImageError::NotFound(format!("no match for the platform linux/{host}: the image is for [{offered}]"))
     }
 }
@@ -176,7 +177,8 @@ impl Config {
 
     /// Returns each layer of a manifest with the digest of its content.
     pub(super) fn layers_of(&self, manifest: &Manifest) -> Result<Vec<(Descriptor, String)>, ImageError> {
-        let (listed, expected) = (manifest.layers.len(), self.diff_ids().len());
+        let listed = manifest.layers.len();
+        let expected = self.diff_ids().len();
         if listed != expected {
             return Err(ImageError::Invalid(format!(
                 "the manifest has {listed} layers, and the configuration {expected}"

@@ -42,10 +42,12 @@ fn reword(error: ImageError, change: impl FnOnce(String) -> String) -> ImageErro
 
 impl Pull {
     pub(super) async fn run(&self) -> Result<Image, ImageError> {
-        let (disk, reference) = (self.disk.clone(), self.request.reference.clone());
+        let disk = self.disk.clone();
+        let reference = self.request.reference.clone();
         let registry = self.request.reference.registry();
         let (protected, present) = blocking(move || Ok((disk.protect()?, disk.find(&reference.to_string())?))).await?;
-        let (protected, present) = (Arc::new(protected), present.map(|record| record.image));
+        let protected = Arc::new(protected);
+        let present = present.map(|record| record.image);
         let mut failure: Option<ImageError> = None;
         for endpoint in Endpoint::all(&self.settings, registry) {
             let certificates = Certificates::find(&self.settings, registry, &endpoint.host);
@@ -127,7 +129,8 @@ impl Pull {
             parsed.check_platform(&reference.to_string())?;
         }
         self.fetch_layers(repository, protected, parsed.layers_of(&manifest)?).await?;
-        let (disk, record) = (self.disk.clone(), Record::new(reference, &digest, manifest, false));
+        let disk = self.disk.clone();
+        let record = Record::new(reference, &digest, manifest, false);
         blocking(move || disk.put_document(&config).and_then(|_| disk.put_record(&record)).map(|()| record.image)).await
     }
 
@@ -144,11 +147,16 @@ impl Pull {
         let sizes: BTreeMap<&String, u64> = missing.map(|layer| (&layer.digest, layer.size)).collect();
         let total_bytes = sizes.values().fold(0_u64, |sum, size| sum.saturating_add(*size));
         let done: BTreeMap<String, u64> = sizes.into_keys().map(|digest| (digest.clone(), 0)).collect();
-        let (done, mut tasks) = (Arc::new(Mutex::new(done)), JoinSet::new());
+        let done = Arc::new(Mutex::new(done));
+        let mut tasks = JoinSet::new();
         for (layer, diff_id) in layers {
-            let (disk, protected, repository) = (self.disk.clone(), protected.clone(), repository.clone());
-            let (slots, progress, done, digest) =
-                (self.slots.clone(), self.progress.clone(), done.clone(), layer.digest.clone());
+            let disk = self.disk.clone();
+            let protected = protected.clone();
+            let repository = repository.clone();
+            let slots = self.slots.clone();
+            let progress = self.progress.clone();
+            let done = done.clone();
+            let digest = layer.digest.clone();
             let report = move |bytes| {
                 let mut done = done.lock();
                 done.get_mut(&digest).into_iter().for_each(|of_layer| *of_layer = bytes);

@@ -131,7 +131,8 @@ impl Repository {
             headers.insert(header::ACCEPT, HeaderValue::from_static(ACCEPTED_TYPES));
             let range = format!("bytes={offset}-").parse::<HeaderValue>().ok().filter(|_| offset > 0);
             headers.extend(range.map(|range| (header::RANGE, range)));
-            let (uri, authorizations) = (self.uri(path, is_plain)?, self.authorizations.lock().clone());
+            let uri = self.uri(path, is_plain)?;
+            let authorizations = self.authorizations.lock().clone();
             let response = match self.send(&method, &uri, &headers, &authorizations, Bytes::new()).await {
                 // Without a port in the name, plain HTTP is at another one.
                 Err(error) if self.endpoint.allows_plain && !is_plain && self.may_be_plain(&error) => {
@@ -217,7 +218,8 @@ impl Repository {
         fields.extend(challenge.get("service").map(|service| ("service", service.as_str())));
         let encode =
             |fields: &[(&str, &str)]| form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        let (mut headers, mut authorization) = (HeaderMap::new(), None);
+        let mut headers = HeaderMap::new();
+        let mut authorization = None;
         let (method, url, body) = match credential {
             Some(RegistryCredential { username, password }) if username == IDENTITY_TOKEN_USER => {
                 fields.extend([
@@ -253,7 +255,8 @@ impl Repository {
     }
 
     async fn expect_success(&self, response: Response<Body>) -> Result<Response<Body>, ImageError> {
-        let (status, retry_after) = (response.status(), retry_after(response.headers()).unwrap_or_default());
+        let status = response.status();
+        let retry_after = retry_after(response.headers()).unwrap_or_default();
         if status.is_success() {
             return Ok(response);
         }

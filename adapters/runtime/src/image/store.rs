@@ -134,7 +134,8 @@ impl LocalImages {
 #[async_trait::async_trait]
 impl ImageStore for LocalImages {
     async fn find(&self, reference: &ImageReference) -> Result<Option<Image>, ImageError> {
-        let (disk, name) = (self.disk.clone(), reference.to_string());
+        let disk = self.disk.clone();
+        let name = reference.to_string();
         blocking(move || Ok(disk.find(&name)?.map(|record| record.image))).await
     }
 
@@ -159,7 +160,8 @@ impl ImageStore for LocalImages {
     }
 
     async fn remove(&self, reference: &ImageReference) -> Result<bool, ImageError> {
-        let (disk, name) = (self.disk.clone(), reference.to_string());
+        let disk = self.disk.clone();
+        let name = reference.to_string();
         blocking(move || {
             Ok(collection::remove_name(&disk, &name)? && collection::sweep(&disk, Duration::ZERO).map(|_| true)?)
         })
@@ -167,7 +169,8 @@ impl ImageStore for LocalImages {
     }
 
     async fn collect_garbage(&self) -> Result<Vec<Image>, ImageError> {
-        let (disk, threshold) = (self.disk.clone(), self.settings.collection_threshold);
+        let disk = self.disk.clone();
+        let threshold = self.settings.collection_threshold;
         blocking(move || collection::collect(&disk, threshold)).await
     }
 }

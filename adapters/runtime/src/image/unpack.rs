@@ -43,7 +43,8 @@ pub(super) fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
     if bytes <= free {
         return Ok(());
     }
-    let (needed, free) = (bytes.div_ceil(1 << 20), free >> 20);
+    let needed = bytes.div_ceil(1 << 20);
+    let free = free >> 20;
     let message = format!("no space left on the disk of the images: {needed} MiB more are needed, {free} MiB are free");
     Err(io::Error::new(io::ErrorKind::StorageFull, message))
 }

@@ -37,7 +37,8 @@ fn assign(entry: &OwnedFd, group: Gid, is_writable: bool, depth: u32) -> rustix:
     }
     if kind.is_dir() && depth > 0 {
         for child in Dir::new(rustix::fs::openat(entry, ".", OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)? {
-            let (child, flags) = (child?, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC);
+            let child = child?;
+            let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             if !matches!(child.file_name().to_bytes(), b"." | b"..") {
                 match rustix::fs::openat(entry, child.file_name(), flags, Mode::empty()) {
                     Err(Errno::NOENT) => {}

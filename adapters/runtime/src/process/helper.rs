@@ -85,7 +85,8 @@ impl Helper {
         let output = command.env_clear().stdin(input.map_or_else(Stdio::null, Stdio::from)).output();
         let output = output.map_err(|error| HelperError::Failed(format!("{}: {error}", program.display())))?;
         serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {
-            let (status, text) = (output.status, String::from_utf8_lossy(&output.stderr));
+            let status = output.status;
+            let text = String::from_utf8_lossy(&output.stderr);
             Err(HelperError::Failed(format!("{} ended with {status}: {}", program.display(), text.trim())))
         })
     }

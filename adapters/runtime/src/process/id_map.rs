@@ -55,7 +55,8 @@ impl IdMap {
             return IdMap::Host;
         }
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-        let (passwd, uid) = (read("/etc/passwd"), privileges.uid.to_string());
+        let passwd = read("/etc/passwd");
+        let uid = privileges.uid.to_string();
         let name = passwd.lines().find(|line| line.split(':').nth(2) == Some(&uid)).and_then(|l| l.split(':').next());
         let range = |path| subordinate_range(&read(path), &[name.unwrap_or(&uid), &uid]);
         let has_programs = |dir: &&Path| ["newuidmap", "newgidmap"].iter().all(|name| dir.join(name).exists());
@@ -77,7 +78,8 @@ impl IdMap {
 
     /// Moves the calling process, which must have one thread, to a user namespace with this mapping.
     pub(super) fn enter(&self) -> io::Result<()> {
-        let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+        let uid = rustix::process::geteuid().as_raw();
+        let gid = rustix::process::getegid().as_raw();
         let entered = match self {
             IdMap::Host => return Ok(()),
             IdMap::Single => namespaces::unshare(UnshareFlags::NEWUSER).and_then(|()| {
@@ -95,7 +97,8 @@ impl IdMap {
 
 /// Creates the namespace, and lets a child that stays outside run the programs that map it.
 fn enter_with(mappings: &[(PathBuf, u32, IdRange); 2]) -> io::Result<()> {
-    let (pid, (mut ours, mut theirs)) = (std::process::id(), UnixStream::pair()?);
+    let pid = std::process::id();
+    let (mut ours, mut theirs) = UnixStream::pair()?;
     let exec::Fork::Parent { child } = exec::fork()? else {
         drop(ours);
         let mapped = theirs.read_exact(&mut [0]).and_then(|()| {

@@ -193,7 +193,8 @@ pub(super) fn container_capabilities(requested: &Identity, available: u64) -> Re
     let bits = |names: &[Str]| {
         names.iter().filter(|name| !is_all(name)).try_fold(0, |bits, name| capability(name).map(|bit| bits | bit))
     };
-    let (added, dropped) = (bits(&requested.add_capabilities)?, bits(&requested.drop_capabilities)?);
+    let added = bits(&requested.add_capabilities)?;
+    let dropped = bits(&requested.drop_capabilities)?;
     if let Some(name) =
         requested.add_capabilities.iter().find(|name| capability(name).is_ok_and(|bit| available & bit == 0))
     {

@@ -43,7 +43,8 @@ pub(super) fn parse_entry(line: &[u8]) -> Option<(&[u8], bool, &[u8])> {
 /// epoch.
 pub(super) fn format_time(nanos: i128) -> [u8; TIME] {
     let secs = nanos.div_euclid(1_000_000_000);
-    let (days, of_day) = (secs.div_euclid(86_400), secs.rem_euclid(86_400));
+    let days = secs.div_euclid(86_400);
+    let of_day = secs.rem_euclid(86_400);
     let (year, month, day) = civil_from_days(i64::try_from(days).unwrap_or(0));
     let mut out = *b"0000-00-00T00:00:00.000000000Z";
     let mut put = |at: usize, width: usize, mut value: i128| {

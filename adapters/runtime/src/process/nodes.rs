@@ -268,7 +268,8 @@ impl Inner {
 
     /// Starts an agent if there is none.
     fn start(self: &Arc<Self>, request: &NodeRequest) -> Result<(), ProvisionError> {
-        let (name, dir) = (&request.name, self.dir(&request.name)?);
+        let name = &request.name;
+        let dir = self.dir(&request.name)?;
         make_private(&dir).map_err(unavailable(dir.display()))?;
         let mut command = self.command(request, &dir)?;
         let program = self.config.agent[0].to_string_lossy().into_owned();

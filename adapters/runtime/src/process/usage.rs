@@ -120,7 +120,8 @@ fn process_cpu(pid: u32) -> Option<u64> {
 fn process_memory(pid: u32) -> Option<u64> {
     let statm = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
     let mut pages = statm.split_whitespace().skip(1).filter_map(|pages| pages.parse::<u64>().ok());
-    let (resident, of_files) = (pages.next()?, pages.next()?);
+    let resident = pages.next()?;
+    let of_files = pages.next()?;
     Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
 }
 

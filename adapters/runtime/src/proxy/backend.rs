@@ -47,7 +47,8 @@ impl PodState {
 
 impl Pod {
     pub(super) fn new(uid: PodUid) -> Self {
-        let (state, drained) = (Mutex::default(), AtomicBool::new(false));
+        let state = Mutex::default();
+        let drained = AtomicBool::new(false);
         Self { uid, state, drained, changed: Notify::new(), calmer: Notify::new() }
     }
 
@@ -124,7 +125,8 @@ pub(super) struct Backend {
 
 impl Backend {
     pub(super) fn new(pod: Arc<Pod>, endpoint: &Endpoint, retired: bool) -> Self {
-        let (address, node) = (endpoint.address, endpoint.node.clone());
+        let address = endpoint.address;
+        let node = endpoint.node.clone();
         Self { pod, address, node, retired: AtomicBool::new(retired), suspicious_until: Mutex::new(None) }
     }
 

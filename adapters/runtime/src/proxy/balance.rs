@@ -182,7 +182,8 @@ mod tests {
 
     #[test]
     fn round_robin_is_fair_and_skips_the_suspicious() {
-        let (mut table, now) = (table(&["a", "b", "c"]), Instant::now());
+        let mut table = table(&["a", "b", "c"]);
+        let now = Instant::now();
         let mut counts = BTreeMap::new();
         for _ in 0..30 {
             *counts.entry(name(&table.pick(CLIENT, &[], now).unwrap())).or_insert(0) += 1;
@@ -196,7 +197,8 @@ mod tests {
 
     #[test]
     fn updates_keep_listed_endpoints_and_retire_the_others() {
-        let (mut table, now) = (table(&["a", "b"]), Instant::now());
+        let mut table = table(&["a", "b"]);
+        let now = Instant::now();
         let held = table.pick(CLIENT, &[], now).unwrap();
         assert_eq!(name(&held), "a");
         assert!(!update(&mut table, &["a", "b", "b", "c"]), "nothing left");
@@ -210,7 +212,8 @@ mod tests {
 
     #[test]
     fn affinity_sticks_until_the_timeout_and_is_bounded() {
-        let (mut table, now) = (table(&["a", "b"]), Instant::now());
+        let mut table = table(&["a", "b"]);
+        let now = Instant::now();
         table.set_affinity(SessionAffinity::ClientIp { timeout_s: 10 });
         let first = name(&table.pick(CLIENT, &[], now).unwrap());
         assert!((0..5).all(|_| name(&table.pick(CLIENT, &[], now).unwrap()) == first));
@@ -224,7 +227,8 @@ mod tests {
 
     #[test]
     fn affinity_skips_failed_and_draining_endpoints() {
-        let (mut table, now) = (table(&["a", "b"]), Instant::now());
+        let mut table = table(&["a", "b"]);
+        let now = Instant::now();
         table.set_affinity(SessionAffinity::ClientIp { timeout_s: 10 });
         let first = table.pick(CLIENT, &[], now).unwrap();
         let tried = [first.backend.clone()];
@@ -236,7 +240,8 @@ mod tests {
 
     #[test]
     fn a_dead_pod_is_out_until_it_is_up_or_the_hold_ends() {
-        let (mut table, now) = (table(&["a"]), Instant::now());
+        let mut table = table(&["a"]);
+        let now = Instant::now();
         let pod = table.backends[0].pod.clone();
         pod.set_down(now + Duration::from_secs(5));
         assert!(table.pick(CLIENT, &[], now).is_none());

@@ -197,7 +197,8 @@ fn describe_conflict(protocol: Protocol, address: SocketAddrV4) -> String {
     // The state column: 0A is a listening TCP socket, 07 is an unconnected UDP socket.
     let state = if protocol == Protocol::Tcp { "0A" } else { "07" };
     let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
-    let (v4, v6) = (read(format!("/proc/net/{table}")), read(format!("/proc/net/{table}6")));
+    let v4 = read(format!("/proc/net/{table}"));
+    let v6 = read(format!("/proc/net/{table}6"));
     let is_bound = |text: &str, local: &str| {
         let local = format!("{local}:{:04X}", address.port());
         text.lines().any(|line| {

@@ -83,7 +83,8 @@ fn reset(client: &TcpStream, endpoint: &Upstream) {
 /// Connects to an endpoint, and tries each usable one once. On failure returns the number of
 /// attempts.
 async fn dial(port: &Port, from: Ipv4Addr) -> Result<(Lease, Upstream), usize> {
-    let (mut tried, mut local_failures) = (Vec::new(), 0);
+    let mut tried = Vec::new();
+    let mut local_failures = 0;
     while let Some(lease) = port.pick(from, &tried) {
         if !tried.is_empty() || local_failures > 0 {
             port.counters.retry();
@@ -141,7 +142,8 @@ async fn reject(mut client: TcpStream, port: &Port, tried: usize, http: bool) {
         let _ = client.set_zero_linger();
         return;
     }
-    let (service, number) = (&port.binding.service, port.binding.port);
+    let service = &port.binding.service;
+    let number = port.binding.port;
     let body = match tried {
         0 => format!("service {service} has no ready endpoints for port {number}\n"),
         tried => {
@@ -162,7 +164,8 @@ async fn reject(mut client: TcpStream, port: &Port, tried: usize, http: bool) {
 async fn linger(mut client: TcpStream) {
     let discard = async {
         client.shutdown().await?;
-        let (mut buffer, mut left) = ([0; 512], MAX_LINGER_BYTES);
+        let mut buffer = [0; 512];
+        let mut left = MAX_LINGER_BYTES;
         while left > 0 {
             match client.read(&mut buffer).await? {
                 0 => break,

@@ -96,7 +96,8 @@ impl Exchange {
     /// Parses bytes from the endpoint. With `draining`, adds `Connection: close` to the response to
     /// the last pending request.
     pub(super) fn on_response(&mut self, data: &[u8], draining: bool) -> Scan {
-        let (mut at, mut edited): (usize, Option<Vec<u8>>) = (0, None);
+        let mut at: usize = 0;
+        let mut edited: Option<Vec<u8>> = None;
         while at < data.len() && !self.opaque {
             let rest = &data[at..];
             let step = match self.response.take() {

@@ -119,7 +119,8 @@ impl Proxy {
             Ok(Err(error)) => return Err(not_accepted(error.to_string())),
             Err(_) => return Err(not_accepted("the connect timed out".into())),
         };
-        let (halt, idle) = (self.shared.halt.subscribe(), self.shared.config.udp_idle);
+        let halt = self.shared.halt.subscribe();
+        let idle = self.shared.config.udp_idle;
         Ok(InboundConnection { socket, halt, idle, _permit: permit })
     }
 

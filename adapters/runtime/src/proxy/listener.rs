@@ -71,7 +71,8 @@ pub(super) async fn run(port: Arc<Port>, first: Option<BoundListener>, mut stop:
 
 /// Returns the socket as soon as it is bound.
 async fn listen(port: &Port, first: Option<BoundListener>) -> BoundListener {
-    let (mut delay, max_delay) = (port.shared.config.bind_retry_min, port.shared.config.bind_retry_max);
+    let mut delay = port.shared.config.bind_retry_min;
+    let max_delay = port.shared.config.bind_retry_max;
     let mut listening = first;
     loop {
         if let Some(listening) = listening {

@@ -133,7 +133,8 @@ where
     C: AsyncRead + AsyncWrite + Unpin,
     E: AsyncRead + AsyncWrite + Unpin,
 {
-    let (mut up, mut down) = (Flow::default(), Flow::default());
+    let mut up = Flow::default();
+    let mut down = Flow::default();
     poll_fn(|cx| {
         let up = up.poll_copy(cx, client, endpoint, |data| on_bytes(Sender::Client, data))?;
         let down = down.poll_copy(cx, endpoint, client, |data| on_bytes(Sender::Endpoint, data))?;

@@ -121,7 +121,8 @@ impl Proxy {
         let budget = Budget::new(config.descriptors);
         let halt = watch::Sender::new(false);
         let shared = Arc::new(Shared { config, budget, binder, tunnel, reports, halt });
-        let (runtime, changed) = (Handle::current(), Notify::new());
+        let runtime = Handle::current();
+        let changed = Notify::new();
         (Self { shared, runtime, state: Mutex::default(), changed }, receiver)
     }
 

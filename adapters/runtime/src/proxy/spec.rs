@@ -186,7 +186,8 @@ impl ServiceSpec {
                 return Err(ApplyError::PortZero { service: self.key.clone(), name: port.name.clone() });
             }
             if !seen.insert((port.protocol, port.port)) {
-                let (service, protocol) = (self.key.clone(), port.protocol);
+                let service = self.key.clone();
+                let protocol = port.protocol;
                 return Err(ApplyError::DuplicatePort { service, protocol, port: port.port });
             }
         }

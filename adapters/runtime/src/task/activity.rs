@@ -113,7 +113,8 @@ mod tests {
     #[test]
     fn waits_and_polls_are_recorded() {
         let activity = Activity::default();
-        let (first, second) = (activity.wait(), activity.receive());
+        let first = activity.wait();
+        let second = activity.receive();
         drop(first);
         assert!(activity.is_waiting());
         drop(second);

@@ -204,7 +204,8 @@ impl Address {
                 rotated.min_by_key(|&at| endpoints[at].load().unwrap_or(usize::MAX)).unwrap_or(first)
             }
         };
-        let (mut full, mut skipped_self) = (None, false);
+        let mut full = None;
+        let mut skipped_self = false;
         message = message.via_service(route.number);
         for slot in (0..count).map(|step| &endpoints[(start + step) % count]) {
             if self.is_sender(slot) {

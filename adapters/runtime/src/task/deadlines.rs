@@ -88,7 +88,9 @@ impl Deadlines {
         // Callers whose entry this scan has missed see the new value, and wake the task once the
         // lock is free.
         self.next_wakeup.store(NEVER, Ordering::Relaxed);
-        let (mut due, mut next, mut count) = (Vec::new(), NEVER, 0);
+        let mut due = Vec::new();
+        let mut next = NEVER;
+        let mut count = 0;
         for table in &self.tables {
             for (_, entry) in &mut *table.lock() {
                 count += 1;

@@ -294,7 +294,8 @@ mod tests {
     #[test]
     fn requests_and_responses_are_moved_or_convert_through_json() {
         let sum = || Sum { operands: vec![1.0, 2.0] };
-        let (payload, address) = (sum(), std::cell::Cell::new(std::ptr::null()));
+        let payload = sum();
+        let address = std::cell::Cell::new(std::ptr::null());
         address.set(payload.operands.as_ptr());
         let echo = |sum: Sum, reply: Reply| {
             assert_eq!(sum.operands.as_ptr(), address.get(), "nothing was copied");

@@ -89,8 +89,10 @@ fn find_or_insert<T>(
 impl Routes {
     pub(super) fn new(clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>, spawner: Arc<dyn Spawner>) -> Self {
         let deadlines = Deadlines::new(clock.clone(), spawner);
-        let (pods, services) = (RwLock::default(), RwLock::default());
-        let (last_number, failures) = (AtomicU32::new(0), Failures::default());
+        let pods = RwLock::default();
+        let services = RwLock::default();
+        let last_number = AtomicU32::new(0);
+        let failures = Failures::default();
         Routes { clock, entropy, deadlines, pods, services, last_number, failures }
     }
 

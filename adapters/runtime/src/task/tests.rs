@@ -150,7 +150,8 @@ fn to(pod: &str) -> Recipient {
 async fn a_function_gets_its_identity_and_its_result_sets_the_exit_code() {
     let mut fixture = Fixture::new().await;
     let report = async |ctx: Context, end: String| {
-        let (pod, host) = (ctx.pod().clone(), ctx.host::<u32>().copied());
+        let pod = ctx.pod().clone();
+        let host = ctx.host::<u32>().copied();
         ctx.log(format!("{}/{} {} {:?} {:?}", pod.namespace, pod.name, pod.ip, ctx.env("COLOUR"), host));
         match end.as_str() {
             "well" => Ok(()),
@@ -249,7 +250,8 @@ async fn sending_to_a_full_mailbox_waits_and_then_fails() {
     fixture.registry.register("test/deaf", async |ctx: Context, (): ()| ctx.stopping().await).expect("free");
     fixture.sandbox("p", &[(MAILBOX, "100")]).await.expect("a sandbox");
     fixture.runtime.start_container(&spec("p", "test/deaf", None)).await.expect("starts");
-    let (mut taken, mut full) = (0, 0);
+    let mut taken = 0;
+    let mut full = 0;
     // Sends a hundred thousand messages: those that fit are accepted, all others are rejected, and
     // memory stays bounded.
     for _ in 0..100_000 {
@@ -345,7 +347,8 @@ async fn a_probe_goes_through_the_mailbox_and_back() {
     fixture.sandbox("b", &[(MAILBOX, "1")]).await.expect("a free address");
     fixture.runtime.start_container(&spec("b", "test/deaf", None)).await.expect("starts");
     let probe = async |pod: &str, container: &str, command: &str| {
-        let (action, timeout) = (HealthAction::Exec(vec![command.into()]), Duration::from_millis(100));
+        let action = HealthAction::Exec(vec![command.into()]);
+        let timeout = Duration::from_millis(100);
         let check =
             HealthCheck { pod: pod.into(), container: container.into(), ip: Ipv4Addr::LOCALHOST, action, timeout };
         fixture.runtime.check(&check).await.map_err(|error| error.0)
@@ -409,7 +412,8 @@ async fn volumes_are_accessed_by_name() {
         if odd == (None, None, None) { Ok(()) } else { Err(format!("{odd:?}")) }
     };
     fixture.registry.register("shows", shows).expect("free");
-    let (pod, dir) = (Uid::from("p"), tempfile::tempdir().expect("a directory"));
+    let pod = Uid::from("p");
+    let dir = tempfile::tempdir().expect("a directory");
     let files =
         |colour: &str| VolumeContent::Files { files: vec![("colour".into(), colour.into(), 0o644)], secret: false };
     let data = VolumeContent::Persistent { path: dir.path().to_owned() };

@@ -89,7 +89,8 @@ async fn pod_weight_follows_the_requests_of_running_containers() {
         files.filter_map(|file| std::fs::read_to_string(file).ok()).find_map(|text| text.trim().parse::<u64>().ok())
     };
     let requests = |cpu_request_milli| Limits { cpu_request_milli, ..Limits::default() };
-    let (large, small) = (fixture.pod("large").await, fixture.pod("small").await);
+    let large = fixture.pod("large").await;
+    let small = fixture.pod("small").await;
     large.start(&ContainerSpec { limits: requests(500), ..large.spec("sleep 60") }).await;
     let second = ContainerSpec { limits: requests(400), name: "second".into(), ..large.spec("sleep 60") };
     large.start(&second).await;

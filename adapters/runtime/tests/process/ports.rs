@@ -74,7 +74,8 @@ async fn this_host_can_rewrite_binds() {
 async fn pods_share_a_port_each_at_its_own_address() {
     let fixture = Fixture::new().await;
     let port = free_port();
-    let (one, two) = (fixture.pod("one").await, fixture.pod("two").await);
+    let one = fixture.pod("one").await;
+    let two = fixture.pod("two").await;
     for pod in [&one, &two] {
         pod.start(&bind(pod, "serve", (Ipv4Addr::UNSPECIFIED, port))).await;
         tokio::time::timeout(TIMEOUT, fixture.runtime().ports_open(&pod.uid, &[port])).await.unwrap().unwrap();
@@ -91,7 +92,8 @@ async fn pods_share_a_port_each_at_its_own_address() {
 async fn dual_stack_sockets_listen_on_the_pod_address() {
     let fixture = Fixture::new().await;
     let port = free_port();
-    let (one, two) = (fixture.pod("one").await, fixture.pod("two").await);
+    let one = fixture.pod("one").await;
+    let two = fixture.pod("two").await;
     for pod in [&one, &two] {
         pod.start(&bind(pod, "serve", (Ipv6Addr::UNSPECIFIED, port))).await;
         assert_eq!(bound(pod).await.address, Ok(SocketAddr::from((pod.ip.to_ipv6_mapped(), port))));
@@ -240,7 +242,8 @@ async fn hooks_and_probes_reach_the_pod_over_http() {
             path: "/ready?now".into(),
             headers: Vec::new(),
         };
-        let (ip, timeout) = (pod.ip, TIMEOUT);
+        let ip = pod.ip;
+        let timeout = TIMEOUT;
         let check = HealthCheck { pod: pod.uid.clone(), container: "app".into(), ip, action, timeout };
         fixture.runtime().check(&check).await
     };

@@ -34,7 +34,8 @@ pub(super) fn affected_nodes(change: &Change) -> impl Iterator<Item = &Str> {
         Change::Put { before, after } => (before.as_deref(), Some(&**after)),
         Change::Delete { before, .. } => (Some(&**before), None),
     };
-    let (before, after) = (before.and_then(node), after.and_then(node));
+    let before = before.and_then(node);
+    let after = after.and_then(node);
     before.into_iter().chain(after.filter(|after| before != Some(*after)))
 }
 

@@ -120,7 +120,9 @@ impl CurrentState {
                 return Err(Rejected::NotFound(key.clone()));
             }
         }
-        let (is_single_put, revision, time) = (single_put.is_some(), self.revision, self.time);
+        let is_single_put = single_put.is_some();
+        let revision = self.revision;
+        let time = self.time;
         let mut results = Vec::with_capacity(txn.ops.len());
         let mut removed = Vec::with_capacity(txn.ops.len());
         for op in txn.ops {

@@ -142,8 +142,11 @@ impl MemoryStore {
 
     fn from_parts(state: State, journal: Option<Journal>) -> Self {
         let newest = Signal::new(state.current.revision.0);
-        let (state, journal) = (RwLock::new(state), journal.map(Mutex::new));
-        let (closed, sharing, metrics) = (AtomicBool::new(false), Mutex::default(), meter::StoreMetrics::default());
+        let state = RwLock::new(state);
+        let journal = journal.map(Mutex::new);
+        let closed = AtomicBool::new(false);
+        let sharing = Mutex::default();
+        let metrics = meter::StoreMetrics::default();
         let shared = Shared { state, journal, newest, closed, sharing, metrics };
         MemoryStore { shared: Arc::new(shared) }
     }
@@ -160,7 +163,8 @@ impl MemoryStore {
 
     /// Never waits. The port is asynchronous only for other stores.
     fn commit_now(&self, mut txns: Vec<Txn>) -> Result<Vec<Result<Committed, Rejected>>, StoreError> {
-        let (started, metrics) = (Instant::now(), &self.shared.metrics);
+        let started = Instant::now();
+        let metrics = &self.shared.metrics;
         self.share(&mut txns);
         let (results, topics, after) = {
             let mut state = self.shared.state.write();
@@ -197,7 +201,8 @@ impl MemoryStore {
     fn compact_now(&self, before: Revision) -> Result<Revision, StoreError> {
         let mut state = self.shared.state.write();
         state.compact(before);
-        let (oldest, newest) = (state.oldest, state.current.revision);
+        let oldest = state.oldest;
+        let newest = state.current.revision;
         if let Some(journal) = &self.shared.journal {
             journal.lock().compact(&state)?;
         }

@@ -77,7 +77,8 @@ impl From<InitialState> for Replica {
 /// Two replicas are equal if all readers of the current state see the same.
 impl PartialEq for Replica {
     fn eq(&self, other: &Self) -> bool {
-        let (ours, theirs) = (self.snapshot(), other.snapshot());
+        let ours = self.snapshot();
+        let theirs = other.snapshot();
         ours.current == theirs.current
     }
 }
@@ -179,7 +180,8 @@ impl ReplicaSnapshot {
 
     /// Returns the oldest readable revision, and the changes from it to this snapshot.
     fn history(&self) -> (Oldest, Vec<(Time, Change)>) {
-        let (mut oldest, mut history) = (self.oldest, Vec::new());
+        let mut oldest = self.oldest;
+        let mut history = Vec::new();
         let mut cursor = oldest.revision;
         while cursor < self.current.revision {
             let state = self.view.shared.state.read();
@@ -388,11 +390,13 @@ mod tests {
 
     #[tokio::test]
     async fn watches_continue_or_report_compaction_after_restore() {
-        let (ahead, behind) = (Replica::default(), Replica::default());
+        let ahead = Replica::default();
+        let behind = Replica::default();
         let first = put(&behind, "a");
         put(&ahead, "a");
         let watch = async || behind.view().watch(Scope::default(), first).await.expect("retained");
-        let (mut one, mut other) = (watch().await, watch().await);
+        let mut one = watch().await;
+        let mut other = watch().await;
         put(&ahead, "b");
         behind.replace(restored(&lines(&ahead)).expect("whole"));
         assert_eq!(one.next().await.expect("retained").len(), 1);

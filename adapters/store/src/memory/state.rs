@@ -36,7 +36,8 @@ pub(crate) struct State {
 impl State {
     /// Creates a state without history.
     pub(crate) fn restored(current: CurrentState) -> Self {
-        let (oldest, times) = (current.revision, VecDeque::from([(current.revision, current.time)]));
+        let oldest = current.revision;
+        let times = VecDeque::from([(current.revision, current.time)]);
         State { oldest, unknown_up_to: oldest, by_node: NodeIndex::since(oldest), times, current, ..State::default() }
     }
 
@@ -220,7 +221,8 @@ impl State {
                 && removed[0] == removed[1]
                 && new.object.encode() == old.object.encode()
         };
-        let (ours, theirs) = (self.rows(), other.rows());
+        let ours = self.rows();
+        let theirs = other.rows();
         head(self) == head(other) && ours.len() == theirs.len() && ours.iter().zip(&theirs).all(same)
     }
 
@@ -344,7 +346,8 @@ impl Snapshot {
     /// Returns the requested page.
     pub(crate) fn page(self, query: &ListQuery) -> ListPage {
         let limit = if query.limit == 0 { usize::MAX } else { query.limit };
-        let (mut items, mut remaining) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut remaining = 0;
         for (kind, table) in self.tables.into_iter().map(TableAtRevision::restored) {
             let start = match &query.after {
                 Some(after) if after.kind > kind => continue,

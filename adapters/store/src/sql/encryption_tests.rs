@@ -180,8 +180,8 @@ async fn without_its_keys_a_store_is_refused_and_left_as_it_is() {
     let store = fixture.open().await.expect("new");
     fill(&store).await;
     store.close().await;
-    let (original, key_file) =
-        (fs::read(fixture.file()).expect("readable"), fs::read(fixture.keys()).expect("readable"));
+    let original = fs::read(fixture.file()).expect("readable");
+    let key_file = fs::read(fixture.keys()).expect("readable");
     fs::remove_file(fixture.keys()).expect("there");
     let message = fixture.open().await.expect_err("no keys").to_string();
     assert!(message.contains("encryption.keys: restore the key file"), "{message}");

@@ -112,7 +112,8 @@ impl LoadedState {
             self.insert_base(entry);
             return Ok(());
         }
-        let (revision, expected) = (entry.revision, self.revision().0 + 1);
+        let revision = entry.revision;
+        let expected = self.revision().0 + 1;
         if revision.0 != expected {
             return Err(format!("revision {revision} instead of {expected}"));
         }

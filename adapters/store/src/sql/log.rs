@@ -150,7 +150,9 @@ impl EncodedObjects {
             let (Change::Put { after: stored, .. } | Change::Delete { last: stored, .. }) = change;
             let object = text.as_ref().map(|text| std::str::from_utf8(text).expect("JSON is UTF-8"));
             let revision = signed(change.revision().0);
-            let (time, kind, actor) = (time.micros(), kind.info().kind, &*stored.by);
+            let time = time.micros();
+            let kind = kind.info().kind;
+            let actor = &*stored.by;
             let request = request.map_or(0, |request| request.get().cast_signed());
             Row { revision, time, kind, namespace, name, object, actor, request }
         })

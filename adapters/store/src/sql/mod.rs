@@ -260,7 +260,8 @@ impl SqlStore {
     fn start<L: Log>(log: L, loaded: load::LoadedState) -> Self {
         let (requests, receiver) = mpsc::channel(MAX_QUEUED);
         let keys = loaded.keys().clone();
-        let (view, metrics) = (MemoryStore::with_state(loaded.state), Arc::<WriterMetrics>::default());
+        let view = MemoryStore::with_state(loaded.state);
+        let metrics = Arc::<WriterMetrics>::default();
         let state = WriterState::new(view.clone(), receiver, metrics.clone());
         tokio::spawn(Writer::new(log, state).with_superseded(loaded.superseded).run());
         SqlStore { view, requests, metrics, keys, shared: L::SHARED }

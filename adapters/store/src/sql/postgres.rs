@@ -215,7 +215,9 @@ async fn read_rows(
     let map_error = |error: sqlx::Error| location.map_error(&error);
     let head = sqlx::query_as("SELECT revision, oldest, time, term FROM steersman_head").fetch_one(&mut *connection);
     let (newest, oldest, time, term): (i64, i64, i64, i64) = head.await.map_err(map_error)?;
-    let (oldest, time, term) = (Revision(oldest.unsigned_abs()), Time::from_micros(time), term.unsigned_abs());
+    let oldest = Revision(oldest.unsigned_abs());
+    let time = Time::from_micros(time);
+    let term = term.unsigned_abs();
     let mut loaded = LoadedState::since(oldest, time, term, keys.clone());
     let mut after = 0;
     loop {
@@ -276,7 +278,10 @@ async fn fetch_tail(connection: &mut PgConnection, after: i64) -> Result<Tail, s
     );
     let mut rows = connection.fetch_all(sqlx::query(AssertSqlSafe(first)).bind(after)).await?;
     let head = rows.first().ok_or(sqlx::Error::RowNotFound)?;
-    let (newest, oldest, term, key) = (head.try_get(8)?, head.try_get(9)?, head.try_get(10)?, head.try_get(11)?);
+    let newest = head.try_get(8)?;
+    let oldest = head.try_get(9)?;
+    let term = head.try_get(10)?;
+    let key = head.try_get(11)?;
     if newest <= after {
         rows.clear();
     }
@@ -356,8 +361,10 @@ impl Postgres {
         let key = self.keys.active_id();
         let texts = EncodedObjects::new(changes, &self.keys);
         let columns = Columns::new(texts.rows(changes));
-        let (first, last) = (columns.revisions.first().copied(), columns.revisions.last().copied());
-        let (first, last) = (first.unwrap_or_default(), last.unwrap_or_default());
+        let first = columns.revisions.first().copied();
+        let last = columns.revisions.last().copied();
+        let first = first.unwrap_or_default();
+        let last = last.unwrap_or_default();
         if is_retry {
             let probe = sqlx::query_scalar(ALREADY_INSERTED).bind(first).bind(self.writer);
             if probe.fetch_one(&mut *connection).await? {
@@ -392,7 +399,8 @@ impl Postgres {
         // Another server may use keys that this one has not received yet.
         let refused = |reason: String| LogError::Refused(format!("reading the store {} failed: {reason}", location.0));
         self.keys.activate(&tail.key).map_err(|error| refused(error.to_string()))?;
-        let (mut txns, mut expected) = (Vec::with_capacity(tail.rows.len()), signed(after.0) + 1);
+        let mut txns = Vec::with_capacity(tail.rows.len());
+        let mut expected = signed(after.0) + 1;
         for row in &tail.rows {
             let row = decode_row(row).map_err(|error| LogError::Fatal(location.damaged(error).to_string()))?;
             if row.revision != expected {

@@ -163,7 +163,8 @@ impl Sqlite {
     }
 
     fn write_error(&self, error: &sqlx::Error) -> LogError {
-        let (location, message) = (&self.location, database_message(error));
+        let location = &self.location;
+        let message = database_message(error);
         match code(error) {
             Code::Full | Code::Busy => LogError::Refused(format!(
                 "writing the store {location} failed ({message}): nothing was changed; free disk space and retry"

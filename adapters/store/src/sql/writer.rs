@@ -247,7 +247,8 @@ impl<L: Log> Writer<L> {
 
     /// Applies commits to a copy of the current state.
     fn apply_to_copy(&self, commits: &mut [Commit]) -> (CurrentState, Vec<TimedChange>, Vec<CommitResults>) {
-        let (mut next, mut changes) = (self.state.view.current_state(), Vec::new());
+        let mut next = self.state.view.current_state();
+        let mut changes = Vec::new();
         let mut results = Vec::with_capacity(commits.len());
         for (txns, _) in commits {
             // With other writers, the transactions may have to be applied again.
@@ -288,7 +289,8 @@ impl<L: Log> Writer<L> {
         match self.check_result(update)? {
             LogUpdate::Since { mut txns, term, oldest } => {
                 self.state.view.prepare(&mut txns);
-                let (mut next, mut changes) = (self.state.view.current_state(), Vec::with_capacity(txns.len()));
+                let mut next = self.state.view.current_state();
+                let mut changes = Vec::with_capacity(txns.len());
                 for txn in txns {
                     let applied = next.apply(txn, &mut changes).map(drop);
                     self.check_result(

@@ -101,7 +101,8 @@ impl Api {
     /// [`ApiError::NotFound`] if no such object existed in that time.
     pub async fn history(&self, key: &Key, max: usize) -> Result<History, ApiError> {
         let (since, newest) = self.retained_range().await?;
-        let (mut changes, mut left_out) = (VecDeque::new(), 0);
+        let mut changes = VecDeque::new();
+        let mut left_out = 0;
         let scope = Scope::namespaced(key.kind, &key.namespace);
         let collect = |change: Change| {
             if change.key() == key {
@@ -146,7 +147,8 @@ impl Api {
         let mut changed = Vec::with_capacity(found.len());
         for (before, last) in found.into_values().filter(|(_, last)| last.key().is_served()) {
             let (Change::Put { after: newest, .. } | Change::Delete { last: newest, .. }) = &last;
-            let (revision, by) = (newest.revision, newest.by.clone());
+            let revision = newest.revision;
+            let by = newest.by.clone();
             let after = matches!(last, Change::Put { .. }).then(|| newest.clone());
             if before.is_some() || after.is_some() {
                 changed.push(ObjectDiff { before, after, last: self.point(revision).await?, by });

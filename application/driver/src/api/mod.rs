@@ -240,7 +240,8 @@ impl Api {
         write_options: &WriteOptions,
     ) -> Result<Vec<Arc<Stored>>, ApiError> {
         let page = self.list(selection).await?;
-        let (mut deleted, mut first_error) = (Vec::new(), None);
+        let mut deleted = Vec::new();
+        let mut first_error = None;
         // Batches of 1000: large enough for efficient commits, small enough to let other writes in
         // between.
         for chunk in page.items.chunks(1000) {

@@ -40,7 +40,8 @@ fn expected_pods(object: &Object) -> Option<(usize, Pod)> {
         }
         _ => return None,
     };
-    let (meta, info) = (object.meta(), kind.info());
+    let meta = object.meta();
+    let info = kind.info();
     let owner = OwnerReference {
         api_version: info.api_version.into(),
         kind: info.kind.into(),
@@ -99,7 +100,8 @@ impl Api {
     /// Explains an object at an earlier revision. For a pod, the scheduler runs again with the
     /// objects of that revision.
     pub async fn explain_at(&self, key: &Key, at: Revision) -> Result<Explanation, ApiError> {
-        let (stored, then) = (self.get_at(key, at).await?, self.point(at).await?.time);
+        let stored = self.get_at(key, at).await?;
+        let then = self.point(at).await?.time;
         let mut recorded = self.explainer().and_then(|explainer| explainer.explain(key)).unwrap_or_default();
         recorded.history.retain(|event| event.time <= then);
         if let Some(pod) = stored.typed::<Pod>() {
@@ -116,7 +118,8 @@ impl Api {
                     });
                 }
             };
-            let (objects, time) = (self.scheduler_objects(Some(before)).await?, self.point(before).await?.time);
+            let objects = self.scheduler_objects(Some(before)).await?;
+            let time = self.point(before).await?.time;
             let predicted = self.explainer().and_then(|explainer| explainer.predict(&[pending], &objects, time));
             let Some(PredictedPlacement { node, explanation, .. }) = predicted.and_then(|mut all| all.pop()) else {
                 return Ok(recorded);

@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn retains_one_sample_per_minute_for_an_hour() {
-        let (history, node) = (UsageHistory::default(), Str::from("n"));
+        let history = UsageHistory::default();
+        let node = Str::from("n");
         for minute in 0..70 {
             let now = Time::from_secs(minute * 60 + 5);
             history.record(now, [(&node, &usage(minute as u64))].into_iter());

@@ -146,7 +146,8 @@ pub(super) fn outdated_template_note(
     });
     let error = pods.flat_map(tolerated).next()?;
     let message = format!("Created a pod from a template that was accepted before this rule: {error}");
-    let (about, uid) = (owner.key(), owner.meta().uid.clone());
+    let about = owner.key();
+    let uid = owner.meta().uid.clone();
     Some(Note { about, uid, is_warning: true, reason: "OutdatedTemplate", message })
 }
 

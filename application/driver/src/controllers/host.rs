@@ -195,7 +195,8 @@ impl ControllerHost {
     pub fn pass(&mut self, now: Moment) -> Pass {
         let mut pass = Pass { writes: Vec::new(), reconciled: Vec::new(), snapshot: self.snapshot.clone(), now };
         let count = self.controllers.len();
-        let (mut at, mut idle) = (self.first, 0);
+        let mut at = self.first;
+        let mut idle = 0;
         while idle < count && pass.reconciled.len() < MAX_KEYS_PER_PASS && pass.writes.len() < MAX_WRITES_PER_PASS {
             let limit = MAX_KEYS_PER_TURN.min(MAX_KEYS_PER_PASS - pass.reconciled.len());
             idle = if self.reconcile_keys(at % count, limit, &mut pass) == 0 { idle + 1 } else { 0 };

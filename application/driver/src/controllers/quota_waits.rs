@@ -96,7 +96,8 @@ impl QuotaWaits {
 
     /// Returns the keys that can proceed after a change.
     pub(super) fn take_unblocked(&mut self, change: &Change, snapshot: &Snapshot) -> Vec<(usize, Key)> {
-        let (kind, namespace) = (change.key().kind, change.key().namespace.as_str());
+        let kind = change.key().kind;
+        let namespace = change.key().namespace.as_str();
         if self.0.is_empty() || !matches!(kind, Kind::ResourceQuota | Kind::LimitRange) {
             return Vec::new();
         }

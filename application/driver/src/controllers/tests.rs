@@ -42,7 +42,8 @@ fn page(cluster: &TestCluster) -> ListPage {
 /// Sends a pass. Writes its events too, and returns them.
 fn send(host: &mut ControllerHost, cluster: &mut TestCluster) -> (usize, Vec<Write>) {
     let pass = host.pass(cluster.now());
-    let (count, results) = (pass.writes.len(), pass.writes.iter().map(|w| cluster.write(w)).collect::<Vec<_>>());
+    let count = pass.writes.len();
+    let results = pass.writes.iter().map(|w| cluster.write(w)).collect::<Vec<_>>();
     let events = host.apply_results(pass, &results, cluster.now());
     let results: Vec<_> = events.iter().map(|w| cluster.write(w)).collect();
     host.apply_event_results(&events, &results);

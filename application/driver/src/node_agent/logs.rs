@@ -41,14 +41,18 @@ impl LogSource for AgentLogs {
             Some(None) | None => return Err(ApiError::BadRequest(waiting_message(&view, &query))),
         };
         let Some(status) = &view.status.container(&query.container) else {
-            let (container, pod) = (&query.container, &pod.name);
+            let container = &query.container;
+            let pod = &pod.name;
             return Err(ApiError::BadRequest(format!("container {container:?} in pod {pod:?} is not available")));
         };
         if !ever_started(status) {
             return Err(ApiError::BadRequest(waiting_message(&view, &query)));
         }
-        let (container, previous) = (query.container.clone(), query.attempt.is_some());
-        let (follow, attempt, remaining) = (query.follow && !previous, status.restart_count.0, query.limit_bytes);
+        let container = query.container.clone();
+        let previous = query.attempt.is_some();
+        let follow = query.follow && !previous;
+        let attempt = status.restart_count.0;
+        let remaining = query.limit_bytes;
         let uid = query.pod.clone();
         match runtime.logs(query).await {
             Ok(log) if follow => Ok(Box::new(FollowedLog {
@@ -133,7 +137,8 @@ impl LogStream for FollowedLog {
 
 /// Returns whether a status reports the exit of this attempt.
 fn has_exited(status: &ContainerStatus, attempt: i32) -> bool {
-    let (state, last) = (&status.state, &status.last_state);
+    let state = &status.state;
+    let last = &status.last_state;
     let terminated = state.terminated.is_some() || state.waiting.is_some() && last.terminated.is_some();
     status.restart_count.0 > attempt || status.restart_count.0 == attempt && terminated
 }

@@ -149,7 +149,9 @@ impl Agent {
         let spawner: Arc<dyn Spawner> =
             Arc::new(MonitoredSpawner { spawner: ports.spawner, panic_monitor: panic_monitor.clone() });
         let directories = ports.directories.map(|directories| {
-            let (node, client, clock) = (config.node_name.clone(), client.clone(), clock.clone());
+            let node = config.node_name.clone();
+            let client = client.clone();
+            let clock = clock.clone();
             Arc::new(ClaimDirectories { node, client, clock, directories })
         });
         let shared = Shared {

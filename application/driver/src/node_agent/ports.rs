@@ -26,7 +26,8 @@ pub(super) async fn wait(
     attempt: u32,
     started_at: Time,
 ) {
-    let (clock, name) = (&context.shared.clock, &container.name);
+    let clock = &context.shared.clock;
+    let name = &container.name;
     let age = clock.now().since(started_at).min(MAX_PORT_WAIT);
     let started = clock.monotonic().saturating_sub(age);
     for port in tcp_ports(&container) {

@@ -50,7 +50,8 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
         // probes over time.
         clock.sleep(initial_offset(probe.period(), &context.pod.metadata.uid, &container.name, kind)).await;
     }
-    let (mut successes, mut failures) = (0_u32, 0_u32);
+    let mut successes = 0_u32;
+    let mut failures = 0_u32;
     loop {
         let due = clock.monotonic() + probe.period();
         let outcome = match &action {

@@ -66,7 +66,9 @@ impl Sampler {
             }
             if !containers.is_empty() {
                 let meta = &view.pod.metadata;
-                let (namespace, name, uid) = (meta.namespace.clone(), meta.name.clone(), reading.pod);
+                let namespace = meta.namespace.clone();
+                let name = meta.name.clone();
+                let uid = reading.pod;
                 pods.push(PodUsage { namespace, name, uid, containers });
             }
         }
@@ -88,7 +90,8 @@ pub(super) async fn read(shared: &Shared) -> (Vec<PodReading>, Option<MachineRea
     if let Some(source) = &shared.metrics {
         return (source.usage().await, source.machine().await);
     }
-    let (mut readings, mut machine) = (Vec::new(), None);
+    let mut readings = Vec::new();
+    let mut machine = None;
     for runtime in shared.runtimes.values() {
         readings.extend(runtime.usage().await);
         machine = machine.or(runtime.machine().await);

@@ -106,7 +106,8 @@ impl WriteQueue {
     /// Requeues a failed status, unless a newer one is queued. The newer one inherits its follow-up
     /// actions.
     pub(super) fn requeue(&self, pending: PendingStatus) {
-        let (mut queue, report) = (self.lock(), pending.report);
+        let mut queue = self.lock();
+        let report = pending.report;
         let waiting = queue.statuses.entry(pending.inbox.uid().clone()).or_insert(pending);
         waiting.report = waiting.report.or(report);
     }
@@ -118,7 +119,8 @@ mod tests {
 
     #[test]
     fn newer_status_inherits_the_waiting_worker() {
-        let (writer, inbox) = (WriteQueue::default(), Arc::new(Inbox::new(Uid("1".into()))));
+        let writer = WriteQueue::default();
+        let inbox = Arc::new(Inbox::new(Uid("1".into())));
         let status = |message: &str, report| {
             let status = PodStatus { message: message.into(), ..PodStatus::default() };
             PendingStatus { base: Arc::default(), status, inbox: inbox.clone(), report }

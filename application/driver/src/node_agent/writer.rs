@@ -65,7 +65,8 @@ async fn write(
     let event_results = results.split_off(changed.len().min(results.len()));
     recreate_events(client, &events, event_results).await;
 
-    let (mut retries, mut deletes) = (Vec::new(), Vec::new());
+    let mut retries = Vec::new();
+    let mut deletes = Vec::new();
     let mut results = results.into_iter();
     for mut pending in changed {
         let result = results.next().unwrap_or_else(|| Err(ApiError::Unavailable("no response from the server".into())));

@@ -258,7 +258,9 @@ impl SchedulerCore {
     /// Returns the writes for a group of decisions. Called when its turn comes, because earlier
     /// groups may have bound the volumes it needs.
     pub fn group(&mut self, pass: &Pass, decisions: &[usize]) -> Group {
-        let (mut bound, mut requested, mut volumes_taken) = (BTreeMap::new(), BTreeMap::new(), false);
+        let mut bound = BTreeMap::new();
+        let mut requested = BTreeMap::new();
+        let mut volumes_taken = false;
         let pods = || decisions.iter().filter_map(|at| pass.decisions.get(*at)).map(|decision| &decision.pod);
         for pod in pods() {
             match self.nodes.volume_writes(&pod.key()) {
@@ -274,7 +276,8 @@ impl SchedulerCore {
         }
         let mut writes = Vec::new();
         for pod in pods() {
-            let (key, now) = (pod.key(), self.clock.now());
+            let key = pod.key();
+            let now = self.clock.now();
             self.nodes.remove_pod(&key);
             if volumes_taken {
                 self.queue.failed(&key, self.clock.monotonic());

@@ -50,7 +50,8 @@ pub enum Group {
 
 /// Returns the decisions to bind individually, and those to execute in groups.
 pub(super) fn group_decisions(decisions: &[Decision], nodes: &Nodes) -> (Vec<usize>, Vec<Vec<usize>>) {
-    let (mut singles, mut groups) = (Vec::new(), Vec::<Vec<usize>>::new());
+    let mut singles = Vec::new();
+    let mut groups = Vec::<Vec<usize>>::new();
     let mut last = None;
     for (at, decision) in decisions.iter().enumerate() {
         if !matches!(decision.placement, Placement::Node(_)) {

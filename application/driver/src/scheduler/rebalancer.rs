@@ -105,12 +105,14 @@ impl SchedulerCore {
 
     /// Returns the pods to evict now, because they would be placed better elsewhere.
     pub fn moves(&mut self) -> Vec<Move> {
-        let (now, changes) = (self.clock.monotonic(), self.nodes.changes());
+        let now = self.clock.monotonic();
+        let changes = self.nodes.changes();
         let Some(rebalancer) = &mut self.rebalancer else { return Vec::new() };
         if rebalancer.next_run(changes).is_none_or(|at| at > now) || !self.queue.is_idle() {
             return Vec::new();
         }
-        let (nodes, time) = (&mut self.nodes, self.clock.now());
+        let nodes = &mut self.nodes;
+        let time = self.clock.now();
         // A pod that should have terminated long ago does not block others.
         rebalancer.moving.retain(|(key, uid)| {
             let pod = nodes.bound(key).filter(|pod| pod.metadata.uid == *uid);
@@ -131,9 +133,11 @@ impl SchedulerCore {
 
     /// Applies the results of the evictions. Returns the events to record.
     pub fn moved(&mut self, moves: &[Move], results: &[Result<Arc<Stored>, ApiError>]) -> Vec<Write> {
-        let (mut events, now) = (Vec::new(), self.clock.now());
+        let mut events = Vec::new();
+        let now = self.clock.now();
         for (step, result) in moves.iter().zip(results) {
-            let (key, node) = (step.pod.key(), Key::cluster(Kind::Node, &step.from));
+            let key = step.pod.key();
+            let node = Key::cluster(Kind::Node, &step.from);
             match result {
                 Ok(stored) => {
                     self.put_deleted(stored);

@@ -213,7 +213,8 @@ mod tests {
             let event = Event { time: Time::default(), outcome: Outcome::Placed, reason: "why".into() };
             records.update(&key(n), event, None, Some(verdicts.clone()));
         };
-        let (few, many) = (verdicts(4), verdicts(96));
+        let few = verdicts(4);
+        let many = verdicts(96);
         (0..125_000).for_each(|n| update(n, &few));
         assert!(records.get(&key(0)).is_some(), "a hundred thousand of which few nodes were looked at");
         // An updated record replaces the previous one and keeps its age.

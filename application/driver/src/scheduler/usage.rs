@@ -77,7 +77,8 @@ impl UsageAverages {
         }
         let before = std::mem::take(&mut sample.pods);
         let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
-        let (part, whole) = (millis(usage.window().min(AVERAGING_PERIOD)), millis(AVERAGING_PERIOD));
+        let part = millis(usage.window().min(AVERAGING_PERIOD));
+        let whole = millis(AVERAGING_PERIOD);
         let mut changed = Vec::new();
         for pod in &usage.pods {
             let (cpu, memory) = pod.sum();

@@ -64,7 +64,8 @@ fn time_passes_only_when_nothing_is_left_to_do() {
     let clock = executor.clock().clone();
     let seen = Arc::<Mutex<Vec<(u64, Duration)>>>::default();
     for seconds in [3, 1, 2] {
-        let (clock, seen) = (clock.clone(), seen.clone());
+        let clock = clock.clone();
+        let seen = seen.clone();
         let task = async move {
             clock.sleep(Duration::from_secs(seconds)).await;
             for _ in 0..10 {

@@ -261,7 +261,8 @@ fn plan_slices(snapshot: &Snapshot, access: &ApiAccess, outcome: &mut Outcome) {
             conditions: EndpointConditions { ready: Some(true), ..EndpointConditions::default() },
             ..Endpoint::default()
         };
-        let (endpoints, ports): (Vec<Endpoint>, _) = (ips.into_iter().map(endpoint).collect(), vec![port(number)]);
+        let endpoints: Vec<Endpoint> = ips.into_iter().map(endpoint).collect();
+        let ports = vec![port(number)];
         match snapshot.get::<EndpointSlice>(namespace, &slice_name) {
             Some(old) if old.endpoints == endpoints && old.ports == ports || old.metadata.is_deleting() => {}
             Some(old) => {

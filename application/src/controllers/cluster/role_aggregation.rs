@@ -34,7 +34,8 @@ impl Reconciler for RoleAggregation {
         let mut outcome = Outcome::default();
         let Some(mut role) = snapshot.object(key).and_then(Dynamic::of).map(Dynamic::value) else { return outcome };
         let Some(selectors) = role[RULE]["clusterRoleSelectors"].as_array() else { return outcome };
-        let (mut rules, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut rules = Vec::new();
+        let mut seen = BTreeSet::new();
         for selector in selectors.iter().filter_map(selector) {
             let selected = snapshot.dynamic(&CLUSTER_ROLE).filter(|other| selector.matches(&other.meta().labels));
             for other in selected.filter(|other| other.meta().name != key.object_name()).filter_map(Dynamic::of) {

@@ -33,7 +33,8 @@ impl<'a> PodEndpoint<'a> {
         if pod.is_terminal() || pod.status.pod_ip.parse::<Ipv4Addr>().is_err() {
             return None;
         }
-        let (serving, terminating) = (pod.is_ready(), pod.metadata.is_deleting());
+        let serving = pod.is_ready();
+        let terminating = pod.metadata.is_deleting();
         Some(PodEndpoint {
             pod,
             ports: service.spec.ports.iter().filter_map(|port| resolve(pod, port)).collect(),
@@ -79,7 +80,8 @@ fn resolve(pod: &Pod, port: &ServicePort) -> Option<Port> {
         Some(IntOrString::Text(name)) if name.is_empty() => port.port,
         Some(IntOrString::Text(name)) => named_port(pod, name, port.protocol)?,
     };
-    let (name, app_protocol) = (port.name.clone(), port.app_protocol.clone());
+    let name = port.name.clone();
+    let app_protocol = port.app_protocol.clone();
     Some(Port { name, protocol: port.protocol, number, app_protocol })
 }
 

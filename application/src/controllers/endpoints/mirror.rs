@@ -130,7 +130,8 @@ fn desired_slices(source: &Endpoints) -> Vec<SliceContent> {
             match all.iter_mut().find(has_capacity) {
                 Some(wanted) => wanted.endpoints.push(endpoint),
                 None => {
-                    let (address_type, ports) = (address_type.into(), ports.clone());
+                    let address_type = address_type.into();
+                    let ports = ports.clone();
                     all.push(SliceContent { address_type, ports, endpoints: vec![endpoint] });
                 }
             }

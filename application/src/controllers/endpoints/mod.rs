@@ -119,7 +119,8 @@ fn pod_triggers(before: Option<&Arc<Pod>>, after: Option<&Arc<Pod>>, snapshot: &
 
 /// Returns whether a service selects a pod. An empty selector selects nothing.
 fn selects(service: &Service, pod: &Pod) -> bool {
-    let (selector, labels) = (&service.spec.selector, &pod.metadata.labels);
+    let selector = &service.spec.selector;
+    let labels = &pod.metadata.labels;
     !selector.is_empty()
         && selector.iter().all(|(key, value)| labels.get(key) == Some(value))
         && names::matches_name(service, pod)

@@ -19,7 +19,9 @@ pub(super) fn matches_name(service: &Service, pod: &Pod) -> bool {
 
 /// Matches without recursion: after a mismatch the last `*` consumes one more character.
 fn matches(glob: &[u8], name: &[u8]) -> bool {
-    let (mut at, mut seen, mut star) = (0, 0, None);
+    let mut at = 0;
+    let mut seen = 0;
+    let mut star = None;
     while seen < name.len() {
         if glob.get(at) == Some(&b'*') {
             star = Some((at, seen));

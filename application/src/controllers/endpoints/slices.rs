@@ -44,7 +44,8 @@ pub(super) fn plan(snapshot: &Snapshot, service: &Service, members: &[PodEndpoin
         wanted.insert(&[], Vec::new());
     }
     let (owned, foreign) = existing(snapshot, service);
-    let (mut retained, mut drafts) = (BTreeSet::new(), Vec::new());
+    let mut retained = BTreeSet::new();
+    let mut drafts = Vec::new();
     for (ports, members) in &wanted {
         let ports: Vec<EndpointPort> = ports.iter().map(|p| endpoint_port(p, true)).collect();
         let old: Vec<_> = owned.iter().copied().filter(|s| s.ports == ports).collect();
@@ -56,7 +57,8 @@ pub(super) fn plan(snapshot: &Snapshot, service: &Service, members: &[PodEndpoin
     // Slices with unused ports are reused before new ones are created.
     let mut spare: Vec<_> = owned.iter().rev().copied().filter(|s| !retained.contains(&s.metadata.name)).collect();
     let mut deletes: Vec<Write> = foreign.iter().map(|s| delete(s)).collect();
-    let (mut creates, mut updates) = (Vec::new(), Vec::new());
+    let mut creates = Vec::new();
+    let mut updates = Vec::new();
     let mut names = Names::new(snapshot, service);
     let placeholder = members.is_empty();
     let mut has_slice = false;
@@ -75,7 +77,9 @@ pub(super) fn plan(snapshot: &Snapshot, service: &Service, members: &[PodEndpoin
     }
     deletes.extend(spare.into_iter().rev().map(delete));
     if !creates.is_empty() || !updates.is_empty() || !deletes.is_empty() {
-        let (c, u, d) = (creates.len(), updates.len(), deletes.len());
+        let c = creates.len();
+        let u = updates.len();
+        let d = deletes.len();
         outcome.why.push(format!("{} endpoints: {c} slices to create, {u} to update, {d} to delete", members.len()));
     }
     outcome.writes.extend(creates.into_iter().chain(updates).chain(deletes));

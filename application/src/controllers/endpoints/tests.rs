@@ -224,7 +224,8 @@ fn external_changes_are_reverted() {
 
 #[test]
 fn the_order_of_input_does_not_matter() {
-    let (mut there, mut back) = (Cluster::new(), Cluster::new());
+    let mut there = Cluster::new();
+    let mut back = Cluster::new();
     for cluster in [&mut there, &mut back] {
         cluster.put(simple());
     }

@@ -160,7 +160,8 @@ fn waiting_owners<'a>(object: &'a Object, snapshot: &'a Snapshot) -> impl Iterat
 }
 
 fn put_triggers(key: &Key, before: Option<&Object>, after: &Object, snapshot: &Snapshot, keys: &mut BTreeSet<Key>) {
-    let (new, old) = (after.meta(), before.map(Object::meta));
+    let new = after.meta();
+    let old = before.map(Object::meta);
     let changed = old.is_none_or(|old| {
         old.owner_references != new.owner_references
             || old.finalizers != new.finalizers
@@ -232,7 +233,9 @@ fn collect_dependent(snapshot: &Snapshot, key: &Key, object: &Object, outcome: &
     let meta = object.meta();
     let owners = Owners::of(snapshot, object);
     for reference in misplaced(snapshot, object) {
-        let (kind, name, namespace) = (&reference.kind, &reference.name, &meta.namespace);
+        let kind = &reference.kind;
+        let name = &reference.name;
+        let namespace = &meta.namespace;
         outcome.notes.push(Note {
             about: key.clone(),
             uid: meta.uid.clone(),

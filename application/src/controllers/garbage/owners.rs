@@ -18,7 +18,8 @@ pub(super) struct Owners<'a> {
 
 impl<'a> Owners<'a> {
     pub(super) fn of(snapshot: &Snapshot, object: &'a Object) -> Self {
-        let (mut owners, namespace) = (Owners::default(), &object.meta().namespace);
+        let mut owners = Owners::default();
+        let namespace = &object.meta().namespace;
         for reference in &object.meta().owner_references {
             match snapshot.owner(namespace, reference) {
                 Some(owner) if owner.meta().is_deleting() && owner.meta().has_finalizer(FOREGROUND) => {

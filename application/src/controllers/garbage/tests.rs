@@ -208,7 +208,8 @@ fn ownership_cycle_does_not_block_deletion() {
 #[test]
 fn crashes_and_stale_input_do_no_harm() {
     for policy in [Propagation::Background, Propagation::Foreground, Propagation::Orphan] {
-        let (mut calm, mut crashing) = (family(), family());
+        let mut calm = family();
+        let mut crashing = family();
         for cluster in [&mut calm, &mut crashing] {
             delete_deployment(cluster, policy);
         }

@@ -82,7 +82,8 @@ impl Failures {
                 record.failures.clear();
             }
             let max = i32::try_from(MAX_FAILURES).unwrap_or(i32::MAX);
-            let (container, exit_code) = (&status.name, last.exit_code.0);
+            let container = &status.name;
+            let exit_code = last.exit_code.0;
             // Terminations between two observations are assumed to equal the last one.
             record.failures.extend((count - new.min(max) + 1..=count).map(|restart| Failure {
                 at,

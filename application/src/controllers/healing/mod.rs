@@ -207,7 +207,8 @@ fn delete_marked(snapshot: &Snapshot, pod: &Arc<Pod>) -> Outcome {
 /// scheduler.
 fn replacement(pod: &Pod, to: &Str) -> Pod {
     let mut new = Pod::default();
-    let (meta, old) = (&mut new.metadata, &pod.metadata);
+    let meta = &mut new.metadata;
+    let old = &pod.metadata;
     meta.name = old.name.clone();
     meta.generate_name = old.generate_name.clone();
     meta.namespace = old.namespace.clone();
@@ -222,7 +223,8 @@ fn replacement(pod: &Pod, to: &Str) -> Pod {
 }
 
 fn replace(pod: &Pod, new: Pod, reason: &str, now: Time, outcome: &mut Outcome) {
-    let (from, to) = (&pod.spec.node_name, new.spec.node_name.clone());
+    let from = &pod.spec.node_name;
+    let to = new.spec.node_name.clone();
     let action = if to.is_empty() {
         format!("recreated without a node, because {from} has failed")
     } else {

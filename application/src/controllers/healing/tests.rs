@@ -39,7 +39,8 @@ fn cluster(nodes: &[&str]) -> Cluster {
 fn pod(name: &str, owner: &str) -> Pod {
     let mut pod = running_pod("ns", name, "n1", "10.0.0.1");
     if !owner.is_empty() {
-        let (kind, uid) = (owner.into(), "owner".into());
+        let kind = owner.into();
+        let uid = "owner".into();
         pod.metadata.owner_references =
             vec![OwnerReference { kind, uid, controller: Some(true), ..OwnerReference::default() }];
     }
@@ -99,7 +100,8 @@ fn kinds(outcomes: &[Outcome]) -> Vec<HealingKind> {
 
 #[test]
 fn a_pod_of_a_replica_set_moves_at_its_fifth_failure_in_one_step() {
-    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
+    let mut cluster = cluster(&["n1", "n2"]);
+    let mut healing = controller();
     let old = cluster.put(pod("web", "ReplicaSet"));
     let outcomes = crashes(&mut cluster, &mut healing, "web", 5);
     let restart = HealingKind::PodRestart;
@@ -122,7 +124,8 @@ fn a_pod_of_a_replica_set_moves_at_its_fifth_failure_in_one_step() {
 #[test]
 fn other_pods_terminate_gracefully_before_they_are_recreated() {
     for owner in ["StatefulSet", ""] {
-        let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
+        let mut cluster = cluster(&["n1", "n2"]);
+        let mut healing = controller();
         let mut moody = pod("db-0", owner);
         if owner.is_empty() {
             moody.metadata.annotations.insert(HEALING, COMPAT.into());
@@ -158,7 +161,8 @@ impl IsSame for Pod {
 
 #[test]
 fn compat_pod_that_failed_on_every_node_fails_permanently() {
-    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
+    let mut cluster = cluster(&["n1", "n2"]);
+    let mut healing = controller();
     let mut moody = pod("moody", "");
     moody.metadata.annotations.insert(HEALING, COMPAT.into());
     moody.departs(Departure { at: cluster.now.time, from: "n2".into(), failed: true });
@@ -175,7 +179,8 @@ fn compat_pod_that_failed_on_every_node_fails_permanently() {
 #[test]
 fn marked_pod_is_deleted_if_unready_and_stays_if_its_budget_needs_it() {
     for (serves, allowed) in [(false, 0), (true, 1), (true, 0)] {
-        let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
+        let mut cluster = cluster(&["n1", "n2"]);
+        let mut healing = controller();
         let mut budget = PodDisruptionBudget::default();
         (budget.metadata.name, budget.metadata.namespace) = ("web".into(), "ns".into());
         budget.spec.selector = Some(steersman_domain::LabelSelector::default());
@@ -201,7 +206,8 @@ fn marked_pod_is_deleted_if_unready_and_stays_if_its_budget_needs_it() {
 
 #[test]
 fn a_pod_stays_while_its_budget_needs_it_and_never_fails_for_good() {
-    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
+    let mut cluster = cluster(&["n1", "n2"]);
+    let mut healing = controller();
     let mut budget = PodDisruptionBudget::default();
     (budget.metadata.name, budget.metadata.namespace) = ("web".into(), "ns".into());
     budget.spec.selector = Some(steersman_domain::LabelSelector::default());
@@ -221,7 +227,8 @@ fn a_pod_stays_while_its_budget_needs_it_and_never_fails_for_good() {
 
 #[test]
 fn failures_reset_after_ten_minutes_and_graceful_stops_do_not_count() {
-    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
+    let mut cluster = cluster(&["n1", "n2"]);
+    let mut healing = controller();
     cluster.put(pod("web", "ReplicaSet"));
     crashes(&mut cluster, &mut healing, "web", 4);
     restart(&mut cluster, "web");
@@ -240,7 +247,8 @@ fn failures_reset_after_ten_minutes_and_graceful_stops_do_not_count() {
 
 #[test]
 fn a_new_leader_knows_the_failures_from_their_events() {
-    let (mut cluster, mut healing) = (cluster(&["n1", "n2"]), controller());
+    let mut cluster = cluster(&["n1", "n2"]);
+    let mut healing = controller();
     let old = cluster.put(pod("web", "ReplicaSet"));
     for (n, outcome) in crashes(&mut cluster, &mut healing, "web", 4).into_iter().enumerate() {
         let heal = outcome.heals.into_iter().next().expect("a healing event");
@@ -276,7 +284,8 @@ fn cluster_without_events(from: &Cluster) -> Cluster {
 
 #[test]
 fn changes_without_a_termination_trigger_nothing() {
-    let (mut cluster, healing) = (cluster(&["n1"]), controller());
+    let mut cluster = cluster(&["n1"]);
+    let healing = controller();
     cluster.put(pod("web", "ReplicaSet"));
     let stored = |cluster: &Cluster| {
         let pod = cluster.get::<Pod>("ns", "web");

@@ -89,7 +89,8 @@ impl Heartbeats {
 
 fn parse(lease: &Lease) -> Option<MetricsByPod> {
     let heartbeat: Heartbeat = serde_json::from_str(lease.metadata.annotations.get(USAGE)?).ok()?;
-    let (at, window) = (heartbeat.at.0, Duration::from_millis(heartbeat.window_ms));
+    let at = heartbeat.at.0;
+    let window = Duration::from_millis(heartbeat.window_ms);
     let metrics = |pod: PodUsage| {
         let containers = pod.containers.into_iter().map(|c| {
             let milli = i64::try_from(c.cpu_nano_cores.div_ceil(1_000_000)).unwrap_or(i64::MAX);

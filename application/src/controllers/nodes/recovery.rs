@@ -130,7 +130,9 @@ fn notice_of(node: &Node, last: &Recovery, next: &Recovery, now: Time) -> Option
         return None;
     }
     let note = |is_warning, reason| {
-        let (about, uid, message) = (node.key(), node.metadata.uid.clone(), next.reason.to_string());
+        let about = node.key();
+        let uid = node.metadata.uid.clone();
+        let message = next.reason.to_string();
         RecoveryNotice::Note(Note { about, uid, is_warning, reason, message })
     };
     let heal = |kind, action: &str| {

@@ -243,7 +243,8 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         if claim.status.phase != "Lost" {
             let mut changed = PersistentVolumeClaim::clone(claim);
             changed.status.phase = "Lost".into();
-            let (key, uid) = (claim.key(), claim.metadata.uid.clone());
+            let key = claim.key();
+            let uid = claim.metadata.uid.clone();
             outcome.write_with_event(
                 update_claim(changed, Part::Status),
                 note(key, uid, true, "ClaimLost", message.into()),
@@ -285,7 +286,8 @@ fn sync_bound(snapshot: &Snapshot, claim: &Claim, outcome: &mut Outcome) {
         Some(node) => {
             let message =
                 format!("Successfully provisioned volume {name}: a directory on node {node}, without a size limit");
-            let (key, uid) = (claim.key(), claim.metadata.uid.clone());
+            let key = claim.key();
+            let uid = claim.metadata.uid.clone();
             outcome.write_with_event(write, note(key, uid, false, "ProvisioningSucceeded", message));
         }
     }

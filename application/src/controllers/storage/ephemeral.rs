@@ -57,7 +57,8 @@ impl Reconciler for EphemeralVolumes {
                         key.namespace, key.namespace, key.name
                     );
                     outcome.why.push(message.clone());
-                    let (about, uid) = (key.clone(), pod.metadata.uid.clone());
+                    let about = key.clone();
+                    let uid = pod.metadata.uid.clone();
                     outcome.notes.push(Note { about, uid, is_warning: true, reason: "EphemeralVolumeFailed", message });
                 }
                 None => {

@@ -97,7 +97,8 @@ fn reclaim(volume: &Volume, now: Moment, outcome: &mut Outcome) {
         ("Delete", None, None) => {
             outcome.why.push(format!("its claim no longer exists: {NOT_DELETED}"));
             if volume.status.phase != "Failed" {
-                let (key, uid) = (volume.key(), volume.metadata.uid.clone());
+                let key = volume.key();
+                let uid = volume.metadata.uid.clone();
                 outcome.notes.push(note(key, uid, true, "VolumeFailedDelete", NOT_DELETED.into()));
             }
             set_phase(volume, "Failed", "VolumeFailedDelete", NOT_DELETED, now, outcome);

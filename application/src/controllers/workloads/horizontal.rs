@@ -126,8 +126,8 @@ impl Reconciler for Autoscalers {
             Ok(target) => {
                 states.drop_failed_scaling(target.spec_replicas);
                 states.init(target.spec_replicas, now.time);
-                let (metrics, reported) =
-                    (self.heartbeats.metrics(snapshot, &target.pods, now.monotonic), self.reported.read());
+                let metrics = self.heartbeats.metrics(snapshot, &target.pods, now.monotonic);
+                let reported = self.reported.read();
                 let input = ScaleInput {
                     autoscaler,
                     spec_replicas: target.spec_replicas,

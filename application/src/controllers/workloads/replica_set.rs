@@ -120,8 +120,8 @@ impl ReplicaSets {
         };
         let mut pods = claim(&**set, &selector, snapshot, Pod::is_active, &mut outcome);
         if !set.metadata.is_deleting() {
-            let (pass, count) =
-                (ReplicaSetPass { set, key, snapshot, pods: &pods }, u32::try_from(pods.len()).unwrap_or(u32::MAX));
+            let pass = ReplicaSetPass { set, key, snapshot, pods: &pods };
+            let count = u32::try_from(pods.len()).unwrap_or(u32::MAX);
             if pods.len() >= LARGE_SET_THRESHOLD && pods.len() == pass.wanted() {
                 states.next_pass = Some((now.monotonic + MIN_INTERVAL_PER_POD * count, set.metadata.generation));
             }
@@ -187,7 +187,8 @@ impl ReplicaSetPass<'_> {
 
     /// Creates or deletes pods. Returns the names of the deleted ones.
     fn manage(&self, state: &mut ReplicaSetState, outcome: &mut Outcome) -> BTreeSet<Str> {
-        let (wanted, current) = (self.wanted(), self.pods.len());
+        let wanted = self.wanted();
+        let current = self.pods.len();
         state.names.skip_observed(self.snapshot, &self.set.metadata.namespace);
         if current == wanted {
             state.last_error = None;

@@ -37,7 +37,8 @@ impl Reconciler for ReplicationControllers {
     }
 
     fn reconcile(&mut self, snapshot: &Snapshot, key: &Key, now: Moment) -> Outcome {
-        let (object, cached) = (snapshot.object(key), self.views.remove(key));
+        let object = snapshot.object(key);
+        let cached = self.views.remove(key);
         let view = object.and_then(|object| {
             let current = cached.filter(|view| view.metadata.resource_version == object.meta().resource_version);
             current.or_else(|| replication::as_replica_set(object).map(Arc::new))

@@ -200,7 +200,8 @@ impl StatefulSetPass<'_> {
                 continue;
             }
             if let Some(first) = self.awaited_predecessor(pod) {
-                let (first, name) = (&first.metadata.name, &pod.metadata.name);
+                let first = &first.metadata.name;
+                let name = &pod.metadata.name;
                 outcome.why.push(format!("pod {first} is not ready: pod {name} stays for now"));
                 return true;
             }

@@ -24,7 +24,9 @@ struct Model {
 impl Model {
     fn new() -> Self {
         let now = Time::from_secs(1_000_000);
-        let (node, found, lives) = (None, None, Vec::new());
+        let node = None;
+        let found = None;
+        let lives = Vec::new();
         Model { node, found, broken: false, stopped: false, renewed: None, now, lives }
     }
 
@@ -215,7 +217,8 @@ fn startup_recreates_initializing_nodes_and_adopts_the_others() {
 #[test]
 fn surplus_nodes_are_removed_completely() {
     let model = healthy();
-    let (node, found) = (model.node.expect("there"), model.found.expect("there"));
+    let node = model.node.expect("there");
+    let found = model.found.expect("there");
     let names = surplus([&node, &Node::default()].into_iter(), std::slice::from_ref(&found), &["m".into()]);
     assert_eq!(names, ["n"], "nodes without a provisioner are ignored");
     let unwanted = |node: Option<&Node>, found| next_step("n", node, found, (false, model.now));

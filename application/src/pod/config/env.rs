@@ -189,7 +189,8 @@ fn resolve(input: EnvInput<'_>, source: &EnvVarSource) -> Result<Option<String>,
 }
 
 fn field_value(input: EnvInput<'_>, field: &ObjectFieldSelector) -> Result<String, ConfigError> {
-    let (pod, path) = (input.pod, field.field_path.as_str());
+    let pod = input.pod;
+    let path = field.field_path.as_str();
     if let Some(value) = downward::metadata_field(pod, path) {
         return Ok(value);
     }

@@ -93,7 +93,8 @@ fn bound_volume<'a>(
     volume: &Volume,
     sources: &'a Sources,
 ) -> Result<&'a Arc<PersistentVolume>, ConfigError> {
-    let (namespace, name) = (&pod.metadata.namespace, volume.claim_of(&pod.metadata.name).unwrap_or_default());
+    let namespace = &pod.metadata.namespace;
+    let name = volume.claim_of(&pod.metadata.name).unwrap_or_default();
     let error = |reason: String| ConfigError(format!("persistentvolumeclaim {name:?} {reason}"));
     let claim = sources.get::<PersistentVolumeClaim>(namespace, &name).ok_or_else(|| error("not found".into()))?;
     if !volume.may_have(pod, claim) {
@@ -124,7 +125,8 @@ fn persistent(
     context: &NodeContext<'_>,
     creates_untyped: bool,
 ) -> Result<VolumeContent, ConfigError> {
-    let (name, spec) = (&volume.metadata.name, &volume.spec);
+    let name = &volume.metadata.name;
+    let spec = &volume.spec;
     let error = |reason: String| Err(ConfigError(format!("volume {name} {reason}")));
     let node = sources.get::<Node>("", context.node);
     if node.is_some_and(|node| !volume.is_reachable_from(context.node, &node.metadata.labels)) {
@@ -162,8 +164,10 @@ fn projected(
     sources: &Sources,
     context: &NodeContext<'_>,
 ) -> Result<VolumeContent, ConfigError> {
-    let (namespace, mode) = (&pod.metadata.namespace, volume.default_mode);
-    let (mut files, mut has_secret) = (Vec::new(), false);
+    let namespace = &pod.metadata.namespace;
+    let mode = volume.default_mode;
+    let mut files = Vec::new();
+    let mut has_secret = false;
     for source in &volume.sources {
         if let Some(map) = &source.config_map {
             let from = projection(&map.name, &map.items, mode, map.optional);

@@ -294,10 +294,8 @@ impl PodRuntimeState {
 
     fn exited(&mut self, pod: &Pod, record: &ContainerRecord) {
         let handler = self.handler();
-        let (terminating, stopped) = (
-            self.termination.is_some(),
-            self.termination.as_ref().is_some_and(|e| e.cause == TerminationCause::AgentStop),
-        );
+        let terminating = self.termination.is_some();
+        let stopped = self.termination.as_ref().is_some_and(|e| e.cause == TerminationCause::AgentStop);
         let Some(exit) = &record.exit else { return };
         let Some(run) = self.containers.get_mut(&record.name).filter(|r| r.attempt == record.attempt) else { return };
         if !run.is_alive() {

@@ -19,7 +19,8 @@ const ONE: &str = r#"{"containers":[{"name":"a","ports":[{"containerPort":80}]}]
 
 impl Machine {
     pub(super) fn new(spec: &str) -> Self {
-        let (pod, now) = (pod("p", spec), Time::from_secs(1000));
+        let pod = pod("p", spec);
+        let now = Time::from_secs(1000);
         let state = PodRuntimeState::new(&pod, now);
         Machine { pod, state, status: PodStatus::default(), now }
     }

@@ -65,7 +65,8 @@ pub(super) fn decide(
 ) -> bool {
     let cached = nodes.demands.at(index);
     let Some(demand) = cached.demand.take() else { return false };
-    let (class, mut failure) = (Cell::new(cached.class), cached.failure.take());
+    let class = Cell::new(cached.class);
+    let mut failure = cached.failure.take();
     let selection = cached.selection.take().or_else(|| context.select(&demand).map(Box::new));
     let selected = selection.as_deref().and_then(|selection| Some((selection, context.profile_at(selection.profile)?)));
     if let Some((selection, profile)) = selected {
@@ -88,21 +89,25 @@ pub(super) fn find_placement(
     demand: &Arc<Demand>,
     context: &SchedulingContext,
 ) -> Option<u32> {
-    let (class, selection) = (Cell::new(Hint::default()), context.select(demand)?);
+    let class = Cell::new(Hint::default());
+    let selection = context.select(demand)?;
     let profile = context.profile_at(selection.profile)?;
     Attempt { pod, demand, class: &class, profile, selection: &selection, context }.find(nodes).node
 }
 
 /// Removes the class of a demand from the cache, up to date. The caller must put it back.
 pub(super) fn take_class(nodes: &mut Nodes, hint: &mut Hint, demand: &Arc<Demand>, profile: &Profile) -> Box<Class> {
-    let (classes, infos) = (&mut nodes.classes, &nodes.infos);
+    let classes = &mut nodes.classes;
+    let infos = &nodes.infos;
     classes.take(hint, demand, &profile.class_rules(), infos, |demand, info| profile.score_node(demand, info))
 }
 
 impl Attempt<'_> {
     fn decide(&self, nodes: &mut Nodes, cached: &mut Option<Box<Failure>>, decisions: &mut Vec<Decision>) {
         // Reference counts are atomic and stall on earlier writes, so all clones happen here.
-        let (pod, placed, load) = (self.pod.clone(), self.pod.clone(), self.demand.load.clone());
+        let pod = self.pod.clone();
+        let placed = self.pod.clone();
+        let load = self.demand.load.clone();
         let count = nodes.node_count();
         let nominated = nodes.unreserve(&pod);
         let mut failure = match cached.take().filter(|failure| self.is_still_valid(failure, nodes, nominated)) {

@@ -72,7 +72,9 @@ impl Attempt<'_> {
     /// Returns the nodes with the lowest priority that must be preempted, as far as resources go.
     fn candidate_nodes(&self, nodes: &mut Nodes, eligible: &Eligible) -> Vec<PreemptionLevel> {
         let class = self.take_class(nodes);
-        let (lowest, mut levels, mut cheapest) = (nodes.lowest_priority(), Vec::new(), 0);
+        let lowest = nodes.lowest_priority();
+        let mut levels = Vec::new();
+        let mut cheapest = 0;
         let max = self.with_cycle(nodes, eligible, |cycle| {
             let max = if cycle.has_pod_filters() { MAX_COSTED_NODES_WITH_RULES } else { MAX_COSTED_NODES };
             let is_feasible = |info: &&NodeInfo| class.is_feasible(info.index) && !cycle.is_unresolvable(info);
@@ -98,7 +100,8 @@ impl Attempt<'_> {
 
     /// Returns the fewest and least important pods of a node that must go for this pod to fit.
     fn plan_preemption(&self, nodes: &Nodes, info: &NodeInfo) -> Option<PreemptionPlan> {
-        let (demand, ports) = (self.demand, &self.demand.load.host_ports);
+        let demand = self.demand;
+        let ports = &self.demand.load.host_ports;
         let is_evictable =
             |candidate: &&VictimCandidate| candidate.is_terminating || candidate.load.priority < demand.load.priority;
         let mut taken = info.taken.allocated.clone();
@@ -264,7 +267,8 @@ fn with_pods_removed<T>(
     pods: Vec<Key>,
     work: impl FnOnce(&mut Nodes, &mut [Option<PlacedPod>]) -> T,
 ) -> T {
-    let (improved, changed) = (nodes.improved, nodes.changed);
+    let improved = nodes.improved;
+    let changed = nodes.changed;
     let mut removed: Vec<Option<PlacedPod>> = pods.iter().map(|key| nodes.take_pod(key)).collect();
     let result = work(nodes, &mut removed);
     removed.into_iter().flatten().for_each(|bound| nodes.restore(bound));

@@ -27,7 +27,8 @@ impl Filter for InterPodAffinity {
     }
 
     fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedFilter + 'a>> {
-        let (terms, topology) = (&input.demand.terms, &input.nodes.topology);
+        let terms = &input.demand.terms;
+        let topology = &input.nodes.topology;
         let existing_anti: Vec<TermCounts<'a>> = topology
             .terms_matching(input.pod)
             .filter(|h| h.effect == TermEffect::Forbid)

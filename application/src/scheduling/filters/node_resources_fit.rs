@@ -37,7 +37,8 @@ impl Filter for NodeResourcesFit {
     }
 
     fn explain(&self, pod: &Demand, node: &NodeInfo) -> Reason {
-        let (need, free) = (pod.need, node.free());
+        let need = pod.need;
+        let free = node.free();
         let short = [need.pods > free.pods, need.cpu > free.cpu, need.memory > free.memory];
         let known = MESSAGES[usize::from(short[0]) | usize::from(short[1]) << 1 | usize::from(short[2]) << 2];
         if !pod.needs_untracked {

@@ -42,7 +42,8 @@ fn is_same_demand(a: &Pod, b: &Pod) -> bool {
     fn same<T>(a: &[Shared<T>], b: &[Shared<T>]) -> bool {
         a.len() == b.len() && a.iter().zip(b).all(|(a, b)| Shared::ptr_eq(a, b))
     }
-    let (x, y) = (&a.spec, &b.spec);
+    let x = &a.spec;
+    let y = &b.spec;
     same(&x.containers, &y.containers)
         && same(&x.init_containers, &y.init_containers)
         && same(x.affinity.as_slice(), y.affinity.as_slice())
@@ -140,7 +141,8 @@ impl Demands {
         if self.list.get(recent).is_some_and(fits) {
             return recent;
         }
-        let (hash, list) = (fingerprint(pod), &self.list);
+        let hash = fingerprint(pod);
+        let list = &self.list;
         let found = self.by_hash.get(hash, |at| fits(&list[at as usize]));
         let index = found.unwrap_or_else(|| self.add(hash, Arc::new(Demand::new(pod, runtimes))));
         self.recent[usize::from(mark)] = index;

@@ -16,7 +16,8 @@ pub(crate) struct NameTables {
 impl NameTables {
     /// Sets the name for a node index.
     pub(crate) fn set_name(&mut self, node: u32, name: &Str) {
-        let (chunk, at) = (node as usize / NameTable::NAMES_PER_CHUNK, node as usize % NameTable::NAMES_PER_CHUNK);
+        let chunk = node as usize / NameTable::NAMES_PER_CHUNK;
+        let at = node as usize % NameTable::NAMES_PER_CHUNK;
         if self.nodes.len() <= chunk {
             self.nodes.resize_with(chunk + 1, Arc::default);
         }

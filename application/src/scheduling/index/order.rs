@@ -170,7 +170,8 @@ impl Chunk {
 
     /// Moves the nodes of another chunk, from an index on, to the end of this one.
     fn take(&mut self, other: &mut Chunk, from: usize) {
-        let (count, end) = (other.len - from, self.len + other.len - from);
+        let count = other.len - from;
+        let end = self.len + other.len - from;
         self.ranks.0[self.len..end].copy_from_slice(&other.ranks.0[from..other.len]);
         self.members[self.len..end].copy_from_slice(&other.members[from..other.len]);
         other.ranks.0[from..].fill(Rank::NONE);

@@ -181,7 +181,8 @@ impl Siblings {
     /// Counts a pod on a node. Returns its group.
     pub(crate) fn add_pod(&mut self, node: u32, pod: &Pod) -> u32 {
         let Some(controller) = controller(pod).filter(|_| !pod.metadata.is_deleting()) else { return NO_GROUP };
-        let (zone, nodes) = (self.zone(node), self.zone_of.len());
+        let zone = self.zone(node);
+        let nodes = self.zone_of.len();
         let at = self.find(controller).unwrap_or_else(|| self.add(controller.clone()));
         if let Some(group) = &mut self.groups[at as usize] {
             group.pods += 1;
@@ -209,7 +210,8 @@ impl Siblings {
 
     /// Removes a pod of a group from a node.
     pub(crate) fn remove_pod(&mut self, node: u32, at: u32) {
-        let (zone, nodes) = (self.zone(node), self.zone_of.len());
+        let zone = self.zone(node);
+        let nodes = self.zone_of.len();
         let Some(Some(group)) = self.groups.get_mut(at as usize) else { return };
         let count = group.by_node.at(node, nodes);
         let before = *count;

@@ -154,8 +154,8 @@ impl Terms {
     /// Compiles the rules of a pod.
     pub fn of(pod: &Pod) -> Self {
         let affinity = pod.spec.affinity.as_ref();
-        let (towards, away) =
-            (affinity.and_then(|a| a.pod_affinity.as_ref()), affinity.and_then(|a| a.pod_anti_affinity.as_ref()));
+        let towards = affinity.and_then(|a| a.pod_affinity.as_ref());
+        let away = affinity.and_then(|a| a.pod_anti_affinity.as_ref());
         let mut terms = Terms::default();
         if let Some(rules) = towards {
             let all: Vec<PodSelector> = rules.required.iter().map(|t| PodSelector::of_term(t, pod)).collect();

@@ -192,7 +192,8 @@ impl Volumes {
     /// Returns the writes that give the claims of a pod their volumes on a node; `None`: that is
     /// impossible there.
     pub(crate) fn binding_writes(&self, pod: &Pod, node: &NodeInfo) -> Option<VolumeWrites> {
-        let (mut writes, mut required) = (VolumeWrites::default(), VolumeRequirements::new(self));
+        let mut writes = VolumeWrites::default();
+        let mut required = VolumeRequirements::new(self);
         for (_, name) in pod.claims() {
             let key = (pod.metadata.namespace.clone(), name);
             let claim = self.claims.get(&key)?;
@@ -255,7 +256,8 @@ impl<'a> VolumeRequirements<'a> {
     }
 
     fn add(&mut self, pod: &Pod, volume: &steersman_domain::Volume, key: ClaimKey) -> Result<(), String> {
-        let (volumes, name) = (self.volumes, key.1.clone());
+        let volumes = self.volumes;
+        let name = key.1.clone();
         let Some(claim) = volumes.claims.get(&key) else {
             return Err(match volume.ephemeral {
                 None => format!("persistentvolumeclaim {name:?} not found"),
@@ -295,7 +297,8 @@ impl<'a> VolumeRequirements<'a> {
     /// Returns whether the pod's bound volumes are reachable from a node.
     pub(crate) fn is_reachable(&self, node: &NodeInfo) -> bool {
         let Some(object) = &node.node else { return false };
-        let (name, labels) = (&object.metadata.name, &object.metadata.labels);
+        let name = &object.metadata.name;
+        let labels = &object.metadata.labels;
         self.node.is_none_or(|at| at == node.index)
             && self.topologies.iter().all(|topology| topology.includes(name, labels))
     }

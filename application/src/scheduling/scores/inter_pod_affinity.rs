@@ -29,7 +29,8 @@ impl Score for InterPodAffinity {
     }
 
     fn begin<'a>(&'a self, input: &CycleInput<'a>) -> Option<Box<dyn PreparedScore + 'a>> {
-        let (terms, topology) = (&input.demand.terms, &input.nodes.topology);
+        let terms = &input.demand.terms;
+        let topology = &input.nodes.topology;
         let placed: Vec<_> =
             topology.terms_matching(input.pod).filter(|h| matches!(h.effect, TermEffect::Prefer(_))).collect();
         if terms.preferred.is_empty() && terms.anti_preferred.is_empty() && placed.is_empty() {

@@ -47,7 +47,8 @@ impl Score for PodTopologySpread {
                 };
             }
         }
-        let (min, max) = (raw.iter().flatten().min().copied()?, raw.iter().flatten().max().copied()?);
+        let min = raw.iter().flatten().min().copied()?;
+        let max = raw.iter().flatten().max().copied()?;
         let score = |sum: Option<i64>| sum.map_or(0, |sum| if max == 0 { 100 } else { 100 * (max + min - sum) / max });
         Some(Box::new(Spreads(raw.into_iter().map(score).collect())))
     }

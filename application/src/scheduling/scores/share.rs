@@ -4,7 +4,8 @@ use crate::scheduling::{Demand, NodeInfo};
 
 /// Returns the utilization of cpu and memory in percent, with the pod placed on the node.
 pub(super) fn utilization(demand: &Demand, node: &NodeInfo) -> (i64, i64) {
-    let (taken, request) = (&node.taken.allocated, demand.request());
+    let taken = &node.taken.allocated;
+    let request = demand.request();
     (
         percent(taken.cpu_milli.saturating_add(request.cpu_milli), node.allocatable.cpu_milli),
         percent(taken.memory_bytes.saturating_add(request.memory_bytes), node.allocatable.memory_bytes),
@@ -13,7 +14,8 @@ pub(super) fn utilization(demand: &Demand, node: &NodeInfo) -> (i64, i64) {
 
 /// Returns the mean of both values of [`utilization`], with requests as scores count them.
 pub(super) fn mean_utilization(demand: &Demand, node: &NodeInfo) -> i64 {
-    let (taken, added) = (node.weight, demand.load.weight);
+    let taken = node.weight;
+    let added = demand.load.weight;
     i64::midpoint(
         percent(taken.cpu_milli.saturating_add(added.cpu_milli), node.allocatable.cpu_milli),
         percent(taken.memory_bytes.saturating_add(added.memory_bytes), node.allocatable.memory_bytes),

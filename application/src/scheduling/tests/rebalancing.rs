@@ -14,7 +14,8 @@ fn serving(owner: &str, at: usize, cpu: i64, node: &str) -> Pod {
     let mut pod = pod(&format!("{owner}-{at}"), cpu);
     (pod.metadata.namespace, pod.metadata.uid) = ("default".into(), format!("{owner}-{at}").as_str().into());
     pod.metadata.creation_timestamp = Some(Time::from_secs(0));
-    let (uid, controller) = (owner.into(), Some(true));
+    let uid = owner.into();
+    let controller = Some(true);
     pod.metadata.owner_references =
         vec![OwnerReference { kind: "ReplicaSet".into(), uid, controller, ..OwnerReference::default() }];
     pod.spec.node_name = node.into();

@@ -97,7 +97,8 @@ async fn drain_watch(number: u64, watch: &mut Box<dyn WatchStream>) {
 }
 
 pub(super) async fn many_watches(store: &dyn Store) {
-    let (mut fast, mut slow) = (Vec::new(), Vec::new());
+    let mut fast = Vec::new();
+    let mut slow = Vec::new();
     for number in 0..WATCHES {
         let scope = match number.is_multiple_of(GLOBAL_WATCH_RATIO) {
             true => Scope::default(),

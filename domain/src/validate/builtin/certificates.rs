@@ -40,7 +40,8 @@ pub(super) fn request(request: &Field<'_>, old: &Value) {
 fn conditions(conditions: &Field<'_>, old: &Value) {
     let mut verdict = None;
     for condition in conditions.items() {
-        let (kind, status) = (condition.get("type"), condition.get("status"));
+        let kind = condition.get("type");
+        let status = condition.get("status");
         kind.require("");
         if status.require("") {
             status.one_of(if DECISIONS.contains(&kind.text()) { &["True"] } else { &["False", "True", "Unknown"] });

@@ -45,7 +45,8 @@ fn configuration(config: &Field<'_>) {
 pub(super) fn claim(claim: &Field<'_>, old: &Value) {
     devices(&claim.get("spec.devices"));
     claim.get("spec").immutable(old);
-    let (allocation, consumers) = (claim.get("status.allocation"), claim.get("status.reservedFor"));
+    let allocation = claim.get("status.allocation");
+    let consumers = claim.get("status.reservedFor");
     consumers.max_items(256);
     for consumer in consumers.items() {
         ["resource", "name", "uid"].into_iter().for_each(|name| _ = consumer.get(name).require(""));
@@ -112,7 +113,8 @@ fn devices(devices: &Field<'_>) {
 fn selection(request: &Field<'_>) {
     request.get("deviceClassName").required_name(names::subdomain);
     selectors(&request.get("selectors"));
-    let (mode, count) = (request.get("allocationMode"), request.get("count"));
+    let mode = request.get("allocationMode");
+    let count = request.get("count");
     match mode.text() {
         "All" => count.check_number(|count| count == 0, "must not be specified when allocationMode is 'All'"),
         "" | "ExactCount" => count.check_number(|number| number > 0 || !count.is_set(), "must be greater than zero"),
@@ -156,7 +158,8 @@ pub(super) fn slice(slice: &Field<'_>, old: &Value) {
 
 fn device(device: &Field<'_>) {
     device.get("name").required_name(names::label);
-    let (attributes, capacity) = (device.get("attributes"), device.get("capacity"));
+    let attributes = device.get("attributes");
+    let capacity = device.get("capacity");
     let count = attributes.entries().count() + capacity.entries().count();
     if count > MAX_ITEMS {
         device.invalid_as(count, "the total number of attributes and capacities must not exceed 32");

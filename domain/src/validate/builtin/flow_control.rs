@@ -137,7 +137,8 @@ pub(super) fn priority_level(level: &Field<'_>, _: &Value) {
 }
 
 fn limit_response(response: &Field<'_>) {
-    let (kind, queuing) = (response.get("type"), response.get("queuing"));
+    let kind = response.get("type");
+    let queuing = response.get("queuing");
     match kind.text() {
         "Reject" => return queuing.forbid("must be nil if limited.limitResponse.type is not Limited"),
         "Queue" if queuing.require("must not be empty if limited.limitResponse.type is Limited") => {}
@@ -146,7 +147,8 @@ fn limit_response(response: &Field<'_>) {
     for number in ["queueLengthLimit", "queues", "handSize"].into_iter().filter_map(|name| queuing.optional(name)) {
         number.check_number(|number| number > 0, "must be positive");
     }
-    let (queues, hand) = (queuing.get("queues").number(), queuing.get("handSize"));
+    let queues = queuing.get("queues").number();
+    let hand = queuing.get("handSize");
     queuing.get("queues").check_number(|queues| queues <= 10_000_000, "must not be greater than 10000000");
     // Shuffle sharding deals a hand from one hash of 60 bits.
     let deals = u128::try_from(queues).unwrap_or(0).checked_pow(u32::try_from(hand.number()).unwrap_or(0));

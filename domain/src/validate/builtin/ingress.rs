@@ -54,11 +54,13 @@ fn host(name: &str) -> CheckResult {
 }
 
 fn http_path(rule: &Field<'_>) {
-    let (kind, path) = (rule.get("pathType"), rule.get("path"));
+    let kind = rule.get("pathType");
+    let path = rule.get("path");
     if !kind.require("pathType must be specified") {
         return;
     }
-    let (text, is_literal) = (path.text(), matches!(kind.text(), "Exact" | "Prefix"));
+    let text = path.text();
+    let is_literal = matches!(kind.text(), "Exact" | "Prefix");
     let invalid = |detail: &str| path.invalid_as(Value::from(text), detail);
     kind.one_of(&["Exact", "ImplementationSpecific", "Prefix"]);
     if !text.starts_with('/') && (is_literal || !text.is_empty()) {
@@ -106,7 +108,8 @@ pub(super) fn class(class: &Field<'_>, old: &Value) {
     controller.immutable(old);
     let Some(parameters) = class.optional("spec.parameters") else { return };
     reference(&parameters);
-    let (scope, namespace) = (parameters.get("scope"), parameters.get("namespace"));
+    let scope = parameters.get("scope");
+    let namespace = parameters.get("namespace");
     match scope.text() {
         "Namespace" => {
             namespace.require("`parameters.scope` is set to 'Namespace'");

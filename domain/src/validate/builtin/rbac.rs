@@ -35,7 +35,8 @@ pub(super) fn binding(binding: &Field<'_>, old: &Value) {
     role.get("kind").one_of(if is_namespaced { &["Role", "ClusterRole"] } else { &["ClusterRole"] });
     role.get("name").required_name(names::path_segment);
     for subject in binding.get("subjects").items() {
-        let (name, kind) = (subject.get("name"), subject.get("kind"));
+        let name = subject.get("name");
+        let kind = subject.get("kind");
         name.require("");
         match kind.text() {
             "ServiceAccount" => {

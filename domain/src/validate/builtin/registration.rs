@@ -7,8 +7,10 @@ use serde_json::Value;
 
 pub(super) fn api_service(object: &Field<'_>, _: &Value) {
     let spec = object.get("spec");
-    let (group, version) = (spec.get("group"), spec.get("version"));
-    let (name, expected) = (object.get("metadata.name"), format!("{}.{}", version.text(), group.text()));
+    let group = spec.get("group");
+    let version = spec.get("version");
+    let name = object.get("metadata.name");
+    let expected = format!("{}.{}", version.text(), group.text());
     if name.text() != expected {
         name.invalid(&format!("must be `spec.version+\".\"+spec.group`: {expected:?}"));
     }
@@ -21,7 +23,8 @@ pub(super) fn api_service(object: &Field<'_>, _: &Value) {
         let detail = format!("must be positive and less than {max}");
         spec.get(name).check_number(|priority| (1..=max).contains(&priority), &detail);
     }
-    let (bundle, insecure) = (spec.get("caBundle"), spec.get("insecureSkipTLSVerify"));
+    let bundle = spec.get("caBundle");
+    let insecure = spec.get("insecureSkipTLSVerify");
     let Some(service) = spec.optional("service") else {
         if bundle.is_set() {
             let size = base64_len(bundle.text()).unwrap_or(0);

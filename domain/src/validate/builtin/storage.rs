@@ -49,7 +49,8 @@ pub(super) fn node(node: &Field<'_>, old: &Value) {
 }
 
 pub(super) fn capacity(object: &Field<'_>, old: &Value) {
-    let (topology, class) = (object.get("nodeTopology"), object.get("storageClassName"));
+    let topology = object.get("nodeTopology");
+    let class = object.get("storageClassName");
     topology.selector();
     class.required_name(names::subdomain);
     let capacity = object.get("capacity");

@@ -16,7 +16,8 @@ pub(super) fn pod_template(object: &Field<'_>, _: &Value) {
 pub(super) fn replication_controller(controller: &Field<'_>, _: &Value) {
     let spec = controller.get("spec");
     spec.get("minReadySeconds").not_negative();
-    let (selector, field) = (spec.get("selector"), spec.get("template"));
+    let selector = spec.get("selector");
+    let field = spec.get("template");
     if selector.entries().next().is_none() {
         selector.missing("");
     }

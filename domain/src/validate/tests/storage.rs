@@ -58,7 +58,8 @@ fn claims() {
         assert_invalid(Kind::PersistentVolumeClaim, json!({"spec": spec}), expected);
     }
     let kind = Kind::PersistentVolumeClaim;
-    let (none, request) = (json!({}), |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}}));
+    let none = json!({});
+    let request = |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}});
     let bound = json!({"spec": {"volumeName": "v"}, "status": {"phase": "Bound"}});
     check_update(kind, none.clone(), json!({"spec": {"volumeName": "v"}}), None);
     check_update(kind, none.clone(), json!({"spec": {"storageClassName": "fast"}}), None);

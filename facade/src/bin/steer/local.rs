@@ -67,7 +67,8 @@ mod tests {
     #[test]
     fn the_users_own_cluster_comes_before_that_of_the_service() {
         let dir = tempfile::tempdir().expect("a folder");
-        let (user_dir, service) = (dir.path().join("own"), dir.path().join("service"));
+        let user_dir = dir.path().join("own");
+        let service = dir.path().join("service");
         let chosen = || choose(Ok(user_dir.clone()), &service).expect("a directory");
         assert_eq!(chosen(), user_dir, "neither exists");
         assert!(choose(Err(anyhow::anyhow!("no HOME")), &service).is_err());

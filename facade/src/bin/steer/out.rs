@@ -178,7 +178,9 @@ pub(crate) fn yaml(value: &Value) -> anyhow::Result<String> {
 
 /// Formats a duration like kubectl: `45s`, `3m20s`, `17h`, `3d4h`, `2y10d`.
 pub(crate) fn duration(seconds: i64) -> String {
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86400);
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
+    let days = seconds / 86400;
     let two = |big: i64, unit: &str, small: i64, small_unit: &str| {
         if small == 0 { format!("{big}{unit}") } else { format!("{big}{unit}{small}{small_unit}") }
     };

@@ -44,7 +44,8 @@ pub(super) fn mailboxes(
     entropy: Arc<dyn Entropy>,
 ) -> (Mailboxes, JoinHandle<()>) {
     let board = Switchboard::new(clock, entropy, Arc::new(TokioSpawner::new(Handle::current())));
-    let (open, uplink) = (Arc::new(watch::Sender::default()), Uplink::default());
+    let open = Arc::new(watch::Sender::default());
+    let uplink = Uplink::default();
     let workers = serve_workers(client.clone(), node.to_owned(), open.subscribe(), board.clone(), uplink.clone());
     (Mailboxes { board, remote: Some(Arc::new(uplink)), open: Some(open) }, spawn(workers))
 }

@@ -76,7 +76,8 @@ fn failover_seconds(healing: Healing) -> u64 {
     let mut simulation = default_nodes().into_iter().fold(builder, SimulationBuilder::machine).start().expect("starts");
     let silence = simulation.run(async |cluster| {
         let k8s = AsyncOrchestrator::from(cluster);
-        let (deployment_name, min_replicas) = ("counted".into(), 3);
+        let deployment_name = "counted".into();
+        let min_replicas = 3;
         let config = AutoScalingConfig { deployment_name, min_replicas, ..AutoScalingConfig::default() };
         k8s.configure_autoscaling(config).await.expect("taken");
         assert!(k8s.schedule_pod(Pod { replicas: 3, ..pod("counted", "counted", "nginx") }).await);
@@ -120,8 +121,8 @@ fn pods_leave_a_silent_node_after_a_minute_or_the_configured_timeout() {
 /// A real agent in a real process, which is killed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_process_of_a_node_that_dies_runs_on_another_within_seconds() {
-    let (server_dir, agent_dir) =
-        (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let server_dir = tempfile::tempdir().expect("a directory");
+    let agent_dir = tempfile::tempdir().expect("a directory");
     let silence = Duration::from_secs(3);
     let cluster = Cluster::builder()
         .data_dir(server_dir.path())

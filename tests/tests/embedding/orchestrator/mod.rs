@@ -90,7 +90,8 @@ fn a_pod_of_an_unknown_image_says_that_it_is_simulated() {
     assert_eq!((there.phase, there.node_id.is_empty(), there.restart_count), (PodPhase::Running, false, 0));
     let mut labels = requested.labels.clone();
     labels.insert(RUNTIME.into(), "simulated".into());
-    let (node_id, created_at) = (there.node_id.clone(), there.created_at);
+    let node_id = there.node_id.clone();
+    let created_at = there.created_at;
     assert_eq!(there, Pod { node_id, created_at, labels, phase: PodPhase::Running, ..requested.clone() });
     // Scheduling the same pod again changes nothing; a changed one replaces it.
     assert!(k8s.schedule_pod(requested.clone()));
@@ -180,7 +181,8 @@ fn functions_can_query_their_cluster() {
     let (sender, receiver) = mpsc::channel();
     let inside = Arc::downgrade(&k8s);
     let ask = move |_: Context, (): ()| {
-        let (inside, sender) = (inside.clone(), sender.clone());
+        let inside = inside.clone();
+        let sender = sender.clone();
         async move {
             let k8s = inside.upgrade().ok_or("it is dropped")?;
             let _ = sender.send(k8s.get_cluster_stats().total_nodes);

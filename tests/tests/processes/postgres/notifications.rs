@@ -19,7 +19,8 @@ const LISTENERS: &str = "FROM pg_stat_activity WHERE application_name = 'steersm
 
 /// Two servers with one database: one writes, the other is idle.
 async fn pair(postgres: &Postgres) -> [SqlStore; 2] {
-    let (url, keys) = (postgres.url("pair"), keys(postgres));
+    let url = postgres.url("pair");
+    let keys = keys(postgres);
     let writer = SqlStore::postgres(&url, keys.clone()).await.expect("new");
     let silent = SqlStore::postgres(&url, keys).await.expect("whole");
     let listeners = || postgres.run("pair", &format!("SELECT pid {LISTENERS} AND query LIKE 'LISTEN%'"));

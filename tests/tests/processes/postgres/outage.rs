@@ -22,10 +22,12 @@ fn a_cluster_outlives_a_database_that_is_silent_for_long() {
     let k = up.kubectl();
     let version = version("silent");
     let address = serve(&k, &Web { version: &version, ..Web::named("web") });
-    let (served, before) = (serving(&version), pods(&k));
+    let served = serving(&version);
+    let before = pods(&k);
     let load = Load::start(address, LoadConfig::default());
 
-    let (hanging, began) = (postgres.pause(), Instant::now());
+    let hanging = postgres.pause();
+    let began = Instant::now();
     // The first write was sent and may be applied later. On a busy machine, this is the heartbeat
     // of the node.
     let early = k.fails(&["create", "configmap", "early"], &["the store postgres://"]);

@@ -73,7 +73,8 @@ async fn tables_of_each_earlier_version_are_migrated_with_their_data() {
         let url = postgres.url(&name);
         let store = SqlStore::postgres(&url, keys(&postgres)).await.expect("steps are made");
         assert_eq!(files_containing(&tables, CANARY), Vec::<PathBuf>::new(), "format {format}: no plaintext remains");
-        let (map, secret_row) = (r#"map=new@4 by """#.to_owned(), format!(r#"kept={CANARY}@2 by """#));
+        let map = r#"map=new@4 by """#.to_owned();
+        let secret_row = format!(r#"kept={CANARY}@2 by """#);
         assert_eq!(content(&store, None).await, [map.clone(), secret_row.clone()], "format {format}");
         let past = [r#"map=old@3 by """#.to_owned(), format!(r#"gone={CANARY}@1 by """#), secret_row.clone()];
         assert_eq!(content(&store, Some(Revision(3))).await, past, "format {format}: the past too");

@@ -65,7 +65,8 @@ fn without_a_quorum_only_stale_reads_succeed() {
     // Each request waits until its timeout, so they run concurrently.
     std::thread::scope(|scope| {
         for path in [&format!("{MAPS}/before"), MAPS] {
-            let (k, path) = (&k, path.to_owned());
+            let k = &k;
+            let path = path.to_owned();
             scope.spawn(move || k.fails(&["get", "--raw", &path], &["(Timeout)", reason]));
         }
         scope.spawn(|| {

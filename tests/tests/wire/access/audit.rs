@@ -18,7 +18,8 @@ fn options(dir: &Path, policy: &str) -> AuditOptions {
 }
 
 async fn cluster(policy: &str) -> (TestEnv, TempDir) {
-    let (env, dir) = (TestEnv::new().await, tempfile::tempdir().expect("a directory"));
+    let env = TestEnv::new().await;
+    let dir = tempfile::tempdir().expect("a directory");
     env.service.set_audit_log(Arc::new(options(dir.path(), policy).open().expect("it opens")));
     (env, dir)
 }
@@ -103,7 +104,8 @@ async fn no_policy_logs_secrets_or_tokens() {
 
 #[tokio::test]
 async fn full_files_are_rotated_and_the_oldest_deleted() {
-    let (env, dir) = (TestEnv::new().await, tempfile::tempdir().expect("a directory"));
+    let env = TestEnv::new().await;
+    let dir = tempfile::tempdir().expect("a directory");
     env.service.set_audit_log(Arc::new(options(dir.path(), "").rotation(1000, 2).open().expect("it opens")));
     for number in 0..20 {
         env.get(&format!("{CONFIG_MAPS}/c{number}")).await.expect(404);

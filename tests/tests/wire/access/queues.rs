@@ -51,8 +51,11 @@ async fn one_user_cannot_take_the_seats_of_others_and_nodes_need_none() {
 #[tokio::test]
 async fn a_free_seat_goes_to_the_user_with_the_fewest() {
     let env = cluster(4).await;
-    let (_first, second, _others) = (stall(&env, "ann"), stall(&env, "ann"), [stall(&env, "bob"), stall(&env, "bob")]);
-    let (mut earlier, later) = (read(&env, "ann").expect("it waits"), read(&env, "eve").expect("it waits"));
+    let _first = stall(&env, "ann");
+    let second = stall(&env, "ann");
+    let _others = [stall(&env, "bob"), stall(&env, "bob")];
+    let mut earlier = read(&env, "ann").expect("it waits");
+    let later = read(&env, "eve").expect("it waits");
     drop(second);
     assert!((&mut earlier).now_or_never().is_none());
     assert_eq!(later.now_or_never().expect("it has the seat").status(), 200);

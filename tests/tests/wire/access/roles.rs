@@ -189,7 +189,8 @@ async fn reviews_name_the_binding_and_list_the_rules() {
     assert!(review(local, of_dev("other")).await.failure(422, "Invalid").contains("must match metadata.namespace"));
 
     for (namespace, expected) in [("default", true), ("other", false)] {
-        let (path, body) = (format!("{REVIEWS}/selfsubjectrulesreviews"), json!({"spec": {"namespace": namespace}}));
+        let path = format!("{REVIEWS}/selfsubjectrulesreviews");
+        let body = json!({"spec": {"namespace": namespace}});
         let found = env.send_as(ann(), Method::POST, &path, &body).await.expect(201);
         let rules = found["status"]["resourceRules"].as_array().expect("rules");
         assert_eq!(rules.contains(&rule("list", "", "pods")), expected, "{found}");

@@ -125,7 +125,8 @@ async fn invalid_requests_get_no_token() {
 #[tokio::test]
 async fn a_node_gets_tokens_only_for_its_own_pods() {
     let env = cluster().await;
-    let (own, other) = (pod_on(&env, "own", "n1").await, pod_on(&env, "other", "n2").await);
+    let own = pod_on(&env, "own", "n1").await;
+    let other = pod_on(&env, "other", "n2").await;
     for (node, bound, code) in [("n1", &own, 201), ("n1", &other, 403), ("n1", &Value::Null, 403), ("n3", &own, 403)] {
         let user = User::new(&format!("system:node:{node}"), &["system:nodes"]);
         env.send_as(user, Method::POST, ROBOT_TOKEN, &json!({"spec": {"boundObjectRef": bound}})).await.expect(code);
@@ -142,7 +143,8 @@ async fn no_changed_token_is_accepted() {
     let entropy = SeededEntropy::new(11);
     let random = |below: usize| entropy.random() as usize % below;
     for _ in 0..100 {
-        let (mut changed, at) = (token.clone(), random(token.len()));
+        let mut changed = token.clone();
+        let at = random(token.len());
         match random(3) {
             0 => changed.truncate(at),
             1 => changed.insert(at, char::from(b"A._-="[random(5)])),

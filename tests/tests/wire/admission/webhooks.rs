@@ -49,7 +49,8 @@ impl Hooks {
         let calls = Arc::new(Mutex::new(Vec::new()));
         let recorded = calls.clone();
         let server = TlsServer::start(move |parts, review| {
-            let (path, request) = (parts.uri.path(), &review["request"]);
+            let path = parts.uri.path();
+            let request = &review["request"];
             recorded.lock().expect("not poisoned").push((path.to_owned(), request.clone()));
             let response = with(json!({"uid": request["uid"]}), respond(path, &request["object"]));
             json!({"apiVersion": review["apiVersion"], "kind": "AdmissionReview", "response": response})
@@ -120,7 +121,8 @@ async fn every_verb_and_subresource_is_reviewed() {
     let env = &hooks.env;
     env.post("/api/v1/nodes", &node("n")).await.expect(201);
     hooks.register(VALIDATING, "allow", &["*/*"], json!({})).await;
-    let (web, map) = (format!("{DEPLOYMENTS}/web"), format!("{CONFIG_MAPS}/a"));
+    let web = format!("{DEPLOYMENTS}/web");
+    let map = format!("{CONFIG_MAPS}/a");
     env.post(DEPLOYMENTS, &deployment("web")).await.expect(201);
     env.put(&web, &deployment("web")).await.expect(200);
     env.patch(&format!("{web}/status"), "merge", &json!({"status": {"replicas": 1}})).await.expect(200);

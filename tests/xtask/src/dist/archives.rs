@@ -33,7 +33,8 @@ pub(super) fn deb(contents: &Contents, needs: &Requirements, version: &str, dir:
     recreate_dir(&tree)?;
     contents.install(&tree, "/usr")?;
     // Where Debian's zsh looks.
-    let (zsh, debian) = (tree.join("usr/share/zsh/site-functions"), tree.join("usr/share/zsh/vendor-completions"));
+    let zsh = tree.join("usr/share/zsh/site-functions");
+    let debian = tree.join("usr/share/zsh/vendor-completions");
     std::fs::rename(zsh, debian).context("cannot move the completions for zsh")?;
     write(&tree.join("etc/steersman/steersman.toml"), asset("steersman.toml")?)?;
     write(&tree.join("DEBIAN/conffiles"), "/etc/steersman/steersman.toml\n")?;

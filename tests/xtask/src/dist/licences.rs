@@ -24,7 +24,8 @@ pub(super) fn text(arch: Arch) -> Result<String> {
     for line in tree.lines() {
         let (package, licence) = line.split_once('|').unwrap_or((line, ""));
         let mut words = package.split(' ');
-        let (name, version) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+        let name = words.next().unwrap_or_default();
+        let version = words.next().unwrap_or_default();
         // Those of this workspace have the package's own licence.
         if package.contains(" (/") {
             continue;

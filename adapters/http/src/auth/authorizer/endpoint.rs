@@ -33,7 +33,8 @@ impl Call<'_> {
             Equivalent::Everything(verb) => Permission::on_everything(verb),
             Equivalent::Resource => {
                 let [group, _, resource, subresource] = endpoint.label;
-                let (verb, namespace) = (verb(self.method, false, false), path.get("namespace"));
+                let verb = verb(self.method, false, false);
+                let namespace = path.get("namespace");
                 let attrs = Attributes { verb, group, resource, subresource, namespace, ..Attributes::default() };
                 return match self.service.decide(self.user, &attrs).await? {
                     Decision::Allowed(_) => Ok(()),

@@ -38,7 +38,8 @@ impl Call<'_> {
     async fn keeps_grants(&self, new: &Object, key: &Key) -> bool {
         let Ok(old) = self.api().get_local(key).await else { return false };
         let content = |object: &Object| serde_json::from_str::<serde_json::Value>(Dynamic::of(object)?.content()).ok();
-        let (before, after) = (old.object.meta(), new.meta());
+        let before = old.object.meta();
+        let after = new.meta();
         after.resource_version == old.revision
             && (&before.labels, &before.annotations) == (&after.labels, &after.annotations)
             && content(&old.object) == content(new)
@@ -77,7 +78,8 @@ impl Check<'_> {
     }
 
     fn binding(&self, binding: &Binding) -> Result<(), Failure> {
-        let (plural, name) = (format!("{}s", binding.role_ref.kind.to_lowercase()), &binding.role_ref.name);
+        let plural = format!("{}s", binding.role_ref.kind.to_lowercase());
+        let name = &binding.role_ref.name;
         if self.may("bind", &plural, name) {
             return Ok(());
         }
@@ -92,7 +94,8 @@ impl Check<'_> {
     fn holds(&self, rules: &[Rule]) -> Result<(), Failure> {
         let grants = self.policy.grants(self.user, self.key.object_namespace());
         let held: Vec<&Rule> = grants.flat_map(|grant| grant.rules).collect();
-        let (mut missing, mut comparisons) = (Vec::new(), 0);
+        let mut missing = Vec::new();
+        let mut comparisons = 0;
         for wanted in rules.iter().filter(|rule| !held.contains(rule)).flat_map(Rule::permissions) {
             let found = held.iter().position(|rule| rule.allows(wanted));
             comparisons += 1 + found.unwrap_or(held.len());

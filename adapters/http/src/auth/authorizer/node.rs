@@ -179,7 +179,8 @@ fn changed_labels(new: &Object, old: Option<&Object>) -> BTreeSet<String> {
     let all = |object: &Object| -> BTreeSet<(String, String)> {
         object.meta().labels.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect()
     };
-    let (new, old) = (all(new), old.map(all).unwrap_or_default());
+    let new = all(new);
+    let old = old.map(all).unwrap_or_default();
     new.symmetric_difference(&old).map(|(key, _)| key.clone()).collect()
 }
 
@@ -291,8 +292,8 @@ mod tests {
             let value = json!({"metadata": {"name": "web"}, "status": status});
             Object::from_value(Kind::Service, value).expect("a service")
         };
-        let (reported, plain) =
-            (json!({"conditions": [{"type": "PortsBound", "status": "False"}]}), service(json!({})));
+        let reported = json!({"conditions": [{"type": "PortsBound", "status": "False"}]});
+        let plain = service(json!({}));
         assert_eq!(check_write("n1", &service(reported), Some(&plain)), Ok(()));
         let taken = json!({"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}});
         let error = check_write("n1", &service(taken), Some(&plain)).expect_err("draws traffic");
@@ -307,7 +308,8 @@ mod tests {
             let value = json!({"metadata": meta, "spec": {"persistentVolumeReclaimPolicy": policy}});
             Object::from_value(Kind::PersistentVolume, value).expect("a volume")
         };
-        let (plain, made) = (volume("n1", &["x/y"], "Retain"), volume("n1", &["x/y", DIRECTORY], "Retain"));
+        let plain = volume("n1", &["x/y"], "Retain");
+        let made = volume("n1", &["x/y", DIRECTORY], "Retain");
         assert_eq!(check_write("n1", &made, Some(&plain)), Ok(()));
         assert_eq!(check_write("n1", &plain, Some(&made)), Ok(()));
         assert!(check_write("n1", &volume("n1", &["x/y"], "Delete"), Some(&plain)).is_err(), "it decides about data");
@@ -324,7 +326,8 @@ mod tests {
     fn a_node_cannot_change_its_taints_or_reserved_labels() {
         let taint = json!([{"key": "gpu", "effect": "NoSchedule"}]);
         let secure = json!({"node-restriction.kubernetes.io/secure": "yes"});
-        let (plain, tainted) = (node(json!({"a": "b"}), json!([])), node(json!({"a": "b"}), taint.clone()));
+        let plain = node(json!({"a": "b"}), json!([]));
+        let tainted = node(json!({"a": "b"}), taint.clone());
         let check = |new: &Object, old: Option<&Object>| check_write("n1", new, old);
         assert_eq!(check(&tainted, None), Ok(()), "a node may register with taints");
         assert_eq!(check(&node(json!({"a": "c"}), taint), Some(&tainted)), Ok(()));

@@ -74,7 +74,8 @@ fn object(kind: &'static DynamicKind, name: &str, mut content: Value) -> (&'stat
 
 fn objects() -> Vec<(&'static DynamicKind, Value)> {
     let label = |role: &str| json!({format!("{GROUP}/aggregate-to-{role}"): "true"});
-    let (roles, mut all) = (listed_roles(), Vec::new());
+    let roles = listed_roles();
+    let mut all = Vec::new();
     for ListedRole { name, groups, rules } in &roles {
         let labels = name.strip_prefix("system:aggregate-to-").map(label);
         all.push(object(&CLUSTER_ROLE, name, json!({"metadata": {"labels": labels}, "rules": rules})));
@@ -123,7 +124,8 @@ fn listed_roles() -> Vec<ListedRole> {
 
 fn rule(line: &str) -> Rule {
     let mut words = line.split_whitespace();
-    let (verbs, groups) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let verbs = words.next().unwrap_or_default();
+    let groups = words.next().unwrap_or_default();
     let verbs = verbs.replace("read", "get,list,watch").replace("write", "create,delete,deletecollection,patch,update");
     let mut verbs: Vec<Str> = verbs.split(',').map(Str::from).collect();
     verbs.sort();

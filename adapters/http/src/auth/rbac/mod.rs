@@ -77,12 +77,14 @@ impl Rbac {
 
     /// Returns the roles and bindings as this server knows them.
     pub(crate) async fn policy(&self, api: &Api) -> Result<Policy, ApiError> {
-        let (bindings, cluster_bindings) = (self.bindings.get(api).await?, self.cluster_bindings.get(api).await?);
+        let bindings = self.bindings.get(api).await?;
+        let cluster_bindings = self.cluster_bindings.get(api).await?;
         // A host program can create bindings without a request.
         if !bindings.is_empty() || !cluster_bindings.is_empty() {
             self.ensure_defaults(api).await;
         }
-        let (roles, cluster_roles) = (self.roles.get(api).await?, self.cluster_roles.get(api).await?);
+        let roles = self.roles.get(api).await?;
+        let cluster_roles = self.cluster_roles.get(api).await?;
         Ok(Policy { roles, cluster_roles, bindings, cluster_bindings })
     }
 }

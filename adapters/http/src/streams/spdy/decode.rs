@@ -104,7 +104,8 @@ impl Decoder {
                 return Ok(Some(Frame::End(remainder.stream)));
             }
             let Some(mut header) = self.buffer.get(..HEADER_BYTES) else { return Ok(None) };
-            let (first, has_fin) = (header.get_u32(), header.get_u8() & FIN != 0);
+            let first = header.get_u32();
+            let has_fin = header.get_u8() & FIN != 0;
             let length = usize::try_from(header.get_uint(3)).map_err(|_| DecodeError::Malformed)?;
             if first & !STREAM_MASK == 0 {
                 self.buffer.advance(HEADER_BYTES);

@@ -40,7 +40,10 @@ fn below(random: &SeededEntropy, bound: usize) -> usize {
 
 /// Returns the bytes of a valid session, and its frames with one byte of data each.
 fn session(random: &SeededEntropy) -> (Vec<u8>, Vec<Frame>) {
-    let (mut client, mut bytes, mut frames, mut stream) = (Client::new(), Vec::new(), Vec::new(), 1);
+    let mut client = Client::new();
+    let mut bytes = Vec::new();
+    let mut frames = Vec::new();
+    let mut stream = 1;
     for _ in 0..below(random, 30) {
         let flags = if below(random, 4) == 0 { FIN } else { 0 };
         let headers = vec![("streamtype".to_owned(), "accept-encoding".repeat(below(random, 9))); below(random, 4)];
@@ -74,7 +77,8 @@ fn session(random: &SeededEntropy) -> (Vec<u8>, Vec<Frame>) {
 
 /// Decodes bytes in pieces of random sizes.
 fn decode(mut bytes: &[u8], random: &SeededEntropy) -> Result<Vec<Frame>, DecodeError> {
-    let (mut decoder, mut frames) = (Decoder::new(), Vec::new());
+    let mut decoder = Decoder::new();
+    let mut frames = Vec::new();
     while !bytes.is_empty() {
         decoder.push(bytes.split_off(..=below(random, bytes.len().min(300))).expect("within the bytes"));
         while let Some(frame) = decoder.next()? {

@@ -39,7 +39,8 @@ pub(super) fn check_policy(spec: &Field<'_>, is_mutating: bool, errors: &mut Err
 }
 
 fn check_validations(spec: &Field<'_>, errors: &mut Errors) {
-    let (validations, annotations) = (spec.get("validations"), spec.get("auditAnnotations"));
+    let validations = spec.get("validations");
+    let annotations = spec.get("auditAnnotations");
     if validations.items().is_empty() && annotations.items().is_empty() {
         let detail = "validations or auditAnnotations must contain at least one item";
         errors.extend([validations.error(Required, detail), annotations.error(Required, detail)]);
@@ -84,8 +85,9 @@ pub(super) fn check_binding(spec: &Field<'_>, is_mutating: bool, errors: &mut Er
     check_matching(&spec.get("matchResources"), &RULE_LISTS, errors);
     let params = spec.get("paramRef");
     if params.is_set() {
-        let (name, selector, action) =
-            (params.get("name"), params.get("selector"), params.get("parameterNotFoundAction"));
+        let name = params.get("name");
+        let selector = params.get("selector");
+        let action = params.get("parameterNotFoundAction");
         match (name.text().is_empty(), selector.is_set()) {
             (true, false) => errors.push(params.error(Required, "one of name or selector must be specified")),
             (false, true) => {

@@ -41,7 +41,8 @@ pub(super) fn check_selector(field: &Field<'_>, errors: &mut Errors) {
 
 fn check_resources(list: &Field<'_>, errors: &mut Errors) {
     list.require("", errors);
-    let (resources, mut wildcards) = (list.items(), std::collections::BTreeSet::new());
+    let resources = list.items();
+    let mut wildcards = std::collections::BTreeSet::new();
     for item in &resources {
         let name = item.text();
         let Some((plural, subresource)) = name.split_once('/').filter(|_| name != "*/*") else {

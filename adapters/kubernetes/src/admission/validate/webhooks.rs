@@ -39,7 +39,8 @@ fn fully_qualified(name: &str) -> Result<(), String> {
 }
 
 fn check_client(client: &Field<'_>, errors: &mut Errors) {
-    let (url, service) = (client.get("url"), client.get("service"));
+    let url = client.get("url");
+    let service = client.get("service");
     if url.is_set() == service.is_set() {
         errors.push(client.error(Required, "exactly one of url or service is required"));
     } else if url.is_set() {

@@ -30,7 +30,8 @@ impl ManagedFields {
 
     /// Takes changed fields from their owners in the version of `writer`, which both objects must have.
     pub fn release_converted(&mut self, writer: &Writer<'_>, old: &Value, new: &Value) {
-        let (version, changes) = (writer.gvk.api_version(), writer.changes(old, new));
+        let version = writer.gvk.api_version();
+        let changes = writer.changes(old, new);
         for entry in self.0.iter_mut().filter(|entry| entry.api_version == version) {
             entry.fields.subtract(&changes.written);
             entry.fields.subtract(&changes.removed);

@@ -220,7 +220,8 @@ fn service(ports: Value) -> Value {
 
 #[test]
 fn ports_that_differ_only_in_protocol_are_distinct() {
-    let (tcp, udp) = (json!({"port": 53, "protocol": "TCP", "nodePort": 1}), json!({"port": 53, "protocol": "UDP"}));
+    let tcp = json!({"port": 53, "protocol": "TCP", "nodePort": 1});
+    let udp = json!({"port": 53, "protocol": "UDP"});
     let both = service(json!([tcp, udp]));
     // Applies the whole manifest repeatedly.
     check(

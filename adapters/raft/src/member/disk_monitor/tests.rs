@@ -17,7 +17,8 @@ fn put(name: &str) -> Vec<Txn> {
 
 /// Retries a write until it succeeds, and returns the last error before that.
 async fn write_with_retry(member: &Member, name: &str) -> Option<String> {
-    let (started, mut reason) = (Instant::now(), None);
+    let started = Instant::now();
+    let mut reason = None;
     loop {
         match member.commit(put(name)).await {
             Ok(_) => return reason,
@@ -29,7 +30,8 @@ async fn write_with_retry(member: &Member, name: &str) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_member_rejects_writes_while_full_and_recovers() {
-    let (network, disk) = (LocalNetwork::default(), Arc::new(SimulatedDisk::new()));
+    let network = LocalNetwork::default();
+    let disk = Arc::new(SimulatedDisk::new());
     let member = start(&network, 1, disk.clone()).await;
     member.bootstrap([(1, peer(1))].into()).await.expect("new");
     write_with_retry(&member, "first").await;
@@ -47,7 +49,9 @@ async fn single_member_rejects_writes_while_full_and_recovers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_with_full_disk_steps_down_and_still_serves_reads() {
-    let (network, mut members, mut disks) = (LocalNetwork::default(), Vec::new(), Vec::new());
+    let network = LocalNetwork::default();
+    let mut members = Vec::new();
+    let mut disks = Vec::new();
     for id in 1..=3 {
         disks.push(Arc::new(SimulatedDisk::new()));
         members.push(start(&network, id, disks[disks.len() - 1].clone()).await);

@@ -13,7 +13,8 @@ pub(crate) fn peer(id: MemberId) -> Peer {
 
 /// Starts a member on a disk.
 pub(crate) async fn start(network: &LocalNetwork, id: MemberId, disk: Arc<SimulatedDisk>) -> Member {
-    let (peers, timing) = (Arc::new(network.clone()), Timing::default());
+    let peers = Arc::new(network.clone());
+    let timing = Timing::default();
     let settings = Settings { id, peer: peer(id), disk, keys: None, host: host(id), peers, timing };
     let member = Member::open(settings).await.expect("new");
     network.join(id, member.clone());
@@ -48,7 +49,8 @@ async fn members_are_added_promoted_elected_and_removed() {
     let first = start(&network, 1, Arc::default()).await;
     first.bootstrap([(1, peer(1))].into()).await.expect("new");
     first.fresh().await.expect("it elects itself");
-    let (second, third) = (start(&network, 2, Arc::default()).await, start(&network, 3, Arc::default()).await);
+    let second = start(&network, 2, Arc::default()).await;
+    let third = start(&network, 3, Arc::default()).await;
     first.add_voter(2, peer(2)).await.expect("it comes");
     second.add_learner(3, peer(3)).await.expect("a follower forwards it");
     third.fresh().await.expect("a learner serves reads");
@@ -93,7 +95,8 @@ async fn members_are_added_promoted_elected_and_removed() {
 #[tokio::test(start_paused = true)]
 async fn an_interrupted_promotion_is_not_reported_as_done_and_a_retry_completes_it() {
     let network = LocalNetwork::default();
-    let (first, _second) = (start(&network, 1, Arc::default()).await, start(&network, 2, Arc::default()).await);
+    let first = start(&network, 1, Arc::default()).await;
+    let _second = start(&network, 2, Arc::default()).await;
     first.bootstrap([(1, peer(1))].into()).await.expect("new");
     first.add_learner(2, peer(2)).await.expect("it comes");
     let voter_sets = || first.metrics().membership_config.membership().get_joint_config().len();
@@ -120,7 +123,8 @@ async fn an_interrupted_promotion_is_not_reported_as_done_and_a_retry_completes_
 async fn a_crashed_leader_is_replaced_within_three_seconds() {
     // The ID of a member seeds its election timeouts.
     for ids in (0..20).map(|round| [1, 2, 3].map(|id| round * 3 + id)) {
-        let (network, mut members) = (LocalNetwork::default(), Vec::new());
+        let network = LocalNetwork::default();
+        let mut members = Vec::new();
         for id in ids {
             members.push(start(&network, id, Arc::default()).await);
         }

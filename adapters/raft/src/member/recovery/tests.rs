@@ -112,7 +112,8 @@ async fn member_halts_when_the_leader_conflicts_with_an_applied_entry() {
     put(&member, "applied").await;
     let last = member.0.log.last().expect("there");
     let vote = Vote { leader_id: LeaderId { term: 9, voted_for: 2 }, committed: true };
-    let (prev_log_id, leader_commit) = (member.0.log.log_id_at(last.index - 1), None);
+    let prev_log_id = member.0.log.log_id_at(last.index - 1);
+    let leader_commit = None;
     let request = |entry| {
         let entries = vec![Entry { log_id: entry, payload: EntryPayload::Blank }];
         RaftRequest::Append(AppendEntriesRequest { vote, prev_log_id, leader_commit, entries }).encode()

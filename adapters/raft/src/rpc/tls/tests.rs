@@ -35,7 +35,8 @@ async fn start_three(authority: &Authority, running: &RefCell<Vec<Member>>) -> V
     for member in running.take() {
         member.close().await;
     }
-    let (mut members, mut peers) = (Vec::new(), BTreeMap::new());
+    let mut members = Vec::new();
+    let mut peers = BTreeMap::new();
     for id in 1..=3 {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound").to_string();
@@ -43,7 +44,9 @@ async fn start_three(authority: &Authority, running: &RefCell<Vec<Member>>) -> V
         peers.insert(id, peer.clone());
         let keys = authority.keys(id);
         let way = Arc::new(TlsPeers::new(&keys).expect("keys"));
-        let (disk, host, timing) = (Arc::new(SimulatedDisk::new()), host(id), Timing::default());
+        let disk = Arc::new(SimulatedDisk::new());
+        let host = host(id);
+        let timing = Timing::default();
         let settings = Settings { id, peer, disk, keys: None, host, peers: way, timing };
         let member = Member::open(settings).await.expect("new");
         members.push(member.clone());
@@ -59,7 +62,8 @@ async fn start_three(authority: &Authority, running: &RefCell<Vec<Member>>) -> V
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_conform_as_a_group() {
-    let (authority, running) = (Authority::new(), RefCell::default());
+    let authority = Authority::new();
+    let running = RefCell::default();
     let open = async || {
         start_three(&authority, &running)
             .await
@@ -72,7 +76,8 @@ async fn three_conform_as_a_group() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_conforms_as_a_store() {
-    let (authority, running) = (Authority::new(), RefCell::default());
+    let authority = Authority::new();
+    let running = RefCell::default();
     let open = async || {
         for member in start_three(&authority, &running).await {
             if member.state().await.role == ConsensusRole::Follower {
@@ -86,13 +91,16 @@ async fn a_follower_conforms_as_a_store() {
 
 #[tokio::test]
 async fn non_members_are_rejected() {
-    let (authority, other) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let other = Authority::new();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
     let peer = Peer { name: "a".into(), address: address.as_str().into() };
     let keys = authority.keys(1);
-    let (disk, peers) = (Arc::new(SimulatedDisk::new()), Arc::new(TlsPeers::new(&keys).expect("keys")));
-    let (host, timing) = (host(1), Timing::default());
+    let disk = Arc::new(SimulatedDisk::new());
+    let peers = Arc::new(TlsPeers::new(&keys).expect("keys"));
+    let host = host(1);
+    let timing = Timing::default();
     let settings = Settings { id: 1, peer: peer.clone(), disk, keys: None, host, peers, timing };
     let member = Member::open_single(settings).await.expect("new");
     tokio::spawn(async move { serve(listener, member, &keys).await });

@@ -52,7 +52,8 @@ impl Inner {
         if let Err(reason) = self.container_support(images).await {
             return vec![condition("Containers", false, format!("pods with images cannot run: {reason}"))];
         }
-        let (network, has_users) = (check_network(), *images.helper().ids() != IdMap::Single);
+        let network = check_network();
+        let has_users = *images.helper().ids() != IdMap::Single;
         let users = match has_users {
             true => "containers can run as any user of their image",
             false => {

@@ -44,14 +44,16 @@ pub(super) async fn prepare(
     let contents = images
         .contents(&image_id(images, spec, options).await?)
         .map_err(|error| RuntimeError::Unavailable(error.to_string()))?;
-    let (config, layers) = (&contents.config, &contents.layers);
+    let config = &contents.config;
+    let layers = &contents.layers;
     let [passwd, groups] = ["/etc/passwd", "/etc/group"].map(|path| accounts::read_file(layers, path));
     let account = accounts::account(config.user.as_deref().unwrap_or_default(), &spec.identity, &passwd, &groups);
     let mut account = account.map_err(RuntimeError::Refused)?;
     if options.ignores_image_groups {
         account.groups.retain(|group| *group == account.group || spec.identity.supplemental_groups.contains(group));
     }
-    let (mut mounts, mut memory_volumes) = (Vec::new(), Vec::new());
+    let mut mounts = Vec::new();
+    let mut memory_volumes = Vec::new();
     for mount in &spec.mounts {
         let (mut point, kind) = volume_mount(pod, mount)?;
         if let VolumeFile::Managed { files, pending_memory, .. } = kind {

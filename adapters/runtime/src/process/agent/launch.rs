@@ -46,7 +46,8 @@ pub(super) fn check(inner: &Inner, spec: &ContainerSpec) -> Result<(), RuntimeEr
 
 /// The last value of a duplicate name wins. Programs differ in which one they would read.
 pub(super) fn distinct_variables<'a>(variables: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(String, String)> {
-    let (mut env, mut positions) = (Vec::new(), BTreeMap::new());
+    let mut env = Vec::new();
+    let mut positions = BTreeMap::new();
     for (name, value) in variables {
         let position = *positions.entry(name).or_insert_with(|| {
             env.push((name.to_owned(), String::new()));
@@ -63,7 +64,8 @@ pub(super) fn volume_mount(pod: &Pod, mount: &Mount) -> Result<(MountPoint, Volu
         return refuse(format!("subPath {} must be relative, without `..`", mount.sub_path.display()));
     }
     let (source, kind) = volumes::find(&pod.dir, &mount.volume)?;
-    let (sub_path, target) = (mount.sub_path.clone(), mount.path.clone());
+    let sub_path = mount.sub_path.clone();
+    let target = mount.path.clone();
     Ok((MountPoint { source, sub_path, target, read_only: mount.read_only, placeholder: false }, kind))
 }
 

@@ -29,7 +29,8 @@ pub(super) fn write(dir: &Path, sandbox: &SandboxFile) -> io::Result<()> {
         fs::write(dir.join(name), text)
             .and_then(|()| fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o644)))
     };
-    let (spec, resolver) = (&sandbox.spec, host("/etc/resolv.conf"));
+    let spec = &sandbox.spec;
+    let resolver = host("/etc/resolv.conf");
     let (others, resolver, hostname) = match (&sandbox.isolation, sandbox.is_on_host_network()) {
         (None, _) => (host("/etc/hosts"), resolver, None),
         (Some(_), true) => {

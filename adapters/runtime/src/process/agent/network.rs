@@ -66,7 +66,8 @@ mod tests {
     async fn a_call_of_listen_is_noticed_before_the_next_poll() {
         // By then the interval is at its longest.
         for millis in [1000, 1030, 1060] {
-            let (listening, opens) = (Notify::new(), Instant::now() + Duration::from_millis(millis));
+            let listening = Notify::new();
+            let opens = Instant::now() + Duration::from_millis(millis);
             let call = async {
                 sleep_until(opens).await;
                 listening.notify_waiters();

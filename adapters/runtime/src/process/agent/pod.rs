@@ -153,7 +153,8 @@ impl Pod {
         if !self.has_shim() {
             return Err(RuntimeError::Unavailable(format!("pod {}: its shim is not running", self.uid())));
         }
-        let (pod, runtime) = (Arc::downgrade(self), Arc::downgrade(inner));
+        let pod = Arc::downgrade(self);
+        let runtime = Arc::downgrade(inner);
         let on_event = move |reply| {
             let (Some(pod), Some(inner)) = (pod.upgrade(), runtime.upgrade()) else { return };
             match reply {
@@ -162,7 +163,8 @@ impl Pod {
                 _ => {}
             }
         };
-        let (pod, runtime) = (Arc::downgrade(self), Arc::downgrade(inner));
+        let pod = Arc::downgrade(self);
+        let runtime = Arc::downgrade(inner);
         let on_close = move || {
             if let (Some(pod), Some(inner)) = (pod.upgrade(), runtime.upgrade()) {
                 spawn_close_handler(pod, inner);

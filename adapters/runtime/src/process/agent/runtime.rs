@@ -104,7 +104,9 @@ impl Runtime for ProcessRuntime {
     ) -> Result<(), RuntimeError> {
         let pod = self.inner.pod(pod)?;
         let options = options.clone();
-        let (inner, name, content) = (self.inner.clone(), name.to_owned(), content.clone());
+        let inner = self.inner.clone();
+        let name = name.to_owned();
+        let content = content.clone();
         let prepared = tokio::task::spawn_blocking(move || {
             // Two concurrent updates of one volume would remove each other's files.
             let _guard = pod.volumes.lock();

@@ -221,9 +221,12 @@ impl Inner {
     pub(super) async fn remove_sandbox(self: &Arc<Self>, uid: &Uid) -> Result<(), RuntimeError> {
         let Some((pod, guard)) = self.lock_pod(uid).await else { return Ok(()) };
         self.stop_pod(&pod, "the pod was removed").await?;
-        let (pod_, inner) = (pod.clone(), self.clone());
+        let pod_ = pod.clone();
+        let inner = self.clone();
         let removed = tokio::task::spawn_blocking(move || {
-            let (_guard, _volumes, dir) = (guard, pod_.volumes.lock(), &pod_.dir);
+            let _guard = guard;
+            let _volumes = pod_.volumes.lock();
+            let dir = &pod_.dir;
             volumes::remove_links(dir);
             volumes::unmount_all(dir);
             PodLogs::new(dir, &pod_.sandbox.spec).remove();
@@ -276,10 +279,13 @@ impl Inner {
             return Ok(());
         }
         self.stop_pod(&pod, "the pod has ended").await?;
-        let (pod_, sandbox) = (pod.clone(), SandboxFile { released: true, ..pod.sandbox.clone() });
+        let pod_ = pod.clone();
+        let sandbox = SandboxFile { released: true, ..pod.sandbox.clone() };
         let inner = self.clone();
         let released = tokio::task::spawn_blocking(move || {
-            let (_guard, _volumes, dir) = (guard, pod_.volumes.lock(), &pod_.dir);
+            let _guard = guard;
+            let _volumes = pod_.volumes.lock();
+            let dir = &pod_.dir;
             volumes::remove_links(dir);
             volumes::unmount_all(dir);
             for part in [layout::VOLUMES, layout::WORK] {

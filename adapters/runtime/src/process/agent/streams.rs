@@ -39,7 +39,8 @@ pub(super) async fn open(pod: &Pod, target: &StreamTarget, stdio: StdioOptions) 
     }
     let mut socket = connect_socket(&pod.dir).await.map_err(lost)?;
     socket.write_all(&wire::encode(1, Request::OpenStream(target.clone())).map_err(lost)?).await.map_err(lost)?;
-    let (mut buffer, mut descriptors) = (Vec::new(), Vec::new());
+    let mut buffer = Vec::new();
+    let mut descriptors = Vec::new();
     let ends = loop {
         match wire::decode::<Reply>(&mut buffer).map_err(lost)?.map(|frame| frame.body) {
             Some(Reply::StreamOpened(ends)) => break ends,
@@ -56,7 +57,8 @@ pub(super) async fn open(pod: &Pod, target: &StreamTarget, stdio: StdioOptions) 
     // The constructors only skip the check that a descriptor is a pipe. It may be a terminal.
     let mut descriptors = descriptors.into_iter();
     let mut receiver = || descriptors.next().map(pipe::Receiver::from_owned_fd_unchecked).transpose().map_err(lost);
-    let (stdout, stderr) = (receiver()?, if ends.has_stderr { receiver()? } else { None });
+    let stdout = receiver()?;
+    let stderr = if ends.has_stderr { receiver()? } else { None };
     let pipe = descriptors.next().map(pipe::Sender::from_owned_fd_unchecked).transpose().map_err(lost)?;
     let detached = Arc::new(Notify::new());
     let mut input = Input { pipe, ends, detached: detached.clone() };
@@ -70,7 +72,8 @@ pub(super) async fn open(pod: &Pod, target: &StreamTarget, stdio: StdioOptions) 
 /// Appends the available bytes and descriptors. Returns the number of bytes, 0 at the end.
 async fn receive(socket: &UnixStream, buffer: &mut Vec<u8>, descriptors: &mut Vec<OwnedFd>) -> io::Result<usize> {
     let read = || {
-        let (mut bytes, mut space) = ([0; 4096], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))]);
+        let mut bytes = [0; 4096];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let flags = RecvFlags::CMSG_CLOEXEC;
         let received = rustix::net::recvmsg(socket, &mut [IoSliceMut::new(&mut bytes)], &mut control, flags)?;

@@ -343,7 +343,8 @@ mod tests {
     #[test]
     fn links_replace_nothing_of_the_host() {
         let dir = tempfile::tempdir().unwrap();
-        let (pod, work) = (dir.path().join("pod"), dir.path().join("work"));
+        let pod = dir.path().join("pod");
+        let work = dir.path().join("work");
         fs::create_dir_all(&pod).unwrap();
         fs::create_dir_all(work.join("taken")).unwrap();
         link(&pod, &pod.join("v"), &work.join("deep/conf")).unwrap();

@@ -299,7 +299,8 @@ mod tests {
                 text.parse::<i64>().unwrap()
             })
         };
-        let ([large, large_v2], [small, small_v2]) = (weights("a", 900), weights("b", 100));
+        let [large, large_v2] = weights("a", 900);
+        let [small, small_v2] = weights("b", 100);
         assert_eq!((large / small, large_v2 / small_v2), (9, 9));
     }
 

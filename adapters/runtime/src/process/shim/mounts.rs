@@ -114,7 +114,8 @@ pub(super) fn open_source(mount: &MountPoint) -> Result<OwnedFd, Failure> {
 /// its mode, so that the users who can write the volume can write them.
 fn create_dirs_beneath(root: &OwnedFd, sub: &Path) -> rustix::io::Result<()> {
     let beneath = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    let (mut parent, mode) = (PathBuf::from("."), Mode::from_raw_mode(rustix::fs::fstat(root)?.st_mode));
+    let mut parent = PathBuf::from(".");
+    let mode = Mode::from_raw_mode(rustix::fs::fstat(root)?.st_mode);
     for part in sub.components() {
         let Component::Normal(name) = part else { return Err(rustix::io::Errno::INVAL) };
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;

@@ -268,7 +268,8 @@ impl Shim {
                 }
             }
             Request::RenewLease { within_ms, grace_ms } => {
-                let (within, grace) = (Duration::from_millis(within_ms), Duration::from_millis(grace_ms));
+                let within = Duration::from_millis(within_ms);
+                let grace = Duration::from_millis(grace_ms);
                 match Lease::new(within, grace.min(within)) {
                     Ok(lease) => {
                         self.lease = Some(lease);

@@ -75,7 +75,8 @@ fn become_shim(dir: &Path) -> io::Result<state::Shim> {
     fs::set_permissions(layout::SOCKET, fs::Permissions::from_mode(0o600))?;
     listener.set_nonblocking(true)?;
     let mut address = (!sandbox.is_on_host_network()).then(|| claim::claim(sandbox.ip)).transpose()?;
-    let (mut namespaces, mut network) = (None, None);
+    let mut namespaces = None;
+    let mut network = None;
     if let Some(isolation) = &sandbox.isolation {
         // Each connection of the pod takes a descriptor.
         let files = rustix::process::getrlimit(Resource::Nofile);

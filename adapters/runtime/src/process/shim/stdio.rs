@@ -40,7 +40,8 @@ pub(super) fn create(kind: StdioKind) -> io::Result<(ParentEnds, ChildEnds)> {
         return Ok((ParentEnds::of_terminal(master)?, child));
     }
     let pipe = || rustix::pipe::pipe_with(PipeFlags::CLOEXEC);
-    let ((out, child_out), (err, child_err)) = (pipe()?, pipe()?);
+    let (out, child_out) = pipe()?;
+    let (err, child_err) = pipe()?;
     let (child_input, input) = kind.stdin.then(pipe).transpose()?.unzip();
     for end in [&out, &err].into_iter().chain(&input) {
         rustix::io::ioctl_fionbio(end, true)?;

@@ -64,7 +64,8 @@ impl Shim {
             let flags = rustix::pipe::PipeFlags::CLOEXEC | rustix::pipe::PipeFlags::NONBLOCK;
             rustix::pipe::pipe_with(flags).map_err(|error| failed(error.into()))
         };
-        let ((out, out_copy), (err, err_copy)) = (pipe()?, pipe()?);
+        let (out, out_copy) = pipe()?;
+        let (err, err_copy) = pipe()?;
         let spec = running.launch.stdio;
         let accepts_data = stdio.stdin && spec.stdin;
         let is_last_input = accepts_data && spec.stdin_once && !spec.tty;
@@ -98,7 +99,8 @@ impl Shim {
 
     /// Ends the sessions whose client or container is gone, and those of clients that do not read.
     pub(super) fn end_due_sessions(&mut self, now: Instant) {
-        let (mut ended, mut killed) = (Vec::new(), Vec::new());
+        let mut ended = Vec::new();
+        let mut killed = Vec::new();
         for (id, session) in &mut self.sessions {
             let is_connected = self.connections.contains_key(id);
             let running = self.containers.get(&session.container).and_then(|container| container.running.as_ref());

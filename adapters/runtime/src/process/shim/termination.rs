@@ -29,7 +29,8 @@ pub(super) fn prepare(dir: &Path, config: &TerminationMessage) -> io::Result<Opt
     File::create(&source)?;
     // Any user of the container can write it.
     fs::set_permissions(&source, Permissions::from_mode(0o666))?;
-    let (sub_path, target) = (PathBuf::new(), config.path.clone());
+    let sub_path = PathBuf::new();
+    let target = config.path.clone();
     Ok(Some(MountPoint { source, sub_path, target, read_only: false, placeholder: true }))
 }
 

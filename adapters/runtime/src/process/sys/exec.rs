@@ -44,7 +44,8 @@ pub(in crate::process) fn execve(path: &CStr, args: &[CString], env: &[CString])
     let pointers = |texts: &[CString]| -> Vec<*const libc::c_char> {
         texts.iter().map(|text| text.as_ptr()).chain([std::ptr::null()]).collect()
     };
-    let (args, env) = (pointers(args), pointers(env));
+    let args = pointers(args);
+    let env = pointers(env);
     // SAFETY: the path is a C string, both lists end with a null pointer, and all strings outlive
     // the call.
     unsafe { libc::execve(path.as_ptr(), args.as_ptr(), env.as_ptr()) };

@@ -49,7 +49,8 @@ pub(in crate::process) fn add_mount_attributes(
     // `struct mount_attr`: attributes to set and to clear, propagation, and a user namespace.
     let request: [u64; 4] = [attributes.bits().into(), 0, 0, 0];
     let flags = libc::AT_EMPTY_PATH | if is_recursive { libc::AT_RECURSIVE } else { 0 };
-    let (fd, size) = (mount.as_raw_fd(), size_of_val(&request));
+    let fd = mount.as_raw_fd();
+    let size = size_of_val(&request);
     // SAFETY: the kernel only reads the path and the structure, whose size it is given.
     check(unsafe { libc::syscall(libc::SYS_mount_setattr, fd, c"".as_ptr(), flags, request.as_ptr(), size) }).map(drop)
 }

@@ -49,7 +49,8 @@ pub(in crate::process) struct Mask(libc::sigset_t);
 
 /// Blocks all signals, so that [`next`] can receive them.
 pub(in crate::process) fn block_all() -> io::Result<Mask> {
-    let (mut all, mut before) = (MaybeUninit::<libc::sigset_t>::uninit(), MaybeUninit::<libc::sigset_t>::uninit());
+    let mut all = MaybeUninit::<libc::sigset_t>::uninit();
+    let mut before = MaybeUninit::<libc::sigset_t>::uninit();
     // SAFETY: `sigfillset` initialises the set that is read, and a successful `sigprocmask` the one
     // that it fills.
     unsafe {

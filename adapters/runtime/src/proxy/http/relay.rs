@@ -85,7 +85,8 @@ impl Relay<'_> {
             if self.exchange.is_closing() {
                 return Poll::Pending;
             }
-            let (exchange, relayed) = (&mut self.exchange, |bytes| self.relayed.add_in(bytes));
+            let exchange = &mut self.exchange;
+            let relayed = |bytes| self.relayed.add_in(bytes);
             ready!(
                 self.up.poll_step(cx, from, to, relayed, |data| Scan {
                     consumed: exchange.on_request(data),
@@ -108,7 +109,8 @@ impl Relay<'_> {
             if self.down.flow.ended {
                 return self.down.flow.poll_shutdown(cx, to);
             }
-            let (exchange, relayed) = (&mut self.exchange, |bytes| self.relayed.add_out(bytes));
+            let exchange = &mut self.exchange;
+            let relayed = |bytes| self.relayed.add_out(bytes);
             ready!(
                 self.down.poll_step(cx, from, to, relayed, |data| exchange.on_response(data, backend.is_draining()))
             )?;

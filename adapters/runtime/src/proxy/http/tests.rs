@@ -17,7 +17,8 @@ fn with_requests(requests: &[&[u8]]) -> Exchange {
 fn respond(requests: &[&[u8]], data: &[u8], draining: bool) -> (String, Exchange) {
     let mut results = (0..=data.len()).map(|cut| {
         let mut exchange = with_requests(requests);
-        let (mut out, mut held) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut held = Vec::new();
         for piece in [&data[..cut], &data[cut..]] {
             held.extend_from_slice(piece);
             let scan = exchange.on_response(&held, draining);

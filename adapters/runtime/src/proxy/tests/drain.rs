@@ -7,10 +7,12 @@ async fn pods_are_replaced_under_load_without_a_lost_connection() {
     let net = Net(20);
     let mut pods = vec![net.echo_pod(0).await, net.echo_pod(1).await];
     let proxy = start(&net.service([0, 1]));
-    let (stop, served) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let stop = Arc::new(AtomicUsize::new(0));
+    let served = Arc::new(AtomicUsize::new(0));
     let mut clients = JoinSet::new();
     for _ in 0..8 {
-        let (stop, served) = (stop.clone(), served.clone());
+        let stop = stop.clone();
+        let served = served.clone();
         clients.spawn(async move {
             while stop.load(Ordering::Relaxed) == 0 {
                 let (_, mut stream) = request(Net(20).vip()).await.expect("a connection was lost");

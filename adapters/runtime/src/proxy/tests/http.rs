@@ -54,7 +54,8 @@ async fn a_response_in_flight_gets_close_and_ends_the_connection() {
 #[tokio::test]
 async fn an_idle_keep_alive_connection_moves_to_another_endpoint() {
     let net = Net(31);
-    let (listener, new) = (server(&net, 0).await, server(&net, 1).await);
+    let listener = server(&net, 0).await;
+    let new = server(&net, 1).await;
     let proxy = start(&net.http([0]));
     let (mut client, mut served) = start_request(&net, &listener).await;
     served.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi").await.unwrap();
@@ -101,7 +102,8 @@ async fn an_endpoint_that_leaves_the_list_is_drained_too() {
 #[tokio::test]
 async fn a_silent_client_holds_no_endpoint() {
     let net = Net(33);
-    let (old, new) = (server(&net, 0).await, server(&net, 1).await);
+    let old = server(&net, 0).await;
+    let new = server(&net, 1).await;
     let proxy = start(&net.http([0]));
     let mut client = TcpStream::connect(net.vip()).await.unwrap();
     eventually(|| metrics(&proxy).active, |active| *active == 1).await;
@@ -161,7 +163,8 @@ async fn large_messages_pass_whole() {
     let (client, served) = start_request(&net, &listener).await;
     let body: Vec<u8> = (0..3_000_000_u32).map(|number| (number % 253) as u8).collect();
     let message = [format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len()).as_bytes(), &body].concat();
-    let (mut client, mut served) = (client, served);
+    let mut client = client;
+    let mut served = served;
     let expected = message.clone();
     let writer = tokio::spawn(async move {
         served.write_all(&message).await.unwrap();
@@ -178,10 +181,12 @@ async fn keep_alive_clients_move_to_new_pods_without_a_lost_request() {
     let net = Net(37);
     let mut pods = vec![keep_alive_pod(&net, 0).await];
     let proxy = start(&net.http([0]));
-    let (stop, served) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let stop = Arc::new(AtomicUsize::new(0));
+    let served = Arc::new(AtomicUsize::new(0));
     let mut clients = JoinSet::new();
     for _ in 0..6 {
-        let (stop, served) = (stop.clone(), served.clone());
+        let stop = stop.clone();
+        let served = served.clone();
         clients.spawn(async move { keep_alive_client(Net(37).vip(), &stop, &served).await });
     }
     for next in 1..8 {

@@ -54,8 +54,10 @@ async fn each_client_stays_with_one_endpoint() {
     let net = Net(50);
     let _pods = (pod(&net, 0).await, pod(&net, 1).await);
     let proxy = start(&spec(&net, [0, 1]));
-    let (one, two) = (client(&net).await, client(&net).await);
-    let (first, second) = (request(&one).await, request(&two).await);
+    let one = client(&net).await;
+    let two = client(&net).await;
+    let first = request(&one).await;
+    let second = request(&two).await;
     assert_ne!(first, second);
     for _ in 0..5 {
         assert_eq!((request(&one).await, request(&two).await), (first, second));
@@ -70,7 +72,8 @@ async fn a_missing_endpoint_is_skipped() {
     let net = Net(51);
     let _pod = pod(&net, 1).await;
     let proxy = start(&spec(&net, [0, 1]));
-    let (one, two) = (client(&net).await, client(&net).await);
+    let one = client(&net).await;
+    let two = client(&net).await;
     assert_eq!((request(&one).await, request(&two).await), (1, 1));
     proxy.apply(&spec(&net, [])).unwrap();
     one.send(b"ping").await.unwrap();

@@ -69,8 +69,10 @@ mod tests {
 
     #[tokio::test]
     async fn bridge_preserves_datagram_boundaries_and_ends_when_idle() {
-        let (a, b) = (UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)), UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
-        let (a, b) = (a.await.expect("a port"), b.await.expect("a port"));
+        let a = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
+        let b = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
+        let a = a.await.expect("a port");
+        let b = b.await.expect("a port");
         a.connect(b.local_addr().expect("bound")).await.expect("connected");
         b.connect(a.local_addr().expect("bound")).await.expect("connected");
         let (mut near, mut far) = tokio::io::duplex(1024);

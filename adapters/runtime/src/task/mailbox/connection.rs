@@ -35,7 +35,8 @@ struct PendingRequests {
 pub(super) async fn serve(stream: UnixStream, run: Arc<Run>) {
     let (read, write) = stream.into_split();
     let (out, unsent) = mpsc::channel(MAX_UNSENT);
-    let (pending, credits) = (Arc::new(Mutex::new(PendingRequests::default())), Arc::new(Semaphore::new(0)));
+    let pending = Arc::new(Mutex::new(PendingRequests::default()));
+    let credits = Arc::new(Semaphore::new(0));
     let deliver = deliver(run.clone(), pending.clone(), credits.clone(), out.clone());
     let listen = listen(BufReader::new(read), &run, &pending, &credits, out);
     tokio::select! {
@@ -99,7 +100,8 @@ async fn listen(
     credits: &Semaphore,
     out: mpsc::Sender<String>,
 ) -> io::Result<()> {
-    let (mut line, mut calls) = (Vec::new(), JoinSet::new());
+    let mut line = Vec::new();
+    let mut calls = JoinSet::new();
     while read_line(&mut read, &mut line).await? {
         match lines::read(&line) {
             Ok(Request::Take(count)) => credits.add_permits(count),

@@ -121,8 +121,10 @@ async fn a_disconnect_fails_taken_requests_and_keeps_queued_ones() {
 #[tokio::test]
 async fn workers_call_each_other_and_receive_stop() {
     let board = board();
-    let ((a, to_a), (b, _)) = (pod(&board, "a", 4), pod(&board, "b", 4));
-    let (mut one, mut two) = (Worker::connect(&a), Worker::connect(&b));
+    let (a, to_a) = pod(&board, "a", 4);
+    let (b, _) = pod(&board, "b", 4);
+    let mut one = Worker::connect(&a);
+    let mut two = Worker::connect(&b);
     one.write(json!({"ask": "b", "value": "there?", "id": "x"})).await;
     let request = two.take().await;
     two.write(json!({"answer": "here", "to": request["id"]})).await;

@@ -116,7 +116,8 @@ impl TaskRuntime {
         container.ended.send_replace(true);
         let task = container.task.take();
         let event = RuntimeEvent::Exited { pod: pod.clone(), container: container.record.clone() };
-        let (function, activity) = (container.function.clone(), container.activity.clone());
+        let function = container.function.clone();
+        let activity = container.activity.clone();
         state.ended_totals.entry(function).or_default().add(&activity);
         state.publish(event);
         drop(state);

@@ -147,7 +147,8 @@ impl Runtime for TaskRuntime {
     }
 
     async fn run_on(&self, pod: &Uid, within: Duration, grace: Duration) -> Result<(), RuntimeError> {
-        let (inner, uid) = (Arc::downgrade(&self.0), pod.clone());
+        let inner = Arc::downgrade(&self.0);
+        let uid = pod.clone();
         let clock = self.0.config.clock.clone();
         let task = async move {
             clock.sleep(within.saturating_sub(grace)).await;

@@ -107,9 +107,12 @@ impl TaskRuntime {
             return Ok(known.record.clone());
         }
         let annotations = sandbox.spec.annotations.clone();
-        let (hang_after, capacity) = (hang_after(&annotations)?, mailbox_capacity(&annotations)?);
-        let (stop, ended) = (watch::Sender::new(false), watch::Sender::new(false));
-        let (log, activity) = (Arc::new(Log::new(MAX_LOG_BYTES)), Arc::new(Activity::default()));
+        let hang_after = hang_after(&annotations)?;
+        let capacity = mailbox_capacity(&annotations)?;
+        let stop = watch::Sender::new(false);
+        let ended = watch::Sender::new(false);
+        let log = Arc::new(Log::new(MAX_LOG_BYTES));
+        let activity = Arc::new(Activity::default());
         let (sender, mailbox) = mpsc::channel::<Message>(capacity);
         if sandbox.spec.main_container == spec.name {
             sandbox.slot.open(spec.pod.clone(), spec.attempt, sender, activity.clone());

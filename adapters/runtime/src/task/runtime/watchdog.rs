@@ -74,7 +74,9 @@ impl TaskRuntime {
     /// Checks all runs once. Returns whether there are any.
     fn check_runs(&self, seen: &mut BTreeMap<(Uid, Str, u32), RunHistory>) -> bool {
         let now = self.0.config.clock.monotonic();
-        let (mut warned, mut hung, mut running) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut warned = Vec::new();
+        let mut hung = Vec::new();
+        let mut running = BTreeSet::new();
         {
             let state = self.0.state.lock();
             for (uid, sandbox) in &state.sandboxes {

@@ -59,7 +59,9 @@ async fn network_probes_conform() {
     };
     let tcp = |port: u16| probe(HealthAction::Tcp { host: "".into(), port });
     // Accepts connections and never responds.
-    let (tls, host, headers) = (false, "".into(), Vec::new());
+    let tls = false;
+    let host = "".into();
+    let headers = Vec::new();
     let patients = health::ProbeTargets {
         well: vec![tcp(port)],
         unwell: vec![tcp(closed.local_addr().expect("bound").port())],

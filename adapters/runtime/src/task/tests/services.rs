@@ -69,7 +69,8 @@ async fn unread_messages_go_to_another_endpoint() {
     fixture.board.set_service("d", "s", Balance::RoundRobin, ["bad"]);
     let service = Recipient::service("d", "s");
     let ask = |to: Recipient, text: &str| {
-        let (board, value) = (fixture.board.clone(), serde_json::Value::from(text));
+        let board = fixture.board.clone();
+        let value = serde_json::Value::from(text);
         tokio::spawn(async move { board.ask(&to, value, Duration::from_secs(60)).await })
     };
     let requests = [ask(service.clone(), "1"), ask(service.clone(), "2"), ask(to("bad"), "3"), ask(service, "4")];

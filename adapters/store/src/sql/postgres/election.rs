@@ -120,7 +120,8 @@ impl DatabaseGroup {
         let mut query_session = session();
         let rows = fetch(&mut query_session, sqlx::query(random_id)).await.map_err(failed)?;
         let id = rows.first().and_then(|row| row.try_get(0).ok()).unwrap_or_default();
-        let (known, session) = (watch::Sender::default(), session());
+        let known = watch::Sender::default();
+        let session = session();
         let shared = Arc::new(Shared { member, id, clock, known, session: Mutex::new(query_session) });
         let mut task = LeaseTask { shared: shared.clone(), session, count: 0 };
         task.tick().await.map_err(failed)?;
@@ -166,7 +167,8 @@ impl LeaseTask {
     }
 
     async fn tick(&mut self) -> Result<(), LogError> {
-        let (shared, started) = (self.shared.clone(), self.shared.clock.monotonic());
+        let shared = self.shared.clone();
+        let started = self.shared.clock.monotonic();
         let Member { name, address } = &shared.member;
         let mut rows = Vec::new();
         if shared.known.borrow().is_self {
@@ -191,7 +193,9 @@ impl LeaseTask {
 
 impl Shared {
     fn read(&self, row: &PgRow, started: Duration) -> Result<KnownLeader, sqlx::Error> {
-        let (term, id, is_valid): (i64, i64, bool) = (row.try_get(0)?, row.try_get(1)?, row.try_get(4)?);
+        let term: i64 = row.try_get(0)?;
+        let id: i64 = row.try_get(1)?;
+        let is_valid: bool = row.try_get(4)?;
         let leader = Member { name: row.try_get::<&str, _>(2)?.into(), address: row.try_get::<&str, _>(3)?.into() };
         Ok(KnownLeader {
             term: term.unsigned_abs(),
@@ -218,7 +222,8 @@ impl Consensus for DatabaseGroup {
         let bounds = bounds.as_ref().and_then(|rows| rows.first());
         let number =
             |at: usize| bounds.and_then(|row| row.try_get::<i64, _>(at).ok()).unwrap_or_default().unsigned_abs();
-        let (commit_index, oldest) = (number(0), number(1));
+        let commit_index = number(0);
+        let oldest = number(1);
         let Leadership { term, leader, is_self } = self.shared.leadership();
         ConsensusState {
             member: self.shared.member.name.clone(),
@@ -295,7 +300,8 @@ impl Consensus for DatabaseGroup {
         let page = "SELECT term, number, data FROM steersman_entry WHERE number > $1 ORDER BY number LIMIT $2";
         let page = sqlx::query(page).bind(signed(after)).bind(i64::try_from(limit).unwrap_or(MAX_ENTRIES));
         let entry = |row: &PgRow| {
-            let (term, index): (i64, i64) = (row.try_get(0)?, row.try_get(1)?);
+            let term: i64 = row.try_get(0)?;
+            let index: i64 = row.try_get(1)?;
             let data = serde_json::from_str(row.try_get(2)?).map_err(|error| sqlx::Error::Decode(error.into()))?;
             Ok(LogEntry { term: term.unsigned_abs(), index: index.unsigned_abs(), data })
         };

@@ -30,7 +30,8 @@ pub(super) async fn reencrypt_all(
         "SELECT revision, namespace, name, object FROM steersman_log \
          WHERE revision > $1 AND kind = 'Secret' AND object IS NOT NULL ORDER BY revision LIMIT {REENCRYPT_BATCH}"
     );
-    let (mut after, mut plain) = (0, false);
+    let mut after = 0;
+    let mut plain = false;
     loop {
         let rows = sqlx::query_as(AssertSqlSafe(&*page)).bind(after).fetch_all(&mut *connection).await;
         let rows: Vec<(i64, String, String, String)> = rows.map_err(map_error)?;

@@ -134,7 +134,9 @@ fn code(error: &sqlx::Error) -> Option<String> {
 impl Session {
     pub(super) fn new(options: PgConnectOptions, location: Location, init_sql: &str) -> Self {
         let init_sql = format!("{SETTINGS} {init_sql}");
-        let (connection, attempt, timeline) = (None, None, None);
+        let connection = None;
+        let attempt = None;
+        let timeline = None;
         Session {
             options,
             location,

@@ -35,7 +35,8 @@ pub(super) struct Location(pub(super) String);
 
 impl Location {
     pub(super) fn map_error(&self, error: &sqlx::Error) -> SqlError {
-        let (location, reason) = (self.0.clone(), database_message(error));
+        let location = self.0.clone();
+        let reason = database_message(error);
         match code(error) {
             Code::Busy => SqlError::InUse { place: location },
             Code::Corrupt => SqlError::Damaged { place: location, what: reason },

@@ -28,7 +28,8 @@ pub(super) async fn detect_format(connection: &mut SqliteConnection, location: &
                FROM pragma_application_id, pragma_user_version";
     let row = sqlx::query_as(sql).fetch_one(connection).await;
     let (tables, application, format): (i64, i64, i64) = row.map_err(|error| location.map_error(&error))?;
-    let (location, known) = (location.0.clone(), MIGRATIONS.len() as i64);
+    let location = location.0.clone();
+    let known = MIGRATIONS.len() as i64;
     match application {
         APPLICATION_ID if format > known => Err(SqlError::Newer { place: location, found: format, known }),
         APPLICATION_ID => Ok(format),

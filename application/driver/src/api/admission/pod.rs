@@ -33,7 +33,8 @@ impl WriteBatch<'_> {
     /// Rejects a pod whose RuntimeClass or ServiceAccount does not exist, or whose node selector
     /// contradicts its RuntimeClass: it would stay pending.
     pub(crate) async fn check_references(&mut self, pod: &Pod) -> Result<(), ApiError> {
-        let (class, account) = (&pod.spec.runtime_class_name, &pod.spec.service_account_name);
+        let class = &pod.spec.runtime_class_name;
+        let account = &pod.spec.service_account_name;
         let missing = |path: &str, name: &str, plural: &str| {
             let detail = format!("create it before the pod, or use one of `kubectl get {plural}`");
             FieldError::new(FieldErrorKind::NotFound, path, detail).value(name).to_string()

@@ -39,7 +39,8 @@ impl WriteBatch<'_> {
 fn mount(container: &mut Shared<Container>) -> bool {
     let is_free = container.volume_mounts.iter().all(|mount| mount.mount_path != CREDENTIALS_PATH);
     if is_free {
-        let (name, mount_path) = (VOLUME.into(), CREDENTIALS_PATH.into());
+        let name = VOLUME.into();
+        let mount_path = CREDENTIALS_PATH.into();
         let mut changed = Container::clone(container);
         changed.volume_mounts.push(VolumeMount { name, mount_path, read_only: true, ..VolumeMount::default() });
         *container = changed.into();

@@ -52,7 +52,8 @@ pub(crate) async fn perform(api: &Api, writes: Vec<Write>, options: &WriteOption
         let message = "atomic writes must be about different objects";
         return keys.iter().map(|_| Err(ApiError::BadRequest(message.into()))).collect();
     }
-    let (mut retry_guard, mut freshness) = (None, Freshness::default());
+    let mut retry_guard = None;
+    let mut freshness = Freshness::default();
     for attempt in 0..MAX_ATTEMPTS {
         if attempt == 1 {
             retry_guard = Some(api.retry_lock.lock().await);

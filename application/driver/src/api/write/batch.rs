@@ -208,7 +208,8 @@ impl<'a> WriteBatch<'a> {
 
     /// Returns all changes as one transaction, ledgers last.
     pub(crate) fn into_transaction(self) -> Txn {
-        let (mut preconditions, mut ops) = (Vec::new(), Vec::new());
+        let mut preconditions = Vec::new();
+        let mut ops = Vec::new();
         for draft in self.drafts {
             preconditions.extend(draft.preconditions);
             ops.extend(draft.ops);
@@ -225,7 +226,8 @@ impl<'a> WriteBatch<'a> {
         outcomes: &mut [Option<WriteResult>],
         options: &WriteOptions,
     ) -> Vec<PendingWrite> {
-        let (mut txns, mut groups) = (Vec::new(), Vec::new());
+        let mut txns = Vec::new();
+        let mut groups = Vec::new();
         for (ledger, target) in self.ledgers {
             if let Some(draft) = target.and_then(|target| self.drafts.get_mut(target)) {
                 ledger.close(&mut draft.preconditions, &mut draft.ops);

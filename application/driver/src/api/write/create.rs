@@ -108,7 +108,8 @@ impl WriteBatch<'_> {
     fn init_metadata(&self, object: &mut Object) -> Result<(), ApiError> {
         let key = object.key();
         let kind = key.kind_names().kind;
-        let (api, now) = (self.api, self.now);
+        let api = self.api;
+        let now = self.now;
         let meta = object.meta_mut();
         // In Kubernetes the store makes this check, and a dry run does not reach it.
         if meta.resource_version.0 != 0 && !self.dry_run {
@@ -241,7 +242,8 @@ pub(crate) fn set_lease_duration(api: &Api, lease: &mut Lease) {
 
 /// Generates the selector of a Job from its uid, unless `manualSelector` is set.
 fn generate_job_selector(job: &mut Job) -> Result<(), ApiError> {
-    let (uid, name) = (Str::from(job.metadata.uid.as_str()), job.metadata.name.clone());
+    let uid = Str::from(job.metadata.uid.as_str());
+    let name = job.metadata.name.clone();
     if job.spec.selector.is_some() {
         let detail = "`selector` not auto-generated: omit it, or set manualSelector: true and label the template";
         let error = FieldError::new(FieldErrorKind::Invalid, "spec.selector", detail);

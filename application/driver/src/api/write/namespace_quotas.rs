@@ -28,7 +28,8 @@ impl NamespaceQuotas {
         if !self.ledger.counted {
             return Ok(());
         }
-        let (before, after) = (old.map(charge), charge(new));
+        let before = old.map(charge);
+        let after = charge(new);
         let quotas = || self.quotas.values().map(|entry| &entry.quota);
         if let (None, Object::Pod(pod)) = (old, new)
             && let Some(message) = quotas().find_map(|quota| quota.unsaid(&after, pod))

@@ -84,7 +84,8 @@ fn allocate_ports(
     for (at, port) in new.spec.ports.iter().enumerate().filter(|(_, p)| p.node_port != 0) {
         let path = format!("spec.ports[{at}].nodePort");
         if !NODE_PORTS.contains(&port.node_port) {
-            let (first, last) = (NODE_PORTS.start(), NODE_PORTS.end());
+            let first = NODE_PORTS.start();
+            let last = NODE_PORTS.end();
             let detail = format!("provided port is not in the valid range. The range of valid ports is {first}-{last}");
             return Err(FieldError::new(FieldErrorKind::Invalid, path, detail).value(port.node_port));
         }

@@ -95,7 +95,8 @@ pub(crate) fn merge_other_parts(new: &mut Object, old: &Object, part: Part) -> R
         Part::Status if has_status(old.kind()) => {
             let mut merged = old.clone();
             copy_status(&mut merged, new);
-            let (labels, annotations) = (&new.meta().labels, &new.meta().annotations);
+            let labels = &new.meta().labels;
+            let annotations = &new.meta().annotations;
             if *labels != old.meta().labels || *annotations != old.meta().annotations {
                 let meta = merged.meta_mut();
                 meta.labels = labels.clone();

@@ -46,7 +46,8 @@ async fn perform_tracked(
     let mut results: Vec<Option<WriteResult>> = writes.iter().map(|_| None).collect();
     let mut pending: Vec<PendingWrite> =
         writes.into_iter().enumerate().map(|(at, write)| PendingWrite { index: at, write, attempts: 0 }).collect();
-    let (mut retry_guard, mut freshness) = (None, Freshness::default());
+    let mut retry_guard = None;
+    let mut freshness = Freshness::default();
     while !pending.is_empty() {
         let is_retry = pending.iter().any(|i| i.attempts > 0);
         if is_retry && retry_guard.is_none() {

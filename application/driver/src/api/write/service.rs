@@ -38,7 +38,8 @@ impl WriteBatch<'_> {
             return Ok(None);
         }
         let index = self.open_address_ledger().await?;
-        let (cidr, random) = (self.api.config.service_cidr, self.api.entropy.random());
+        let cidr = self.api.config.service_cidr;
+        let random = self.api.entropy.random();
         let Some(ledger) = self.ledger_mut(index).and_then(OpenLedger::addresses) else { return Ok(None) };
         let requested = service.spec.cluster_ip.clone();
         let refuse = |service: &Service, detail: String| {

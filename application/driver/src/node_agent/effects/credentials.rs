@@ -33,10 +33,12 @@ pub(in crate::node_agent) async fn keep_credentials(
     runtime: Arc<dyn Runtime>,
     ready: watch::Sender<bool>,
 ) {
-    let (shared, pod) = (&context.shared, &context.pod);
+    let shared = &context.shared;
+    let pod = &context.pod;
     let Some((host, port)) = &shared.config.api_server else { return };
     let host = &host_seen_from(pod, runtime.images().is_some(), host);
-    let (mut polls, mut retry_interval) = (0..MAX_ACCOUNT_POLLS, DEPENDENCY_RETRY_INTERVAL);
+    let mut polls = 0..MAX_ACCOUNT_POLLS;
+    let mut retry_interval = DEPENDENCY_RETRY_INTERVAL;
     loop {
         let is_written = *ready.borrow();
         let token = match request(&context, is_written).await {
@@ -81,7 +83,8 @@ pub(in crate::node_agent) async fn keep_credentials(
 
 /// Requests a token. Returns `None` if the pod's service account does not want one mounted.
 async fn request(context: &Context, is_mounted: bool) -> Result<Option<Token>, ApiError> {
-    let (client, pod) = (&context.shared.client, &context.pod);
+    let client = &context.shared.client;
+    let pod = &context.pod;
     if !is_mounted && pod_automounts(pod).is_none() {
         let account = client.get(&account_of(pod)).await?;
         if account.typed::<ServiceAccount>().is_some_and(|account| !account_automounts(account)) {

@@ -15,11 +15,13 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the image of a container, and pulls it if the policy says so.
 pub(super) async fn provide(context: &Context, store: &dyn ImageStore, container: &Container) -> Result<Image, Block> {
-    let (name, clock) = (&container.name, &context.shared.clock);
+    let name = &container.name;
+    let clock = &context.shared.clock;
     let reference = image_reference(container)?;
     let present = store.find(&reference).await;
     let present = present.map_err(|error| context.block("ImageInspectError", error.to_string(), RETRY_INTERVAL))?;
-    let (is_present, mut failures) = (present.is_some(), context.inbox.pull_failures(&reference));
+    let is_present = present.is_some();
+    let mut failures = context.inbox.pull_failures(&reference);
     let image = match image_step(&reference, container.pull_policy(&reference), present, &failures, clock.monotonic()) {
         ImageStep::Wait(block) => return Err(block),
         ImageStep::Use(image) => {
@@ -51,9 +53,12 @@ async fn pull(
     container: &Container,
     reference: &ImageReference,
 ) -> Result<Image, ImageError> {
-    let (name, image, clock) = (&container.name, &container.image, &context.shared.clock);
+    let name = &container.name;
+    let image = &container.image;
+    let clock = &context.shared.clock;
     context.record_event(EventRecord::normal("Pulling", name, format!("Pulling image {image:?}")));
-    let (request, started) = (request(context, reference).await, clock.monotonic());
+    let request = request(context, reference).await;
+    let started = clock.monotonic();
     let progress = watch::Sender::new(PullProgress::default());
     let record = |now| _ = progress.send_replace(now);
     let mut pulling = store.pull(&request, &record);
@@ -69,7 +74,8 @@ async fn pull(
             context.inbox.push(Observation::Pulling { container: name.clone(), message });
         }
     };
-    let (seconds, size) = (clock.monotonic().saturating_sub(started).as_secs_f64(), pulled.size_bytes);
+    let seconds = clock.monotonic().saturating_sub(started).as_secs_f64();
+    let size = pulled.size_bytes;
     let message = format!("Successfully pulled image {image:?} in {seconds:.3}s. Image size: {size} bytes.");
     context.record_event(EventRecord::normal("Pulled", name, message));
     Ok(pulled)

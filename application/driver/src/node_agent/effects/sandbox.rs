@@ -43,7 +43,8 @@ fn check_system(context: &Context) -> Result<(), Block> {
 
 /// Returns the runtime of the pod's class.
 async fn find_runtime(context: &Context) -> Result<&Arc<dyn Runtime>, Block> {
-    let (shared, pod) = (&context.shared, &context.pod);
+    let shared = &context.shared;
+    let pod = &context.pod;
     // A kubelet fails such a pod. Its controller would then replace it at once, again and again.
     let obstacle = shared.pressure.borrow().obstacle(pod).filter(|_| pod.status.phase == PodPhase::Pending);
     if let Some(condition) = obstacle {

@@ -105,7 +105,9 @@ async fn prepare(
     image: Option<Image>,
 ) -> Result<(ContainerSpec, StartOptions), Block> {
     const REASON: &str = "CreateContainerConfigError";
-    let (shared, pod, container) = (&context.shared, &context.pod, &*start.container);
+    let shared = &context.shared;
+    let pod = &context.pod;
+    let container = &*start.container;
     let keys = container.env_references(&pod.metadata.namespace);
     let sources = match source_watches::fetch_for_container(&*shared.client, pod, keys.clone()).await {
         Ok(sources) => {

@@ -21,7 +21,8 @@ pub(in crate::node_agent) async fn stop(
     reason: String,
     mut deadline: watch::Receiver<Time>,
 ) {
-    let (uid, name) = (&context.pod.metadata.uid, &container.name);
+    let uid = &context.pod.metadata.uid;
+    let name = &container.name;
     context.record_event(EventRecord::normal("Killing", name, reason));
     let hook = container.lifecycle.as_ref().and_then(|l| l.pre_stop.as_ref());
     let mut min_grace = Duration::ZERO;

@@ -36,7 +36,8 @@ pub(in crate::node_agent) async fn prepare_volumes(context: Context, runtime: Ar
 /// Returns the time until the first token must be renewed.
 async fn try_volumes(context: &Context, runtime: &Arc<dyn Runtime>, keys: Vec<Key>) -> Result<Option<Duration>, Block> {
     const REASON: &str = "ContainerCreating";
-    let (shared, pod) = (&context.shared, &context.pod);
+    let shared = &context.shared;
+    let pod = &context.pod;
     let sources = source_watches::fetch(&*shared.client, keys).await;
     let mut sources = sources.map_err(|error| context.unreachable(REASON, &error))?;
     if pod.claims().next().is_some() {

@@ -196,7 +196,10 @@ impl SimulatedRuntime {
 
     fn timer(&self, spec: &ContainerSpec, behavior: SimulatedLife) -> Option<SpawnHandle> {
         let (after, code) = behavior.exit?;
-        let (this, pod, name, attempt) = (self.clone(), spec.pod.clone(), spec.name.clone(), spec.attempt);
+        let this = self.clone();
+        let pod = spec.pod.clone();
+        let name = spec.name.clone();
+        let attempt = spec.attempt;
         let task = async move {
             this.0.clock.sleep(after).await;
             this.mark_exited(&pod, &name, Some(attempt), code);
@@ -286,7 +289,8 @@ impl Runtime for SimulatedRuntime {
         let first = u32::from(self.0.config.first_address);
         let ip = Ipv4Addr::from(first.wrapping_add(state.addresses));
         state.addresses = state.addresses.wrapping_add(1);
-        let (containers, volumes) = (Vec::new(), BTreeMap::new());
+        let containers = Vec::new();
+        let volumes = BTreeMap::new();
         let spec = spec.clone();
         let sandbox =
             Sandbox { handler: self.1, spec, annotated, ip, containers, volumes, released: false, lease: None };
@@ -371,11 +375,14 @@ impl Runtime for SimulatedRuntime {
     }
 
     async fn run_on(&self, pod: &Uid, within: Duration, grace: Duration) -> Result<(), RuntimeError> {
-        let (this, uid, this_spawner) = (self.clone(), pod.clone(), self.0.spawner.clone());
+        let this = self.clone();
+        let uid = pod.clone();
+        let this_spawner = self.0.spawner.clone();
         let task = async move {
             this.0.clock.sleep(within.saturating_sub(grace)).await;
             for name in this.all_running(&uid) {
-                let (this, uid) = (this.clone(), uid.clone());
+                let this = this.clone();
+                let uid = uid.clone();
                 let stop = async move { drop(this.stop_container(&uid, &name, grace.min(within)).await) };
                 this_spawner.spawn("simulated-stop", Box::pin(stop)).detach();
             }

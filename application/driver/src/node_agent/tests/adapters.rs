@@ -43,7 +43,8 @@ struct Fixture {
 }
 
 fn start(runtime: MockRuntime) -> Fixture {
-    let (api, clock) = (Arc::new(MemoryApi::default()), Arc::new(ManualClock::default()));
+    let api = Arc::new(MemoryApi::default());
+    let clock = Arc::new(ManualClock::default());
     let mut config = AgentConfig::new("n1");
     config.capacity.pods = 5;
     let ports = AgentPorts {

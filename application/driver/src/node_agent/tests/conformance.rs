@@ -17,7 +17,8 @@ use steersman_domain::{Condition, Str, Time, Uid};
 /// Runs a test in virtual time. Returns its panic message as an error.
 fn run_suite<F: Future<Output = ()>>(suite: impl FnOnce(VirtualClock, Arc<dyn Spawner>) -> F) -> Result<(), String> {
     let mut executor = Executor::new(Order::Arrival);
-    let (clock, spawner) = (executor.clock().clone(), Arc::new(executor.spawner()));
+    let clock = executor.clock().clone();
+    let spawner = Arc::new(executor.spawner());
     let run = catch_unwind(AssertUnwindSafe(|| executor.run(suite(clock, spawner)).map_err(|error| error.to_string())));
     run.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();

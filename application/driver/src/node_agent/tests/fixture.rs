@@ -205,7 +205,8 @@ pub(super) struct AgentFixture {
 impl AgentFixture {
     /// Starts an agent whose containers behave as `behavior` defines by name.
     pub(super) fn new(behavior: impl Fn(&ContainerSpec) -> SimulatedLife + Send + Sync + 'static) -> Self {
-        let (clock, journal) = (Arc::new(ManualClock::default()), Journal::default());
+        let clock = Arc::new(ManualClock::default());
+        let journal = Journal::default();
         let config = SimulatedConfig { handler: "process", script: Arc::new(behavior), ..SimulatedConfig::default() };
         let inner = SimulatedRuntime::new(config, Arc::clone(&clock) as Arc<dyn Clock>, Arc::new(TokioSpawner));
         let runtime = Arc::new(ScriptedRuntime {
@@ -265,7 +266,8 @@ impl AgentFixture {
                 self.runtime.inner.remove_sandbox(&record.spec.uid).await.expect("removed");
             }
         }
-        let (journal, directories) = (self.journal.clone(), Arc::clone(&self.directories));
+        let journal = self.journal.clone();
+        let directories = Arc::clone(&self.directories);
         AgentFixture::from_parts(
             Arc::clone(&self.api),
             Arc::clone(&self.clock),

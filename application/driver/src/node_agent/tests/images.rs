@@ -33,7 +33,8 @@ async fn advance(fixture: &AgentFixture, seconds: u64) {
 #[tokio::test]
 async fn the_simulated_store_conforms() {
     let images = SimulatedImages::new(Arc::new(ManualClock::default()));
-    let (present, missing) = ("app:1".parse().unwrap(), "app:2".parse().unwrap());
+    let present = "app:1".parse().unwrap();
+    let missing = "app:2".parse().unwrap();
     images.publish(Clone::clone(&present), PublishedImage::default());
     steersman_domain::testing::images::conformance(&images, &present, &missing).await;
 }

@@ -38,7 +38,8 @@ async fn fifty_nodes_run_a_thousand_pods() {
             traffic: Arc::new(NoTraffic),
             directories: None,
         };
-        let (agent, stop_rx) = (Agent::new(config, ports), stop_rx.clone());
+        let agent = Agent::new(config, ports);
+        let stop_rx = stop_rx.clone();
         running.push(spawner.spawn(
             "agent",
             Box::pin(async move {

@@ -24,7 +24,8 @@ async fn running_containers_are_adopted_and_missed_exits_are_reported() {
     for name in ["stays", "ends", "deleted"] {
         fixture.until(name, |p| p.is_ready()).await;
     }
-    let (runtime, ends) = (std::sync::Arc::clone(&fixture.runtime), fixture.uid("ends"));
+    let runtime = std::sync::Arc::clone(&fixture.runtime);
+    let ends = fixture.uid("ends");
     fixture.stop.send_replace(Stop::LeavePods);
     fixture.until_stopped().await;
     assert!(runtime.inner.exit(&ends, "a", 7));

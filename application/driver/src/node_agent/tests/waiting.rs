@@ -87,7 +87,8 @@ async fn logs_are_read_or_refused_with_the_reason() {
     let logs = fixture.agent.logs();
     let read_logs = |name: &str, attempt| {
         let query = LogQuery { pod: fixture.uid(name), container: "a".into(), attempt, ..LogQuery::default() };
-        let (logs, key) = (logs.clone(), Key::new(Kind::Pod, "default", name));
+        let logs = logs.clone();
+        let key = Key::new(Kind::Pod, "default", name);
         async move { logs.logs("n1", &key, query).await }
     };
     let mut stream = read_logs("p", None).await.expect("a log");

@@ -121,7 +121,8 @@ impl Worker {
     /// Returns the wall clock time. Deadlines use the wall clock, like those in objects. If it is
     /// set, they are adjusted.
     fn now(&mut self) -> Time {
-        let (now, monotonic) = (self.shared.clock.now(), self.shared.clock.monotonic());
+        let now = self.shared.clock.now();
+        let monotonic = self.shared.clock.monotonic();
         let (before, since) = self.clocks;
         let jump = now.micros().saturating_sub(before.after(monotonic.saturating_sub(since)).micros());
         if jump.saturating_abs() > CLOCK_CHANGE_THRESHOLD_MICROS {
@@ -167,7 +168,8 @@ impl Worker {
             self.overwrite_at = Some(self.last_overwrite.map_or(now, |last| now.max(last.after(OVERWRITE_INTERVAL))));
         }
         self.status = merge(&pod.status, &self.status);
-        let (old, new) = (&self.pod.metadata, &pod.metadata);
+        let old = &self.pod.metadata;
+        let new = &pod.metadata;
         if has_downward_files(&pod) && (old.labels != new.labels || old.annotations != new.annotations) {
             self.state.observe(&pod, Observation::SourcesChanged, self.shared.clock.now());
         }

@@ -145,7 +145,8 @@ impl Worker {
             return;
         };
         let Some(ContainerPhase::Running(running)) = self.state.run(name).map(|run| &run.phase) else { return };
-        let (started_at, adopted) = (running.started_at, running.adopted);
+        let started_at = running.started_at;
+        let adopted = running.adopted;
         let healthy = running.probes.of(kind).well;
         let task = ProbeTask { runtime, ip, container, attempt, kind, started_at, adopted, healthy };
         self.spawn(Effect::Probe(name.clone(), kind), Box::pin(probes::run(self.context(), task)));

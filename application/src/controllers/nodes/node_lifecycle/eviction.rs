@@ -60,7 +60,8 @@ impl NodeEviction<'_> {
     }
 
     fn evict(&self, pod: &Arc<Pod>, budgets: &mut RemainingDisruptions<'_>, outcome: &mut Outcome) {
-        let (meta, node) = (&pod.metadata, &self.node.metadata.name);
+        let meta = &pod.metadata;
+        let node = &self.node.metadata.name;
         let write = match budgets.removal_write(pod) {
             Ok(write) => write,
             Err(reason) => {
@@ -98,7 +99,8 @@ impl NodeEviction<'_> {
     /// Marks a pod that no controller would recreate, so that it is recreated elsewhere. It may
     /// only be deleted afterwards.
     fn mark(&self, pod: &Pod) -> Write {
-        let (at, from) = (self.now.truncated(), self.node.metadata.name.clone());
+        let at = self.now.truncated();
+        let from = self.node.metadata.name.clone();
         let mut moving = pod.clone();
         moving.departs(Departure { at, from, failed: false });
         moving.metadata.finalizers.push(MOVE.into());

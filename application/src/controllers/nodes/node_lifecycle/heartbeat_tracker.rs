@@ -54,7 +54,8 @@ impl HeartbeatTracker {
 
     /// Records the current lease of a node. An unchanged lease is ignored.
     pub fn on_renewal(&self, lease: &Lease, now: Duration) {
-        let (mut state, renewed) = (self.lock(), lease.spec.renew_time);
+        let mut state = self.lock();
+        let renewed = lease.spec.renew_time;
         if state.renewals.get(&lease.metadata.name).is_none_or(|(known, _)| *known != renewed) {
             state.renewals.insert(lease.metadata.name.clone(), (renewed, now));
         }
@@ -87,14 +88,16 @@ mod tests {
 
     #[test]
     fn silence_counts_only_while_listening_to_an_unchanged_lease() {
-        let (tracker, clock) = (HeartbeatTracker::default(), ManualClock::default());
+        let tracker = HeartbeatTracker::default();
+        let clock = ManualClock::default();
         let renewed = |secs| {
             let mut lease = Lease::default();
             lease.metadata.name = "n".into();
             lease.spec.renew_time = Some(MicroTime(Time::from_secs(secs)));
             lease
         };
-        let (first, second) = (renewed(1), renewed(2));
+        let first = renewed(1);
+        let second = renewed(2);
         let silence = |lease: &Lease| tracker.silence(lease, clock.monotonic()).as_secs();
         let pass = |secs| clock.advance(Duration::from_secs(secs));
         let listening = tracker.listen(&clock);

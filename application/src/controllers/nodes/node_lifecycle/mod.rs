@@ -125,7 +125,8 @@ impl NodeLifecycle {
         let requested =
             lease.and_then(|lease| lease.spec.lease_duration_seconds).and_then(|secs| u64::try_from(secs).ok());
         let lease_duration = self.grace.max(Duration::from_secs(requested.unwrap_or(0)));
-        let (uid, renew_time) = (&node.metadata.uid, lease.and_then(|l| l.spec.renew_time));
+        let uid = &node.metadata.uid;
+        let renew_time = lease.and_then(|l| l.spec.renew_time);
         let max_silence = lease_duration + lease_duration / 4;
         let is_plausible = |silence: Duration| ready_status(node) == Some("Unknown") || silence <= max_silence;
         let known = self.seen.get(&node.metadata.name);

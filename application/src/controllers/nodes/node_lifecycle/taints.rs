@@ -44,7 +44,8 @@ fn is_failure_taint(taint: &Taint) -> bool {
 
 /// Returns every taint that this controller manages, and whether the node should have it.
 fn managed_taints(node: &Node, evicting: bool) -> Vec<(&'static str, &'static str, bool)> {
-    let (unknown, not_ready) = (ready_status(node) == Some("Unknown"), ready_status(node) == Some("False"));
+    let unknown = ready_status(node) == Some("Unknown");
+    let not_ready = ready_status(node) == Some("False");
     let mut list = vec![
         (NOT_READY, "NoSchedule", not_ready),
         (UNREACHABLE, "NoSchedule", unknown),

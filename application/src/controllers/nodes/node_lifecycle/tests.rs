@@ -116,7 +116,8 @@ fn terminated_pods_are_not_recreated_elsewhere() {
         cluster.put(pod);
     }
     cluster.edit::<Node>("", "n1", |node| {
-        let (key, effect) = (OUT_OF_SERVICE.into(), "NoExecute".into());
+        let key = OUT_OF_SERVICE.into();
+        let effect = "NoExecute".into();
         node.spec.taints.push(Taint { key, effect, ..Taint::default() });
     });
     cluster.converge(&mut lifecycle);
@@ -351,7 +352,8 @@ fn a_taint_set_by_hand_evicts_and_gets_its_time() {
     let (mut cluster, mut lifecycle) = cluster();
     cluster.put(tolerating("p", "example.com/broken", Some(60)));
     cluster.edit::<Node>("", "n1", |n| {
-        let (key, effect) = ("example.com/broken".into(), "NoExecute".into());
+        let key = "example.com/broken".into();
+        let effect = "NoExecute".into();
         n.spec.taints.push(Taint { key, effect, ..Taint::default() });
     });
     cluster.process_changes(&mut lifecycle);

@@ -9,7 +9,8 @@ use steersman_domain::{AlwaysI32, DaemonSet, DaemonSetStatus, Object, Pod, REVIS
 
 /// Writes the status if it has changed.
 pub(super) fn report(pass: &DaemonSetPass<'_>, nodes: &[NodePods<'_>], outcome: &mut Outcome) {
-    let (set, now) = (pass.set, pass.now.time);
+    let set = pass.set;
+    let now = pass.now.time;
     let mut status = DaemonSetStatus {
         observed_generation: set.metadata.generation,
         collision_count: pass.revisions.collisions,

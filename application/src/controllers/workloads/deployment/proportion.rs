@@ -48,7 +48,8 @@ impl Rollout<'_> {
 
     /// Returns whether the new ReplicaSet has all pods, and they are available.
     fn is_saturated(&self, new: usize) -> bool {
-        let (set, wanted) = (&self.sets[new].desired, self.deployment.replicas());
+        let set = &self.sets[new].desired;
+        let wanted = self.deployment.replicas();
         set.replicas() == wanted
             && count(&set.metadata, DESIRED_REPLICAS) == Some(wanted)
             && set.status.available_replicas == wanted
@@ -96,8 +97,8 @@ impl Rollout<'_> {
         if before <= 0 {
             return 0;
         }
-        let (before, product) =
-            (i64::from(before), i64::from(current).saturating_mul(i64::from(bounds::max_total(&self.deployment))));
+        let before = i64::from(before);
+        let product = i64::from(current).saturating_mul(i64::from(bounds::max_total(&self.deployment)));
         // Rounded to the nearest integer, halves up.
         let size = product.saturating_mul(2).saturating_add(before) / before.saturating_mul(2);
         i32::try_from(size).unwrap_or(i32::MAX).saturating_sub(current)

@@ -37,7 +37,8 @@ pub(super) fn same_template(a: &PodTemplateSpec, b: &PodTemplateSpec) -> bool {
     if a.spec != b.spec || labels(a) != labels(b) {
         return false;
     }
-    let (mut a, mut b) = (a.metadata.clone(), b.metadata.clone());
+    let mut a = a.metadata.clone();
+    let mut b = b.metadata.clone();
     a.labels = Default::default();
     b.labels = Default::default();
     a == b
@@ -112,7 +113,8 @@ impl Rollout<'_> {
         copy_annotations(&self.deployment, &mut set.metadata);
         set_revision(&mut set.metadata, new_revision);
         set.spec.min_ready_seconds = self.deployment.spec.min_ready_seconds;
-        let (name, revision) = (set.metadata.name.clone(), set.metadata.annotations.get(REVISION).cloned());
+        let name = set.metadata.name.clone();
+        let revision = set.metadata.annotations.get(REVISION).cloned();
         self.set_deployment_revision(revision.unwrap_or_default());
         let list = &mut self.deployment.status.conditions;
         if conditions::progress_deadline(self.before).is_some() && meta::condition(list, PROGRESSING).is_none() {
@@ -136,7 +138,8 @@ impl Rollout<'_> {
             return self.new;
         }
         let hash = hash(&self.deployment.spec.template, self.deployment.status.collision_count);
-        let (name, namespace) = (format!("{}-{hash}", self.before.metadata.name), &self.before.metadata.namespace);
+        let name = format!("{}-{hash}", self.before.metadata.name);
+        let namespace = &self.before.metadata.namespace;
         if self.snapshot.get::<ReplicaSet>(namespace, &name).is_some() {
             let count = self.deployment.status.collision_count.unwrap_or(0).saturating_add(1);
             self.deployment.status.collision_count = Some(count);

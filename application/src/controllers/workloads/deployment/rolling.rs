@@ -48,7 +48,8 @@ impl Rollout<'_> {
 
     /// Returns the replicas that the new ReplicaSet may have now.
     pub(super) fn new_replicas(&self, new: usize) -> i32 {
-        let (current, wanted) = (self.sets[new].replicas(), self.deployment.replicas());
+        let current = self.sets[new].replicas();
+        let wanted = self.deployment.replicas();
         if !bounds::is_rolling(&self.deployment) {
             return wanted;
         }
@@ -60,7 +61,8 @@ impl Rollout<'_> {
     }
 
     fn scale_up_new(&mut self, new: usize) -> bool {
-        let (current, wanted) = (self.sets[new].replicas(), self.deployment.replicas());
+        let current = self.sets[new].replicas();
+        let wanted = self.deployment.replicas();
         let goal = match current.cmp(&wanted) {
             std::cmp::Ordering::Equal => return false,
             std::cmp::Ordering::Greater => wanted,

@@ -132,7 +132,8 @@ impl Rollout<'_> {
     /// annotations store the replicas of the Deployment at that time, which distinguishes later
     /// scaling from a rollout.
     pub(super) fn scale_to(&mut self, at: usize, replicas: i32) -> bool {
-        let (wanted, max) = (self.deployment.replicas(), bounds::max_total(&self.deployment));
+        let wanted = self.deployment.replicas();
+        let max = bounds::max_total(&self.deployment);
         let Some(set) = self.sets.get_mut(at) else { return false };
         revision::set_replicas(&mut set.desired.metadata, wanted, max);
         let from = set.desired.replicas();

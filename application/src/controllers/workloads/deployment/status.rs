@@ -94,7 +94,9 @@ impl Rollout<'_> {
         if self.is_complete(&status) {
             self.explain(format!("complete: {} pods are up to date and available", status.available_replicas));
         } else {
-            let (wanted, new, all) = (self.deployment.replicas(), status.updated_replicas, status.available_replicas);
+            let wanted = self.deployment.replicas();
+            let new = status.updated_replicas;
+            let all = status.available_replicas;
             self.explain(format!("rolling out: {wanted} desired, {new} updated, {all} available"));
         }
         self.deployment.status = status;

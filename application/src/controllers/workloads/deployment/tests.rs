@@ -334,7 +334,9 @@ fn decides_the_same_whatever_the_order_of_input() {
     for image in ["v2", BROKEN, "v3"] {
         set_image(&mut cluster, image);
         for _ in 0..3 {
-            let (snapshot, reversed, now) = (cluster.snapshot.clone(), cluster.reversed(), cluster.now());
+            let snapshot = cluster.snapshot.clone();
+            let reversed = cluster.reversed();
+            let now = cluster.now();
             let one = Deployments::default().reconcile(&snapshot, &key(), now);
             assert_eq!(one, Deployments::default().reconcile(&reversed, &key(), now));
             for set in ReplicaSets::default().all(&snapshot) {

@@ -75,7 +75,8 @@ impl<'a> PodCounts<'a> {
         };
         let recorded = status.uncounted_terminated_pods.clone().unwrap_or_default();
         let mut tracked: BTreeSet<&Uid> = BTreeSet::new();
-        let (mut completed_indexes, mut failed_indexes) = (BTreeSet::new(), BTreeSet::new());
+        let mut completed_indexes = BTreeSet::new();
+        let mut failed_indexes = BTreeSet::new();
         for pod in snapshot.controlled::<Pod>(&job.metadata.uid) {
             if is_tracked(pod) {
                 tracked.insert(&pod.metadata.uid);

@@ -39,7 +39,8 @@ pub(super) fn prior_index_failures(pod: &Pod) -> i32 {
 
 /// Returns a message for the first match of a rule with the pod.
 fn matched(rule: &PodFailurePolicyRule, pod: &Pod) -> Option<String> {
-    let (namespace, name) = (&pod.metadata.namespace, &pod.metadata.name);
+    let namespace = &pod.metadata.namespace;
+    let name = &pod.metadata.name;
     if let Some(codes) = &rule.on_exit_codes {
         let (container, code) = matching_exit(codes, pod)?;
         return Some(format!("Container {container} for pod {namespace}/{name} failed with exit code {code}"));

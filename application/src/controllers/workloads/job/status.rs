@@ -11,7 +11,8 @@ use steersman_domain::{Condition, Job, JobStatus, Object, Time};
 
 /// Writes the status if it has changed.
 pub(super) fn report(pass: &JobPass<'_>, counts: &PodCounts<'_>, verdict: &Verdict, outcome: &mut Outcome) {
-    let (job, now) = (pass.job, pass.now.time.truncated());
+    let job = pass.job;
+    let now = pass.now.time.truncated();
     let mut status = job.status.clone();
     set_counts(job, counts, &mut status);
     let mut notes = Vec::new();

@@ -194,7 +194,8 @@ fn passes_over_a_large_set_are_rate_limited() {
     while cluster.reconcile(&mut sets, &key()) > 0 {}
     let lost = cluster.all::<Pod>()[0].metadata.name.clone();
     cluster.fail_pod(&lost);
-    let (now, later) = (cluster.now(), cluster.now().monotonic + Duration::from_micros(2400));
+    let now = cluster.now();
+    let later = cluster.now().monotonic + Duration::from_micros(2400);
     let resting = sets.reconcile(&cluster.snapshot, &key(), now);
     assert_eq!((resting.writes.len(), resting.requeue_after), (0, Some(Duration::from_micros(2400))));
     let rested = sets.reconcile(&cluster.snapshot, &key(), Moment { monotonic: later, ..now });

@@ -63,7 +63,8 @@ impl StatefulSetPass<'_> {
 
     fn create_claim(&self, template: &PersistentVolumeClaim, ordinal: i32, outcome: &mut Outcome) {
         let mut claim = PersistentVolumeClaim { status: PersistentVolumeClaimStatus::default(), ..template.clone() };
-        let (set, meta) = (self.set, &mut claim.metadata);
+        let set = self.set;
+        let meta = &mut claim.metadata;
         meta.name = set.claim_name(&template.metadata.name, ordinal);
         meta.namespace = self.key.namespace.clone();
         for (key, value) in set.spec.selector.match_labels.iter() {
@@ -72,7 +73,8 @@ impl StatefulSetPass<'_> {
         if set.claims_go_with_set() {
             meta.owner_references.push(controller_reference(&**set));
         }
-        let (name, set_name) = (&meta.name, &set.metadata.name);
+        let name = &meta.name;
+        let set_name = &set.metadata.name;
         let message = format!("create Claim {name} Pod {set_name}-{ordinal} in StatefulSet {set_name} success");
         outcome.why.push(format!("creating claim {name} for pod {set_name}-{ordinal}"));
         let note = self.note("SuccessfulCreate", message);
@@ -88,7 +90,8 @@ impl StatefulSetPass<'_> {
         pod: Option<&Pod>,
         outcome: &mut Outcome,
     ) -> bool {
-        let (set, meta) = (self.set, &claim.metadata);
+        let set = self.set;
+        let meta = &claim.metadata;
         let pod_name = format!("{}-{ordinal}", set.metadata.name);
         let is_former_pod = |owner: &OwnerReference| {
             owner.kind == Kind::Pod.info().kind

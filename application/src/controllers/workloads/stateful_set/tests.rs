@@ -161,7 +161,8 @@ fn revisions_are_of_pods_and_not_of_claims() {
 
 #[test]
 fn claims_follow_the_retention_policy() {
-    let (both, first) = (["data-db-0", "data-db-1", "log-db-0", "log-db-1"], ["data-db-0", "log-db-0"]);
+    let both = ["data-db-0", "data-db-1", "log-db-0", "log-db-1"];
+    let first = ["data-db-0", "log-db-0"];
     for (when_deleted, when_scaled, scaled, deleted) in [
         ("Retain", "Retain", &both[..], &both[..]),
         ("Delete", "Retain", &both, &[]),
@@ -282,7 +283,8 @@ fn run_steps(steps: &[Step]) -> RunResult {
     let cluster = cluster_with(set(2, "Retain", "Retain"));
     let mut played = RunResult { cluster, first: BTreeMap::new(), was_given_up: false };
     let cluster = &mut played.cluster;
-    let (mut past, mut reconcilers) = (cluster.snapshot.clone(), fresh());
+    let mut past = cluster.snapshot.clone();
+    let mut reconcilers = fresh();
     for step in steps {
         match step {
             Step::Scale(replicas) => scale(cluster, *replicas),

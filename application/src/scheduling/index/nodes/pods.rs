@@ -146,7 +146,8 @@ impl Nodes {
         let Some(bound) = deferred else { return };
         let next = self.vacant.last().copied();
         let slot = next.unwrap_or_else(|| u32::try_from(self.bound.len()).unwrap_or(u32::MAX));
-        let (namespace, name) = (&bound.pod.metadata.namespace, &bound.pod.metadata.name);
+        let namespace = &bound.pod.metadata.namespace;
+        let name = &bound.pod.metadata.name;
         if !self.slots.insert_new(hash, slot, |slot| slot_matches(&self.bound, slot, namespace, name)) {
             // Remove an older pod of the same name first.
             self.take_pod(&bound.pod.key());
@@ -219,7 +220,8 @@ impl Nodes {
 
     /// Adds a pod back that [`Nodes::take_pod`] removed, in the same state.
     pub(crate) fn restore(&mut self, bound: PlacedPod) {
-        let (key, state) = (bound.pod.key(), bound.state);
+        let key = bound.pod.key();
+        let state = bound.state;
         self.place(bound.pod, bound.load, bound.terms, bound.node);
         self.set_state(&key, state);
     }

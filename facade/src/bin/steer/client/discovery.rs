@@ -114,7 +114,8 @@ impl Discovery {
                 let list = entry[field].as_array().into_iter().flatten();
                 list.filter_map(|value| value.as_str().map(str::to_owned)).collect()
             };
-            let (plural, kind) = (text("name"), text("kind"));
+            let plural = text("name");
+            let kind = text("kind");
             if plural.contains('/') || plural.is_empty() {
                 continue;
             }
@@ -157,7 +158,8 @@ impl Discovery {
             }
         }
         let similar = self.resources.iter().find(|resource| {
-            let (plural, word) = (resource.plural.as_str(), lower.as_str());
+            let plural = resource.plural.as_str();
+            let word = lower.as_str();
             word.len() > 2 && (plural.starts_with(word) || word.starts_with(plural.trim_end_matches('s')))
         });
         match similar {

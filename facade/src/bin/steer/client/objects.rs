@@ -36,7 +36,8 @@ impl Api {
     /// # Errors
     /// As [`Api::json`].
     pub(crate) async fn chunks(&self, call: &ApiRequest) -> anyhow::Result<Vec<Value>> {
-        let (mut chunks, mut pager) = (Vec::new(), self.in_chunks(call.clone()));
+        let mut chunks = Vec::new();
+        let mut pager = self.in_chunks(call.clone());
         while let Some(chunk) = pager.next().await? {
             chunks.push(chunk);
         }

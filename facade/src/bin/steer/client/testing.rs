@@ -17,7 +17,8 @@ pub(crate) async fn serve(
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let opened = Arc::new(AtomicUsize::new(0));
-    let (handler, count) = (Arc::new(handler), Arc::clone(&opened));
+    let handler = Arc::new(handler);
+    let count = Arc::clone(&opened);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             count.fetch_add(1, Ordering::SeqCst);

@@ -122,7 +122,9 @@ pub(crate) async fn apply_documents(
     options: ApplyOptions,
 ) -> anyhow::Result<()> {
     let (definitions, others): (Vec<_>, Vec<_>) = documents.iter().partition(|document| files::is_definition(document));
-    let (mut failures, mut printed, mut defined) = (Vec::new(), Ok(()), Vec::new());
+    let mut failures = Vec::new();
+    let mut printed = Ok(());
+    let mut defined = Vec::new();
     for documents in [definitions, others].into_iter().filter(|documents| !documents.is_empty()) {
         let discovery = discover(api, &defined).await?;
         let applier = Applier { api, discovery: &discovery, namespace, options };
@@ -147,7 +149,8 @@ async fn discover(api: &Api, definitions: &[&Value]) -> anyhow::Result<Discovery
     loop {
         let discovery = Discovery::load(api).await?;
         let is_served = |definition: &&Value| {
-            let (spec, text) = (&definition["spec"], |value: &Value| value.as_str().unwrap_or_default().to_owned());
+            let spec = &definition["spec"];
+            let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             let versions = spec["versions"].as_array().into_iter().flatten();
             versions.filter(|version| version["served"] == true).all(|version| {
                 let api_version = format!("{}/{}", text(&spec["group"]), text(&version["name"]));

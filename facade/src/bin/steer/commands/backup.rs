@@ -242,7 +242,8 @@ async fn restore_cluster(
             )
         })?;
     }
-    let (objects, time) = (state.objects.len(), state.time);
+    let objects = state.objects.len();
+    let time = state.time;
     out::println(format!("restored {objects} objects as of {time}; start the server again"))?;
     if let Some(former) = restored.former {
         out::println(format!("the old state is kept in {former}"))?;

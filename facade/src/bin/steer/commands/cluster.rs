@@ -187,7 +187,8 @@ fn summary(group: &Value) -> String {
         Some(leader) => format!("leader {}, term {}", text(&leader["name"]), group["term"]),
         None => "no leader elected: writes and consistent reads wait for a quorum".to_owned(),
     }];
-    let (all, voting) = (servers(group).count(), voters.len());
+    let all = servers(group).count();
+    let voting = voters.len();
     let tolerated = (voting.max(1) - 1) / 2;
     lines.push(format!(
         "servers: {all}, voters: {voting}, further failures tolerated: {}",

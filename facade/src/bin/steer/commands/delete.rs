@@ -123,7 +123,8 @@ pub(crate) async fn run(delete: Delete) -> anyhow::Result<()> {
     if to_delete.is_empty() {
         out::eprintln("No resources found");
     }
-    let (mut failures, mut deleting) = (Vec::new(), Vec::new());
+    let mut failures = Vec::new();
+    let mut deleting = Vec::new();
     for to_delete in to_delete {
         match api.json(ApiRequest::delete(to_delete.path(), &delete.how.options()).idempotent()).await {
             Ok(response) => {

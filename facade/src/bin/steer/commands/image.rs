@@ -105,7 +105,8 @@ pub(crate) async fn run(command: ImageCommand) -> anyhow::Result<()> {
         ImageCommand::Load(Load { archive, name, store }) => load(&store.open()?, &archive, name.as_ref()),
         ImageCommand::Save(Save { output, images }) => save(&images.store.open()?, &images.names, &output),
         ImageCommand::Remove(Names { names, store }) => {
-            let (store, mut failures) = (store.open()?, Vec::new());
+            let store = store.open()?;
+            let mut failures = Vec::new();
             for name in names {
                 match store.remove(&name).await? {
                     true => out::println(format!("removed {name}"))?,

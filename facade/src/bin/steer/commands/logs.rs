@@ -201,7 +201,8 @@ pub(crate) fn selector_of(resource: &Resource, object: &Value) -> anyhow::Result
 /// Returns the selected containers of a pod.
 fn containers(logs: &Logs, pod: &Value) -> anyhow::Result<Vec<String>> {
     let names = |field| container_names(pod, field);
-    let (init, regular) = (names("initContainers"), names("containers"));
+    let init = names("initContainers");
+    let regular = names("containers");
     let requested = logs.container.as_ref().or(logs.what.get(1));
     if let Some(requested) = requested {
         if !init.contains(requested)

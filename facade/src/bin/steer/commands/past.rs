@@ -87,8 +87,9 @@ fn truncate(value: &Value, max: usize) -> String {
 
 /// Formats a changed field on one line, with values shortened to `max` characters.
 fn format_difference(difference: &Value, max: usize) -> String {
-    let (path, from, to) =
-        (text(&difference["path"]), truncate(&difference["from"], max), truncate(&difference["to"], max));
+    let path = text(&difference["path"]);
+    let from = truncate(&difference["from"], max);
+    let to = truncate(&difference["to"], max);
     format!("{path}: {from} -> {to}")
 }
 

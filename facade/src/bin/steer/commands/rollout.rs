@@ -136,7 +136,9 @@ mod tests {
 
     fn deployment(paused: bool) -> Deployment {
         let object = json!({"spec": {"paused": paused}});
-        let (path, name, namespace) = (String::new(), "web".to_owned(), "default".to_owned());
+        let path = String::new();
+        let name = "web".to_owned();
+        let namespace = "default".to_owned();
         Deployment { resource: Resource::default(), path, name, namespace, object }
     }
 

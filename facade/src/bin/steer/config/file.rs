@@ -63,7 +63,8 @@ impl File {
         })?;
         let mut entries = Vec::new();
         let mut add_entry = |key: &Spanned<std::borrow::Cow<'_, str>>, value: &DeValue<'_>, for_agent: bool| {
-            let (name, at) = (key.get_ref(), key.span().start);
+            let name = key.get_ref();
+            let at = key.span().start;
             let texts =
                 texts(value).ok_or_else(|| error_at(at, &format!("{name} must be a string, a number or a list")))?;
             let written = name.to_string();

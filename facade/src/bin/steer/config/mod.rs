@@ -233,7 +233,8 @@ fn conflicts(name: &str, matches: &ArgMatches, file: Option<&File>) -> Vec<Strin
     // default is therefore not a choice.
     let is_customized = name != "agent" && matches.get_one::<u64>("rebalance_after") != Some(&REBALANCE_AFTER);
     if is_customized && !matches.get_flag("rebalance") {
-        let (after, flag) = (from("rebalance-after"), from("rebalance"));
+        let after = from("rebalance-after");
+        let flag = from("rebalance");
         found.push(format!("{after} has no effect without {flag}"));
     }
     if name != "agent"
@@ -241,7 +242,8 @@ fn conflicts(name: &str, matches: &ArgMatches, file: Option<&File>) -> Vec<Strin
         && address.port() != 0
         && matches.get_one::<SocketAddr>("listen").is_some_and(|listen| listen.port() == address.port())
     {
-        let (listen, dashboard) = (from("listen"), from("dashboard"));
+        let listen = from("listen");
+        let dashboard = from("dashboard");
         found.push(format!("{listen} and {dashboard} use the same port: change one of them"));
     }
     if name != "up" {
@@ -250,12 +252,14 @@ fn conflicts(name: &str, matches: &ArgMatches, file: Option<&File>) -> Vec<Strin
     let listen = matches.get_one::<SocketAddr>("listen").copied();
     let port = matches.get_one::<u16>("tunnel_port").copied().filter(|port| *port != 0);
     if port.is_some() && port == listen.map(|listen| listen.port()) {
-        let (listen, port) = (from("listen"), from("tunnel-port"));
+        let listen = from("listen");
+        let port = from("tunnel-port");
         found.push(format!("{listen} and {port} use the same port: change one of them"));
     }
     let runtime = matches.get_one::<String>("default_runtime").map(String::as_str);
     if runtime == Some("simulated") && matches.get_one::<u16>("simulated_nodes") == Some(&0) {
-        let (runtime, nodes) = (from("default-runtime"), from("simulated-nodes"));
+        let runtime = from("default-runtime");
+        let nodes = from("simulated-nodes");
         found.push(format!("{runtime} needs simulated nodes, but {nodes} disables them"));
     }
     let mut offered = matches.get_many::<String>("runtimes").into_iter().flatten();
@@ -264,7 +268,8 @@ fn conflicts(name: &str, matches: &ArgMatches, file: Option<&File>) -> Vec<Strin
         && matches.get_one::<u16>("nodes") != Some(&0)
         && !offered.any(|name| Some(name.as_str()) == runtime)
     {
-        let (runtime, runtimes) = (from("default-runtime"), from("runtimes"));
+        let runtime = from("default-runtime");
+        let runtimes = from("runtimes");
         found.push(format!("{runtime} needs nodes with that runtime, but {runtimes} does not include it"));
     }
     if matches.get_flag("wait") && matches.get_many::<std::path::PathBuf>("files").is_none() {

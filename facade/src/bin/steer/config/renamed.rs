@@ -62,7 +62,8 @@ pub(super) fn both_names_error(old: &str, new: &str) -> String {
 /// When a setting is given by both names.
 pub(super) fn rewrite_flags(words: &[OsString], for_agent: bool) -> Result<Vec<OsString>, String> {
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    let (mut rest, tail) = (words[..end].iter().peekable(), &words[end..]);
+    let mut rest = words[..end].iter().peekable();
+    let tail = &words[end..];
     let mut all = Vec::with_capacity(words.len());
     // Maps new names to the names used.
     let mut given: BTreeMap<String, String> = BTreeMap::new();

@@ -118,7 +118,8 @@ impl DemoCluster {
 
 /// Prints the output of every start of every worker.
 async fn follow_logs(mut pods: Watch<Pod>, api: Arc<Api>, lines: Lines) {
-    let (mut seen, mut readers) = (BTreeSet::new(), JoinSet::new());
+    let mut seen = BTreeSet::new();
+    let mut readers = JoinSet::new();
     while let Ok(event) = pods.next().await {
         let pod = event.object();
         for container in &pod.status.container_statuses {

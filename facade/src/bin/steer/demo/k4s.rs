@@ -189,7 +189,8 @@ async fn steps(demo: &DemoCluster) -> anyhow::Result<()> {
     demo.wait_for_output("\"count\":3", 1).await?;
 
     out::println("\nDemo Summary")?;
-    let (containers, sets) = (demo.names::<Pod>().await?, demo.names::<StatefulSet>().await?);
+    let containers = demo.names::<Pod>().await?;
+    let sets = demo.names::<StatefulSet>().await?;
     for (kind, names) in
         [("Containers", containers), ("ReplicaSets", sets), ("Services", demo.names::<Service>().await?)]
     {

@@ -148,7 +148,8 @@ fn serving_identity(flags: &mut Flags, ip: IpAddr) -> anyhow::Result<Identity> {
     let (certificate, key) = match (flags.take("tls-cert-file"), flags.take("tls-private-key-file"), dir) {
         (Some(certificate), Some(key), _) => (PathBuf::from(certificate), PathBuf::from(key)),
         (None, None, Some(dir)) => {
-            let (certificate, key) = (dir.join("apiserver.crt"), dir.join("apiserver.key"));
+            let certificate = dir.join("apiserver.crt");
+            let key = dir.join("apiserver.key");
             if !certificate.exists() && !key.exists() {
                 std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
                 let authority = Authority::generate()?;

@@ -91,7 +91,8 @@ mod tests {
     #[test]
     fn every_spelling_of_a_flag_has_the_same_value() {
         for value in ["a", "-1", "a=b", "/x y", "é"] {
-            let (long, short) = (format!("--data-dir={value}"), format!("-data_dir={value}"));
+            let long = format!("--data-dir={value}");
+            let short = format!("-data_dir={value}");
             for words in [&[long.as_str()][..], &[&short], &["--data-dir", value], &["", "-data-dir", value]] {
                 let mut flags =
                     parse(&[&["--bare"], &["--data-dir=earlier"], words, &["--last"]].concat()).expect("valid");

@@ -112,7 +112,8 @@ async fn serve_all(listener: TcpListener, page: Arc<Page>, mut stopped: watch::R
             Err(_) if draining => break,
             Err(_) => {}
             Ok(Ok((stream, _))) => {
-                let (page, stopped) = (Arc::clone(&page), stopped.clone());
+                let page = Arc::clone(&page);
+                let stopped = stopped.clone();
                 connections.spawn(async move {
                     let _permit = permit;
                     // A client that disconnects is no error.

@@ -86,8 +86,9 @@ async fn the_second_line_is_the_upstreams() {
 #[tokio::test]
 async fn shutdown_loses_no_request() {
     let server = start("pod-1", |serve| serve.delay_ms = 100).await;
-    let (mut busy, mut idle, mut late) =
-        (connect(server.address).await, connect(server.address).await, connect(server.address).await);
+    let mut busy = connect(server.address).await;
+    let mut idle = connect(server.address).await;
+    let mut late = connect(server.address).await;
     // An earlier response ensures that the server knows this connection and treats it as idle.
     exchange(&mut idle, "GET /healthz HTTP/1.1\r\n\r\n", "ok\n").await;
     busy.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("sent");

@@ -60,7 +60,8 @@ pub(super) fn template(row: &Row<'_>) -> anyhow::Result<Template> {
 }
 
 fn nested_pod(row: &Row<'_>) -> anyhow::Result<Pod> {
-    let (spec, status) = (row.row("spec")?, row.row("status")?);
+    let spec = row.row("spec")?;
+    let status = row.row("status")?;
     let pod = pod(row, &spec, &status)?;
     let restarts = status.find("restart_count").map_or(Ok(0), |_| status.integer("restart_count"))?;
     // The message of a running simulated pod is meaningless.
@@ -90,7 +91,8 @@ pub(super) fn pod(row: &Row<'_>, spec: &Row<'_>, status: &Row<'_>) -> anyhow::Re
 pub(super) fn service(row: &Row<'_>) -> anyhow::Result<Service> {
     let vip = row.text("virtual_ip")?;
     let address = vip.trim().parse::<std::net::Ipv4Addr>().ok().filter(|address| vip_number(*address).is_some());
-    let (port, target_port): (u16, u16) = (row.integer("port")?, row.integer("target_port")?);
+    let port: u16 = row.integer("port")?;
+    let target_port: u16 = row.integer("target_port")?;
     ensure!(port > 0 && target_port > 0, row.error("ports start at 1"));
     Ok(Service {
         name: row.name("name")?,
@@ -104,7 +106,8 @@ pub(super) fn service(row: &Row<'_>) -> anyhow::Result<Service> {
 
 /// Reads a deployment whose template may be a separate record.
 pub(super) fn deployment(row: &Row<'_>, template_row: &Row<'_>) -> anyhow::Result<Deployment> {
-    let (replicas, selector): (u32, _) = (row.integer("replicas")?, row.labels("selector")?);
+    let replicas: u32 = row.integer("replicas")?;
+    let selector = row.labels("selector")?;
     ensure!(
         replicas <= super::MAX_REPLICAS,
         row.error(format!("a deployment has at most {} replicas, not {replicas}", super::MAX_REPLICAS))

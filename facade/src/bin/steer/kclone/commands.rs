@@ -157,7 +157,8 @@ fn deployment(
 }
 
 async fn create_deployment(db: &Path, deployment: Deployment) -> anyhow::Result<()> {
-    let (name, replicas) = (deployment.name.clone(), deployment.replicas);
+    let name = deployment.name.clone();
+    let replicas = deployment.replicas;
     let runs = runtime_hint(&deployment.template);
     let waiting = change(db, |state| {
         let selector = deployment.selector.clone();
@@ -195,7 +196,8 @@ fn nodes(state: &State) -> String {
         return "No nodes present\n".to_owned();
     }
     let rows = state.nodes.iter().map(|node| -> [Cell; 5] {
-        let (used, capacity) = (state.used(&node.name), node.capacity);
+        let used = state.used(&node.name);
+        let capacity = node.capacity;
         [node.name.as_str().into(), used.cpu.into(), capacity.cpu.into(), used.mem.into(), capacity.mem.into()]
     });
     table::render(["name", "cpu_used", "cpu_capacity", "mem_used", "mem_capacity"], &rows.collect::<Vec<_>>())
@@ -240,7 +242,8 @@ fn services(state: &State) -> anyhow::Result<String> {
     let endpoints = decisions::endpoints(&state.services, &state.pods)?;
     let rows = state.services.iter().zip(endpoints).map(|(service, uids)| -> [Cell; 5] {
         let targets: Vec<String> = uids.iter().map(|uid| format!("pod-{uid}")).collect();
-        let (vip, selector) = (service.vip.to_string(), service.selector.to_string());
+        let vip = service.vip.to_string();
+        let selector = service.selector.to_string();
         [
             service.name.as_str().into(),
             vip.into(),

@@ -17,7 +17,9 @@ pub(super) fn run(path: PathBuf, interval: Duration) -> anyhow::Result<()> {
     stop::block_on(async move |mut stop| {
         out::println(format!("Starting control loop with DB {} (ctrl-c to stop)", path.display()))?;
         let mut live = LiveCluster::new(&path)?;
-        let (mut last_state, mut failure, mut is_first) = (None, None, true);
+        let mut last_state = None;
+        let mut failure = None;
+        let mut is_first = true;
         let result = loop {
             let outcome = tokio::select! {
                 biased;

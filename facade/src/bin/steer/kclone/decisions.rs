@@ -67,7 +67,8 @@ fn pod_uid(name: &str) -> Option<u64> {
 }
 
 fn resources(size: Size) -> Resources {
-    let (cpu_milli, memory_bytes) = (i64::from(size.cpu) * 1000, i64::from(size.mem) * MEGABYTE);
+    let cpu_milli = i64::from(size.cpu) * 1000;
+    let memory_bytes = i64::from(size.mem) * MEGABYTE;
     Resources { cpu_milli, memory_bytes, pods: MAX_PODS, ..Resources::default() }
 }
 

@@ -77,7 +77,8 @@ impl FromStr for Labels {
         let mut labels = Labels::default();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             let (key, value) = part.split_once('=').ok_or_else(|| InvalidLabel(part.to_owned()))?;
-            let (key, value) = (key.trim(), value.trim());
+            let key = key.trim();
+            let value = value.trim();
             if key.is_empty() {
                 return Err(InvalidLabel(part.to_owned()));
             }

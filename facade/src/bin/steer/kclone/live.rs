@@ -98,7 +98,8 @@ impl LiveCluster {
 async fn sync<T: Resource>(cluster: &Cluster, wanted: Vec<T>) -> anyhow::Result<()> {
     let mut wanted: BTreeMap<Str, T> = wanted.into_iter().map(|object| (object.meta().name.clone(), object)).collect();
     for existing in cluster.list::<T>(&Query::all().label(COMMON_LABEL)).await? {
-        let (meta, source) = (existing.meta(), |object: &T| object.meta().annotations.get(SOURCE).cloned());
+        let meta = existing.meta();
+        let source = |object: &T| object.meta().annotations.get(SOURCE).cloned();
         // The old object must be gone first; the next pass creates the new one.
         let new = wanted.remove(&meta.name);
         if new.is_none_or(|new| source(&new) != source(&existing)) && !meta.is_deleting() {
@@ -135,7 +136,8 @@ fn service_object(service: &Service) -> anyhow::Result<domain::Service> {
     // The cluster's own API is also a service.
     let is_free = names::label_1035(&service.name).is_ok() && service.name != "kubernetes";
     let name = if is_free { service.name.clone() } else { format!("vip-{}", service.vip).replace('.', "-") };
-    let (port, target_port) = (service.port, service.target_port);
+    let port = service.port;
+    let target_port = service.target_port;
     let source = format!("{}: {port} to {target_port} of {}", service.name, service.selector);
     let metadata = json!({"name": name, "labels": {COMMON_LABEL: ""}, "annotations": {SOURCE: source}});
     let spec = json!({"selector": labels(&service.selector), "ports": [{"port": port, "targetPort": target_port}]});

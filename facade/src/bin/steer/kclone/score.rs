@@ -19,7 +19,8 @@ struct MostFree;
 struct Ranks(BTreeMap<Str, i64>);
 
 fn free(node: &NodeInfo) -> (i64, i64) {
-    let (all, taken) = (&node.allocatable, &node.taken.allocated);
+    let all = &node.allocatable;
+    let taken = &node.taken.allocated;
     (all.cpu_milli - taken.cpu_milli, all.memory_bytes - taken.memory_bytes)
 }
 

@@ -199,7 +199,9 @@ impl State {
     pub(super) fn add_pod(&mut self, name: String, template: Template) -> u64 {
         self.uid_counter += 1;
         let uid = self.uid_counter;
-        let (phase, message, start_time) = (Phase::Pending, String::new(), Json::Null);
+        let phase = Phase::Pending;
+        let message = String::new();
+        let start_time = Json::Null;
         self.pods.push(Pod { uid, name, template, phase, node: None, message, restarts: 0, start_time });
         uid
     }

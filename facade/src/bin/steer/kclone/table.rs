@@ -48,7 +48,8 @@ pub(super) fn render<const N: usize>(headings: [&str; N], rows: &[[Cell; N]]) ->
     });
     let line = |cells: [&str; N]| {
         let aligned: [String; N] = std::array::from_fn(|at| {
-            let (cell, width) = (cells[at], widths[at]);
+            let cell = cells[at];
+            let width = widths[at];
             if is_number[at] { format!("{cell:>width$}") } else { format!("{cell:<width$}") }
         });
         format!("{}\n", aligned.join("  ").trim_end())

@@ -78,7 +78,8 @@ fn deployments_count_selected_pods_and_delete_the_newest() {
     state.add_pod("own".into(), template(1, 10, "app=web,x=Any text!"));
     state.add_pod("other".into(), template(1, 10, "app=db"));
     let selector: Labels = "app=web".parse().expect("labels");
-    let (name, template) = ("web".to_owned(), template(1, 10, "app=web"));
+    let name = "web".to_owned();
+    let template = template(1, 10, "app=web");
     state.add_deployment(Deployment { name, replicas: 4, selector, template }).expect("new");
     decisions::reconcile(&mut state).expect("reconciled");
     let names = |state: &State| state.pods.iter().map(|pod| pod.name.clone()).collect::<Vec<_>>();

@@ -59,7 +59,8 @@ impl Access {
     /// Returns a handle to the cluster of the service.
     pub(super) fn cluster(&self) -> anyhow::Result<Handle> {
         let identity = Identity { certificate: self.certificate.clone(), key: self.key.clone() };
-        let (server, authority) = (self.api.clone(), self.authority.clone());
+        let server = self.api.clone();
+        let authority = self.authority.clone();
         let client = RemoteClient::new(&RemoteConfig { server, authority, identity: Some(identity), token: None })?;
         Ok(Handle::over(Arc::new(client), Arc::new(SystemClock::new())))
     }

@@ -40,7 +40,8 @@ pub(super) struct Endpoint<S: 'static> {
 /// Returns the variable segment of a path that matches the pattern.
 fn match_path<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     let mut path_param = "";
-    let (mut wanted, mut given) = (pattern.split('/'), path.split('/'));
+    let mut wanted = pattern.split('/');
+    let mut given = path.split('/');
     loop {
         match (wanted.next(), given.next()) {
             (None, None) => return Some(path_param),
@@ -179,7 +180,8 @@ pub(super) async fn serve<S: Send + Sync + 'static>(
     endpoint: Arc<Endpoint<S>>,
     stop: impl Future<Output = ()>,
 ) {
-    let (graceful, permits) = (GracefulShutdown::new(), Arc::new(Semaphore::new(MAX_CONNECTIONS)));
+    let graceful = GracefulShutdown::new();
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut stop = std::pin::pin!(stop);
     loop {
         let accept = async {

@@ -146,7 +146,8 @@ impl NodeService {
 fn size(cores: u32) -> Resources {
     let cores = i64::from(cores);
     let memory = cores * i64::try_from(MB_PER_CORE).unwrap_or(i64::MAX);
-    let (cpu_milli, memory_bytes) = (cores * 1000, memory << 20);
+    let cpu_milli = cores * 1000;
+    let memory_bytes = memory << 20;
     Resources { cpu_milli, memory_bytes, storage_bytes: 1 << 40, pods: MAX_PODS.into(), ..Resources::default() }
 }
 

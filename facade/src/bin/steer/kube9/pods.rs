@@ -73,7 +73,8 @@ impl Pods {
     /// When no node fits, or when the node rejects the pod, which then stays as `failed`.
     pub(super) async fn wait_until_started(&self, id: u32) -> Result<Arc<Pod>, ErrorResponse> {
         let cluster = &self.cluster;
-        let (name, gone) = (pod_name(id), || ErrorResponse::internal("the pod was deleted before it started"));
+        let name = pod_name(id);
+        let gone = || ErrorResponse::internal("the pod was deleted before it started");
         let decided =
             |pod: Option<&Pod>| pod.is_none_or(|pod| !pod.spec.node_name.is_empty() || unschedulable(pod).is_some());
         let pod = cluster.wait_for((NAMESPACE, &name), SCHEDULING_TIMEOUT, decided).await.map_err(wait_error)?;
@@ -107,7 +108,8 @@ impl Pods {
     /// Deletes a pod and its related objects, and returns once all its processes have ended. With
     /// `force` there is no graceful shutdown, since the node is gone.
     pub(super) async fn delete(&self, id: u32, force: bool) -> Result<(), ErrorResponse> {
-        let (cluster, name) = (&self.cluster, pod_name(id));
+        let cluster = &self.cluster;
+        let name = pod_name(id);
         let options = DeleteOptions { grace_period_seconds: force.then_some(0), ..DeleteOptions::default() };
         match cluster.client().delete(&Key::new(Kind::Pod, NAMESPACE, &name), &options).await {
             Ok(_) | Err(ApiError::NotFound(_)) => {}
@@ -123,7 +125,8 @@ impl Pods {
 
     /// Deletes the related objects of a pod.
     async fn delete_related(&self, id: u32) -> Result<(), ApiError> {
-        let (cluster, name) = (&self.cluster, pod_name(id));
+        let cluster = &self.cluster;
+        let name = pod_name(id);
         let links = links(&self.data_dir, id);
         if let Err(error) = std::fs::remove_dir_all(&links)
             && error.kind() != std::io::ErrorKind::NotFound

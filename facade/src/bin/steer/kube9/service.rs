@@ -100,7 +100,8 @@ impl Service {
             }
             let id = next_id(&self.cluster, "node").await?;
             let mut node = begin(&node_name(id), None, None, false, self.cluster.clock().now());
-            let (name, node_type) = (name.to_owned(), node_type.to_owned());
+            let name = name.to_owned();
+            let node_type = node_type.to_owned();
             NodeRecord { id, name, node_type, cores, attempts: 0, last_heartbeat: None }.write_to(&mut node);
             self.cluster.create(node).await?;
             id

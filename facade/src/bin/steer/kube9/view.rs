@@ -233,7 +233,8 @@ fn status(pod: &Pod, n: usize) -> Option<&ContainerStatus> {
 
 /// Returns the reason why a container cannot start.
 pub(super) fn start_error(status: &ContainerStatus) -> Option<String> {
-    let (waiting, ended) = (status.state.waiting.as_ref(), status.state.terminated.as_ref());
+    let waiting = status.state.waiting.as_ref();
+    let ended = status.state.terminated.as_ref();
     let details = waiting.map(|w| (&w.reason, &w.message)).or(ended.map(|t| (&t.reason, &t.message)));
     let failed = |reason: &str| {
         ["CreateContainer", "RunContainer", "StartError", "ContainerCannotRun", "InvalidImage", "ErrImage"]

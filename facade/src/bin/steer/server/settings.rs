@@ -273,7 +273,8 @@ impl Serve {
     /// # Errors
     /// When no data directory is set and the environment provides no default.
     pub(crate) fn options(self) -> anyhow::Result<ServeOptions> {
-        let (backups, audit) = (self.backups()?, self.audit()?);
+        let backups = self.backups()?;
+        let audit = self.audit()?;
         let data_dir = match self.data_dir {
             Some(dir) => std::path::absolute(dir)?,
             None => crate::client::default_state_dir()?,
@@ -305,7 +306,8 @@ impl Serve {
         ];
         let healing = healing.map(Duration::from_secs);
         let retention = Retention { time: Duration::from_secs(self.history_retention), revisions };
-        let (store, join) = (store.unwrap_or(Storage::Raft), join.map(|server| (server, token)));
+        let store = store.unwrap_or(Storage::Raft);
+        let join = join.map(|server| (server, token));
         Ok(ServeOptions {
             data_dir,
             store,

@@ -137,7 +137,9 @@ impl Up {
             node_name: name,
             ..
         } = self;
-        let (tunnel_port, max_pods, serve) = (self.tunnel_port, self.max_pods, self.serve.options()?);
+        let tunnel_port = self.tunnel_port;
+        let max_pods = self.max_pods;
+        let serve = self.serve.options()?;
         // All nodes share one store, so that an image is pulled or loaded once.
         let mut images = self.images.settings()?;
         images.directory.get_or_insert_with(|| serve.data_dir.join("images"));

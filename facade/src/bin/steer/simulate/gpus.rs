@@ -133,7 +133,8 @@ impl GpuLedger {
 
     /// Records a bound pod. A pod that skipped the scheduler gets any free devices.
     fn record_binding(&mut self, pod: &Pod, want: GpuRequest) {
-        let (uid, node) = (&pod.metadata.uid, &pod.spec.node_name);
+        let uid = &pod.metadata.uid;
+        let node = &pod.spec.node_name;
         if let Some(assignments) = self.assignments.get_mut(uid).filter(|assignments| assignments.node == *node) {
             assignments.bound = true;
             return;

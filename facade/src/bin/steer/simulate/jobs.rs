@@ -46,7 +46,8 @@ fn parse(text: &str) -> anyhow::Result<(Vec<Job>, Vec<String>)> {
     let first = jobs[0].at;
     jobs.iter_mut().for_each(|job| job.at -= first);
     if let Some(late) = jobs.last().filter(|job| job.at > MAX_SIMULATED_TIME) {
-        let (name, years) = (&late.object["metadata"]["name"], MAX_SIMULATED_TIME.as_secs() / (365 * 24 * 3600));
+        let name = &late.object["metadata"]["name"];
+        let years = MAX_SIMULATED_TIME.as_secs() / (365 * 24 * 3600);
         bail!("{name} arrives more than {years} years after the first job: creation_time is in seconds");
     }
     Ok((jobs, unused))

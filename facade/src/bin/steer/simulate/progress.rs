@@ -38,7 +38,9 @@ impl Progress {
         *next = elapsed + elapsed.clamp(INITIAL_DELAY, MAX_INTERVAL);
         let counts = stats.counts();
         let simulated = out::duration(i64::try_from(at.as_secs()).unwrap_or(i64::MAX));
-        let (ready, placed, waiting) = (counts.ready_nodes(), counts.placed(), counts.waiting());
+        let ready = counts.ready_nodes();
+        let placed = counts.placed();
+        let waiting = counts.waiting();
         Some(format!("simulated {simulated}: {ready} nodes ready, {placed} pods scheduled, {waiting} pending"))
     }
 }
@@ -49,7 +51,8 @@ mod tests {
 
     #[test]
     fn progress_interval_doubles_up_to_a_limit() {
-        let (progress, stats) = (Progress::new(), Stats::default());
+        let progress = Progress::new();
+        let stats = Stats::default();
         let secs = Duration::from_secs;
         let printed: Vec<u64> =
             (0..200).filter(|at| progress.line(secs(*at), secs(3600 * at), &stats).is_some()).collect();

@@ -219,7 +219,8 @@ fn workloads(result: &SimulationResult) -> Vec<Workload> {
     let snapshot = &result.snapshot;
     let mut all = Vec::new();
     let mut add = |kind, meta: &steersman::domain::ObjectMeta, done: i64, wanted: i64| {
-        let (namespace, name) = (meta.namespace.to_string(), meta.name.to_string());
+        let namespace = meta.namespace.to_string();
+        let name = meta.name.to_string();
         all.push(Workload { kind, namespace, name, done, wanted });
     };
     for item in snapshot.all::<Deployment>() {

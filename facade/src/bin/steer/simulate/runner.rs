@@ -113,7 +113,8 @@ impl Script {
 pub(super) fn run(script: &Script) -> anyhow::Result<SimulationResult> {
     script.check()?;
     let stats = Stats::default();
-    let (recorder, gpus) = (stats.clone(), script.shares_gpus().then(Gpus::default));
+    let recorder = stats.clone();
+    let gpus = script.shares_gpus().then(Gpus::default);
     let mut builder = Simulation::builder()
         .seed(script.seed)
         .heartbeat(script.heartbeat)

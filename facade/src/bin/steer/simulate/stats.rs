@@ -179,7 +179,8 @@ impl Stats {
     pub(super) fn record_failure(&self, at: Duration, node: &str) {
         let mut counts = self.counts();
         let pods = counts.nodes.get(node).map_or(0, |load| load.pods);
-        let (ready_before, ready_min) = (counts.ready, counts.ready);
+        let ready_before = counts.ready;
+        let ready_min = counts.ready;
         let failure =
             NodeFailure { node: node.to_owned(), at, pods, detected: None, ready_before, ready_min, recovered: None };
         counts.failures.push(failure);

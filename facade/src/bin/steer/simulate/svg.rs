@@ -192,7 +192,8 @@ fn pods(svg: &mut String, report: &Report, time: &TimeAxis) {
     // Stacked on top of the running pods.
     let until = report.timeline.iter().skip(1).map(|p| time.x(p.at)).chain([LEFT + PLOT]);
     for (point, until) in report.timeline.iter().zip(until).filter(|(point, _)| point.lost > 0) {
-        let (x, top) = (time.x(point.at), y(point.placed + point.lost));
+        let x = time.x(point.at);
+        let top = y(point.placed + point.lost);
         area(svg, x, top, until - x, y(point.placed) - top, GREY, 0.5);
     }
     steps(svg, report.timeline.iter().map(|p| (time.x(p.at), y(p.waiting))), RED, false, base);
@@ -247,9 +248,10 @@ fn outages(svg: &mut String, load: &NodeLoad, base: f64, group_size: usize, time
         if *is_up {
             continue;
         }
-        let (from, to) =
-            (time.x(time.since(*at)), changes.peek().map_or(LEFT + PLOT, |(at, _)| time.x(time.since(*at))));
-        let (y, width) = (base - (LANE - 4.0), (to - from).max(1.0));
+        let from = time.x(time.since(*at));
+        let to = changes.peek().map_or(LEFT + PLOT, |(at, _)| time.x(time.since(*at)));
+        let y = base - (LANE - 4.0);
+        let width = (to - from).max(1.0);
         #[expect(clippy::cast_precision_loss, reason = "a picture")]
         let opacity = 0.5 / group_size as f64;
         area(svg, from, y, width, LANE - 4.0, RED, opacity);

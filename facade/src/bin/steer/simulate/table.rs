@@ -60,7 +60,8 @@ pub(super) fn render(report: &Report, colour: bool) -> String {
 }
 
 fn summary(report: &Report) -> String {
-    let (pods, waits) = (&report.pods, &report.waits);
+    let pods = &report.pods;
+    let waits = &report.waits;
     let ready = report.nodes.iter().filter(|node| node.ready).count();
     let lost = if pods.lost > 0 { format!("; {} are on failed nodes", pods.lost) } else { String::new() };
     let unfinished = if report.unfinished { " (stopped here: the cluster does not converge)" } else { "" };
@@ -108,7 +109,8 @@ fn failures(failures: &[Failure]) -> Vec<Vec<String>> {
     let after = |seconds: Option<f64>| seconds.map_or_else(|| "never".to_owned(), span);
     for failure in failures {
         let ready = format!("{} -> {}", failure.ready_before, failure.ready_least);
-        let (noticed, recovered) = (after(failure.noticed_after), after(failure.recovered_after));
+        let noticed = after(failure.noticed_after);
+        let recovered = after(failure.recovered_after);
         let pods = failure.pods.to_string();
         lines.push(row([&failure.node, &span(failure.at), &pods, &noticed, &ready, &recovered]));
     }

@@ -131,7 +131,8 @@ pub(super) fn sys(root: &Tree, is_privileged: bool) -> io::Result<()> {
 /// Adds the devices below a directory of the host that the container lacks.
 fn host_devices(root: &Tree, directory: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-        let (path, kind) = (entry.path(), entry.file_type()?);
+        let path = entry.path();
+        let kind = entry.file_type()?;
         if ["console", "mqueue", "ptmx", "pts", "shm"].iter().any(|own| entry.file_name() == *own)
             || root.open(&path).is_ok()
         {

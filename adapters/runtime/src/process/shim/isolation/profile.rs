@@ -119,7 +119,8 @@ fn by_argument(call: c_long, tests: &[(u32, u32)], matched: sock_filter, otherwi
 
 /// Returns the filter of a container with these capabilities.
 pub(super) fn filter(capabilities: CapabilitySet) -> Vec<sock_filter> {
-    let (allow, deny) = (finish(libc::SECCOMP_RET_ALLOW), fail(libc::EPERM));
+    let allow = finish(libc::SECCOMP_RET_ALLOW);
+    let deny = fail(libc::EPERM);
     let mut code = vec![load(ARCHITECTURE), jump(BPF_JEQ, AUDIT_ARCH, 1, 0), fail(libc::ENOSYS)];
     code.extend([load(NUMBER), jump(BPF_JGT, LAST_REVIEWED_CALL, 0, 1), fail(libc::ENOSYS)]);
     let refused = RESTRICTED.iter().filter(|(needed, _)| !capabilities.intersects(*needed));

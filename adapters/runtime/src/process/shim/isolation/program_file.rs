@@ -25,7 +25,7 @@ pub(in crate::process::shim) fn restart_read_only() -> io::Result<()> {
         unshare(UnshareFlags::NEWNS)?;
     }
     let program = copy_of_host(std::env::current_exe()?, READ_ONLY)?;
-    let (mut command, mut args) =
-        (std::process::Command::new(format!("/proc/self/fd/{}", program.as_raw_fd())), std::env::args_os());
+    let mut command = std::process::Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
+    let mut args = std::env::args_os();
     Err(command.arg0(args.next().unwrap_or_default()).args(args).exec())
 }

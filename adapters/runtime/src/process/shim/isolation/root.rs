@@ -78,7 +78,8 @@ pub(super) fn enter(plan: &RootPlan<'_>) -> Result<(), Failure> {
 /// Mounts the volumes, and returns those that must become read-only.
 fn volumes(root: &Tree, launch: &Launch, is_privileged: bool) -> Result<Vec<OwnedFd>, Failure> {
     let attributes = if is_privileged { MountAttrFlags::empty() } else { MountAttrFlags::MOUNT_ATTR_NODEV };
-    let (mut ordered, mut read_only) = (Vec::from_iter(&launch.mounts), Vec::new());
+    let mut ordered = Vec::from_iter(&launch.mounts);
+    let mut read_only = Vec::new();
     ordered.sort_by_key(|mount| mount.target.components().count());
     for mount in ordered {
         check_target(&mount.target)?;
@@ -97,7 +98,9 @@ fn volumes(root: &Tree, launch: &Launch, is_privileged: bool) -> Result<Vec<Owne
 fn overlay(layers: &[PathBuf], directory: &Path, flags: MountFlags) -> io::Result<Tree> {
     let open = |path: &Path| rustix::fs::open(path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
     let create = |name| fs::create_dir_all(directory.join(name)).and_then(|()| Ok(open(&directory.join(name))?));
-    let (upper, work, point) = (create("changes")?, create("work")?, create("mount")?);
+    let upper = create("changes")?;
+    let work = create("work")?;
+    let point = create("mount")?;
     let lower = layers.iter().map(|layer| open(layer)).collect::<Result<Vec<_>, _>>()?;
     let number = |fd: &OwnedFd| fd.as_raw_fd().to_string();
     let lower_numbers: Vec<_> = lower.iter().chain(lower.is_empty().then_some(&point)).map(number).collect();

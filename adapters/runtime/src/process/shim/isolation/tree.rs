@@ -70,7 +70,8 @@ pub(super) struct Tree(pub(super) OwnedFd);
 
 impl Tree {
     pub(super) fn open(&self, path: impl AsRef<Path>) -> rustix::io::Result<OwnedFd> {
-        let (flags, resolve) = (OFlags::PATH | OFlags::CLOEXEC, ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS);
+        let flags = OFlags::PATH | OFlags::CLOEXEC;
+        let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
         let mut lookups =
             (0..MAX_LOOKUPS).map(|_| rustix::fs::openat2(&self.0, path.as_ref(), flags, Mode::empty(), resolve));
         lookups.find(|opened| !matches!(opened, Err(Errno::AGAIN))).unwrap_or(Err(Errno::AGAIN))

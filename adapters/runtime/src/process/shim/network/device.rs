@@ -83,11 +83,12 @@ impl Device {
     /// Delivers a datagram from the other end of a flow.
     pub(super) fn send_datagram(&self, flow: Flow, data: &[u8]) {
         self.send_from(*flow.remote.ip(), IpProtocol::Udp, 8 + data.len(), |payload| {
-            let (from, to) = ((*flow.remote.ip()).into(), self.ip.into());
+            let from = (*flow.remote.ip()).into();
+            let to = self.ip.into();
             let fill = |payload: &mut [u8]| payload.copy_from_slice(data);
             // Zero means that the datagram has no checksum.
-            let (header, checksums) =
-                (UdpRepr { src_port: flow.remote.port(), dst_port: flow.port }, ChecksumCapabilities::ignored());
+            let header = UdpRepr { src_port: flow.remote.port(), dst_port: flow.port };
+            let checksums = ChecksumCapabilities::ignored();
             header.emit(&mut UdpPacket::new_unchecked(payload), &from, &to, data.len(), fill, &checksums);
         });
     }

@@ -70,7 +70,8 @@ impl Guests {
     }
 
     fn try_respond(&mut self, id: usize, namespace: BorrowedFd<'_>, device: &Device) -> io::Result<Wanted> {
-        let (connection, mut request) = (self.connections.get_mut(id).ok_or(io::ErrorKind::NotFound)?, [0]);
+        let connection = self.connections.get_mut(id).ok_or(io::ErrorKind::NotFound)?;
+        let mut request = [0];
         connection.read_exact(&mut request)?;
         let wanted = Wanted::from_byte(request[0]).ok_or(io::ErrorKind::InvalidData)?;
         let socket = match wanted {

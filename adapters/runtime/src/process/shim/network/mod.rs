@@ -62,7 +62,8 @@ impl Network {
     /// Creates the namespace. `listener` has the name of the pod's address.
     pub(super) fn create(ip: Ipv4Addr, isolation: &Isolation, listener: UnixListener) -> io::Result<Self> {
         let (namespace, tap) = namespace::create(ip, &isolation.options.sysctls)?;
-        let (device, poller) = (Device::new(tap, ip), Poller::new()?);
+        let device = Device::new(tap, ip);
+        let poller = Poller::new()?;
         poller.add(&device, Source::Device)?;
         Ok(Network {
             guests: Guests::new(listener, &poller)?,

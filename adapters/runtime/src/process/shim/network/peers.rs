@@ -29,7 +29,8 @@ pub(super) struct Peers(BTreeMap<Ipv4Addr, Peer>);
 
 impl Peers {
     pub(super) fn forward(&mut self, packet: &Ipv4Packet<&[u8]>, own: &Device, poller: &Poller) {
-        let (ip, bytes): (_, &[u8]) = (packet.dst_addr(), packet.as_ref());
+        let ip = packet.dst_addr();
+        let bytes: &[u8] = packet.as_ref();
         let peer = match self.0.entry(ip) {
             Entry::Occupied(peer) => peer.into_mut(),
             // Two shims may need each other's device at once, so neither waits for the response.

@@ -60,7 +60,8 @@ impl UdpRelay {
         let socket = UdpSocket::bind((source, 0))?;
         socket.set_nonblocking(true)?;
         socket.connect(to)?;
-        let (id, now) = (self.sessions.vacant_key(), Instant::now());
+        let id = self.sessions.vacant_key();
+        let now = Instant::now();
         poller.add(&socket, Source::Udp(id as u32))?;
         self.ids.insert(flow, id);
         self.next_expiry.get_or_insert(now + IDLE_TIMEOUT);

@@ -101,7 +101,8 @@ fn budget_limits_evictions_of_ready_pods_only() {
     }
     budget(&mut cluster, 1);
     cluster.edit::<Node>("", "n1", |n| {
-        let (key, effect) = ("example.com/broken".into(), "NoExecute".into());
+        let key = "example.com/broken".into();
+        let effect = "NoExecute".into();
         n.spec.taints.push(Taint { key, effect, time_added: Some(START), ..Taint::default() });
     });
     let outcome = lifecycle.reconcile(&cluster.snapshot, &key(), cluster.now);
@@ -151,7 +152,8 @@ fn unique_pod_is_released_once_its_unreachable_node_must_have_stopped_it() {
     };
     let is =
         |list: &[(&str, Option<i64>)]| list.iter().map(|(name, secs)| (Str::from(*name), *secs)).collect::<Vec<_>>();
-    let (gone, stays) = (Some(30), None);
+    let gone = Some(30);
+    let stays = None;
     assert_eq!(
         ending(&cluster),
         is(&[("db-0", gone), ("db-1", stays), ("founding", Some(0)), ("web", gone)]),

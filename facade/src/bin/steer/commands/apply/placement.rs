@@ -11,7 +11,8 @@ const PLACEMENT: &str = "steersman.io/placement";
 pub(super) fn placement_lines(object: &Value) -> String {
     let text = object["metadata"]["annotations"][PLACEMENT].as_str().unwrap_or("[]");
     let pods: Vec<Value> = serde_json::from_str(text).unwrap_or_default();
-    let (mut nodes, mut pending) = (BTreeMap::<&str, usize>::new(), BTreeMap::<&str, usize>::new());
+    let mut nodes = BTreeMap::<&str, usize>::new();
+    let mut pending = BTreeMap::<&str, usize>::new();
     for pod in &pods {
         match pod["node"].as_str().filter(|node| !node.is_empty()) {
             Some(node) => *nodes.entry(node).or_default() += 1,

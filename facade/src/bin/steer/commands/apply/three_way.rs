@@ -294,9 +294,11 @@ mod tests {
     #[test]
     fn elements_with_a_merge_key_in_common_stay_apart() {
         let ports = |list: Value| web(json!([{"name": "a", "ports": list}]));
-        let (tcp, udp) = (json!({"containerPort": 53}), json!({"containerPort": 53, "protocol": "UDP"}));
+        let tcp = json!({"containerPort": 53});
+        let udp = json!({"containerPort": 53, "protocol": "UDP"});
         let stored = json!({"containerPort": 53, "protocol": "TCP", "name": "theirs"});
-        let (one, both) = (ports(json!([tcp])), ports(json!([tcp, udp])));
+        let one = ports(json!([tcp]));
+        let both = ports(json!([tcp, udp]));
         let live = ports(json!([stored, udp]));
         assert_eq!(apply(&one, &both, &ports(json!([stored]))).1, live, "UDP is added");
         assert_eq!(apply(&both, &both, &live).0, json!({}), "nothing has changed");

@@ -43,7 +43,8 @@ fn without_conditions(status: &Value) -> Value {
 }
 
 pub(super) fn pod(page: &mut Page, object: &Value, now: i64) {
-    let (spec, status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let status = &object["status"];
     page.field("Node", plain(&spec["nodeName"]));
     let mut phase = plain(&status["phase"]);
     for detail in ["reason", "message"] {
@@ -143,7 +144,8 @@ pub(crate) fn state(state: &Value, now: i64) -> String {
 }
 
 pub(super) fn deployment(page: &mut Page, object: &Value) {
-    let (spec, status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let status = &object["status"];
     let count = |value: &Value| value.as_i64().unwrap_or(0);
     page.field("Selector", crate::table::all_labels(&spec["selector"]["matchLabels"]));
     let wanted = spec["replicas"].as_i64().unwrap_or(1);
@@ -163,7 +165,8 @@ pub(super) fn deployment(page: &mut Page, object: &Value) {
 }
 
 pub(super) fn node(page: &mut Page, object: &Value, pods: &[Value]) {
-    let (spec, status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let status = &object["status"];
     let taints = spec["taints"].as_array().into_iter().flatten();
     let taint = |taint: &Value| {
         let value = taint["value"].as_str().map(|value| format!("={value}")).unwrap_or_default();
@@ -221,7 +224,8 @@ pub(super) fn service(page: &mut Page, object: &Value, slices: &[Value]) {
 }
 
 pub(super) fn quota(page: &mut Page, object: &Value) {
-    let (spec, status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let status = &object["status"];
     if spec["scopes"].is_array() {
         page.field("Scopes", joined(&spec["scopes"]));
     }

@@ -91,11 +91,13 @@ pub(super) fn uses(pod: &Value, claim: &str) -> bool {
 /// Describes a claim. `pods` are those of its namespace; `volume` is the bound one, if it can be
 /// read.
 pub(super) fn claim(page: &mut Page, object: &Value, pods: &[Value], volume: Option<&Value>) {
-    let (spec, claim_status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let claim_status = &object["status"];
     page.field("StorageClass", plain(&spec["storageClassName"]));
     page.field("Status", status(object));
     page.field("Volume", plain(&spec["volumeName"]));
-    let (capacity, requested) = (&claim_status["capacity"]["storage"], &spec["resources"]["requests"]["storage"]);
+    let capacity = &claim_status["capacity"]["storage"];
+    let requested = &spec["resources"]["requests"]["storage"];
     page.field(
         "Capacity",
         if capacity == requested {

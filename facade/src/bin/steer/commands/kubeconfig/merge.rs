@@ -26,7 +26,8 @@ pub(super) struct Merged {
 /// When `old` is malformed, or the name is that of another cluster.
 pub(super) fn merge(old: &str, source: &str, name: Option<&str>) -> anyhow::Result<Merged> {
     let source = read(source).context("the kubeconfig of the cluster is malformed")?;
-    let (cluster, user) = (&source["clusters"][0]["cluster"], &source["users"][0]["user"]);
+    let cluster = &source["clusters"][0]["cluster"];
+    let user = &source["users"][0]["user"];
     let before = read(old)?;
     let name = choose_name(&before, cluster, name)?;
     let user_name = format!("{name}-admin");

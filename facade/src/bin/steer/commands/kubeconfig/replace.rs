@@ -88,7 +88,8 @@ pub(super) fn replace(path: &Path, change: impl FnOnce(&str) -> anyhow::Result<M
 
 /// Gives a file to the owner of another one: with `sudo`, the user's files must stay the user's.
 fn copy_owner(file: &File, like: &Path) -> std::io::Result<()> {
-    let (new, like) = (file.metadata()?, fs::metadata(like)?);
+    let new = file.metadata()?;
+    let like = fs::metadata(like)?;
     if new.uid() == like.uid() {
         return Ok(());
     }
@@ -110,7 +111,8 @@ mod tests {
     #[test]
     fn the_mode_and_links_stay() {
         let dir = tempfile::tempdir().expect("a folder");
-        let (file, link) = (dir.path().join("new/config"), dir.path().join("link"));
+        let file = dir.path().join("new/config");
+        let link = dir.path().join("link");
         let mode = |path: &Path| fs::metadata(path).expect("exists").permissions().mode() & 0o777;
         write(&file, "one").expect("created");
         assert_eq!((mode(&file), mode(&dir.path().join("new"))), (0o600, 0o700));

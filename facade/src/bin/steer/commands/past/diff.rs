@@ -68,7 +68,8 @@ pub(crate) async fn run(diff: Diff) -> anyhow::Result<()> {
 }
 
 fn is_selected(item: &Value, targets: &[Target]) -> bool {
-    let (resource, name) = (text(&item["resource"]), text(&item["object"]["name"]));
+    let resource = text(&item["resource"]);
+    let name = text(&item["object"]["name"]);
     if targets.is_empty() {
         return !NOISE.contains(&resource.as_str());
     }
@@ -87,7 +88,8 @@ fn block(item: &Value, max: usize, colour: bool) -> String {
     let location = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
     let by = Some(text(&item["by"])).filter(|by| !by.is_empty()).map(|by| format!(", by {by}")).unwrap_or_default();
     let sign = if colour { shade.paint(sign) } else { sign.to_owned() };
-    let (resource, name) = (text(&item["resource"]), text(&item["object"]["name"]));
+    let resource = text(&item["resource"]);
+    let name = text(&item["object"]["name"]);
     let mut block = format!("{sign} {resource}/{name}{location} (revision {}{by})\n", text(&item["resourceVersion"]));
     for difference in item["differences"].as_array().into_iter().flatten() {
         block.push_str(&format!("    {}\n", format_difference(difference, max)));

@@ -41,7 +41,8 @@ pub(crate) enum Progress {
 /// Returns the progress of a deployment's rollout from its status.
 pub(crate) fn progress(deployment: &Value, revision: i64) -> Progress {
     let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
-    let (spec, status) = (&deployment["spec"], &deployment["status"]);
+    let spec = &deployment["spec"];
+    let status = &deployment["status"];
     let count = |value: &Value| value.as_i64().unwrap_or(0);
     if revision > 0 {
         let annotation = &deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
@@ -62,7 +63,8 @@ pub(crate) fn progress(deployment: &Value, revision: i64) -> Progress {
         return Progress::Failed(format!("deployment {name:?} exceeded its progress deadline"));
     }
     let wanted = spec["replicas"].as_i64().unwrap_or(1);
-    let (all, updated) = (count(&status["replicas"]), count(&status["updatedReplicas"]));
+    let all = count(&status["replicas"]);
+    let updated = count(&status["updatedReplicas"]);
     let available = count(&status["availableReplicas"]);
     let waiting =
         |message: String| Progress::Waiting(format!("Waiting for deployment {name:?} rollout to finish: {message}..."));
@@ -94,7 +96,8 @@ async fn follow(status: &Status) -> anyhow::Result<()> {
         let mut object = deployment.object.clone();
         let list = deployment.resource.path(Some(&deployment.namespace), None);
         let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", deployment.name));
-        let (mut printed, mut printed_ports) = (String::new(), BTreeSet::new());
+        let mut printed = String::new();
+        let mut printed_ports = BTreeSet::new();
         'relist: loop {
             if report_progress(&object, status, &mut printed)? {
                 break;

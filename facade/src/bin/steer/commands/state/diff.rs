@@ -83,7 +83,8 @@ fn blocks(
         let wanted = state.objects.iter().filter(|object| all || !is_noise(&object.key));
         wanted.map(|object| (object.key.clone(), object.clone())).collect()
     };
-    let (old, new) = (by_key(from), by_key(to));
+    let old = by_key(from);
+    let new = by_key(to);
     let keys_of_both: std::collections::BTreeSet<&Key> = old.keys().chain(new.keys()).collect();
     let mut blocks = Vec::new();
     for key in keys_of_both {

@@ -23,7 +23,8 @@ fn check_document(document: &Document) -> anyhow::Result<()> {
         return steersman_kubernetes::k4s::Document::read(object).map(drop).map_err(anyhow::Error::msg);
     }
     let text = |field: &str| object[field].as_str().unwrap_or_default();
-    let (api_version, kind) = (text("apiVersion"), text("kind"));
+    let api_version = text("apiVersion");
+    let kind = text("kind");
     let gvk = Gvk::from_api_version(api_version, kind);
     // Only the cluster knows its custom resources.
     let is_custom = gvk.group.contains('.') && KINDS.iter().all(|k| k.group != gvk.group);

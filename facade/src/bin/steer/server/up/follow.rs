@@ -63,7 +63,8 @@ pub(crate) async fn follow(source: Source, options: FollowOptions) -> anyhow::Re
     }
     drop(sender);
     let terminal = std::io::stdout().is_terminal();
-    let (mut progress, mut listed) = (Progress::new(options.only), 0);
+    let mut progress = Progress::new(options.only);
+    let mut listed = 0;
     loop {
         let change = tokio::select! {
             biased;
@@ -256,8 +257,8 @@ mod tests {
             let object = steersman::domain::Object::from_value(Kind::Pod, object).expect("a pod");
             Stored::new(steersman::domain::Key::new(Kind::Pod, "n", "p"), steersman::domain::Revision(1), object)
         };
-        let (healthy, unhealthy) =
-            (pod(json!({"reason": "ContainerCreating"})), pod(json!({"reason": "CrashLoopBackOff"})));
+        let healthy = pod(json!({"reason": "ContainerCreating"}));
+        let unhealthy = pod(json!({"reason": "CrashLoopBackOff"}));
         let mut failing = BTreeSet::new();
         let mut is_reported = |event, stored| convert_event(event, stored, &mut failing).expect("JSON").is_some();
         assert_eq!(

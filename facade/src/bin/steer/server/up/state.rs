@@ -72,7 +72,8 @@ fn unobserved(object: &Value) -> Option<String> {
 }
 
 fn stateful_set(object: &Value) -> State {
-    let (spec, status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let status = &object["status"];
     let desired = spec["replicas"].as_i64().unwrap_or(1);
     let on_delete = spec["updateStrategy"]["type"] == "OnDelete";
     let partition = count(&spec["updateStrategy"]["rollingUpdate"]["partition"]);
@@ -114,7 +115,8 @@ fn replica_set(object: &Value) -> State {
 
 /// A job is ready when it is complete; a suspended one waits for nothing.
 fn job(object: &Value) -> State {
-    let (spec, status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let status = &object["status"];
     let condition = |kind: &str| {
         let mut all = status["conditions"].as_array()?.iter();
         all.find(|condition| condition["type"] == kind && condition["status"] == "True")
@@ -152,7 +154,8 @@ fn pod(object: &Value) -> State {
     let conditions = status["conditions"].as_array().map_or(&[][..], Vec::as_slice);
     let is = |kind: &str| conditions.iter().any(|c| c["type"] == kind && c["status"] == "True");
     let phase = status["phase"].as_str().unwrap_or("Pending");
-    let (ready, failed) = (phase == "Succeeded" || is("Ready"), phase == "Failed");
+    let ready = phase == "Succeeded" || is("Ready");
+    let failed = phase == "Failed";
     let waiting_for = match (ready, failed) {
         (true, _) => String::new(),
         (false, true) => problem(object).unwrap_or_else(|| "it failed".to_owned()),
@@ -203,7 +206,8 @@ pub(super) fn problem(pod: &Value) -> Option<String> {
 pub(super) fn may_have_problem(pod: &Pod) -> bool {
     let status = &pod.status;
     let mut reasons = status.init_container_statuses.iter().chain(&status.container_statuses).flat_map(|container| {
-        let (waiting, terminated) = (&container.state.waiting, &container.state.terminated);
+        let waiting = &container.state.waiting;
+        let terminated = &container.state.terminated;
         let waiting = waiting.iter().map(|waiting| (waiting.reason.as_str(), waiting.message.as_str()));
         waiting.chain(terminated.iter().map(|terminated| (terminated.reason.as_str(), "")))
     });
