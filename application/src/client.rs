@@ -171,6 +171,11 @@ pub struct IdempotencyKey {
     pub told: Option<Duration>,
 }
 
+impl IdempotencyKey {
+    /// The HTTP header that carries it.
+    pub const HEADER: &str = "steersman-request";
+}
+
 impl fmt::Display for IdempotencyKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.told {

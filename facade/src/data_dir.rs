@@ -10,7 +10,7 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use steersman_domain::container_network::process_subnet;
-use steersman_runtime::AddressRange;
+use steersman_network::AddressRange;
 use steersman_store::Reserve;
 
 /// Number of clusters per host: the number of address blocks.

@@ -18,7 +18,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     // It replicates the state that all stores serve from; ADR 0022.
     ("steersman-raft", &["steersman-domain", "steersman-store"]),
-    ("steersman-runtime", &["steersman-domain"]),
+    ("steersman-network", &["steersman-domain"]),
+    // Both runtimes probe their pods and forward ports.
+    ("steersman-runtime", &["steersman-domain", "steersman-network"]),
+    ("steersman-functions", &["steersman-domain", "steersman-network"]),
+    ("steersman-cli", &["steersman-domain", "steersman-application", "steersman-kubernetes"]),
     // Expressions in definitions and admission policies; ADR 0033.
     ("steersman-cel", &["steersman-domain"]),
     ("steersman-kubernetes", &["steersman-domain", "steersman-cel"]),
@@ -34,8 +38,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "steersman-domain",
             "steersman-application",
+            "steersman-cli",
             "steersman-dashboard",
             "steersman-driver",
+            "steersman-functions",
+            "steersman-network",
             "steersman-http",
             "steersman-kubernetes",
             "steersman-raft",

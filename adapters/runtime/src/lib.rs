@@ -1,35 +1,28 @@
-//! Runtimes of Steersman pods, the Service proxy, and cluster DNS.
+//! Pods as processes and containers of this host.
 //!
-//! - `task` runs pods as functions of this process.
-//! - `process` runs pods as processes or containers, each pod under its own small shim process.
-//! - `image` pulls and stores the images of containers.
-//! - `proxy` is the userspace data path of Services.
-//! - `dns` resolves their names.
+//! The node agent asks the [`ProcessRuntime`] for a sandbox, and then for each container. The runtime
+//! starts one small shim process per pod, which creates the namespaces and cgroups, starts the
+//! programs, writes their logs and records their exits. Shims outlive the agent, which adopts them
+//! after a restart. For containers, [`LocalImages`] first pulls and unpacks the image.
+//!
+//! To act on a further field of a pod, add it to the start options in `steersman_domain::ports`, set
+//! it in `steersman_application::pod::config`, and apply it in `process/shim`.
 //!
 //! This is the only crate that may use `unsafe`, and it does so only in `process::sys`.
 
 #![warn(missing_docs)]
 
-mod address_range;
-mod descriptors;
 mod directories;
-pub mod dns;
-mod health;
 #[cfg(target_os = "linux")]
 mod image;
-mod pod_sockets;
-mod port_stream;
 #[cfg(target_os = "linux")]
 pub mod process;
 #[cfg(not(target_os = "linux"))]
 #[path = "process/other.rs"]
 pub mod process;
 mod process_metrics;
-pub mod proxy;
-pub mod task;
 mod tree_removal;
 
-pub use address_range::AddressRange;
 pub use directories::{Directories, disk_size};
 #[cfg(target_os = "linux")]
 pub use image::{ImageSettings, LocalImages, RegistryMirror};

@@ -17,7 +17,7 @@ use steersman_domain::Str;
 use steersman_domain::ports::NodeProvisioner;
 use steersman_http::auth::pki::Authority;
 use steersman_http::tunnel::{Reviewer, TunnelKeys};
-use steersman_runtime::AddressRange;
+use steersman_network::AddressRange;
 
 /// Returns the names of the nodes of this process, and of the provisioned ones.
 pub(super) fn node_names(options: &ClusterBuilder, data_dir: Option<&DataDirLease>) -> (Vec<Str>, Vec<Str>) {

@@ -10,8 +10,8 @@ use std::task::Poll;
 use std::time::Duration;
 use steersman_domain::Str;
 use steersman_domain::ports::{MessageError, Messenger as _, Recipient};
+use steersman_functions::mailbox::RemoteMailbox;
 use steersman_http::{MessageLink, PodNames, RemoteWorkers};
-use steersman_runtime::task::mailbox::RemoteMailbox;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 

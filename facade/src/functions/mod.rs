@@ -34,14 +34,14 @@ use steersman_domain::ports::{Change, Clock, Entropy, Scope};
 use steersman_domain::{EndpointSlice, Kind, Object, Service, Str};
 use steersman_driver::api::Api;
 use steersman_driver::spawner::{Spawner, Task};
-use steersman_http::k4s::FunctionNames;
-use steersman_http::{ApiService, ServiceConfig};
-use steersman_runtime::AddressRange;
-pub use steersman_runtime::task::{
+pub use steersman_functions::{
     Address, Balance, BoxError, Context, HANG_AFTER, MAILBOX, Message, Outcome, PodIdentity, RegisterError, Registry,
     Reply, Switchboard, Worker, block_on,
 };
-use steersman_runtime::task::{TaskConfig, TaskRuntime};
+use steersman_functions::{TaskConfig, TaskRuntime};
+use steersman_http::k4s::FunctionNames;
+use steersman_http::{ApiService, ServiceConfig};
+use steersman_network::AddressRange;
 
 /// Annotation of a Service that selects how it balances messages among its functions: `round-robin`
 /// (the default), `random` or `least-loaded`.

@@ -26,7 +26,7 @@ use steersman_domain::{
     Service, Stored, Str, Uid, names,
 };
 use steersman_driver::node_agent::TrafficDrain;
-use steersman_runtime::proxy::{PodUid, PortReport, PortState, Proxy, ServiceKey};
+use steersman_network::proxy::{PodUid, PortReport, PortState, Proxy, ServiceKey};
 use tokio::sync::mpsc;
 
 /// Delay before the objects are listed again after an API error.

@@ -11,9 +11,9 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use steersman_application::controllers::fnv64;
 use steersman_domain::{DNS_SERVICE, EndpointSlice, Service};
-use steersman_runtime::AddressRange;
-use steersman_runtime::dns::{DnsServer, NamedEndpoint, NamedPort, NamedService};
-use steersman_runtime::proxy::{Endpoint, EndpointState, PodUid, PortSpec, ServiceKey, ServiceSpec, SessionAffinity};
+use steersman_network::AddressRange;
+use steersman_network::dns::{DnsServer, NamedEndpoint, NamedPort, NamedService};
+use steersman_network::proxy::{Endpoint, EndpointState, PodUid, PortSpec, ServiceKey, ServiceSpec, SessionAffinity};
 
 /// Separates the Service name from the pod name in the proxy's keys. Valid names do not contain it.
 const POD_SEPARATOR: char = '/';
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
     use serde_json::json;
     use std::path::Path;
-    use steersman_runtime::dns::Zone;
+    use steersman_network::dns::Zone;
 
     fn decode<T: for<'de> serde::Deserialize<'de>>(value: serde_json::Value) -> T {
         serde_json::from_value(value).expect("an object")

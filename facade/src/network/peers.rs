@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, PoisonError, RwLock};
 use steersman_domain::Node;
 use steersman_http::tunnel::{Call, OpenFailure, TunnelClient, TunnelKeys, TunnelTarget};
-use steersman_runtime::proxy::{PodStream, PodUid, Protocol, Proxy, Target, Tunnel, TunnelError};
+use steersman_network::proxy::{PodStream, PodUid, Protocol, Proxy, Target, Tunnel, TunnelError};
 
 /// The tunnel endpoints of other nodes, and the connections to them.
 #[derive(Debug)]

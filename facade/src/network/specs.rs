@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use steersman_domain::{EndpointSlice, Node, Protocol, Service, ServicePort, Str, Uid};
-use steersman_runtime::proxy::{
+use steersman_network::proxy::{
     AppProtocol, Endpoint, EndpointState, PodUid, PortSpec, Protocol as Transport, ServiceKey, ServiceSpec,
     SessionAffinity,
 };

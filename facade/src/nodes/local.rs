@@ -27,9 +27,9 @@ use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, Ended, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedRuntime, Stop,
     TrafficDrain,
 };
-use steersman_runtime::AddressRange;
-use steersman_runtime::proxy::Proxy;
-use steersman_runtime::task::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
+use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
+use steersman_network::AddressRange;
+use steersman_network::proxy::Proxy;
 use steersman_runtime::{
     Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessMetrics, ProcessRuntime,
 };

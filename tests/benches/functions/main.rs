@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use steersman::domain::ports::{ContainerSpec, Identity, Limits, Runtime as _, SandboxSpec};
 use steersman::functions::{Address, Context, Registry, Switchboard};
 use steersman::{OsEntropy, SystemClock, TokioSpawner};
-use steersman_runtime::AddressRange;
+use steersman_network::AddressRange;
 use tokio::sync::{mpsc, oneshot};
 
 /// Requests per turn.
@@ -60,7 +60,7 @@ async fn function() -> Address {
     };
     registry.register("bench/next", next).expect("free");
     let board = Switchboard::new(clock.clone(), entropy.clone(), spawner.clone());
-    let runtime = steersman_runtime::task::TaskRuntime::new(steersman_runtime::task::TaskConfig {
+    let runtime = steersman_functions::TaskRuntime::new(steersman_functions::TaskConfig {
         registry,
         switchboard: board.clone(),
         clock,

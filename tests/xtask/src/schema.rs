@@ -1,4 +1,4 @@
-//! `cargo xtask schema`: writes `adapters/kubernetes/src/schema/types.tsv`, the table of all fields
+//! `cargo xtask schema`: writes `application/kubernetes/src/schema/types.tsv`, the table of all fields
 //! of all served types.
 //!
 //! It reads the source text of two maintained crates, which `cargo metadata` locates. `k8s-pb`
@@ -21,7 +21,7 @@ use std::process::Command;
 /// The Kubernetes release of `k8s-openapi` whose fields match the `k8s-pb` in use.
 const RELEASE: &str = "v1_35";
 /// Path of the table from the workspace root.
-const TABLE: &str = "adapters/kubernetes/src/schema/types.tsv";
+const TABLE: &str = "application/kubernetes/src/schema/types.tsv";
 /// The served types, one per line; the types that they refer to are added automatically.
 const ROOTS: &str = include_str!("schema/roots.txt");
 

@@ -17,4 +17,4 @@ pub(crate) mod websocket;
 /// Header with an idempotency key, so that a client can retry a write after a lost response;
 /// [`IdempotencyKey`](steersman_application::client::IdempotencyKey) defines the format. The write
 /// takes effect once.
-pub const REQUEST: &str = "steersman-request";
+pub const REQUEST: &str = steersman_application::client::IdempotencyKey::HEADER;

@@ -3,7 +3,6 @@
 
 use super::pack::{BUFFER_BYTES, pack};
 use super::unpack::unpack;
-use crate::port_stream::Input;
 use crate::process::helper::{Helper, HelperError, HelperTask};
 use crate::tree_removal::remove_tree;
 use async_trait::async_trait;
@@ -13,6 +12,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use steersman_domain::ports::{PodStream, RuntimeError, StreamOutput, StreamReceiver};
+use steersman_network::port_stream::Input;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::net::unix::OwnedReadHalf;

@@ -4,12 +4,12 @@
 //! The kernel frees the name when the shim ends for any reason, so nothing is left over after a
 //! crash. Pods that outlive the program that started them keep their address.
 
-use crate::pod_sockets::{PREFIX, connect_to_shim};
 use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
+use steersman_network::pod_sockets::{PREFIX, connect_to_shim};
 
 /// Reserves an address until the returned socket is dropped. Only the shims of pods with a network
 /// namespace accept connections on it.

@@ -15,7 +15,7 @@ use crate::reserve::{Reserve, admits_put};
 use async_trait::async_trait;
 use error::{Code, Location, code, database_message};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteLockingMode};
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _};
+use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _};
 use startup::{detect_format, migrate_schema, read, sealed_by};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;

@@ -1,14 +1,23 @@
 //! The command line.
 
-use crate::commands::{
-    apply, backup, cluster, delete, describe, events, exec, get, image, kubeconfig, logs, message, node, past,
-    port_forward, rollout, scale, secrets, state, token, top, version, why,
-};
+use crate::compat::demo;
+use crate::compat::kclone;
+use crate::compat::kube9;
+use crate::config;
+use crate::dashboard;
 use crate::envtest::assets;
+use crate::example;
+use crate::maintenance::{backup, image, state};
+use crate::manual;
+use crate::server;
 use crate::server::{agent, down, test_cluster, up};
-use crate::{config, dashboard, demo, example, kclone, kube9, manual, server, simulate};
+use crate::simulate;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
+use steersman_cli::commands::{
+    apply, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past, port_forward, rollout,
+    scale, secrets, token, top, version, why,
+};
 
 /// An orchestrator in one binary: it speaks the Kubernetes API, and runs functions and processes as pods
 #[derive(Debug, Parser)]
@@ -279,7 +288,7 @@ mod tests {
     #[test]
     fn the_examples_name_known_fields_and_run_known_workloads() {
         let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples");
-        let documents = crate::files::read(&[dir], false).expect("the examples can be read");
+        let documents = steersman_cli::files::read(&[dir], false).expect("the examples can be read");
         let mut workloads = 0;
         for document in &documents {
             let gvk = steersman_kubernetes::Gvk::of(&document.object);

@@ -1,8 +1,6 @@
 //! The dashboard of `up` and `server`, and `steer dashboard`, which prints a sign-in link.
 
-use crate::client::{Api, ApiRequest, ClientFlags};
 use crate::config::DashboardAddress;
-use crate::out;
 use crate::server::settings::ServeOptions;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
@@ -11,6 +9,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use steersman::Cluster;
 use steersman::http::{LinkIssuer, User};
+use steersman_cli::client::{Api, ApiRequest, ClientFlags};
+use steersman_cli::out;
 use steersman_dashboard::{Files, Sessions, Site, Tls};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;

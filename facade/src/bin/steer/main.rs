@@ -4,98 +4,36 @@
 #![warn(clippy::print_stderr)]
 
 mod cli;
-mod client;
-mod commands;
+mod compat;
 mod config;
 mod dashboard;
-mod demo;
 mod envtest;
 mod example;
-mod files;
-mod kclone;
-mod kube9;
-mod local;
+mod maintenance;
 mod manual;
-mod out;
 mod server;
 mod simulate;
-mod table;
 
 use clap::CommandFactory as _;
 use cli::{Cli, Command};
-use commands::{
-    apply, backup, cluster, delete, describe, events, exec, get, image, kubeconfig, logs, message, node, past,
-    port_forward, rollout, scale, secrets, state, token, top, version, why,
-};
+use compat::{demo, kclone, kube9};
+use maintenance::{backup, image, state};
 use server::{agent, down, test_cluster, up};
 use std::ffi::OsString;
-use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitCode;
+use steersman_cli::commands::{
+    apply, cluster, delete, describe, events, exec, get, kubeconfig, logs, message, node, past, port_forward, rollout,
+    scale, secrets, token, top, version, why,
+};
+use steersman_cli::errors::{AlreadyPrinted, format_error, is_broken_pipe};
+use steersman_cli::out;
 
 /// A cluster allocates and frees many small objects on all cores. With the system allocator the
 /// whole takes a third more time. Programs that embed the library choose their own allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// An error that was already printed.
-#[derive(Debug)]
-struct AlreadyPrinted(usize);
-
-impl fmt::Display for AlreadyPrinted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} failures", self.0)
-    }
-}
-
-impl std::error::Error for AlreadyPrinted {}
-
-/// Prints all errors if there are several. Returns a single one for `main` to print.
-///
-/// # Errors
-/// When there is any failure.
-fn combine_errors(mut failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
-    if failures.len() > 1 {
-        failures.iter().for_each(|failure| out::eprintln(format_error(failure)));
-        return Err(AlreadyPrinted(failures.len()).into());
-    }
-    failures.pop().map_or(Ok(()), Err)
-}
-
-/// Formats an error on one line. Server errors use kubectl's wording.
-fn format_error(error: &anyhow::Error) -> String {
-    match error.downcast_ref::<client::StatusError>() {
-        Some(status) => {
-            let status = status.to_string();
-            let context: Vec<_> = error.chain().map(ToString::to_string).filter(|text| *text != status).collect();
-            if context.is_empty() { status } else { format!("{status} ({})", context.join(": ")) }
-        }
-        None => format!("error: {}", format_causes(error)),
-    }
-}
-
-/// Formats an error and its causes on one line. Causes that an outer message already contains are
-/// omitted.
-fn format_causes(error: &anyhow::Error) -> String {
-    let mut text = String::new();
-    for cause in error.chain().map(ToString::to_string).filter(|cause| !cause.is_empty()) {
-        if text.is_empty() {
-            text = cause;
-        } else if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text
-}
-
-/// Returns whether the reader of the output has closed the pipe.
-fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    let broken = |cause: &(dyn std::error::Error + 'static)| {
-        cause.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)
-    };
-    error.chain().any(broken)
-}
 
 fn main() -> ExitCode {
     // Must run first, while there is one thread: this program also supervises the processes of
@@ -175,37 +113,4 @@ fn run_client<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Resul
     // The runtime is compiled again for each type of future that it runs.
     let work: Pin<Box<dyn Future<Output = anyhow::Result<T>> + '_>> = Box::pin(work);
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use anyhow::Context as _;
-
-    fn status_error() -> anyhow::Error {
-        client::StatusError { code: 404, reason: "NotFound".to_owned(), message: "pods \"a\" not found".to_owned() }
-            .into()
-    }
-
-    #[test]
-    fn server_errors_come_first_and_causes_are_included() {
-        assert_eq!(format_error(&status_error()), "Error from server (NotFound): pods \"a\" not found");
-        let within = Err::<(), _>(status_error()).context("applying a.yaml").expect_err("refused");
-        assert_eq!(format_error(&within), "Error from server (NotFound): pods \"a\" not found (applying a.yaml)");
-        assert_eq!(format_error(&anyhow::anyhow!("cause").context("what")), "error: what: cause");
-        assert_eq!(format_error(&anyhow::anyhow!("cause").context("what: cause")), "error: what: cause");
-    }
-
-    #[test]
-    fn one_error_is_returned_and_several_are_counted() {
-        assert!(combine_errors(Vec::new()).is_ok());
-        assert!(combine_errors(vec![status_error()]).expect_err("failed").is::<client::StatusError>());
-        assert!(combine_errors(vec![status_error(), status_error()]).expect_err("failed").is::<AlreadyPrinted>());
-    }
-
-    #[test]
-    fn a_broken_pipe_is_not_a_failure() {
-        let broken = anyhow::Error::from(std::io::Error::from(std::io::ErrorKind::BrokenPipe));
-        assert!(is_broken_pipe(&broken.context("printing")) && !is_broken_pipe(&status_error()));
-    }
 }

@@ -1,9 +1,9 @@
 //! Man pages, from the definitions of the command line.
 
-use crate::out;
 use anyhow::Context as _;
 use clap::{Args, Command};
 use std::path::PathBuf;
+use steersman_cli::out;
 
 #[cfg(test)]
 mod reference;

@@ -2,10 +2,10 @@
 
 use super::Inner;
 use super::pod::Pod;
-use crate::{pod_sockets, port_stream};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use steersman_domain::ports::{PodStream, RuntimeError};
+use steersman_network::{pod_sockets, port_stream};
 use tokio::sync::Notify;
 
 /// Bounds of the interval between connection attempts. If the shim sees the pod's calls, a

@@ -20,9 +20,11 @@ use tokio::sync::mpsc;
 #[async_trait]
 impl HealthMonitor for ProcessRuntime {
     async fn check(&self, check: &HealthCheck) -> Result<(), Unhealthy> {
-        let HealthAction::Exec(command) = &check.action else { return crate::health::run_probe(check).await };
+        let HealthAction::Exec(command) = &check.action else {
+            return steersman_network::health::run_probe(check).await;
+        };
         match self.exec(&check.pod, &check.container, command, check.timeout).await {
-            Ok(result) => crate::health::exec_result(result.exit_code, &result.output),
+            Ok(result) => steersman_network::health::exec_result(result.exit_code, &result.output),
             Err(error) => Err(Unhealthy(error.to_string())),
         }
     }

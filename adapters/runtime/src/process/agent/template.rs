@@ -1,13 +1,13 @@
 //! The agent's connection to its template, the process that forks the shims of container pods.
 
 use super::Inner;
-use crate::descriptors;
 use crate::process::wire::parse_start_report;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::process::Stdio;
 use steersman_domain::Uid;
+use steersman_network::descriptors;
 use tokio::io::{AsyncReadExt as _, Interest};
 use tokio::net::UnixStream;
 

@@ -2,7 +2,6 @@
 //! whether the program is running, or why not.
 
 use super::tree;
-use crate::descriptors;
 use crate::process::sys::exec;
 use crate::process::wire::Failure;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
@@ -11,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::time::Duration;
+use steersman_network::descriptors;
 
 /// Time from fork to exec. A slow start is usually caused by a network file system that does not
 /// respond.

@@ -8,13 +8,13 @@
 
 use super::isolation;
 use super::start;
-use crate::descriptors;
 use crate::process::sys::{exec, signals};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
+use steersman_network::descriptors;
 
 /// Longest name of a file.
 const NAME_MAX: usize = 255;

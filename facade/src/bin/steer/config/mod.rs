@@ -3,34 +3,26 @@
 //! file overrides the default. The command line is the only list of settings, so every flag is a
 //! setting with the same name and the same checks.
 
-mod file;
-mod renamed;
 mod show;
 mod values;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Parser};
-use file::{Entry, File};
 pub(crate) use show::{Config, run};
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
+use steersman_cli::settings::file::{self, Entry, File};
+use steersman_cli::settings::{CONFIG_FLAG, renamed, variable};
 pub(crate) use values::{DashboardAddress, REBALANCE_AFTER, listen_address};
 
 /// Commands with settings.
 const COMMANDS: [&str; 3] = ["up", "server", "agent"];
-/// The flag and variable that select the settings file.
-const CONFIG_FLAG: &str = "config";
 /// Flags that are not settings: each is about one call of the command.
 const NON_SETTING_FLAGS: [&str; 2] = ["help", "detach"];
 
 const AFTER_HELP: &str = "Every option can also be set by a variable (--data-dir by STEERSMAN_DATA_DIR) or in \
     steersman.toml: `steer config show` lists them with their values.";
-
-/// Returns the environment variable of a setting.
-fn variable(key: &str) -> String {
-    format!("STEERSMAN_{}", key.to_uppercase().replace('-', "_"))
-}
 
 /// Returns the settings of a command.
 fn settings(command: &Command) -> impl Iterator<Item = (&str, &Arg)> {
@@ -291,28 +283,6 @@ fn config_argument(args: &[OsString]) -> Option<OsString> {
     std::env::var_os(variable(CONFIG_FLAG))
 }
 
-/// Returns a setting of servers from the environment or the settings file, for commands without
-/// settings of their own.
-///
-/// # Errors
-/// When the file cannot be read.
-pub(crate) fn setting(key: &str) -> anyhow::Result<Option<String>> {
-    Ok(setting_values(key)?.into_iter().next())
-}
-
-/// Returns all values of a setting that may be repeated.
-///
-/// # Errors
-/// As [`setting`].
-pub(crate) fn setting_values(key: &str) -> anyhow::Result<Vec<String>> {
-    if let Some(text) = std::env::var(variable(key)).ok().filter(|text| !text.is_empty()) {
-        return Ok(vec![text]);
-    }
-    let entries = file::find(std::env::var_os(variable(CONFIG_FLAG)))?.map(|file| file.entries).unwrap_or_default();
-    let named = entries.into_iter().find(|entry| !entry.for_agent && entry.key == key);
-    Ok(named.map(|entry| entry.values).unwrap_or_default())
-}
-
 /// Parses the command line, with settings from the environment and the settings file.
 ///
 /// # Errors
@@ -328,16 +298,18 @@ pub(crate) fn command_line<Cli: Parser>(args: &[OsString]) -> anyhow::Result<Cli
         file = file::find(config_argument(&args))?;
         let mut errors = variable_errors(subcommand(&command, name));
         errors.extend(file.iter().flat_map(|file| file_errors(&command, file)));
-        crate::combine_errors(errors)?;
+        steersman_cli::errors::combine_errors(errors)?;
         // Only a note, since the variables may belong to another program.
-        unknown_variables(&command).iter().for_each(|warning| crate::out::eprintln(format!("note: {warning}")));
+        unknown_variables(&command).iter().for_each(|warning| steersman_cli::out::eprintln(format!("note: {warning}")));
         if let Some(file) = &file {
             command = with_file(command, name, file);
         }
     }
     let matches = command.clone().try_get_matches_from(args.iter()).unwrap_or_else(|error| error.exit());
     if let Some((name, matches)) = matches.subcommand().filter(|(name, _)| COMMANDS.contains(name)) {
-        crate::combine_errors(conflicts(name, matches, file.as_ref()).into_iter().map(anyhow::Error::msg).collect())?;
+        steersman_cli::errors::combine_errors(
+            conflicts(name, matches, file.as_ref()).into_iter().map(anyhow::Error::msg).collect(),
+        )?;
     }
     Ok(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit()))
 }

@@ -5,10 +5,10 @@ use super::{
     COMMANDS, CONFIG_FLAG, conflicts, file_errors, origin, settings, subcommand, unknown_variables, variable,
     variable_errors, with_file, with_variables,
 };
-use crate::out;
 use clap::{Arg, ArgMatches, Command, Subcommand};
 use std::fmt::Write as _;
 use std::path::PathBuf;
+use steersman_cli::out;
 
 /// The subcommands of `config`.
 #[derive(Debug, Subcommand)]
@@ -49,7 +49,7 @@ pub(crate) fn run(config: Config, command: Command) -> anyhow::Result<()> {
         let more = variable_errors(subcommand(&command, name));
         errors.extend(more.into_iter().filter(|error| seen.insert(error.to_string())));
     }
-    crate::combine_errors(errors)?;
+    steersman_cli::errors::combine_errors(errors)?;
     if let Some(of) = of {
         return out::print(&render_settings(&command, &of, file.as_ref())?);
     }
@@ -58,7 +58,7 @@ pub(crate) fn run(config: Config, command: Command) -> anyhow::Result<()> {
         let (_, matches) = parse_settings(&command, name, file.as_ref())?;
         errors.extend(conflicts(name, &matches, file.as_ref()).into_iter().filter(|text| seen.insert(text.clone())));
     }
-    crate::combine_errors(errors.into_iter().map(anyhow::Error::msg).collect())?;
+    steersman_cli::errors::combine_errors(errors.into_iter().map(anyhow::Error::msg).collect())?;
     match &file {
         Some(file) => out::println(format!("{}: {} settings, all valid", file.path.display(), file.entries.len())),
         None => {

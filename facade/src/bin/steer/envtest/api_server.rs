@@ -2,7 +2,6 @@
 
 use super::assets::KUBERNETES_VERSION;
 use super::flags::Flags;
-use crate::out;
 use crate::server::parent::Parent;
 use crate::server::test_cluster::like_kubernetes;
 use crate::server::{stop, token_file};
@@ -14,6 +13,7 @@ use steersman::application::api::ServiceCidr;
 use steersman::http::AuditOptions;
 use steersman::http::pki::{Authority, Identity, ServingTls, write_private};
 use steersman::{ClusterBuilder, Healing};
+use steersman_cli::out;
 
 /// The variable that turns on controllers, the scheduler and a simulated node.
 const CONTROLLERS: &str = "STEERSMAN_CONTROLLERS";

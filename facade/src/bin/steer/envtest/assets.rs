@@ -1,10 +1,10 @@
 //! `steer envtest-assets`: the directory from which test frameworks start their API server.
 
-use crate::out;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use steersman_cli::out;
 
 /// The release of Kubernetes whose API is served.
 pub(super) const KUBERNETES_VERSION: &str = "1.34.0";

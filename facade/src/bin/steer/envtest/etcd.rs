@@ -2,7 +2,6 @@
 //! the objects in its memory.
 
 use super::flags::Flags;
-use crate::out;
 use crate::server::parent::Parent;
 use crate::server::stop;
 use anyhow::{Context as _, ensure};
@@ -15,6 +14,7 @@ use hyper::{Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::time::Duration;
+use steersman_cli::out;
 use tokio::net::TcpListener;
 
 /// Delay before the next accept when the process has run out of file descriptors.

@@ -1,6 +1,5 @@
 //! `steer agent`: a node that joins a cluster.
 
-use crate::out;
 use crate::server::eviction_flags::EvictionFlags;
 use crate::server::image_flags::ImageFlags;
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, PROGRAM, metrics, seconds};
@@ -15,6 +14,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use steersman::http::JoinToken;
 use steersman::{EvictionSettings, ImageSettings, JoinedNode, NodeOptions, NodeSettings};
+use steersman_cli::out;
 
 /// The arguments of `agent`.
 #[derive(Args)]
@@ -144,7 +144,7 @@ impl Agent {
         let data_dir = match self.data_dir {
             Some(dir) => std::path::absolute(dir)?,
             // Separate from a server's directory, since both may run on the same machine.
-            None => crate::client::default_state_dir()?.join("agent"),
+            None => steersman_cli::client::default_state_dir()?.join("agent"),
         };
         // Parsed here and not by clap, which would print the rejected token.
         let token = self

@@ -2,12 +2,13 @@
 //! or agent has left running.
 
 use crate::server::up::background;
-use crate::{local, out};
 use anyhow::bail;
 use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman::{DataDirError, Leftovers, LeftoversError};
+use steersman_cli::local;
+use steersman_cli::out;
 
 /// The arguments of `down`.
 #[derive(Debug, Args)]

@@ -1,6 +1,5 @@
 //! The settings of images and registries, which nodes and `steer image` share.
 
-use crate::config;
 use anyhow::Context as _;
 use clap::Args;
 use std::ffi::OsString;
@@ -52,17 +51,18 @@ impl ImageFlags {
     /// When those settings are invalid.
     pub(crate) fn or_configured(mut self) -> anyhow::Result<Self> {
         let list = |key: &str| {
-            let values = config::setting_values(key)?;
+            let values = steersman_cli::settings::setting_values(key)?;
             anyhow::Ok(values.iter().flat_map(|value| value.split(',')).map(str::to_owned).collect::<Vec<_>>())
         };
-        self.image_dir = self.image_dir.or(config::setting("image-dir")?.map(PathBuf::from));
+        self.image_dir = self.image_dir.or(steersman_cli::settings::setting("image-dir")?.map(PathBuf::from));
         if self.registry_mirror.is_empty() {
             let parsed = list("registry-mirror")?.iter().map(|text| text.parse()).collect::<Result<_, String>>();
             self.registry_mirror = parsed.map_err(anyhow::Error::msg).context("registry-mirror")?;
         }
         self.insecure_registry.extend(list("insecure-registry")?);
-        self.registry_ca.extend(config::setting_values("registry-ca")?.into_iter().map(PathBuf::from));
-        let threshold = config::setting("image-gc-high-threshold")?.map(|text| text.parse()).transpose();
+        self.registry_ca.extend(steersman_cli::settings::setting_values("registry-ca")?.into_iter().map(PathBuf::from));
+        let threshold =
+            steersman_cli::settings::setting("image-gc-high-threshold")?.map(|text| text.parse()).transpose();
         self.image_gc_high_threshold = self.image_gc_high_threshold.or(threshold.context("image-gc-high-threshold")?);
         Ok(self)
     }

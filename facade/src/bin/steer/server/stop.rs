@@ -1,7 +1,6 @@
 //! Start and shutdown of long-running commands: the ready line with the API address, a graceful
 //! shutdown at the first signal, and an immediate one at the second.
 
-use crate::out;
 use crate::server::notify;
 use anyhow::Context as _;
 use std::future::Future;
@@ -11,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman::domain::Pod;
 use steersman::{Cluster, ClusterBuilder, Query};
+use steersman_cli::out;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;

@@ -1,6 +1,5 @@
 //! `steer test-cluster`: an isolated cluster in memory, for the tests of other programs.
 
-use crate::out;
 use crate::server::parent::Parent;
 use crate::server::stop::{self, StopSignals};
 use anyhow::Context as _;
@@ -15,6 +14,7 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 use steersman::domain::{Node, Service, ServiceAccount};
 use steersman::{Cluster, ClusterBuilder, Retention, Snapshot};
+use steersman_cli::out;
 
 /// Maximum wait for the initial objects. Only an overloaded machine needs more than milliseconds.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,25 +2,25 @@
 
 pub(crate) mod background;
 pub(crate) mod check;
-pub(crate) mod follow;
-pub(crate) mod progress;
-mod state;
 
-use crate::client::{Api, ClientFlags};
-use crate::commands::apply;
+use crate::dashboard;
 use crate::server::eviction_flags::{self, EvictionFlags};
 use crate::server::image_flags::{self, ImageFlags};
 use crate::server::settings::{MAX_PODS, METRICS_SOURCES, POD_MAX_PIDS, Serve, ServeOptions, metrics};
 use crate::server::stop::PodShutdown;
 use crate::server::{notify, stop};
-use crate::{dashboard, files, local, out};
 use anyhow::Context as _;
 use clap::Args;
-use follow::{FollowOptions, Source};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 use steersman::{Cluster, EvictionSettings, ImageSettings, Leftovers, Provisioner, RecoveryRules};
+use steersman_cli::client::{Api, ClientFlags};
+use steersman_cli::commands::apply;
+use steersman_cli::files;
+use steersman_cli::follow::{self, FollowOptions, Source, progress};
+use steersman_cli::local;
+use steersman_cli::out;
 
 /// The arguments of `up`.
 #[derive(Debug, Args)]
@@ -87,7 +87,7 @@ pub(crate) struct Up {
 /// Options of `up`, with defaults applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UpOptions {
-    /// Manifests to apply once the API is ready; see [`crate::files::read`].
+    /// Manifests to apply once the API is ready; see [`steersman_cli::files::read`].
     pub(crate) files: Vec<PathBuf>,
     pub(crate) serve: ServeOptions,
     /// Number of nodes in this process, and in their own processes; 0 to 32 in total.
@@ -242,7 +242,7 @@ async fn has_leftover_pods(data_dir: &std::path::Path) -> bool {
 
 /// Ignores a closed standard output, since the cluster keeps running without it.
 fn ignore_closed_output(result: anyhow::Result<()>) -> anyhow::Result<()> {
-    result.or_else(|error| if crate::is_broken_pipe(&error) { Ok(()) } else { Err(error) })
+    result.or_else(|error| if steersman_cli::errors::is_broken_pipe(&error) { Ok(()) } else { Err(error) })
 }
 
 /// Applies the manifests and shows the progress of workloads; returns only on errors.
@@ -259,8 +259,8 @@ async fn apply_and_follow(cluster: &Cluster, documents: &[files::Document], opti
             if options.strict {
                 return Err(error);
             }
-            if !error.is::<crate::AlreadyPrinted>() {
-                out::eprintln(crate::format_error(&error));
+            if !error.is::<steersman_cli::errors::AlreadyPrinted>() {
+                out::eprintln(steersman_cli::errors::format_error(&error));
             }
             out::eprintln("the cluster runs without the rejected objects: correct them, then run `steer apply`");
         }
@@ -319,5 +319,20 @@ mod tests {
             let line = std::iter::once("up").chain(bad.split(' '));
             assert!(Line::try_parse_from(line).is_err(), "{bad}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_cluster_in_this_process_is_followed_without_its_api() {
+        let cluster = Cluster::builder().simulated_nodes(1).start().await.expect("it starts");
+        let web = r#"{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {"replicas": 3,
+            "selector": {"matchLabels": {"app": "web"}}, "template": {"metadata": {"labels": {"app": "web"}}, "spec":
+            {"runtimeClassName": "simulated", "containers": [{"name": "c", "image": "none"}]}}}}"#;
+        cluster.handle().apply(web).await.expect("applied");
+        let following = follow::follow(
+            Source::InProcess(cluster.handle().client()),
+            FollowOptions { only: None, until_ready: true },
+        );
+        tokio::time::timeout(std::time::Duration::from_secs(30), following).await.expect("it ends").expect("ready");
+        cluster.stop().await;
     }
 }

@@ -1,10 +1,10 @@
 //! CSV tables of nodes and jobs: a header with the column names in any order, then one row each.
 
-use crate::out;
 use anyhow::Context as _;
 use serde_json::{Map, Value};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use steersman_cli::out;
 
 /// A row by column. It records which columns were read, so that unused ones can be reported.
 pub(super) struct Row<'a> {

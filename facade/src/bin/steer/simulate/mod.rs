@@ -16,7 +16,6 @@ mod table;
 mod tests;
 
 use crate::server::up;
-use crate::{files, out};
 use anyhow::{Context as _, ensure};
 use clap::{Args, ValueEnum};
 use faults::Fault;
@@ -25,6 +24,8 @@ use runner::Script;
 use std::path::PathBuf;
 use std::time::Duration;
 use steersman::domain::spans;
+use steersman_cli::files;
+use steersman_cli::out;
 
 /// The arguments of `simulate`.
 #[derive(Debug, Args)]

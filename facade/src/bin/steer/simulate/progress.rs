@@ -1,9 +1,9 @@
 //! Progress messages of long simulations.
 
 use super::stats::Stats;
-use crate::out;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use steersman_cli::out;
 
 /// Time until the first message.
 const INITIAL_DELAY: Duration = Duration::from_secs(2);

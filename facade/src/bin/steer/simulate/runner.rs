@@ -7,13 +7,13 @@ use super::jobs::Job;
 use super::nodes::Spec;
 use super::progress::Progress;
 use super::stats::Stats;
-use crate::files::Document;
 use anyhow::{Context as _, bail};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use steersman::application::driver::world::Snapshot;
 use steersman::domain::Node;
 use steersman::simulation::{SimulatedCluster, Simulation};
+use steersman_cli::files::Document;
 
 /// Handlers of all runtimes, since the simulation ignores the runtime in a manifest.
 const RUNTIMES: [&str; 3] = ["process", "task", "container"];
@@ -151,7 +151,7 @@ async fn run_script(
         cluster.edit::<Node>("", spec.node.name(), |node| node.spec.unschedulable = true).await?;
     }
     let (definitions, others): (Vec<_>, Vec<_>) =
-        script.manifests.iter().partition(|document| crate::files::is_definition(document));
+        script.manifests.iter().partition(|document| steersman_cli::files::is_definition(document));
     for document in definitions.into_iter().chain(others) {
         let applied = cluster.apply(&document.object.to_string()).await;
         applied.with_context(|| format!("in {}", document.origin))?;

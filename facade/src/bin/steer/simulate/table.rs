@@ -2,8 +2,8 @@
 
 use super::gpus::GPU;
 use super::report::{Failure, NodeReport, Report};
-use crate::out;
 use std::collections::BTreeMap;
+use steersman_cli::out;
 
 /// Maximum nodes to show; the most loaded ones come first.
 const MAX_NODES: usize = 20;

@@ -4,9 +4,9 @@ use super::faults::Fault;
 use super::report::Report;
 use super::runner::{Script, SimulationResult, run};
 use super::{jobs, nodes, svg, table};
-use crate::files;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use steersman_cli::files;
 
 fn example(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples/simulate").join(name)

@@ -1,10 +1,8 @@
-//! The shim's side of [`crate::pod_sockets`]: hands out sockets of the pod's namespace, and its device.
+//! The shim's side of [`steersman_network::pod_sockets`]: hands out sockets of the pod's namespace, and its device.
 
 use super::device::Device;
 use super::namespace::on_thread;
 use super::poller::{Poller, Source};
-use crate::descriptors;
-use crate::pod_sockets::{Wanted, is_same_user};
 use crate::process::id_map::is_in_user_namespace;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use rustix::process::Pid;
@@ -12,6 +10,8 @@ use std::io::{self, Read as _};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
+use steersman_network::descriptors;
+use steersman_network::pod_sockets::{Wanted, is_same_user};
 
 /// TCP sockets that are created at once, since entering the namespace costs more than they do.
 const SOCKET_BATCH: usize = 16;

@@ -3,8 +3,6 @@
 
 use super::device::Device;
 use super::poller::{Poller, Source};
-use crate::descriptors;
-use crate::pod_sockets::{self, Wanted};
 use smoltcp::wire::{Icmpv4DstUnreachable, Ipv4Packet};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,6 +10,8 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
+use steersman_network::descriptors;
+use steersman_network::pod_sockets::{self, Wanted};
 
 /// Bytes that wait for the device of one pod. Later packets are lost.
 const MAX_WAITING_BYTES: usize = 128 * 1024;

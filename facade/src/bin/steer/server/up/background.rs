@@ -2,7 +2,6 @@
 
 use super::UpOptions;
 use crate::server::stop;
-use crate::{local, out};
 use anyhow::{Context as _, anyhow, bail};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Read as _};
@@ -11,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use steersman::{DataDirError, Leftovers, LeftoversError, StartError};
+use steersman_cli::local;
+use steersman_cli::out;
 use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 

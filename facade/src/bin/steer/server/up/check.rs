@@ -1,7 +1,7 @@
 //! Checks of manifests before the cluster starts: kinds, field types and names.
 
-use crate::files::Document;
 use anyhow::{Context as _, anyhow, bail};
+use steersman_cli::files::Document;
 use steersman_kubernetes::schema::{KINDS, kind_of};
 use steersman_kubernetes::{Gvk, check_fields};
 
@@ -14,7 +14,7 @@ pub(crate) fn documents(documents: &[Document]) -> anyhow::Result<()> {
         let checked = check_document(document);
         checked.with_context(|| format!("in {}; nothing was started", document.origin))
     });
-    crate::combine_errors(checked.filter_map(Result::err).collect())
+    steersman_cli::errors::combine_errors(checked.filter_map(Result::err).collect())
 }
 
 fn check_document(document: &Document) -> anyhow::Result<()> {
@@ -80,6 +80,6 @@ mod tests {
         }
         let two = |object: Value| Document { origin: "f".into(), object };
         let both = documents(&[two(map(json!({"kind": "A"}))), two(map(json!({"kind": "B"})))]).expect_err("two");
-        assert!(both.downcast_ref::<crate::AlreadyPrinted>().is_some(), "{both}");
+        assert!(both.downcast_ref::<steersman_cli::errors::AlreadyPrinted>().is_some(), "{both}");
     }
 }

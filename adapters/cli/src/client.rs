@@ -1,0 +1,457 @@
+//! API client: HTTPS with credentials from a kubeconfig, and Kubernetes' wire protocol. It prints
+//! errors in the server's words. It knows paths and JSON, not kinds.
+
+mod connect;
+mod discovery;
+mod flags;
+mod kubeconfig;
+mod objects;
+mod retries;
+mod target;
+mod websocket;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use connect::Connector;
+pub use discovery::{Discovery, Resource};
+pub use flags::{ClientFlags, Scope, ScopeFlags, Target as TargetFlags};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper::client::conn::http1::SendRequest;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::{Method, Response, StatusCode};
+pub use kubeconfig::default_state_dir;
+pub use objects::items;
+use retries::{AttemptError, Retries};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use steersman_application::client::IdempotencyKey;
+pub use target::{Target, resolve, resolve_one};
+pub use websocket::{ChannelReceiver, ChannelSender};
+
+/// Timeout for response headers. Watches and logs send theirs immediately; the slowest regular
+/// response is a commit on a busy disk.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum length of a response body in bytes. A chunk of 500 objects of the largest size would
+/// exceed it, but no server sends one.
+const MAX_RESPONSE_BYTES: usize = 512 * 1024 * 1024;
+/// Maximum length of a watch line in bytes: an object of the largest size with its table row.
+const MAX_LINE_BYTES: usize = 16 * 1024 * 1024;
+
+/// Media type of JSON merge patches.
+pub(crate) const MERGE_PATCH: &str = "application/merge-patch+json";
+/// Media type of strategic merge patches.
+pub(crate) const STRATEGIC_PATCH: &str = "application/strategic-merge-patch+json";
+/// Media type of JSON patches.
+pub(crate) const JSON_PATCH: &str = "application/json-patch+json";
+/// `Accept` header that requests a table, with the plain object as a fallback.
+pub(crate) const ACCEPT_TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io, application/json";
+
+/// An error response of the server, read from its `Status`.
+#[derive(Debug, Clone)]
+pub struct StatusError {
+    /// The HTTP status.
+    pub code: u16,
+    /// Machine-readable reason, such as `NotFound`.
+    pub reason: String,
+    pub message: String,
+}
+
+impl fmt::Display for StatusError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.reason.is_empty() {
+            write!(f, "Error from server: {} (status {})", self.message, self.code)
+        } else {
+            write!(f, "Error from server ({}): {}", self.reason, self.message)
+        }
+    }
+}
+
+impl std::error::Error for StatusError {}
+
+impl StatusError {
+    /// Parses an error response. A body that is not a `Status` becomes the message.
+    fn parse(code: StatusCode, body: &[u8]) -> Self {
+        let status: Value = serde_json::from_slice(body).unwrap_or_default();
+        let text = |field: &str| status[field].as_str().unwrap_or_default().to_owned();
+        let mut message = text("message");
+        if message.is_empty() {
+            let body = String::from_utf8_lossy(body);
+            let body = body.trim();
+            message = if body.is_empty() { code.to_string() } else { body.chars().take(500).collect() };
+        }
+        Self { code: code.as_u16(), reason: text("reason"), message }
+    }
+
+    /// Converts a `Status` object, as watches deliver it.
+    pub(crate) fn from_status(status: &Value) -> Self {
+        let code = status["code"].as_u64().and_then(|code| u16::try_from(code).ok());
+        let code = code.and_then(|code| StatusCode::from_u16(code).ok()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        Self::parse(code, status.to_string().as_bytes())
+    }
+}
+
+/// Returns whether the error is a server response with this HTTP status.
+pub fn has_status(error: &anyhow::Error, code: u16) -> bool {
+    error.downcast_ref::<StatusError>().is_some_and(|status| status.code == code)
+}
+
+/// The query parameter for a resource version.
+const RESOURCE_VERSION: &str = "resourceVersion";
+const RESOURCE_VERSION_MATCH: &str = "resourceVersionMatch";
+
+/// An API request.
+#[derive(Debug, Clone)]
+pub struct ApiRequest {
+    method: Method,
+    path: String,
+    query: Vec<(&'static str, String)>,
+    accept: &'static str,
+    body: Option<(&'static str, Bytes)>,
+    /// True if the request carries an idempotency key, so that servers apply it once however often
+    /// it is sent.
+    is_idempotent: bool,
+}
+
+impl ApiRequest {
+    fn new(method: Method, path: impl Into<String>) -> Self {
+        Self {
+            method,
+            path: path.into(),
+            query: Vec::new(),
+            accept: "application/json",
+            body: None,
+            is_idempotent: false,
+        }
+    }
+
+    /// Creates a request that reads a path.
+    pub fn get(path: impl Into<String>) -> Self {
+        Self::new(Method::GET, path)
+    }
+
+    /// Makes the write idempotent: the client retries it when the response is lost.
+    pub(crate) fn idempotent(self) -> Self {
+        Self { is_idempotent: true, ..self }
+    }
+
+    /// Creates a request that creates an object below a path.
+    pub fn post(path: impl Into<String>, body: &Value) -> Self {
+        Self::new(Method::POST, path).body("application/json", body)
+    }
+
+    /// Creates a request that patches a path; `content_type` selects the patch type.
+    pub(crate) fn patch(path: impl Into<String>, content_type: &'static str, body: &Value) -> Self {
+        Self::new(Method::PATCH, path).body(content_type, body)
+    }
+
+    /// Creates a request that deletes a path, with `DeleteOptions`.
+    pub fn delete(path: impl Into<String>, options: &Value) -> Self {
+        Self::new(Method::DELETE, path).body("application/json", options)
+    }
+
+    fn body(mut self, content_type: &'static str, body: &Value) -> Self {
+        self.body = Some((content_type, Bytes::from(body.to_string())));
+        self
+    }
+
+    /// Adds a query parameter, unless its value is empty.
+    pub fn query(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        let value = value.into();
+        if !value.is_empty() {
+            self.query.push((name, value));
+        }
+        self
+    }
+
+    /// Adds a query parameter once for each value, also for empty ones.
+    pub(crate) fn queries(mut self, name: &'static str, values: Vec<String>) -> Self {
+        self.query.extend(values.into_iter().map(|value| (name, value)));
+        self
+    }
+
+    /// Reads the state at a revision; an empty one means now.
+    pub fn at(self, revision: &str) -> Self {
+        if revision.is_empty() {
+            self
+        } else {
+            self.query(RESOURCE_VERSION, revision).query(RESOURCE_VERSION_MATCH, "Exact")
+        }
+    }
+
+    /// Requests the next chunk of a list. The continue token includes the revision.
+    fn continue_from(mut self, next: &str) -> Self {
+        if !next.is_empty() {
+            self.query.retain(|(name, _)| ![RESOURCE_VERSION, RESOURCE_VERSION_MATCH].contains(name));
+        }
+        self.query("continue", next)
+    }
+
+    /// Sets the `Accept` header.
+    pub fn accept(mut self, accept: &'static str) -> Self {
+        self.accept = accept;
+        self
+    }
+
+    fn target(&self) -> String {
+        let mut target = self.path.clone();
+        for (at, (name, value)) in self.query.iter().enumerate() {
+            target.push(if at == 0 { '?' } else { '&' });
+            target.push_str(name);
+            target.push('=');
+            encode(value, &mut target);
+        }
+        target
+    }
+}
+
+/// Percent-encodes all but the unreserved characters of RFC 3986.
+pub(crate) fn encode(text: &str, into: &mut String) {
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            into.push(char::from(byte));
+        } else {
+            into.push_str(&format!("%{byte:02X}"));
+        }
+    }
+}
+
+/// A connection to one server of a cluster, opened on first use and kept while idle.
+#[derive(Debug)]
+pub struct Api {
+    connectors: Vec<Connector>,
+    /// Index of the current server.
+    current_server: AtomicUsize,
+    /// Default namespace.
+    pub namespace: String,
+    idle: Mutex<Option<SendRequest<Full<Bytes>>>>,
+    warned: Mutex<BTreeSet<String>>,
+}
+
+impl Api {
+    /// Reads the kubeconfig that the flags select; does not connect yet.
+    ///
+    /// # Errors
+    /// When the kubeconfig is missing, malformed or uses an unsupported feature. Each error names
+    /// the file.
+    pub fn new(flags: &ClientFlags) -> anyhow::Result<Self> {
+        let access = kubeconfig::load(flags)?;
+        let namespace = access.namespace.clone();
+        Ok(Self::with_connectors(Connector::all(&access)?, namespace))
+    }
+
+    fn with_connectors(connectors: Vec<Connector>, namespace: String) -> Self {
+        Self {
+            connectors,
+            current_server: AtomicUsize::new(0),
+            namespace,
+            idle: Mutex::default(),
+            warned: Mutex::default(),
+        }
+    }
+
+    fn connector(&self) -> &Connector {
+        &self.connectors[self.current_server.load(Ordering::Relaxed) % self.connectors.len()]
+    }
+
+    /// Returns the address of the current server, as the kubeconfig writes it.
+    pub fn server(&self) -> &str {
+        &self.connector().server
+    }
+
+    /// Switches to the next server.
+    fn switch_server(&self) {
+        self.current_server.fetch_add(1, Ordering::Relaxed);
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
+
+    /// Sends a request and returns the response once its headers have arrived.
+    ///
+    /// # Errors
+    /// [`StatusError`] for every error status; else why the server could not be reached.
+    pub async fn send(&self, call: ApiRequest) -> anyhow::Result<Response<Incoming>> {
+        Retries::new(self, &call).response().await
+    }
+
+    /// Sends a request once, with its idempotency key if it has one.
+    async fn attempt(
+        &self,
+        call: &ApiRequest,
+        key: Option<IdempotencyKey>,
+    ) -> Result<Response<Incoming>, AttemptError> {
+        let mut sender = self.sender().await.map_err(AttemptError::NotSent)?;
+        let request = self.build_request(call, key).map_err(AttemptError::NotSent)?;
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, sender.send_request(request)).await;
+        let timed_out = |_| anyhow::anyhow!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
+        let response = response.map_err(timed_out).and_then(|response| Ok(response?));
+        let unreachable = || format!("cannot reach the server at {}", self.server());
+        let response = response.with_context(unreachable).map_err(AttemptError::ResponseLost)?;
+        *self.idle.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        self.print_warnings(&response);
+        let code = response.status();
+        if code.is_client_error() || code.is_server_error() {
+            return Err(AttemptError::Status(StatusError::parse(
+                code,
+                &read_body(response).await.map_err(AttemptError::ResponseLost)?,
+            )));
+        }
+        Ok(response)
+    }
+
+    fn build_request(
+        &self,
+        call: &ApiRequest,
+        key: Option<IdempotencyKey>,
+    ) -> anyhow::Result<hyper::Request<Full<Bytes>>> {
+        let connector = self.connector();
+        let mut request = hyper::Request::builder()
+            .method(call.method.clone())
+            .uri(call.target())
+            .header(HOST, &connector.authority)
+            .header(USER_AGENT, concat!("steer/", env!("CARGO_PKG_VERSION")))
+            .header(ACCEPT, call.accept);
+        if let Some(token) = &connector.token {
+            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        }
+        if let Some((content_type, _)) = &call.body {
+            request = request.header(CONTENT_TYPE, *content_type);
+        }
+        if let Some(key) = key {
+            request = request.header(IdempotencyKey::HEADER, key.to_string());
+        }
+        Ok(request.body(Full::new(call.body.as_ref().map(|(_, body)| body.clone()).unwrap_or_default()))?)
+    }
+
+    /// Returns the idle connection if it is usable, else a new one to the first reachable server.
+    async fn sender(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
+        // The connection task must run once to notice that the last response was read completely.
+        tokio::task::yield_now().await;
+        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).take();
+        match idle {
+            Some(sender) if sender.is_ready() => Ok(sender),
+            _ => self.connect().await,
+        }
+    }
+
+    async fn connect(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
+        let mut errors = Vec::new();
+        for _ in &self.connectors {
+            match self.connector().connect().await {
+                Ok(sender) => return Ok(sender),
+                Err(error) => errors.push(error.context(format!("cannot reach the server at {}", self.server()))),
+            }
+            self.current_server.fetch_add(1, Ordering::Relaxed);
+        }
+        let first = errors.swap_remove(0);
+        match errors.as_slice() {
+            [] => Err(first),
+            others => Err(first.context(format!("none of the {} servers is reachable", others.len() + 1))),
+        }
+    }
+
+    /// Prints the warnings of a response, each distinct text once.
+    fn print_warnings(&self, response: &Response<Incoming>) {
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        for value in response.headers().get_all("warning") {
+            let value = value.to_str().unwrap_or_default();
+            // `299 - "text"`, where the text escapes quotes and backslashes.
+            let text = value.split_once('"').map_or(value, |(_, text)| text.trim_end().trim_end_matches('"'));
+            let text = text.replace("\\\"", "\"").replace("\\\\", "\\");
+            if warned.insert(text.clone()) {
+                crate::out::eprintln(format!("Warning: {text}"));
+            }
+        }
+    }
+
+    /// Sends a request and parses the response as JSON.
+    ///
+    /// # Errors
+    /// As [`Api::send`], and for a response that is not JSON.
+    pub async fn json(&self, call: ApiRequest) -> anyhow::Result<Value> {
+        let mut retries = Retries::new(self, &call);
+        let body = loop {
+            match read_body(retries.response().await?).await {
+                Ok(body) => break body,
+                Err(error) => retries.prepare_retry(AttemptError::ResponseLost(error)).await?,
+            }
+        };
+        let not_json = || format!("the response of {} to {} is not JSON", self.server(), call.path);
+        serde_json::from_slice(&body).with_context(not_json)
+    }
+
+    /// Like [`Api::json`], but returns `None` when the path does not exist.
+    ///
+    /// # Errors
+    /// As [`Api::json`], except `NotFound`.
+    pub async fn find(&self, call: ApiRequest) -> anyhow::Result<Option<Value>> {
+        match self.json(call).await {
+            Ok(value) => Ok(Some(value)),
+            Err(error) if has_status(&error, 404) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sends a request and reads the response line by line as it arrives.
+    ///
+    /// # Errors
+    /// As [`Api::send`].
+    pub async fn lines(&self, call: ApiRequest) -> anyhow::Result<Lines> {
+        Ok(Lines { body: self.send(call).await?.into_body(), buffer: Vec::new(), ended: false })
+    }
+}
+
+/// Reads a complete response body.
+async fn read_body(response: Response<Incoming>) -> anyhow::Result<Bytes> {
+    let body = http_body_util::Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
+    Ok(body.map_err(|error| anyhow::anyhow!("the connection closed during the response: {error}"))?.to_bytes())
+}
+
+/// A response that is read line by line.
+#[derive(Debug)]
+pub struct Lines {
+    body: Incoming,
+    buffer: Vec<u8>,
+    ended: bool,
+}
+
+impl Lines {
+    /// Returns the next line without its line feed, or `None` at the end. Cancel safe.
+    ///
+    /// # Errors
+    /// When the connection breaks.
+    pub async fn next(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
+        let mut searched = 0;
+        loop {
+            if let Some(at) = self.buffer[searched..].iter().position(|byte| *byte == b'\n') {
+                let rest = self.buffer.split_off(searched + at + 1);
+                let mut line = std::mem::replace(&mut self.buffer, rest);
+                line.pop();
+                return Ok(Some(line));
+            }
+            searched = self.buffer.len();
+            if self.ended {
+                return Ok((!self.buffer.is_empty()).then(|| std::mem::take(&mut self.buffer)));
+            }
+            anyhow::ensure!(searched <= MAX_LINE_BYTES, "a line of the response is longer than {MAX_LINE_BYTES} bytes");
+            match self.body.frame().await {
+                None => self.ended = true,
+                Some(frame) => {
+                    if let Ok(data) = frame.context("the connection closed during the response")?.into_data() {
+                        self.buffer.extend_from_slice(&data);
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "client/testing.rs"]
+pub(crate) mod testing;
+#[cfg(test)]
+#[path = "client/tests.rs"]
+mod tests;

@@ -1,0 +1,69 @@
+//! Flags that the commands of the client share.
+
+use clap::Args;
+use std::path::PathBuf;
+
+/// Flags that select the cluster.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ClientFlags {
+    /// Kubeconfig file. Default: the files in $KUBECONFIG, then
+    /// $XDG_STATE_HOME/steersman/kubeconfig
+    #[arg(long, value_name = "FILE", help_heading = "Cluster")]
+    pub kubeconfig: Option<PathBuf>,
+    /// Context in the kubeconfig. Default: its current context
+    #[arg(long, value_name = "NAME", help_heading = "Cluster")]
+    pub context: Option<String>,
+}
+
+/// Flag that selects the namespace.
+#[derive(Debug, Clone, Default, Args)]
+pub struct Target {
+    #[command(flatten)]
+    pub client: ClientFlags,
+    /// Namespace. Default: that of the kubeconfig context
+    #[arg(short, long, value_name = "NAME", help_heading = "Cluster")]
+    pub namespace: Option<String>,
+}
+
+/// Flags that select one namespace or all.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ScopeFlags {
+    #[command(flatten)]
+    pub target: Target,
+    /// Use all namespaces
+    #[arg(short = 'A', long, conflicts_with = "namespace", help_heading = "Cluster")]
+    pub(crate) all_namespaces: bool,
+}
+
+/// One namespace or all.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Scope {
+    /// One namespace.
+    Namespace(String),
+    /// All namespaces.
+    All,
+}
+
+impl Scope {
+    /// Returns the namespace, or `None` for all.
+    pub fn namespace(&self) -> Option<&str> {
+        match self {
+            Scope::Namespace(name) => Some(name),
+            Scope::All => None,
+        }
+    }
+}
+
+impl Target {
+    /// Returns the selected namespace; `default` is that of the kubeconfig.
+    pub fn namespace(&self, default: &str) -> String {
+        self.namespace.clone().unwrap_or_else(|| default.to_owned())
+    }
+}
+
+impl ScopeFlags {
+    /// Returns the selected scope; `default` is the namespace of the kubeconfig.
+    pub fn scope(&self, default: &str) -> Scope {
+        if self.all_namespaces { Scope::All } else { Scope::Namespace(self.target.namespace(default)) }
+    }
+}

@@ -1,0 +1,414 @@
+//! Kubeconfig files: server, credentials and namespace. Several files in `KUBECONFIG` are merged as
+//! kubectl does: the first entry with a name wins.
+
+use super::flags::ClientFlags;
+use anyhow::{Context as _, bail};
+use base64::Engine as _;
+use serde::Deserialize;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+/// Resolved contents of a kubeconfig: referenced files are read and base64 is decoded.
+#[derive(Default)]
+pub(super) struct ResolvedConfig {
+    /// Source of the settings, for messages.
+    pub(super) source: String,
+    pub(super) server: String,
+    /// Other servers of the same cluster.
+    pub(super) other_servers: Vec<String>,
+    pub(super) tls_server_name: Option<String>,
+    /// PEM.
+    pub(super) ca_certificate: Option<Vec<u8>>,
+    /// PEM.
+    pub(super) certificate: Option<Vec<u8>>,
+    /// PEM.
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) token: Option<String>,
+    pub(super) namespace: String,
+}
+
+impl std::fmt::Debug for ResolvedConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The other fields are secrets.
+        f.debug_struct("ResolvedConfig")
+            .field("from", &self.source)
+            .field("server", &self.server)
+            .finish_non_exhaustive()
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+struct File {
+    current_context: String,
+    clusters: Vec<NamedCluster>,
+    users: Vec<NamedUser>,
+    contexts: Vec<NamedContext>,
+}
+
+#[derive(Debug, Deserialize)]
+struct NamedCluster {
+    name: String,
+    #[serde(default)]
+    cluster: Cluster,
+    #[serde(skip)]
+    dir: PathBuf,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+struct Cluster {
+    server: String,
+    tls_server_name: Option<String>,
+    certificate_authority: Option<PathBuf>,
+    certificate_authority_data: Option<String>,
+    insecure_skip_tls_verify: bool,
+    proxy_url: Option<String>,
+    extensions: Vec<Extension>,
+}
+
+/// A cluster extension, for settings that are not part of Kubernetes.
+#[derive(Debug, Deserialize)]
+struct Extension {
+    #[serde(default)]
+    name: String,
+    #[serde(default)]
+    extension: serde_json::Value,
+}
+
+/// The extension that lists the other servers of a cluster, in `servers`.
+const SERVERS: &str = "steersman.io/servers";
+
+#[derive(Deserialize)]
+struct NamedUser {
+    name: String,
+    #[serde(default)]
+    user: User,
+    #[serde(skip)]
+    dir: PathBuf,
+}
+
+impl std::fmt::Debug for NamedUser {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NamedUser").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+struct User {
+    client_certificate: Option<PathBuf>,
+    client_certificate_data: Option<String>,
+    client_key: Option<PathBuf>,
+    client_key_data: Option<String>,
+    token: Option<String>,
+    #[serde(rename = "tokenFile")]
+    token_file: Option<PathBuf>,
+    username: Option<String>,
+    exec: Option<serde_json::Value>,
+    auth_provider: Option<serde_json::Value>,
+}
+
+#[derive(Debug, Deserialize)]
+struct NamedContext {
+    name: String,
+    #[serde(default)]
+    context: Context,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Context {
+    cluster: String,
+    user: String,
+    namespace: Option<String>,
+}
+
+/// Returns the default state directory: `$XDG_STATE_HOME/steersman`, else
+/// `~/.local/state/steersman`.
+///
+/// # Errors
+/// When neither `XDG_STATE_HOME` nor `HOME` is set, and the user database has no home directory.
+pub fn default_state_dir() -> anyhow::Result<PathBuf> {
+    state_dir(std::env::var_os("XDG_STATE_HOME"), std::env::home_dir().map(OsString::from))
+}
+
+fn state_dir(state: Option<OsString>, home: Option<OsString>) -> anyhow::Result<PathBuf> {
+    let set = |value: Option<OsString>| value.filter(|value| !value.is_empty()).map(PathBuf::from);
+    match (set(state), set(home)) {
+        // The XDG base directory specification requires that relative paths are ignored.
+        (Some(state), _) if state.is_absolute() => Ok(state.join("steersman")),
+        (_, Some(home)) => Ok(home.join(".local/state/steersman")),
+        _ => bail!("neither XDG_STATE_HOME nor HOME is set: set --data-dir"),
+    }
+}
+
+/// Reads the kubeconfig that the flags and `KUBECONFIG` select.
+pub(super) fn load(flags: &ClientFlags) -> anyhow::Result<ResolvedConfig> {
+    let paths = match &flags.kubeconfig {
+        Some(path) => vec![path.clone()],
+        None => match std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {
+            Some(list) => std::env::split_paths(&list).filter(|path| path.exists()).collect(),
+            None => vec![crate::local::data_dir(None)?.join("kubeconfig")],
+        },
+    };
+    let mut file = File::default();
+    for path in &paths {
+        file.merge(read(path)?);
+    }
+    let source = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
+    if source.is_empty() {
+        let named = std::env::var_os("KUBECONFIG").unwrap_or_default();
+        bail!(
+            "no file in KUBECONFIG exists ({}): start a cluster with `steer up`, or set --kubeconfig",
+            named.display()
+        );
+    }
+    let mut access = file.resolve(flags.context.as_deref()).with_context(|| format!("in the kubeconfig {source}"))?;
+    access.source = source;
+    Ok(access)
+}
+
+fn read(path: &Path) -> anyhow::Result<File> {
+    let bytes = match std::fs::read(path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            bail!("no kubeconfig at {}: start a cluster with `steer up`, or set --kubeconfig", path.display())
+        }
+        Err(error) => return Err(error).with_context(|| format!("cannot read the kubeconfig {}", path.display())),
+    };
+    let text =
+        crate::files::decode_text(bytes).with_context(|| format!("cannot read the kubeconfig {}", path.display()))?;
+    let mut file = parse(&text).with_context(|| format!("the kubeconfig {} is malformed", path.display()))?;
+    let dir = path.parent().unwrap_or(Path::new(".")).to_path_buf();
+    file.clusters.iter_mut().for_each(|cluster| cluster.dir.clone_from(&dir));
+    file.users.iter_mut().for_each(|user| user.dir.clone_from(&dir));
+    Ok(file)
+}
+
+fn parse(text: &str) -> anyhow::Result<File> {
+    // No snippet, since the text around an error may contain a key.
+    let options = || serde_saphyr::options! { with_snippet: false };
+    let parsed = serde_saphyr::from_str_with_options(text, options());
+    parsed.or_else(|error| {
+        // `user:` without a value is null, which kubectl takes for an empty user.
+        let mut value: serde_json::Value = serde_saphyr::from_str_with_options(text, options())?;
+        remove_nulls(&mut value);
+        serde_json::from_value(value).map_err(|_| error.into())
+    })
+}
+
+fn remove_nulls(value: &mut serde_json::Value) {
+    match value {
+        serde_json::Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        serde_json::Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
+    }
+}
+
+impl File {
+    fn merge(&mut self, other: File) {
+        if self.current_context.is_empty() {
+            self.current_context = other.current_context;
+        }
+        // Lookups return the first match, so earlier files win.
+        self.clusters.extend(other.clusters);
+        self.users.extend(other.users);
+        self.contexts.extend(other.contexts);
+    }
+
+    fn resolve(self, context: Option<&str>) -> anyhow::Result<ResolvedConfig> {
+        let wanted = context.unwrap_or(&self.current_context);
+        if wanted.is_empty() {
+            bail!("no current-context is set: select one with --context");
+        }
+        let context = self.contexts.iter().find(|context| context.name == wanted);
+        let context = &context.with_context(|| format!("context {wanted:?} not found"))?.context;
+        let cluster = self.clusters.iter().find(|cluster| cluster.name == context.cluster);
+        let cluster = cluster.with_context(|| format!("cluster {:?} not found", context.cluster))?;
+        let mut access = cluster.cluster.resolve(&cluster.dir)?;
+        let user = self.users.iter().find(|user| user.name == context.user);
+        match user {
+            Some(user) => user.user.add_to(&mut access, &user.dir).with_context(|| format!("user {}", user.name))?,
+            None if context.user.is_empty() => {}
+            None => bail!("user {:?} not found", context.user),
+        }
+        let namespace = context.namespace.clone().filter(|namespace| !namespace.is_empty());
+        access.namespace = namespace.unwrap_or_else(|| "default".to_owned());
+        Ok(access)
+    }
+}
+
+impl Cluster {
+    fn resolve(&self, dir: &Path) -> anyhow::Result<ResolvedConfig> {
+        if self.insecure_skip_tls_verify {
+            bail!("insecure-skip-tls-verify is not supported: set certificate-authority-data");
+        }
+        if self.proxy_url.is_some() {
+            bail!("proxy-url is not supported");
+        }
+        let data = self.certificate_authority_data.as_deref();
+        Ok(ResolvedConfig {
+            server: self.server.clone(),
+            other_servers: self.other_servers(),
+            tls_server_name: self.tls_server_name.clone(),
+            ca_certificate: data_or_file(
+                "certificate-authority-data",
+                data,
+                self.certificate_authority.as_deref(),
+                dir,
+            )?,
+            ..ResolvedConfig::default()
+        })
+    }
+}
+
+impl Cluster {
+    fn other_servers(&self) -> Vec<String> {
+        let entry = self.extensions.iter().filter(|entry| entry.name == SERVERS);
+        let servers = entry.flat_map(|entry| entry.extension["servers"].as_array()).flatten();
+        servers.filter_map(|server| server.as_str()).map(str::to_owned).collect()
+    }
+}
+
+impl User {
+    fn add_to(&self, access: &mut ResolvedConfig, dir: &Path) -> anyhow::Result<()> {
+        if self.exec.is_some() || self.auth_provider.is_some() || self.username.is_some() {
+            bail!("only client certificates and tokens are supported, not exec, auth-provider or password");
+        }
+        let certificate = self.client_certificate_data.as_deref();
+        access.certificate =
+            data_or_file("client-certificate-data", certificate, self.client_certificate.as_deref(), dir)?;
+        let key = self.client_key_data.as_deref();
+        access.key = data_or_file("client-key-data", key, self.client_key.as_deref(), dir)?;
+        access.token = match (&self.token, &self.token_file) {
+            (Some(token), _) => Some(token.clone()),
+            (None, Some(file)) => {
+                let token = read_file(&dir.join(file))?;
+                Some(String::from_utf8(token).context("tokenFile is not text")?.trim().to_owned())
+            }
+            (None, None) => None,
+        };
+        Ok(())
+    }
+}
+
+fn data_or_file(name: &str, data: Option<&str>, file: Option<&Path>, dir: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    match (data.filter(|data| !data.is_empty()), file) {
+        (Some(data), _) => {
+            // `base64` wraps its output, and people paste it with the line breaks.
+            let data: String = data.split_whitespace().collect();
+            let decoded = base64::engine::general_purpose::STANDARD.decode(data);
+            Ok(Some(decoded.with_context(|| format!("{name} is not base64"))?))
+        }
+        (None, Some(file)) => read_file(&dir.join(file)).map(Some),
+        (None, None) => Ok(None),
+    }
+}
+
+fn read_file(path: &Path) -> anyhow::Result<Vec<u8>> {
+    std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOOD: &str = "
+current-context: here
+clusters:
+- name: c
+  cluster: {server: 'https://127.0.0.1:6443', certificate-authority-data: aGVsbG8=}
+users:
+- name: u
+  user: {client-certificate-data: Y2VydA==, client-key-data: a2V5}
+contexts:
+- name: here
+  context: {cluster: c, user: u}
+- name: there
+  context: {cluster: c, user: u, namespace: shop}
+- name: lost
+  context: {cluster: gone, user: u}
+";
+
+    #[test]
+    fn fields_without_a_value_are_empty() {
+        let text = GOOD.replace("{client-certificate-data: Y2VydA==, client-key-data: a2V5}", "");
+        let access = parse(&text).and_then(|file| file.resolve(None)).expect("a user without credentials");
+        assert!(access.certificate.is_none() && access.token.is_none());
+    }
+
+    fn failed(text: &str) -> String {
+        match parse(text).and_then(|file| file.resolve(None)) {
+            Ok(access) => panic!("{access:?}"),
+            Err(error) => format!("{error:#}"),
+        }
+    }
+
+    #[test]
+    fn a_context_gives_server_credentials_and_namespace() {
+        let access = parse(GOOD).expect("good").resolve(None).expect("good");
+        assert_eq!((access.server.as_str(), access.namespace.as_str()), ("https://127.0.0.1:6443", "default"));
+        assert_eq!(access.ca_certificate.as_deref(), Some(b"hello".as_slice()));
+        assert_eq!(access.certificate.as_deref(), Some(b"cert".as_slice()));
+        assert_eq!(access.key.as_deref(), Some(b"key".as_slice()));
+        assert_eq!(access.other_servers, Vec::<String>::new());
+        let three = "aGVsbG8=, extensions: [{name: minikube, extension: 5}, {name: steersman.io/servers, extension: {servers: ['https://b:1']}}]";
+        let access = parse(&GOOD.replace("aGVsbG8=", three)).expect("good").resolve(None).expect("good");
+        assert_eq!(access.other_servers, ["https://b:1"]);
+        let wrapped = GOOD.replace("client-key-data: a2V5", "client-key-data: \"a2\\n  V5\\n\"");
+        assert_eq!(parse(&wrapped).expect("good").resolve(None).expect("good").key.as_deref(), Some(b"key".as_slice()));
+        let there = parse(GOOD).expect("good").resolve(Some("there")).expect("good");
+        assert_eq!(there.namespace, "shop");
+    }
+
+    #[test]
+    fn invalid_kubeconfigs_are_reported() {
+        assert!(failed("").contains("no current-context"));
+        assert!(failed("current-context: [1").contains("line 1"), "{}", failed("current-context: [1"));
+        assert!(failed("clusters: 5").contains("line 1"));
+        assert!(failed("current-context: x").contains("context \"x\" not found"));
+        assert!(
+            failed(&GOOD.replace("current-context: here", "current-context: lost"))
+                .contains("cluster \"gone\" not found")
+        );
+        assert!(failed(&GOOD.replace("- name: u", "- name: v")).contains("user \"u\" not found"));
+        assert!(failed(&GOOD.replace("aGVsbG8=", "'%%'")).contains("certificate-authority-data is not base64"));
+        assert!(failed(&GOOD.replace("client-key-data: a2V5", "username: me")).contains("only client certificates"));
+        let insecure = GOOD.replace("certificate-authority-data: aGVsbG8=", "insecure-skip-tls-verify: true");
+        assert!(failed(&insecure).contains("insecure-skip-tls-verify is not supported"));
+    }
+
+    #[test]
+    fn an_error_never_shows_a_key() {
+        let error = failed(&GOOD.replace("client-key-data: a2V5", "client-key-data: {hidden: a2V5}"));
+        assert!(!error.contains("a2V5"), "{error}");
+    }
+
+    #[test]
+    fn files_are_joined_and_paths_are_relative_to_them() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
+        write("ca.pem", "authority");
+        write("one", "current-context: x\ncontexts: [{name: x, context: {cluster: c}}]");
+        write("two", "current-context: y\nclusters: [{name: c, cluster: {server: s, certificate-authority: ca.pem}}]");
+        let mut file = read(&dir.path().join("one")).expect("good");
+        file.merge(read(&dir.path().join("two")).expect("good"));
+        let access = file.resolve(None).expect("good");
+        assert_eq!(access.ca_certificate.as_deref(), Some(b"authority".as_slice()));
+        let missing = read(&dir.path().join("three")).expect_err("missing");
+        assert!(missing.to_string().contains("steer up"), "{missing}");
+    }
+
+    #[test]
+    fn state_dir_has_a_default() {
+        let dir = |state: &str, home: &str| state_dir(Some(state.into()), Some(home.into())).ok();
+        assert_eq!(dir("/s", "/h"), Some("/s/steersman".into()));
+        assert_eq!(dir("", "/h"), Some("/h/.local/state/steersman".into()));
+        assert_eq!(dir("relative", "/h"), Some("/h/.local/state/steersman".into()));
+        assert_eq!(dir("", ""), None);
+    }
+}

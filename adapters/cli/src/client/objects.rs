@@ -1,0 +1,165 @@
+//! Lists, complete or in chunks, and watches that resume after a disconnect.
+
+use super::{Api, ApiRequest, StatusError};
+use anyhow::{Context as _, bail};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+
+/// Objects per chunk, as in kubectl.
+const CHUNK_SIZE: &str = "500";
+/// Maximum consecutive early disconnects without an event before the watch fails.
+const MAX_EARLY_DISCONNECTS: u32 = 5;
+/// Minimum duration of a normal watch. Servers end each watch after some minutes, so a later
+/// disconnect is no error.
+const MIN_WATCH_DURATION: Duration = Duration::from_secs(1);
+/// Delay after an early disconnect, multiplied by their number.
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
+
+/// Returns the objects of a list, with the `kind` and `apiVersion` that the server omits from each.
+pub fn items(list: &Value) -> Vec<Value> {
+    let kind = list["kind"].as_str().unwrap_or_default().trim_end_matches("List").to_owned();
+    let version = list["apiVersion"].clone();
+    let fill = |item: &Value| {
+        let mut item = item.clone();
+        if let Some(fields) = item.as_object_mut() {
+            fields.entry("apiVersion").or_insert_with(|| version.clone());
+            fields.entry("kind").or_insert_with(|| kind.clone().into());
+        }
+        item
+    };
+    list["items"].as_array().into_iter().flatten().map(fill).collect()
+}
+
+impl Api {
+    /// Returns all chunks of a list or table as the server sends them; never empty.
+    ///
+    /// # Errors
+    /// As [`Api::json`].
+    pub async fn chunks(&self, call: &ApiRequest) -> anyhow::Result<Vec<Value>> {
+        let mut chunks = Vec::new();
+        let mut pager = self.in_chunks(call.clone());
+        while let Some(chunk) = pager.next().await? {
+            chunks.push(chunk);
+        }
+        Ok(chunks)
+    }
+
+    /// Reads a list or table chunk by chunk, without holding all of it in memory.
+    pub(crate) fn in_chunks(&self, call: ApiRequest) -> Chunks<'_> {
+        Chunks { api: self, call, next: Some(String::new()) }
+    }
+
+    /// Returns all objects of a list.
+    ///
+    /// # Errors
+    /// As [`Api::json`].
+    pub async fn list(&self, call: &ApiRequest) -> anyhow::Result<Vec<Value>> {
+        Ok(self.chunks(call).await?.iter().flat_map(items).collect())
+    }
+
+    /// Watches the objects of a list request from a revision on.
+    pub fn watch(&self, call: ApiRequest, revision: &str) -> ResumingWatch<'_> {
+        ResumingWatch {
+            api: self,
+            call,
+            revision: revision.to_owned(),
+            lines: None,
+            opened: Instant::now(),
+            early_disconnects: 0,
+        }
+    }
+}
+
+/// A list that is read in chunks.
+#[derive(Debug)]
+pub(crate) struct Chunks<'a> {
+    api: &'a Api,
+    call: ApiRequest,
+    /// Continue token of the next chunk; `None` after the last.
+    next: Option<String>,
+}
+
+impl Chunks<'_> {
+    /// Returns the next chunk as the server sends it, or `None` after the last.
+    ///
+    /// # Errors
+    /// As [`Api::json`].
+    pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Value>> {
+        let Some(next) = &self.next else { return Ok(None) };
+        let chunk = self.api.json(self.call.clone().query("limit", CHUNK_SIZE).continue_from(next)).await?;
+        let token = chunk["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
+        anyhow::ensure!(
+            token.is_none() || token != self.next,
+            "the server returns the same chunk of the list repeatedly"
+        );
+        self.next = token;
+        Ok(Some(chunk))
+    }
+}
+
+/// A watch that reconnects after a disconnect.
+#[derive(Debug)]
+pub struct ResumingWatch<'a> {
+    api: &'a Api,
+    call: ApiRequest,
+    revision: String,
+    lines: Option<super::Lines>,
+    opened: Instant,
+    early_disconnects: u32,
+}
+
+impl ResumingWatch<'_> {
+    /// Returns the next event: its type (`ADDED`, `MODIFIED`, `DELETED`) and its object or table.
+    /// The watch ends only with an error.
+    ///
+    /// # Errors
+    /// [`StatusError`] with 410 when the revision was compacted; else why the server does not serve the
+    /// watch.
+    pub async fn next(&mut self) -> anyhow::Result<(String, Value)> {
+        loop {
+            let Some(lines) = &mut self.lines else {
+                let call = self.call.clone().query("watch", "true").query("allowWatchBookmarks", "true");
+                self.opened = Instant::now();
+                self.lines = Some(self.api.lines(call.query("resourceVersion", self.revision.as_str())).await?);
+                continue;
+            };
+            let line = match lines.next().await {
+                Ok(Some(line)) => line,
+                disconnect => {
+                    self.lines = None;
+                    self.early_disconnects =
+                        if self.opened.elapsed() < MIN_WATCH_DURATION { self.early_disconnects + 1 } else { 0 };
+                    if self.early_disconnects > MAX_EARLY_DISCONNECTS {
+                        disconnect?;
+                        bail!("the server closed the watch {MAX_EARLY_DISCONNECTS} times without an event");
+                    }
+                    tokio::time::sleep(RECONNECT_DELAY * self.early_disconnects).await;
+                    continue;
+                }
+            };
+            if line.iter().all(u8::is_ascii_whitespace) {
+                continue;
+            }
+            let mut event: Value = serde_json::from_slice(&line).context("a line of the watch is not JSON")?;
+            let object = event["object"].take();
+            let kind = event["type"].as_str().unwrap_or_default().to_owned();
+            if kind == "ERROR" {
+                return Err(StatusError::from_status(&object).into());
+            }
+            if let Some(revision) = revision(&object) {
+                self.revision = revision.to_owned();
+            }
+            if kind != "BOOKMARK" {
+                self.early_disconnects = 0;
+                return Ok((kind, object));
+            }
+        }
+    }
+}
+
+/// Returns the revision of an object, of a table row or of a whole table.
+fn revision(object: &Value) -> Option<&str> {
+    let row = &object["rows"][0]["object"]["metadata"]["resourceVersion"];
+    let whole = &object["metadata"]["resourceVersion"];
+    [row, whole].into_iter().find_map(|value| value.as_str().filter(|text| !text.is_empty()))
+}

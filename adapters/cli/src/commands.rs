@@ -1,0 +1,22 @@
+//! The commands that work on an existing cluster, through its API or its kubeconfig.
+
+pub mod apply;
+pub mod cluster;
+pub mod delete;
+pub mod describe;
+pub mod events;
+pub mod exec;
+pub mod get;
+pub mod kubeconfig;
+pub mod logs;
+pub mod message;
+pub mod node;
+pub mod past;
+pub mod port_forward;
+pub mod rollout;
+pub mod scale;
+pub mod secrets;
+pub mod token;
+pub mod top;
+pub mod version;
+pub mod why;

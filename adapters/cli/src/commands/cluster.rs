@@ -1,0 +1,249 @@
+//! `steer cluster`: the servers that replicate the store of a cluster.
+
+use crate::client::{Api, ApiRequest, ClientFlags};
+use crate::out;
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// Subcommands of `cluster`.
+#[derive(Debug, Subcommand)]
+pub enum Cluster {
+    /// List the servers, with the leader and the replication lag of each
+    Members(ClientFlags),
+    /// Show how many failures the cluster tolerates, and any unhealthy servers
+    Status(ClientFlags),
+    /// Create a join token for one server, and show the command that uses it
+    Add(Add),
+    /// Remove a server, which may be down already; its data directory cannot be used again
+    Remove(Remove),
+    /// Make a learner a voter now. It becomes one by itself as soon as that adds fault tolerance
+    Promote(ServerArg),
+    /// Transfer leadership to a server
+    TransferLeader(ServerArg),
+}
+
+/// The arguments of `cluster add`.
+#[derive(Debug, Args)]
+pub struct Add {
+    #[command(flatten)]
+    client: ClientFlags,
+    /// Lifetime of the token
+    #[arg(long, value_name = "SPAN", default_value = "1h", value_parser = steersman_domain::spans::read)]
+    ttl: Duration,
+    /// Print only the token
+    #[arg(long)]
+    token_only: bool,
+}
+
+/// Arguments that select a server.
+#[derive(Debug, Args)]
+pub struct ServerArg {
+    /// Name of the server, as shown by `steer cluster members`
+    #[arg(value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+/// The arguments of `cluster remove`.
+#[derive(Debug, Args)]
+pub struct Remove {
+    #[command(flatten)]
+    server: ServerArg,
+    /// Remove even if the cluster tolerates fewer failures or may lose its quorum
+    #[arg(long)]
+    force: bool,
+}
+
+const SERVERS: &str = "/apis/steersman.io/v1/servers";
+
+/// Runs `cluster`.
+///
+/// # Errors
+/// When the server rejects the request.
+pub async fn run(command: Cluster) -> anyhow::Result<()> {
+    match command {
+        Cluster::Members(client) => {
+            let group = Api::new(&client)?.json(ApiRequest::get(SERVERS)).await?;
+            out::print_escaped(&table(&group))
+        }
+        Cluster::Status(client) => {
+            let group = Api::new(&client)?.json(ApiRequest::get(SERVERS)).await?;
+            out::print_escaped(&summary(&group))
+        }
+        Cluster::Add(add) => add_server(add).await,
+        Cluster::Remove(Remove { server: ServerArg { name, client }, force }) => {
+            let path = format!("{SERVERS}/{name}?force={force}");
+            Api::new(&client)?.json(ApiRequest::delete(path, &json!({}))).await?;
+            out::println(format!("server {name} was removed from the cluster"))
+        }
+        Cluster::Promote(ServerArg { name, client }) => {
+            Api::new(&client)?.json(ApiRequest::post(format!("{SERVERS}/{name}/promote"), &json!({}))).await?;
+            out::println(format!("server {name} is a voter"))
+        }
+        Cluster::TransferLeader(ServerArg { name, client }) => {
+            Api::new(&client)?.json(ApiRequest::post(format!("{SERVERS}/{name}/lead"), &json!({}))).await?;
+            out::println(format!("server {name} leads"))
+        }
+    }
+}
+
+async fn add_server(add: Add) -> anyhow::Result<()> {
+    let api = Api::new(&add.client)?;
+    let group = api.json(ApiRequest::get(SERVERS)).await?;
+    let addresses: Vec<&str> = servers(&group).filter_map(|server| server["address"].as_str()).collect();
+    let external = addresses.iter().find(|address| !is_loopback(address));
+    let address = *external.or(addresses.first()).unwrap_or(&"https://HOST:PORT");
+    // Tools that request only the token know the server's address, which may be this host.
+    if !add.token_only && is_loopback(address) {
+        anyhow::bail!(
+            "the server listens on {address}, which other hosts cannot reach: restart it with --listen 0.0.0.0:6443, \
+                then create the token; for another server on this host, use --token-only"
+        );
+    }
+    let body = json!({"lifetimeSeconds": add.ttl.as_secs().max(1), "joins": "server"});
+    let response = api.json(ApiRequest::post("/apis/steersman.io/v1/jointokens", &body)).await?;
+    let token =
+        response["token"].as_str().context("the response has no token: does the server run another version?")?;
+    if add.token_only {
+        return out::println(token);
+    }
+    out::println(format!(
+        "Run this on the new host, with a new data directory:\n\n  steer server --listen 0.0.0.0:6443 --join \
+            {address} --token {token}\n\n(or `steer up` instead of `steer server`, to run a node there too)"
+    ))
+}
+
+/// Returns whether an address, `https://HOST:PORT`, is a loopback address.
+fn is_loopback(address: &str) -> bool {
+    let authority = address.trim_start_matches("https://");
+    let ip = authority.parse::<std::net::SocketAddr>().map(|address| address.ip());
+    ip.map_or_else(|_| authority.starts_with("localhost"), |ip| ip.is_loopback())
+}
+
+fn servers(group: &Value) -> impl Iterator<Item = &Value> {
+    group["servers"].as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn format_last_heartbeat(server: &Value) -> String {
+    match server["heardSeconds"].as_f64() {
+        _ if server["role"] == "leader" => String::new(),
+        Some(seconds) if seconds < 1.0 => "now".to_owned(),
+        Some(seconds) => format!("{seconds:.0}s ago"),
+        None => "never".to_owned(),
+    }
+}
+
+fn table(group: &Value) -> String {
+    let row = |server: &Value| {
+        let behind = server["behind"].as_u64().map_or_else(|| "?".to_owned(), |behind| behind.to_string());
+        vec![
+            text(&server["name"]).to_owned(),
+            text(&server["role"]).to_owned(),
+            behind,
+            format_last_heartbeat(server),
+            text(&server["address"]).to_owned(),
+        ]
+    };
+    let titles = ["NAME", "ROLE", "BEHIND", "LAST SEEN", "ADDRESS"].map(str::to_owned).to_vec();
+    let lines: Vec<_> = std::iter::once(titles).chain(servers(group).map(row)).collect();
+    out::columns(&lines, false)
+}
+
+/// Maximum lag in log entries at which a server counts towards fault tolerance.
+const MAX_LAG: u64 = 1000;
+
+/// Returns why a server does not count towards fault tolerance; `None` if it follows the leader.
+fn health_problem(server: &Value) -> Option<String> {
+    let name = text(&server["name"]);
+    if let Some(message) = server["message"].as_str() {
+        return Some(format!("{name}: {message}"));
+    }
+    if server["role"] == "leader" {
+        return None;
+    }
+    if server["heardSeconds"].as_f64().is_none_or(|heartbeat_age| heartbeat_age > 3.0) {
+        return Some(format!("{name}: unreachable"));
+    }
+    match server["behind"].as_u64() {
+        Some(behind) if behind < MAX_LAG => None,
+        Some(behind) => Some(format!("{name}: {behind} log entries behind")),
+        None => Some(format!("{name}: replication lag unknown")),
+    }
+}
+
+/// Summarizes the health of the cluster in a few sentences.
+fn summary(group: &Value) -> String {
+    let voters: Vec<&Value> = servers(group).filter(|server| server["role"] != "learner").collect();
+    let leader = voters.iter().find(|server| server["role"] == "leader");
+    let unhealthy = voters.iter().filter(|server| health_problem(server).is_some()).count();
+    let mut lines = vec![match leader {
+        Some(leader) => format!("leader {}, term {}", text(&leader["name"]), group["term"]),
+        None => "no leader elected: writes and consistent reads wait for a quorum".to_owned(),
+    }];
+    let all = servers(group).count();
+    let voting = voters.len();
+    let tolerated = (voting.max(1) - 1) / 2;
+    lines.push(format!(
+        "servers: {all}, voters: {voting}, further failures tolerated: {}",
+        if leader.is_some() { tolerated.saturating_sub(unhealthy) } else { 0 }
+    ));
+    if voting > 0 && voting.is_multiple_of(2) {
+        lines.push(format!(
+            "{voting} voters tolerate no more failures than {}: add a server with `steer cluster add`",
+            voting - 1
+        ));
+    }
+    // Only the leader knows which servers are reachable.
+    let known = |server: &&Value| leader.is_some() || server["message"].is_string();
+    lines.extend(servers(group).filter(known).filter_map(health_problem));
+    lines.push(String::new());
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(name: &str, role: &str, heartbeat_age: f64) -> Value {
+        json!({"id": 1, "name": name, "role": role, "behind": 0, "heardSeconds": heartbeat_age, "address": format!("https://{name}:6443")})
+    }
+
+    #[test]
+    fn loopback_addresses_are_detected() {
+        assert!(is_loopback("https://127.0.0.1:6443") && is_loopback("https://[::1]:6443"));
+        assert!(!is_loopback("https://10.0.0.7:6443") && !is_loopback("https://HOST:PORT"));
+    }
+
+    #[test]
+    fn summary_reports_fault_tolerance_and_unhealthy_servers() {
+        let group = json!({"term": 4, "servers": [server("a", "leader", 0.0), server("b", "voter", 0.1), server("c", "voter", 90.0)]});
+        let output = summary(&group);
+        assert_eq!(output, "leader a, term 4\nservers: 3, voters: 3, further failures tolerated: 0\nc: unreachable\n");
+        let mut full = server("b", "voter", 0.1);
+        full["message"] = "its disk has no space left".into();
+        let full =
+            summary(&json!({"term": 4, "servers": [server("a", "leader", 0.0), full, server("c", "voter", 0.1)]}));
+        assert!(full.ends_with("further failures tolerated: 0\nb: its disk has no space left\n"), "{full}");
+        let mut far = server("b", "voter", 0.1);
+        far["behind"] = Value::Null;
+        let far = summary(&json!({"term": 4, "servers": [server("a", "leader", 0.0), far, server("c", "voter", 0.1)]}));
+        assert!(far.contains("further failures tolerated: 0"), "reachable but lagging: {far}");
+        let table = table(&group);
+        assert!(table.lines().nth(3).is_some_and(|line| line.starts_with("c ") && line.contains("90s ago")), "{table}");
+        let even = json!({"term": 4, "servers": [server("a", "leader", 0.0), server("b", "voter", 0.1)]});
+        assert!(
+            summary(&even)
+                .ends_with("\n2 voters tolerate no more failures than 1: add a server with `steer cluster add`\n")
+        );
+        let alone = summary(&json!({"term": 1, "servers": [server("a", "leader", 0.0)]}));
+        assert!(alone.contains("servers: 1, voters: 1, further failures tolerated: 0"), "{alone}");
+        assert!(summary(&json!({"term": 1, "servers": [server("a", "voter", 0.0)]})).starts_with("no leader elected"));
+    }
+}

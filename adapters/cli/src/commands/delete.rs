@@ -1,0 +1,274 @@
+//! `steer delete`: deletes objects by name, by selector or from manifests, and waits until they are
+//! gone.
+
+use crate::client::{self, Api, ApiRequest, Discovery, Resource, Scope, ScopeFlags, has_status};
+use crate::commands::get::Select;
+use crate::{files, out};
+use anyhow::bail;
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The arguments of `delete`.
+#[derive(Debug, Args)]
+pub struct Delete {
+    /// TYPE NAME…, TYPE/NAME…, or TYPE with a selector or --all
+    #[arg(value_name = "RESOURCE", conflicts_with = "files")]
+    what: Vec<String>,
+    /// Delete the objects in a manifest file, directory, or `-` for standard input; can be repeated
+    #[arg(short, long = "filename", value_name = "FILE|DIR|-")]
+    files: Vec<PathBuf>,
+    /// Include subdirectories
+    #[arg(short = 'R', long)]
+    recursive: bool,
+    #[command(flatten)]
+    scope: ScopeFlags,
+    #[command(flatten)]
+    select: Select,
+    /// Delete all objects of the type
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    how: DeleteFlags,
+}
+
+impl Delete {
+    /// Returns whether a selector or `--all` chooses the objects.
+    fn selects(&self) -> bool {
+        self.all || !self.select.is_empty()
+    }
+}
+
+/// Options that control the deletion.
+#[derive(Debug, Args)]
+struct DeleteFlags {
+    /// Wait until the objects are gone
+    #[arg(long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    wait: bool,
+    /// Give up waiting after this time, such as `30s` or `2m`
+    #[arg(long, value_parser = steersman_domain::spans::read)]
+    timeout: Option<Duration>,
+    /// Seconds that a pod has to stop; 0 kills it immediately
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(i64).range(0..))]
+    grace_period: Option<i64>,
+    /// Same as --grace-period=1
+    #[arg(long, conflicts_with = "grace_period")]
+    now: bool,
+    /// Deletion policy for the objects that this one owns
+    #[arg(long, value_enum, default_value_t = Cascade::Background)]
+    cascade: Cascade,
+    /// Treat missing objects as deleted
+    #[arg(long)]
+    ignore_not_found: bool,
+    /// Only validate and show the result on the server; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Deletion policy for dependent objects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Cascade {
+    /// Delete them after the owner
+    Background,
+    /// Delete them before the owner
+    Foreground,
+    /// Keep them
+    Orphan,
+}
+
+impl DeleteFlags {
+    fn options(&self) -> Value {
+        let propagation = match self.cascade {
+            Cascade::Background => "Background",
+            Cascade::Foreground => "Foreground",
+            Cascade::Orphan => "Orphan",
+        };
+        let mut options = json!({"kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": propagation});
+        if let Some(seconds) = self.grace_period.or(self.now.then_some(1)) {
+            options["gracePeriodSeconds"] = json!(seconds);
+        }
+        if self.dry_run {
+            options["dryRun"] = json!(["All"]);
+        }
+        options
+    }
+}
+
+/// An object to delete.
+struct ToDelete {
+    resource: Resource,
+    namespace: Option<String>,
+    name: String,
+}
+
+impl ToDelete {
+    fn path(&self) -> String {
+        self.resource.path(self.namespace.as_deref(), Some(&self.name))
+    }
+}
+
+/// Runs `delete` for all objects, even when one fails.
+///
+/// # Errors
+/// The error itself when there is one, else the number of errors, each already printed.
+pub async fn run(delete: Delete) -> anyhow::Result<()> {
+    let api = Api::new(&delete.scope.target.client)?;
+    let discovery = Discovery::load(&api).await?;
+    let to_delete = if delete.files.is_empty() {
+        select_by_args(&delete, &api, &discovery).await?
+    } else {
+        select_by_files(&delete, &api, &discovery)?
+    };
+    if to_delete.is_empty() {
+        out::eprintln("No resources found");
+    }
+    let mut failures = Vec::new();
+    let mut deleting = Vec::new();
+    for to_delete in to_delete {
+        match api.json(ApiRequest::delete(to_delete.path(), &delete.how.options()).idempotent()).await {
+            Ok(response) => {
+                let suffix = if delete.how.dry_run { " (server dry run)" } else { "" };
+                out::println(format!("{} \"{}\" deleted{suffix}", kind(&to_delete.resource), to_delete.name))?;
+                deleting.push((to_delete, uid(&response)));
+            }
+            // Selected objects may disappear before their turn, which is the requested result.
+            Err(error) if (delete.how.ignore_not_found || delete.selects()) && has_status(&error, 404) => {}
+            Err(error) => failures.push(error),
+        }
+    }
+    if delete.how.wait && !delete.how.dry_run {
+        let gone = async {
+            for (to_delete, uid) in &deleting {
+                wait_gone(&api, to_delete, uid.as_deref()).await?;
+            }
+            anyhow::Ok(())
+        };
+        match delete.how.timeout {
+            None => gone.await?,
+            Some(limit) => match tokio::time::timeout(limit, gone).await {
+                Ok(gone) => gone?,
+                Err(_) => bail!("timed out after {limit:?}; the remaining objects are still being deleted"),
+            },
+        }
+    }
+    crate::errors::combine_errors(failures)
+}
+
+fn kind(resource: &Resource) -> String {
+    resource.object_ref("").trim_end_matches('/').to_owned()
+}
+
+/// Returns the UID from the response to a deletion: that of the terminating object, or that in the
+/// details of a `Status`.
+fn uid(response: &Value) -> Option<String> {
+    [&response["metadata"]["uid"], &response["details"]["uid"]]
+        .into_iter()
+        .find_map(|uid| uid.as_str().map(str::to_owned))
+}
+
+async fn select_by_args(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
+    let targets = client::resolve(&delete.what, discovery)?;
+    let scope = delete.scope.scope(&api.namespace);
+    let selects = delete.selects();
+    let mut to_delete = Vec::new();
+    for target in targets {
+        let resource = target.resource;
+        match (target.names.is_empty(), selects) {
+            (true, false) => {
+                bail!("specify the names of the {} to delete, or select them with -l or --all", resource.plural)
+            }
+            (false, true) => bail!("a selector or --all cannot be combined with a name"),
+            (false, false) => {
+                if scope == Scope::All {
+                    bail!("a name cannot be combined with --all-namespaces");
+                }
+                let namespace = scope.namespace().filter(|_| resource.namespaced).map(str::to_owned);
+                let of = |name| ToDelete { resource: resource.clone(), namespace: namespace.clone(), name };
+                to_delete.extend(target.names.into_iter().map(of));
+            }
+            (true, true) => {
+                let list = ApiRequest::get(resource.path(scope.namespace(), None));
+                for object in api.list(&delete.select.apply(list)).await? {
+                    let text = |field: &str| object["metadata"][field].as_str().map(str::to_owned);
+                    let Some(name) = text("name") else { continue };
+                    to_delete.push(ToDelete { resource: resource.clone(), namespace: text("namespace"), name });
+                }
+            }
+        }
+    }
+    Ok(to_delete)
+}
+
+fn select_by_files(delete: &Delete, api: &Api, discovery: &Discovery) -> anyhow::Result<Vec<ToDelete>> {
+    let mut to_delete = Vec::new();
+    let mut documents = files::read(&delete.files, delete.recursive)?;
+    // A definition takes its objects with it, so it goes last.
+    documents.sort_by_key(files::is_definition);
+    for document in documents {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let object = &document.object;
+        let (api_version, kind) = files::object_kind(object);
+        let resource = discovery.of_kind(api_version, kind)?.clone();
+        let name = text(&object["metadata"]["name"]);
+        if name.is_empty() {
+            bail!("{} has no metadata.name", document.origin);
+        }
+        let declared = Some(text(&object["metadata"]["namespace"])).filter(|declared| !declared.is_empty());
+        let namespace = declared.unwrap_or_else(|| delete.scope.target.namespace(&api.namespace));
+        let namespace = resource.namespaced.then_some(namespace);
+        to_delete.push(ToDelete { resource, namespace, name });
+    }
+    Ok(to_delete)
+}
+
+/// Waits until the object is gone, or another object has its name.
+async fn wait_gone(api: &Api, to_delete: &ToDelete, uid: Option<&str>) -> anyhow::Result<()> {
+    loop {
+        let Some(object) = api.find(ApiRequest::get(to_delete.path())).await? else { return Ok(()) };
+        if uid.is_some_and(|uid| object["metadata"]["uid"] != uid) {
+            return Ok(());
+        }
+        let revision = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
+        let list = ApiRequest::get(to_delete.resource.path(to_delete.namespace.as_deref(), None));
+        let mut watch = api.watch(list.query("fieldSelector", format!("metadata.name={}", to_delete.name)), revision);
+        loop {
+            match watch.next().await {
+                Ok((event, _)) if event == "DELETED" => return Ok(()),
+                Ok(_) => {}
+                // The revision was compacted: list again and watch from there.
+                Err(error) if has_status(&error, 410) => break,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_kubernetes() {
+        let how = |grace_period, now, cascade| DeleteFlags {
+            wait: true,
+            timeout: None,
+            grace_period,
+            now,
+            cascade,
+            ignore_not_found: false,
+            dry_run: false,
+        };
+        let plain = how(None, false, Cascade::Background).options();
+        assert_eq!(plain, json!({"kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": "Background"}));
+        assert_eq!(how(Some(0), false, Cascade::Orphan).options()["gracePeriodSeconds"], 0);
+        assert_eq!(how(None, true, Cascade::Foreground).options()["gracePeriodSeconds"], 1);
+    }
+
+    #[test]
+    fn uid_is_read_from_objects_and_statuses() {
+        assert_eq!(uid(&json!({"metadata": {"uid": "a"}})).as_deref(), Some("a"));
+        assert_eq!(uid(&json!({"kind": "Status", "metadata": {}, "details": {"uid": "b"}})).as_deref(), Some("b"));
+        assert_eq!(uid(&json!({})), None);
+    }
+}

@@ -1,0 +1,144 @@
+//! `steer exec`: runs a command in a container.
+
+use crate::client::{Api, ApiRequest, ChannelReceiver, ChannelSender, TargetFlags};
+use crate::commands::logs::{default_container, pod_of};
+use crate::out;
+use anyhow::{Context as _, bail};
+use clap::Args;
+use rustix::termios::{self, OptionalActions, Termios};
+use serde_json::{Value, json};
+use std::io::{IsTerminal as _, Read as _, Write as _};
+use std::process::ExitCode;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+
+const STDIN: u8 = 0;
+pub const STDOUT: u8 = 1;
+const STDERR: u8 = 2;
+pub const RESULT: u8 = 3;
+const RESIZE: u8 = 4;
+
+/// The arguments of `exec`.
+#[derive(Debug, Args)]
+pub struct Exec {
+    /// POD, or TYPE/NAME for one of its pods
+    #[arg(value_name = "RESOURCE")]
+    what: String,
+    #[command(flatten)]
+    target: TargetFlags,
+    /// Container. Default: the one in the pod's annotation, else the first
+    #[arg(short, long)]
+    container: Option<String>,
+    /// Pass standard input to the command
+    #[arg(short = 'i', long)]
+    stdin: bool,
+    /// Give the command a terminal
+    #[arg(short, long, requires = "stdin")]
+    tty: bool,
+    /// Program and arguments, after `--`
+    #[arg(value_name = "COMMAND", last = true, required = true)]
+    command: Vec<String>,
+}
+
+/// Guard that passes every key to the command, until it is dropped.
+struct RawMode(Termios);
+
+impl RawMode {
+    fn enter() -> anyhow::Result<Self> {
+        let saved = termios::tcgetattr(std::io::stdin())?;
+        let mut raw = saved.clone();
+        raw.make_raw();
+        termios::tcsetattr(std::io::stdin(), OptionalActions::Now, &raw)?;
+        Ok(RawMode(saved))
+    }
+}
+
+impl Drop for RawMode {
+    fn drop(&mut self) {
+        let _hung_up = termios::tcsetattr(std::io::stdin(), OptionalActions::Drain, &self.0);
+    }
+}
+
+/// Runs `exec`, and returns the exit code of the command.
+///
+/// # Errors
+/// When the command does not start, or the connection breaks.
+pub async fn run(exec: Exec) -> anyhow::Result<ExitCode> {
+    let api = Api::new(&exec.target.client)?;
+    let namespace = exec.target.namespace(&api.namespace);
+    let (pod, _) = pod_of(&api, &namespace, &exec.what).await?;
+    let has_terminal = exec.tty && std::io::stdin().is_terminal();
+    if exec.tty && !has_terminal {
+        out::eprintln("Warning: standard input is not a terminal, so the command gets none");
+    }
+    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+    let call = ApiRequest::get(format!("/api/v1/namespaces/{namespace}/pods/{name}/exec"))
+        .query("container", exec.container.map_or_else(|| default_container(&pod), Ok)?)
+        .query("stdin", exec.stdin.to_string())
+        .query("stdout", "true")
+        .query("stderr", (!has_terminal).to_string())
+        .query("tty", has_terminal.to_string())
+        .queries("command", exec.command);
+    let (sender, receiver) = api.channels(&call, "v5.channel.k8s.io").await?;
+    let _raw = has_terminal.then(RawMode::enter).transpose().context("cannot configure the terminal")?;
+    if exec.stdin {
+        tokio::spawn(send_input(sender, has_terminal));
+    }
+    print_output(receiver).await
+}
+
+/// Reads standard input on a thread that does not delay the exit of the program.
+fn read_input() -> mpsc::Receiver<Vec<u8>> {
+    let (sender, chunks) = mpsc::channel(1);
+    std::thread::spawn(move || {
+        let mut buffer = vec![0; 32 * 1024];
+        while let Ok(length @ 1..) = std::io::stdin().read(&mut buffer)
+            && sender.blocking_send(buffer[..length].to_vec()).is_ok()
+        {}
+    });
+    chunks
+}
+
+async fn send_input(mut sender: ChannelSender, has_terminal: bool) {
+    let mut chunks = read_input();
+    let mut resized = signal(SignalKind::window_change()).ok().filter(|_| has_terminal);
+    let mut needs_size = has_terminal;
+    loop {
+        if std::mem::take(&mut needs_size)
+            && let Ok(size) = termios::tcgetwinsize(std::io::stdin())
+        {
+            sender.send(RESIZE, json!({"Width": size.ws_col, "Height": size.ws_row}).to_string().as_bytes()).await;
+        }
+        tokio::select! {
+            Some(()) = async { resized.as_mut()?.recv().await } => needs_size = true,
+            chunk = chunks.recv() => match chunk {
+                Some(chunk) => sender.send(STDIN, &chunk).await,
+                None => return sender.end(STDIN).await,
+            },
+        }
+    }
+}
+
+async fn print_output(mut receiver: ChannelReceiver) -> anyhow::Result<ExitCode> {
+    loop {
+        match receiver.next().await?.context("the server closed the connection before the command ended")? {
+            (STDOUT, data) => {
+                let mut stdout = std::io::stdout().lock();
+                stdout.write_all(&data).and_then(|()| stdout.flush())?;
+            }
+            (STDERR, data) => std::io::stderr().write_all(&data)?,
+            (RESULT, data) => return exit_code(&serde_json::from_slice(&data)?),
+            _ => {}
+        }
+    }
+}
+
+pub fn exit_code(status: &Value) -> anyhow::Result<ExitCode> {
+    let cause = status["details"]["causes"][0]["message"].as_str().unwrap_or_default();
+    match (status["status"].as_str(), status["reason"].as_str()) {
+        (Some("Success"), _) => Ok(ExitCode::SUCCESS),
+        (_, Some("NonZeroExitCode")) => Ok(cause.parse::<u8>().map_or(ExitCode::FAILURE, ExitCode::from)),
+        _ if cause.is_empty() => bail!("{}", status["message"].as_str().unwrap_or("the command failed")),
+        _ => bail!("{cause}"),
+    }
+}

@@ -1,0 +1,298 @@
+//! `steer logs`: prints the logs of containers, for one pod or for all that a selector matches.
+
+use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags};
+use crate::out;
+use anyhow::{Context as _, bail};
+use clap::Args;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// Maximum containers to follow, each with its own connection.
+const MAX_STREAMS: usize = 50;
+/// Default number of lines per container with a selector, as in kubectl.
+const DEFAULT_SELECTOR_TAIL: i64 = 10;
+
+/// The arguments of `logs`.
+#[derive(Debug, Args)]
+pub struct Logs {
+    /// POD, TYPE/NAME, or POD CONTAINER
+    #[arg(value_name = "RESOURCE", required_unless_present = "selector", conflicts_with = "selector", num_args = 0..=2)]
+    what: Vec<String>,
+    #[command(flatten)]
+    target: TargetFlags,
+    /// Show the logs of all pods with these labels
+    #[arg(short = 'l', long)]
+    selector: Option<String>,
+    /// Container. Default: the one in the pod's annotation, else the first
+    #[arg(short, long, conflicts_with = "all_containers")]
+    container: Option<String>,
+    /// Show all containers, including init containers
+    #[arg(long)]
+    all_containers: bool,
+    /// Keep printing new lines
+    #[arg(short, long)]
+    follow: bool,
+    /// Show the log of the previous run of the container
+    #[arg(short, long)]
+    previous: bool,
+    /// Show only lines newer than this, such as `5m`
+    #[arg(long, value_name = "SPAN", value_parser = steersman_domain::spans::read)]
+    since: Option<Duration>,
+    /// Show only lines since this time (RFC 3339)
+    #[arg(long, value_name = "TIME", conflicts_with = "since")]
+    since_time: Option<String>,
+    /// Number of last lines to show; -1 shows all
+    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = clap::value_parser!(i64).range(-1..))]
+    tail: Option<i64>,
+    /// Print the time before each line
+    #[arg(long)]
+    timestamps: bool,
+    /// Print the pod and the container before each line, even for a single container
+    #[arg(long)]
+    prefix: bool,
+}
+
+/// A container whose log is read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Source {
+    pod: String,
+    container: String,
+}
+
+/// Runs `logs`.
+///
+/// # Errors
+/// When the server rejects the request.
+pub async fn run(logs: Logs) -> anyhow::Result<()> {
+    let api = Arc::new(Api::new(&logs.target.client)?);
+    let namespace = logs.target.namespace(&api.namespace);
+    let pods_path = format!("/api/v1/namespaces/{namespace}/pods");
+    let pods = pods(&logs, &api, &namespace, &pods_path).await?;
+    let mut sources = Vec::new();
+    for pod in &pods {
+        let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+        for container in containers(&logs, pod)? {
+            sources.push(Source { pod: name.to_owned(), container });
+        }
+    }
+    if sources.is_empty() {
+        crate::out::eprintln(format!("No resources found in {namespace} namespace."));
+        return Ok(());
+    }
+    if logs.follow && sources.len() > MAX_STREAMS {
+        bail!("cannot follow {} containers, at most {MAX_STREAMS}: select fewer with -l or -c", sources.len());
+    }
+    let with_prefix = logs.prefix || (logs.selector.is_some() && sources.len() > 1);
+    let mut streams = JoinSet::new();
+    for source in sources {
+        let call = log_request(&logs, &format!("{pods_path}/{}/log", source.pod), &source.container);
+        let prefix = if with_prefix { format!("[pod/{}/{}] ", source.pod, source.container) } else { String::new() };
+        let copying = copy(Arc::clone(&api), call, prefix);
+        if logs.follow {
+            streams.spawn(copying);
+        } else {
+            copying.await?;
+        }
+    }
+    while let Some(ended) = streams.join_next().await {
+        ended.context("cannot read a log")??;
+    }
+    Ok(())
+}
+
+async fn copy(api: Arc<Api>, call: ApiRequest, prefix: String) -> anyhow::Result<()> {
+    let mut lines = api.lines(call).await?;
+    while let Some(line) = lines.next().await? {
+        // Raw bytes, as the program wrote them.
+        out::print([prefix.as_bytes(), &line, b"\n"].concat())?;
+    }
+    Ok(())
+}
+
+fn log_request(logs: &Logs, path: &str, container: &str) -> ApiRequest {
+    let flag = |name: bool| if name { "true" } else { "" };
+    let default_tail = logs.selector.is_some().then_some(DEFAULT_SELECTOR_TAIL);
+    let tail = logs.tail.or(default_tail).filter(|tail| *tail >= 0);
+    // Spans below a second become one second, since zero would mean no limit.
+    let since = logs.since.map(|since| since.as_secs().max(1).to_string());
+    ApiRequest::get(path)
+        .query("container", container)
+        .query("follow", flag(logs.follow))
+        .query("previous", flag(logs.previous))
+        .query("timestamps", flag(logs.timestamps))
+        .query("sinceSeconds", since.unwrap_or_default())
+        .query("sinceTime", logs.since_time.clone().unwrap_or_default())
+        .query("tailLines", tail.map(|tail| tail.to_string()).unwrap_or_default())
+        .accept("*/*")
+}
+
+/// Returns the selected pods.
+async fn pods(logs: &Logs, api: &Api, namespace: &str, pods_path: &str) -> anyhow::Result<Vec<Value>> {
+    if let Some(selector) = &logs.selector {
+        return api.list(&ApiRequest::get(pods_path).query("labelSelector", selector.as_str())).await;
+    }
+    let target = logs.what.first().context("name a pod")?;
+    let (mut found, _) = pods_of(api, namespace, target).await?;
+    if found.len() > 1 {
+        let first = found[0]["metadata"]["name"].as_str().unwrap_or_default();
+        crate::out::eprintln(format!("Found {} pods, using pod/{first}; for all of them use -l SELECTOR", found.len()));
+        found.truncate(1);
+    }
+    Ok(found)
+}
+
+/// Returns the pods of `POD` or `TYPE/NAME`, running ones first, and the named object.
+async fn pods_of(api: &Api, namespace: &str, target: &str) -> anyhow::Result<(Vec<Value>, Value)> {
+    let pods_path = format!("/api/v1/namespaces/{namespace}/pods");
+    if !target.contains('/') {
+        let pod = api.json(ApiRequest::get(format!("{pods_path}/{target}"))).await?;
+        return Ok((vec![pod.clone()], pod));
+    }
+    let (resource, name) = client::resolve_one(&[target.to_owned()], &Discovery::load(api).await?)?;
+    let object = api.json(ApiRequest::get(resource.path(Some(namespace), Some(&name)))).await?;
+    if resource.is("", "Pod") {
+        return Ok((vec![object.clone()], object));
+    }
+    let selector = selector_of(&resource, &object)?;
+    let mut found = api.list(&ApiRequest::get(pods_path).query("labelSelector", selector)).await?;
+    found.sort_by_key(|pod| (pod["status"]["phase"] != "Running", !pod["metadata"]["deletionTimestamp"].is_null()));
+    Ok((found, object))
+}
+
+/// Returns one pod of `POD` or `TYPE/NAME`, a running one if possible, and the named object.
+///
+/// # Errors
+/// When there is none.
+pub(crate) async fn pod_of(api: &Api, namespace: &str, target: &str) -> anyhow::Result<(Value, Value)> {
+    let (pods, named) = pods_of(api, namespace, target).await?;
+    Ok((pods.into_iter().next().with_context(|| format!("{target} has no pods"))?, named))
+}
+
+/// Returns the pod selector of an object as text.
+///
+/// # Errors
+/// When the kind has no pod selector.
+pub(crate) fn selector_of(resource: &Resource, object: &Value) -> anyhow::Result<String> {
+    let selector = &object["spec"]["selector"];
+    let labels = if resource.is("", "Service") { selector } else { &selector["matchLabels"] };
+    let labels = labels.as_object().into_iter().flatten();
+    let mut parts: Vec<_> =
+        labels.map(|(name, value)| format!("{name}={}", value.as_str().unwrap_or_default())).collect();
+    for requirement in selector["matchExpressions"].as_array().into_iter().flatten() {
+        let key = requirement["key"].as_str().unwrap_or_default();
+        let values = requirement["values"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let values = values.collect::<Vec<_>>().join(",");
+        parts.push(match requirement["operator"].as_str().unwrap_or_default() {
+            "In" => format!("{key} in ({values})"),
+            "NotIn" => format!("{key} notin ({values})"),
+            "Exists" => key.to_owned(),
+            "DoesNotExist" => format!("!{key}"),
+            other => bail!("the selector has an unknown operator {other:?}"),
+        });
+    }
+    if parts.is_empty() {
+        bail!("{} have no pod selector", resource.qualified());
+    }
+    Ok(parts.join(","))
+}
+
+/// Returns the selected containers of a pod.
+fn containers(logs: &Logs, pod: &Value) -> anyhow::Result<Vec<String>> {
+    let names = |field| container_names(pod, field);
+    let init = names("initContainers");
+    let regular = names("containers");
+    let requested = logs.container.as_ref().or(logs.what.get(1));
+    if let Some(requested) = requested {
+        if !init.contains(requested)
+            && !regular.contains(requested)
+            && !names("ephemeralContainers").contains(requested)
+        {
+            let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+            let all = [init, regular].concat().join(", ");
+            bail!("container {requested} is not valid for pod {name}: it has {all}");
+        }
+        return Ok(vec![requested.clone()]);
+    }
+    if logs.all_containers {
+        return Ok([init, regular].concat());
+    }
+    Ok(vec![default_container(pod)?])
+}
+
+/// Returns the container in the pod's annotation, else the first.
+///
+/// # Errors
+/// When the pod has none.
+pub(crate) fn default_container(pod: &Value) -> anyhow::Result<String> {
+    let regular = container_names(pod, "containers");
+    let annotated = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
+    let default = annotated.filter(|name| regular.iter().any(|have| have == name)).map(str::to_owned);
+    let chosen = default.or_else(|| regular.first().cloned()).context("the pod has no containers")?;
+    if regular.len() > 1 && annotated.is_none() {
+        crate::out::eprintln(format!("Defaulted container {chosen:?} out of: {}", regular.join(", ")));
+    }
+    Ok(chosen)
+}
+
+fn container_names(pod: &Value, field: &str) -> Vec<String> {
+    let list = pod["spec"][field].as_array().into_iter().flatten();
+    list.filter_map(|container| container["name"].as_str().map(str::to_owned)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+    use serde_json::json;
+
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[command(flatten)]
+        logs: Logs,
+    }
+
+    fn logs(words: &str) -> Logs {
+        Line::try_parse_from(std::iter::once("logs").chain(words.split_whitespace())).expect("good").logs
+    }
+
+    #[test]
+    fn containers_are_chosen_or_found_missing() {
+        let pod = json!({"metadata": {"name": "p"}, "spec": {
+            "initContainers": [{"name": "i"}], "containers": [{"name": "a"}, {"name": "b"}]}});
+        assert_eq!(containers(&logs("p"), &pod).expect("the first"), ["a"]);
+        assert_eq!(containers(&logs("p -c i"), &pod).expect("named"), ["i"]);
+        assert_eq!(containers(&logs("p b"), &pod).expect("named"), ["b"]);
+        assert_eq!(containers(&logs("p --all-containers"), &pod).expect("all"), ["i", "a", "b"]);
+        let error = containers(&logs("p -c x"), &pod).expect_err("unknown").to_string();
+        assert_eq!(error, "container x is not valid for pod p: it has i, a, b");
+    }
+
+    #[test]
+    fn selectors_are_written_as_text() {
+        let deployment = Resource { group: "apps".to_owned(), kind: "Deployment".to_owned(), ..Resource::default() };
+        let object = json!({"spec": {"selector": {"matchLabels": {"a": "b"}, "matchExpressions": [
+            {"key": "t", "operator": "In", "values": ["x", "y"]}, {"key": "old", "operator": "DoesNotExist"}]}}});
+        assert_eq!(selector_of(&deployment, &object).expect("good"), "a=b,t in (x,y),!old");
+        let service = Resource { kind: "Service".to_owned(), ..Resource::default() };
+        assert_eq!(selector_of(&service, &json!({"spec": {"selector": {"a": "b"}}})).expect("good"), "a=b");
+        assert!(selector_of(&service, &json!({})).is_err());
+    }
+
+    #[test]
+    fn flags_become_parameters() {
+        let text = format!("{:?}", log_request(&logs("p -f -p --since 90s --tail 5 --timestamps"), "/log", "c"));
+        for part in [
+            "(\"follow\", \"true\")",
+            "(\"previous\", \"true\")",
+            "(\"sinceSeconds\", \"90\")",
+            "(\"tailLines\", \"5\")",
+        ] {
+            assert!(text.contains(part), "{part} in {text}");
+        }
+        let all = format!("{:?}", log_request(&logs("-l a=b --tail -1"), "/log", "c"));
+        assert!(!all.contains("tailLines"), "{all}");
+        assert!(format!("{:?}", log_request(&logs("-l a=b"), "/log", "c")).contains("(\"tailLines\", \"10\")"));
+    }
+}

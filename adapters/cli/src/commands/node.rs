@@ -1,0 +1,36 @@
+//! `steer node`: expels the machine of a node.
+
+use crate::client::{Api, ApiRequest, ClientFlags};
+use crate::out;
+use anyhow::anyhow;
+use clap::Subcommand;
+use serde_json::json;
+use steersman_domain::names;
+
+/// Subcommands of `node`.
+#[derive(Debug, Subcommand)]
+pub enum Node {
+    /// Revoke the certificate of a joined node, so that its machine needs a new token to return
+    Revoke {
+        /// Name of the node, which may already be deleted
+        name: String,
+        #[command(flatten)]
+        client: ClientFlags,
+    },
+}
+
+/// Runs `node`.
+///
+/// # Errors
+/// When the name is invalid, or the server rejects the request.
+pub async fn run(command: Node) -> anyhow::Result<()> {
+    let Node::Revoke { name, client } = command;
+    names::subdomain(&name).map_err(|reason| anyhow!("{name:?} is not the name of a node: {reason}"))?;
+    let request = ApiRequest::post(format!("/apis/steersman.io/v1/nodes/{name}/revoke"), &json!({}));
+    let response = Api::new(&client)?.json(request).await?;
+    let next = match response["nodeExists"] == true {
+        true => format!("once its pods have ended, remove it with `steer delete node {name}`"),
+        false => "the cluster has no node of this name".to_owned(),
+    };
+    out::println(format!("the certificates of node {name} are revoked; {next}"))
+}

@@ -1,0 +1,115 @@
+//! `steer diff`: shows the differences between two points in time, for all or some objects.
+
+use super::history::Output;
+use super::{PointInTime, format_difference, text};
+use crate::client::{self, Api, ApiRequest, Discovery, Target, TargetFlags};
+use crate::out::{self, Colour};
+use clap::Args;
+use serde_json::Value;
+
+/// Maximum length of a value unless the output is `wide`.
+const MAX_VALUE_CHARS: usize = 80;
+/// Resource types that change constantly and carry no user intent. They are only shown on request.
+const NOISE: [&str; 2] = ["events", "leases.coordination.k8s.io"];
+
+/// The arguments of `diff`.
+#[derive(Debug, Args)]
+pub struct Diff {
+    /// TYPE, TYPE NAME…, TYPE,TYPE or TYPE/NAME…. Default: all objects
+    #[arg(value_name = "RESOURCE")]
+    what: Vec<String>,
+    /// Start: a revision, a time (2006-01-02T15:04:05Z) or an age (10m)
+    #[arg(long, value_name = "REVISION|TIME")]
+    at: PointInTime,
+    /// End, in the same format. Default: now
+    #[arg(long, value_name = "REVISION|TIME")]
+    to: Option<PointInTime>,
+    /// The default is all namespaces or, for named objects, the namespace of the kubeconfig.
+    #[command(flatten)]
+    target: TargetFlags,
+    /// Output format
+    #[arg(short, long, value_enum)]
+    output: Option<Output>,
+}
+
+/// Runs `diff`.
+///
+/// # Errors
+/// When the server rejects the request, or the arguments select nothing.
+pub async fn run(diff: Diff) -> anyhow::Result<()> {
+    let api = Api::new(&diff.target.client)?;
+    let targets = match diff.what.is_empty() {
+        true => Vec::new(),
+        false => client::resolve(&diff.what, &Discovery::load(&api).await?)?,
+    };
+    let mut call = ApiRequest::get("/apis/steersman.io/v1/changes").query("from", diff.at.to_query());
+    call = call.query("to", diff.to.as_ref().map(PointInTime::to_query).unwrap_or_default());
+    call = targets.iter().fold(call, |call, target| call.query("resource", target.resource.qualified()));
+    let is_named = targets.iter().any(|target| !target.names.is_empty() && target.resource.namespaced);
+    let namespace = if is_named { Some(diff.target.namespace(&api.namespace)) } else { diff.target.namespace.clone() };
+    let mut response = api.json(call.query("namespace", namespace.unwrap_or_default())).await?;
+    if let Some(items) = response["items"].as_array_mut() {
+        items.retain(|item| is_selected(item, &targets));
+    }
+    match diff.output {
+        Some(Output::Json) => return out::print(format!("{response:#}\n")),
+        Some(Output::Yaml) => return out::print(&out::yaml(&response)?),
+        Some(Output::Wide) | None => {}
+    }
+    let items = response["items"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let max = if diff.output.is_some() { usize::MAX } else { MAX_VALUE_CHARS };
+    items.iter().try_for_each(|item| out::print_escaped(&block(item, max, out::coloured())))?;
+    let point =
+        |of: &str| format!("revision {}, of {}", text(&response[of]["resourceVersion"]), text(&response[of]["time"]));
+    let count =
+        if items.len() == 1 { "1 object differs".to_owned() } else { format!("{} objects differ", items.len()) };
+    out::eprintln(format!("{count} between {} and {}.", point("from"), point("to")));
+    Ok(())
+}
+
+fn is_selected(item: &Value, targets: &[Target]) -> bool {
+    let resource = text(&item["resource"]);
+    let name = text(&item["object"]["name"]);
+    if targets.is_empty() {
+        return !NOISE.contains(&resource.as_str());
+    }
+    let mut targets = targets.iter().filter(|target| target.resource.qualified() == resource);
+    targets.any(|target| target.names.is_empty() || target.names.contains(&name))
+}
+
+/// Formats an object with its differences: `+` added, `-` removed, `~` changed.
+fn block(item: &Value, max: usize, colour: bool) -> String {
+    let (sign, shade) = match item["type"].as_str() {
+        Some("ADDED") => ("+", Colour::Green),
+        Some("DELETED") => ("-", Colour::Red),
+        _ => ("~", Colour::Yellow),
+    };
+    let namespace = Some(text(&item["object"]["namespace"])).filter(|namespace| !namespace.is_empty());
+    let location = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
+    let by = Some(text(&item["by"])).filter(|by| !by.is_empty()).map(|by| format!(", by {by}")).unwrap_or_default();
+    let sign = if colour { shade.paint(sign) } else { sign.to_owned() };
+    let resource = text(&item["resource"]);
+    let name = text(&item["object"]["name"]);
+    let mut block = format!("{sign} {resource}/{name}{location} (revision {}{by})\n", text(&item["resourceVersion"]));
+    for difference in item["differences"].as_array().into_iter().flatten() {
+        block.push_str(&format!("    {}\n", format_difference(difference, max)));
+    }
+    block
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn objects_are_shown_with_their_differences() {
+        let item = json!({"type": "MODIFIED", "resource": "deployments.apps", "resourceVersion": "9", "by": "me",
+            "object": {"namespace": "shop", "name": "web"}, "differences": [{"path": "spec.replicas", "from": 2, "to": 3}]});
+        let expected = "~ deployments.apps/web in shop (revision 9, by me)\n    spec.replicas: 2 -> 3\n";
+        assert_eq!(block(&item, MAX_VALUE_CHARS, false), expected);
+        let gone = json!({"type": "DELETED", "resource": "nodes", "resourceVersion": "9", "object": {"name": "n"}});
+        assert_eq!(block(&gone, MAX_VALUE_CHARS, false), "- nodes/n (revision 9)\n");
+        assert!(is_selected(&item, &[]) && !is_selected(&json!({"resource": "events"}), &[]));
+    }
+}

@@ -1,0 +1,142 @@
+//! `steer history`: shows the changes of an object with their times and authors.
+
+use super::{format_difference, text};
+use crate::client::{self, Api, ApiRequest, Discovery, TargetFlags};
+use crate::out;
+use clap::{Args, ValueEnum};
+use serde_json::Value;
+
+/// Maximum fields per change, unless the output is `wide`.
+const MAX_FIELDS: usize = 3;
+/// Maximum length of a value in that case.
+const MAX_VALUE_CHARS: usize = 32;
+
+/// The arguments of `history`.
+#[derive(Debug, Args)]
+pub struct History {
+    /// TYPE/NAME or TYPE NAME
+    #[arg(required = true, value_name = "RESOURCE", num_args = 1..=2)]
+    what: Vec<String>,
+    #[command(flatten)]
+    target: TargetFlags,
+    /// Number of changes to show, the newest first
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    /// Output format
+    #[arg(short, long, value_enum)]
+    output: Option<Output>,
+}
+
+/// Output formats of a history or a difference.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Output {
+    /// All fields with their full values
+    Wide,
+    Yaml,
+    Json,
+}
+
+/// Runs `history`.
+///
+/// # Errors
+/// When the server rejects the request.
+pub async fn run(history: History) -> anyhow::Result<()> {
+    let api = Api::new(&history.target.client)?;
+    let namespace = history.target.namespace(&api.namespace);
+    let (resource, name) = client::resolve_one(&history.what, &Discovery::load(&api).await?)?;
+    let path = resource.path(Some(&namespace), Some(&name));
+    let response =
+        api.json(ApiRequest::get(format!("{path}/history")).query("limit", history.limit.to_string())).await?;
+    match history.output {
+        Some(Output::Json) => return out::print(format!("{response:#}\n")),
+        Some(Output::Yaml) => return out::print(&out::yaml(&response)?),
+        Some(Output::Wide) | None => {}
+    }
+    let items = response["items"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let since =
+        format!("revision {}, of {}", text(&response["since"]["resourceVersion"]), text(&response["since"]["time"]));
+    if items.is_empty() {
+        return out::println(format!(
+            "{} has not changed since {since}; older changes are no longer kept",
+            resource.object_ref(&name)
+        ));
+    }
+    out::print_escaped(&out::columns(&lines(items, history.output == Some(Output::Wide)), false))?;
+    match response["metadata"]["remainingItemCount"].as_u64().unwrap_or(0) {
+        0 if response["since"]["resourceVersion"] == "0" => {}
+        0 => out::eprintln(format!("Changes before {since} are no longer kept.")),
+        more => out::eprintln(format!("{more} older changes are not shown: use --limit to see them.")),
+    }
+    Ok(())
+}
+
+/// Returns changes as lines of cells, header first.
+fn lines(items: &[Value], wide: bool) -> Vec<Vec<String>> {
+    let mut lines = vec![["REVISION", "TIME", "BY", "WHAT"].map(str::to_owned).to_vec()];
+    for item in items {
+        let by = Some(text(&item["by"])).filter(|by| !by.is_empty()).unwrap_or_else(|| "<unknown>".to_owned());
+        let mut cells = vec![text(&item["resourceVersion"]), text(&item["time"]), by];
+        for description in describe_change(item, wide) {
+            cells.push(description);
+            // Further fields of the same change follow on their own lines.
+            lines.push(std::mem::replace(&mut cells, vec![String::new(); 3]));
+        }
+    }
+    lines
+}
+
+/// Describes a change, on one line or on one line per field.
+fn describe_change(item: &Value, wide: bool) -> Vec<String> {
+    match item["type"].as_str() {
+        Some("ADDED") => return vec!["created".to_owned()],
+        Some("DELETED") => return vec!["deleted".to_owned()],
+        _ => {}
+    }
+    let all = item["differences"].as_array().map(Vec::as_slice).unwrap_or_default();
+    if all.is_empty() {
+        return vec!["no visible change".to_owned()];
+    }
+    if wide {
+        return all.iter().map(|difference| format_difference(difference, usize::MAX)).collect();
+    }
+    let mut all: Vec<_> = all.iter().collect();
+    all.sort_by_key(|difference| rank(difference["path"].as_str().unwrap_or_default()));
+    let mut shown: Vec<_> =
+        all.iter().take(MAX_FIELDS).map(|difference| format_difference(difference, MAX_VALUE_CHARS)).collect();
+    if all.len() > MAX_FIELDS {
+        shown.push(format!("{} more", all.len() - MAX_FIELDS));
+    }
+    vec![shown.join(", ")]
+}
+
+/// Sorts specification fields before status fields, and explanations last.
+fn rank(path: &str) -> u8 {
+    match path.split('.').next() {
+        _ if path.ends_with(".message") => 3,
+        Some("metadata") => 1,
+        Some("status") => 2,
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn changes_are_shown_in_a_line_or_field_by_field() {
+        let field = |path: &str| json!({"path": path, "from": 1, "to": 2});
+        let items = [
+            json!({"type": "ADDED", "resourceVersion": "7", "time": "T", "by": "me"}),
+            json!({"type": "MODIFIED", "resourceVersion": "8", "time": "T", "by": "",
+                "differences": [field("metadata.d"), field("a"), field("b"), field("c")]}),
+        ];
+        let short = out::columns(&lines(&items, false), false);
+        let expected = "REVISION   TIME   BY          WHAT\n7          T      me          created\n\
+            8          T      <unknown>   a: 1 -> 2, b: 1 -> 2, c: 1 -> 2, 1 more\n";
+        assert_eq!(short, expected);
+        let wide = lines(&items, true);
+        assert_eq!((wide.len(), wide[5].join("|")), (6, "|||c: 1 -> 2".to_owned()));
+    }
+}

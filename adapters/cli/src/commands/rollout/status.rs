@@ -1,0 +1,230 @@
+//! `steer rollout status`: shows with kubectl's messages what a rollout waits for, until it
+//! completes.
+
+use super::{Deployment, DeploymentArgs, deployments};
+use crate::client::{Api, ApiRequest, has_status};
+use crate::commands::logs::selector_of;
+use crate::out;
+use anyhow::bail;
+use clap::Args;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The arguments of `rollout status`.
+#[derive(Debug, Args)]
+pub struct Status {
+    #[command(flatten)]
+    which: DeploymentArgs,
+    /// Watch until the rollout completes
+    #[arg(short, long, default_value_t = true, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    watch: bool,
+    /// Give up after this time, such as `30s` or `2m`; 0 waits without a limit
+    #[arg(long, default_value = "0s", value_parser = steersman_domain::spans::read)]
+    timeout: Duration,
+    /// Fail unless this revision is rolled out
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    revision: i64,
+}
+
+/// Progress of a rollout.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Progress {
+    /// In progress; the text says what it waits for.
+    Waiting(String),
+    /// Complete.
+    Done(String),
+    /// Failed.
+    Failed(String),
+}
+
+/// Returns the progress of a deployment's rollout from its status.
+pub fn progress(deployment: &Value, revision: i64) -> Progress {
+    let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
+    let spec = &deployment["spec"];
+    let status = &deployment["status"];
+    let count = |value: &Value| value.as_i64().unwrap_or(0);
+    if revision > 0 {
+        let annotation = &deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
+        let have = annotation.as_str().and_then(|text| text.parse::<i64>().ok());
+        if have != Some(revision) {
+            let have = have.map_or_else(|| "none".to_owned(), |have| have.to_string());
+            return Progress::Failed(format!(
+                "desired revision ({revision}) is different from the running revision ({have})"
+            ));
+        }
+    }
+    if count(&deployment["metadata"]["generation"]) > count(&status["observedGeneration"]) {
+        return Progress::Waiting("Waiting for deployment spec update to be observed...".to_owned());
+    }
+    let conditions = status["conditions"].as_array().map_or(&[][..], Vec::as_slice);
+    let progressing = conditions.iter().find(|condition| condition["type"] == "Progressing");
+    if progressing.is_some_and(|condition| condition["reason"] == "ProgressDeadlineExceeded") {
+        return Progress::Failed(format!("deployment {name:?} exceeded its progress deadline"));
+    }
+    let wanted = spec["replicas"].as_i64().unwrap_or(1);
+    let all = count(&status["replicas"]);
+    let updated = count(&status["updatedReplicas"]);
+    let available = count(&status["availableReplicas"]);
+    let waiting =
+        |message: String| Progress::Waiting(format!("Waiting for deployment {name:?} rollout to finish: {message}..."));
+    if updated < wanted {
+        waiting(format!("{updated} out of {wanted} new replicas have been updated"))
+    } else if all > updated {
+        waiting(format!("{} old replicas are pending termination", all - updated))
+    } else if available < updated {
+        waiting(format!("{available} of {updated} updated replicas are available"))
+    } else {
+        Progress::Done(format!("deployment {name:?} successfully rolled out"))
+    }
+}
+
+pub(super) async fn run(status: Status) -> anyhow::Result<()> {
+    let following = follow(&status);
+    if status.timeout.is_zero() {
+        return following.await;
+    }
+    match tokio::time::timeout(status.timeout, following).await {
+        Ok(followed) => followed,
+        Err(_) => bail!("timed out after {:?} waiting for the rollout", status.timeout),
+    }
+}
+
+async fn follow(status: &Status) -> anyhow::Result<()> {
+    let api = Api::new(&status.which.target.client)?;
+    for deployment in deployments(&status.which, &api).await? {
+        let mut object = deployment.object.clone();
+        let list = deployment.resource.path(Some(&deployment.namespace), None);
+        let list = ApiRequest::get(list).query("fieldSelector", format!("metadata.name={}", deployment.name));
+        let mut printed = String::new();
+        let mut printed_ports = BTreeSet::new();
+        'relist: loop {
+            if report_progress(&object, status, &mut printed)? {
+                break;
+            }
+            let revision = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
+            let mut watch = api.watch(list.clone(), revision);
+            loop {
+                let next = {
+                    let next = watch.next();
+                    tokio::pin!(next);
+                    loop {
+                        tokio::select! {
+                            biased;
+                            changed = &mut next => break changed,
+                            () = tokio::time::sleep(CLOSED_PORT_DELAY) => print_closed_ports(&api, &deployment, &mut printed_ports).await?,
+                        }
+                    }
+                };
+                match next {
+                    Ok((event, _)) if event == "DELETED" => bail!("object has been deleted"),
+                    Ok((_, changed)) => {
+                        if report_progress(&changed, status, &mut printed)? {
+                            break 'relist;
+                        }
+                    }
+                    // The revision was compacted: list again and watch from there.
+                    Err(error) if has_status(&error, 410) => break,
+                    Err(error) => return Err(error),
+                }
+            }
+            object = api.json(ApiRequest::get(deployment.path.clone())).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Time without changes after which the pods are checked for closed ports.
+const CLOSED_PORT_DELAY: Duration = Duration::from_secs(2);
+
+/// Prints each closed port that keeps pods from becoming ready, once.
+async fn print_closed_ports(api: &Api, deployment: &Deployment, printed: &mut BTreeSet<String>) -> anyhow::Result<()> {
+    let Ok(selector) = selector_of(&deployment.resource, &deployment.object) else { return Ok(()) };
+    let pods = format!("/api/v1/namespaces/{}/pods", deployment.namespace);
+    for line in api.list(&ApiRequest::get(pods).query("labelSelector", selector)).await?.iter().filter_map(closed_port)
+    {
+        if printed.insert(line.clone()) {
+            out::println(line)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the port that keeps a pod from becoming ready, as named in its condition.
+fn closed_port(pod: &Value) -> Option<String> {
+    let conditions = pod["status"]["conditions"].as_array()?;
+    let ready = conditions.iter().find(|condition| condition["type"] == "Ready")?;
+    let (_, reason) = ready["message"].as_str()?.split_once("; container ")?;
+    Some(format!("pod {:?} is not ready: container {reason}", pod["metadata"]["name"].as_str()?))
+}
+
+/// Prints new progress. Returns whether the rollout is complete.
+fn report_progress(object: &Value, status: &Status, printed: &mut String) -> anyhow::Result<bool> {
+    match progress(object, status.revision) {
+        Progress::Failed(reason) => bail!(reason),
+        Progress::Done(message) => out::println(message).map(|()| true),
+        Progress::Waiting(message) => {
+            if message != *printed {
+                out::println(&message)?;
+                *printed = message;
+            }
+            Ok(!status.watch)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Builds an observed deployment of three replicas with these counts: total, updated,
+    /// available.
+    fn web(all: i64, updated: i64, available: i64) -> Value {
+        json!({
+            "metadata": {"name": "web", "generation": 2, "annotations": {"deployment.kubernetes.io/revision": "4"}},
+            "spec": {"replicas": 3},
+            "status": {"observedGeneration": 2, "replicas": all, "updatedReplicas": updated, "availableReplicas": available}
+        })
+    }
+
+    #[test]
+    fn messages_match_kubectl() {
+        let waits = |message: &str| {
+            Progress::Waiting(format!("Waiting for deployment \"web\" rollout to finish: {message}..."))
+        };
+        assert_eq!(progress(&web(3, 1, 3), 0), waits("1 out of 3 new replicas have been updated"));
+        assert_eq!(progress(&web(4, 3, 3), 0), waits("1 old replicas are pending termination"));
+        assert_eq!(progress(&web(3, 3, 2), 0), waits("2 of 3 updated replicas are available"));
+        let done = Progress::Done("deployment \"web\" successfully rolled out".to_owned());
+        assert_eq!(progress(&web(3, 3, 3), 0), done);
+        assert_eq!(progress(&web(3, 3, 3), 4), done);
+    }
+
+    #[test]
+    fn a_port_that_holds_a_pod_back_is_named() {
+        let pod = |message: &str| {
+            json!({"metadata": {"name": "web-1"}, "status": {"conditions": [
+            {"type": "Ready", "status": "False", "message": message}]}})
+        };
+        let unready = "containers with unready status: [web]";
+        let port = pod(&format!("{unready}; container web: port 8080 does not accept connections"));
+        let expected = "pod \"web-1\" is not ready: container web: port 8080 does not accept connections";
+        assert_eq!((closed_port(&port).as_deref(), closed_port(&pod(unready))), (Some(expected), None));
+    }
+
+    #[test]
+    fn unobserved_overdue_and_other_revisions_are_distinguished() {
+        let mut unobserved = web(3, 3, 3);
+        unobserved["metadata"]["generation"] = json!(3);
+        let waits = Progress::Waiting("Waiting for deployment spec update to be observed...".to_owned());
+        assert_eq!(progress(&unobserved, 0), waits);
+        let mut overdue = web(3, 1, 1);
+        overdue["status"]["conditions"] = json!([{"type": "Progressing", "reason": "ProgressDeadlineExceeded"}]);
+        let fails = Progress::Failed("deployment \"web\" exceeded its progress deadline".to_owned());
+        assert_eq!(progress(&overdue, 0), fails);
+        assert!(
+            matches!(progress(&web(3, 3, 3), 3), Progress::Failed(reason) if reason.contains("running revision (4)"))
+        );
+    }
+}

@@ -1,0 +1,53 @@
+//! `steer scale`: sets the number of replicas.
+
+use crate::client::{self, Api, ApiRequest, Discovery, MERGE_PATCH, TargetFlags};
+use crate::out;
+use anyhow::bail;
+use clap::Args;
+use serde_json::json;
+
+/// The arguments of `scale`.
+#[derive(Debug, Args)]
+pub struct Scale {
+    /// TYPE NAME or TYPE/NAME…
+    #[arg(required = true, value_name = "RESOURCE")]
+    what: Vec<String>,
+    /// New number of replicas
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(0..))]
+    replicas: i32,
+    /// Scale only if this is the current number of replicas
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(0..))]
+    current_replicas: Option<i32>,
+    #[command(flatten)]
+    target: TargetFlags,
+}
+
+/// Runs `scale`.
+///
+/// # Errors
+/// When the server rejects the request, or the current number differs from `--current-replicas`.
+pub async fn run(scale: Scale) -> anyhow::Result<()> {
+    let api = Api::new(&scale.target.client)?;
+    let namespace = scale.target.namespace(&api.namespace);
+    for target in client::resolve(&scale.what, &Discovery::load(&api).await?)? {
+        if target.names.is_empty() {
+            bail!("specify the names of the {} to scale", target.resource.plural);
+        }
+        for name in &target.names {
+            let path = format!("{}/scale", target.resource.path(Some(&namespace), Some(name)));
+            let mut patch = json!({"spec": {"replicas": scale.replicas}});
+            if let Some(expected) = scale.current_replicas {
+                let current = api.json(ApiRequest::get(path.clone())).await?;
+                let found = current["spec"]["replicas"].as_i64().unwrap_or(0);
+                if found != i64::from(expected) {
+                    bail!("expected {expected} replicas, found {found}");
+                }
+                // The server rejects the patch if another client has changed the object meanwhile.
+                patch["metadata"] = json!({"resourceVersion": current["metadata"]["resourceVersion"]});
+            }
+            api.json(ApiRequest::patch(path, MERGE_PATCH, &patch).idempotent()).await?;
+            out::println(format!("{} scaled", target.resource.object_ref(name)))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,28 @@
+//! `steer version`.
+
+use crate::client::{Api, ApiRequest, ClientFlags};
+use crate::out;
+use clap::Args;
+
+/// The arguments of `version`.
+#[derive(Debug, Args)]
+pub struct Version {
+    #[command(flatten)]
+    flags: ClientFlags,
+    /// Show only the version of this program, without connecting to a server
+    #[arg(long)]
+    client: bool,
+}
+
+/// Runs `version`.
+///
+/// # Errors
+/// When the server is unreachable; the version of this program is printed first.
+pub async fn run(version: Version) -> anyhow::Result<()> {
+    out::println(concat!("Client Version: v", env!("CARGO_PKG_VERSION")))?;
+    if version.client {
+        return Ok(());
+    }
+    let server = Api::new(&version.flags)?.json(ApiRequest::get("/version")).await?;
+    out::println(format!("Server Version: {}", server["gitVersion"].as_str().unwrap_or("unknown")))
+}

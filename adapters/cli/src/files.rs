@@ -1,0 +1,247 @@
+//! Manifests: the documents in files, directories and standard input, in order.
+
+use anyhow::{Context as _, bail};
+use serde_json::Value;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use steersman_kubernetes::k4s::kind_of;
+
+/// Maximum file size in bytes, many times the limit of a server for one object.
+const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// A document and its source.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Document {
+    /// Source, such as `shop.yaml, document 2`.
+    pub origin: String,
+    pub object: Value,
+}
+
+/// Returns the `apiVersion` and `kind` of the object that a document describes.
+pub(crate) fn object_kind(object: &Value) -> (&str, &str) {
+    let text = |field: &str| object[field].as_str().unwrap_or_default();
+    kind_of(object).map_or_else(|| (text("apiVersion"), text("kind")), |kind| kind.object_kind())
+}
+
+/// Returns whether a document is a CustomResourceDefinition.
+pub fn is_definition(document: &Document) -> bool {
+    object_kind(&document.object) == ("apiextensions.k8s.io/v1", "CustomResourceDefinition")
+}
+
+/// Reads the documents of all sources. A directory contributes its `.yaml`, `.yml` and `.json`
+/// files in order of name, including subdirectories when `recursive` is set. `-` is standard input.
+///
+/// # Errors
+/// When a source cannot be read, a document is malformed (with line and column), or a document is
+/// not an object.
+pub fn read(sources: &[PathBuf], recursive: bool) -> anyhow::Result<Vec<Document>> {
+    let mut documents = Vec::new();
+    for source in sources {
+        if source == Path::new("-") {
+            let text = read_limited(std::io::stdin().lock()).context("cannot read standard input")?;
+            documents.extend(parse("standard input", &text)?);
+            continue;
+        }
+        for path in expand(source, recursive)? {
+            let context = || format!("cannot read {}", path.display());
+            let file = std::fs::File::open(&path).with_context(context)?;
+            documents.extend(parse(&path.display().to_string(), &read_limited(file).with_context(context)?)?);
+        }
+    }
+    if documents.is_empty() {
+        bail!("no objects in {}", sources.iter().map(|s| s.display().to_string()).collect::<Vec<_>>().join(", "));
+    }
+    Ok(documents)
+}
+
+fn read_limited(reader: impl std::io::Read) -> anyhow::Result<String> {
+    let mut bytes = Vec::new();
+    reader.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    anyhow::ensure!(bytes.len() as u64 <= MAX_FILE_BYTES, "larger than {MAX_FILE_BYTES} bytes");
+    decode_text(bytes)
+}
+
+/// Decodes a file in UTF-8, or in UTF-16 as PowerShell's `>` writes it.
+///
+/// # Errors
+/// For any other encoding, with the line.
+pub(crate) fn decode_text(bytes: Vec<u8>) -> anyhow::Result<String> {
+    let from_utf16 = |pairs: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = pairs.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        String::from_utf16(&units).context("the file starts as UTF-16 but has invalid characters: save it as UTF-8")
+    };
+    match bytes.as_slice() {
+        [0xff, 0xfe, rest @ ..] => return from_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => return from_utf16(rest, u16::from_be_bytes),
+        // UTF-16 without a byte order mark: every manifest starts with an ASCII character.
+        [1..=255, 0, ..] => return from_utf16(&bytes, u16::from_le_bytes),
+        [0, 1..=255, ..] => return from_utf16(&bytes, u16::from_be_bytes),
+        _ => {}
+    }
+    String::from_utf8(bytes).map_err(|error| {
+        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
+        anyhow::anyhow!("line {line} is not UTF-8: save the file as UTF-8")
+    })
+}
+
+fn expand(source: &Path, recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
+    let metadata = std::fs::metadata(source).with_context(|| format!("cannot read {}", source.display()))?;
+    if !metadata.is_dir() {
+        return Ok(vec![source.to_path_buf()]);
+    }
+    let entries = std::fs::read_dir(source).with_context(|| format!("cannot read {}", source.display()))?;
+    let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
+    paths.sort_unstable();
+    let mut files = Vec::new();
+    for path in paths {
+        // The type of the entry itself, not of a link's target, since links could form a cycle.
+        let kind = std::fs::symlink_metadata(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        if kind.is_dir() {
+            if recursive {
+                files.extend(expand(&path, true)?);
+            }
+        } else if matches!(path.extension().and_then(|end| end.to_str()), Some("yaml" | "yml" | "json")) {
+            files.push(path);
+        }
+    }
+    Ok(files)
+}
+
+fn parse(origin: &str, text: &str) -> anyhow::Result<Vec<Document>> {
+    let (values, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).map_err(|error| {
+        let hint = detect_pasted_characters(text, error.line).map(|hint| format!(" ({hint})")).unwrap_or_default();
+        anyhow::Error::new(error).context(format!("{origin} is malformed{hint}"))
+    })?;
+    duplicates.iter().for_each(|key| crate::out::eprintln(format!("Warning: {origin}: {key}")));
+    let mut documents = Vec::new();
+    for (number, value) in values.into_iter().enumerate() {
+        let origin = if number == 0 { origin.to_owned() } else { format!("{origin}, document {}", number + 1) };
+        flatten(origin, value, &mut documents)?;
+    }
+    Ok(documents)
+}
+
+/// Detects characters that were copied from a web page and break a line.
+fn detect_pasted_characters(text: &str, line: u64) -> Option<&'static str> {
+    let line = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
+    if line.trim_start().starts_with("```") {
+        return Some("remove the ``` that was copied from a web page");
+    }
+    let is_odd = |c: char| c.is_whitespace() && !c.is_ascii();
+    line.contains(is_odd).then_some(
+        "the line has a non-breaking space, copied from a web page: replace it with a \
+        normal one",
+    )
+}
+
+/// Adds an object, or each object of a list; skips empty documents.
+fn flatten(origin: String, value: Value, into: &mut Vec<Document>) -> anyhow::Result<()> {
+    match &value {
+        Value::Null => return Ok(()),
+        Value::Object(fields) if fields.is_empty() => return Ok(()),
+        Value::Object(_) => {}
+        _ => bail!("{origin} is not an object: it needs apiVersion, kind and metadata"),
+    }
+    let text = |field: &str| value[field].as_str().filter(|text| !text.is_empty());
+    let Some(kind) = text("kind") else { bail!("{origin} has no kind") };
+    if text("apiVersion").is_none() && kind_of(&value).is_none() {
+        bail!("{origin} ({kind}) has no apiVersion");
+    }
+    if kind.ends_with("List") && value["items"].is_array() {
+        for (at, item) in crate::client::items(&value).into_iter().enumerate() {
+            flatten(format!("{origin}, item {}", at + 1), item, into)?;
+        }
+        return Ok(());
+    }
+    let name = &value["metadata"]["name"];
+    if !name.is_null() && !name.is_string() {
+        let found = if name.is_number() { format!("the number {name}") } else { name.to_string() };
+        bail!("{origin} ({kind}): metadata.name: expected a string, found {found}: put it in quotes");
+    }
+    into.push(Document { origin, object: value });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kinds(text: &str) -> anyhow::Result<Vec<String>> {
+        let kind =
+            |document: &Document| format!("{}: {}", document.origin, document.object["kind"].as_str().unwrap_or(""));
+        Ok(parse("f", text)?.iter().map(kind).collect())
+    }
+
+    #[test]
+    fn documents_and_lists_are_read_in_order() {
+        let text = "---\napiVersion: v1\nkind: A\n---\n# nothing\n---\napiVersion: v1\nkind: List\nitems:\n\
+                    - {apiVersion: v1, kind: B}\n- {apiVersion: v1, kind: C}\n";
+        let read = kinds(text).expect("good");
+        let read: Vec<_> = read.iter().map(|line| line.rsplit(' ').next().expect("a kind")).collect();
+        assert_eq!(read, ["A", "B", "C"]);
+        assert_eq!(kinds(r#"{"apiVersion": "v1", "kind": "J"}"#).expect("JSON is YAML"), ["f: J"]);
+    }
+
+    #[test]
+    fn invalid_documents_are_reported_with_their_location() {
+        let failed = |text: &str| format!("{:#}", kinds(text).expect_err("bad"));
+        assert!(failed("kind: A\nspec: [1").contains("line 2"), "{}", failed("kind: A\nspec: [1"));
+        assert!(failed("- 1").contains("f is not an object"));
+        assert!(failed("kind: A").contains("f (A) has no apiVersion"));
+        assert!(failed("kind: Service\nspec: {selector: {app: a}}").contains("f (Service) has no apiVersion"));
+        assert!(failed("apiVersion: v1").contains("f has no kind"));
+        assert!(failed("```yaml\nkind: A\n```\n").contains("remove the ```"));
+        assert!(failed("kind: A\nmetadata:\u{a0}\n  name: a\n").contains("non-breaking space"));
+        assert!(failed("kind: A\nspec:\n  replicas: {{ .Values.n }}\n").contains("looks like a Helm template"));
+        assert!(failed("kind: A\ndata: {null: x}\n").contains("null is not a valid key"));
+        let number = failed("apiVersion: v1\nkind: A\nmetadata: {name: 123}\n");
+        assert!(number.contains("f (A): metadata.name: expected a string, found the number 123"), "{number}");
+    }
+
+    #[test]
+    fn the_last_of_equal_keys_counts() {
+        let read = kinds("apiVersion: v1\nkind: A\nkind: B\nmetadata: {name: a, name: b}\n").expect("read");
+        assert_eq!(read, ["f: B"]);
+        let text = "a: 1\nb:\n  a: 2\n  \"c\": 3\n  \"c\": {a: 4, a: 5}\na: 6\na: 7\n";
+        let (documents, duplicates) = steersman_kubernetes::yaml_documents_and_doubled_keys(text).expect("reads");
+        assert_eq!(documents[0]["a"], 7);
+        let warnings: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
+        assert!(warnings.iter().any(|warnings| warnings.contains("in lines 1 and 6")), "{warnings:?}");
+    }
+
+    #[test]
+    fn the_encodings_of_windows_are_read() {
+        let text = "apiVersion: v1\nkind: Ä\n";
+        let from_utf16 = |of: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(of).collect::<Vec<u8>>();
+        for bytes in [
+            [vec![0xff, 0xfe], from_utf16(u16::to_le_bytes)].concat(),
+            [vec![0xfe, 0xff], from_utf16(u16::to_be_bytes)].concat(),
+            from_utf16(u16::to_le_bytes),
+            from_utf16(u16::to_be_bytes),
+            text.as_bytes().to_vec(),
+        ] {
+            assert_eq!(decode_text(bytes).expect("readable"), text);
+        }
+        let marked = [&[0xef, 0xbb, 0xbf], text.as_bytes()].concat();
+        assert_eq!(kinds(&decode_text(marked).expect("readable")).expect("good"), ["f: Ä"]);
+        let latin = decode_text(b"a: 1\nb: caf\xe9\n".to_vec()).expect_err("another encoding");
+        assert_eq!(latin.to_string(), "line 2 is not UTF-8: save the file as UTF-8");
+    }
+
+    #[test]
+    fn directories_are_read_in_name_order() {
+        let dir = tempfile::tempdir().expect("a folder");
+        std::fs::create_dir(dir.path().join("sub")).expect("made");
+        for (name, kind) in [("b.yaml", "B"), ("a.yml", "A"), ("c.txt", "C"), ("sub/d.json", "D")] {
+            let text = format!("{{\"apiVersion\": \"v1\", \"kind\": \"{kind}\"}}");
+            std::fs::write(dir.path().join(name), text).expect("written");
+        }
+        let kinds = |recursive: bool| {
+            let documents = read(&[dir.path().to_path_buf()], recursive).expect("readable");
+            documents.iter().map(|d| d.object["kind"].as_str().expect("a kind").to_owned()).collect::<String>()
+        };
+        assert_eq!((kinds(false).as_str(), kinds(true).as_str()), ("AB", "ABD"));
+        assert!(read(&[dir.path().join("none")], false).is_err());
+    }
+}

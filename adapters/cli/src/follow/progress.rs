@@ -1,0 +1,311 @@
+//! The progress of workloads, computed from watch events without I/O. Each workload has one line,
+//! redrawn on a terminal; otherwise plain lines report changes.
+
+use super::state::{self, State};
+use crate::files::Document;
+use crate::out::{self, Colour};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use steersman_application::pod::PULL_PROGRESS;
+
+/// A workload without an owner.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    kind: &'static str,
+    namespace: String,
+    name: String,
+}
+
+/// Workloads by lower-case kind, namespace and name.
+pub type Workloads = BTreeSet<(String, String, String)>;
+
+/// Returns the workloads in manifests; `namespace` is the default namespace.
+pub fn workloads(documents: &[Document], namespace: &str) -> Workloads {
+    let of = |document: &Document| {
+        let object = &document.object;
+        let kind = state::kind_name(object)?.to_owned();
+        let declared = object["metadata"]["namespace"].as_str().filter(|declared| !declared.is_empty());
+        Some((kind, declared.unwrap_or(namespace).to_owned(), text(&object["metadata"]["name"])))
+    };
+    documents.iter().filter_map(of).collect()
+}
+
+/// The progress of workloads.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// If set, all other workloads are ignored.
+    only: Option<Workloads>,
+    workloads: BTreeMap<Key, State>,
+    /// Maps the UID of a pod's owner to its workload.
+    owners: BTreeMap<String, Key>,
+    /// Maps the UID of a pod to the UID of its owner and to its problem.
+    problems: BTreeMap<String, (String, String)>,
+    /// Number of lines in the last frame, which the next one replaces.
+    drawn: usize,
+}
+
+impl Progress {
+    /// Processes a watch event (`ADDED`, `MODIFIED`, `DELETED`) of a workload or pod, and returns
+    /// plain lines that report changes. Other kinds are ignored.
+    pub fn observe(&mut self, event: &str, object: &Value) -> Vec<String> {
+        let deleted = event == "DELETED";
+        if self.is_healthy_owned_pod(object) {
+            return Vec::new();
+        }
+        let before = self.lines();
+        if let Some(kind) = state::kind_name(object) {
+            self.record(kind, object, deleted);
+        }
+        self.lines().into_iter().filter(|line| !before.contains(line)).collect()
+    }
+
+    /// Returns whether this is a pod of a workload that neither has nor had a problem. Most pods of
+    /// a large workload are.
+    fn is_healthy_owned_pod(&self, object: &Value) -> bool {
+        let had_problem = || object["metadata"]["uid"].as_str().is_some_and(|uid| self.problems.contains_key(uid));
+        object["kind"] == "Pod" && controller(object).is_some() && state::problem(object).is_none() && !had_problem()
+    }
+
+    fn record(&mut self, kind: &'static str, object: &Value, deleted: bool) {
+        let Some(uid) = object["metadata"]["uid"].as_str() else { return };
+        let namespace = text(&object["metadata"]["namespace"]);
+        let key = Key { kind, namespace: namespace.clone(), name: text(&object["metadata"]["name"]) };
+        let manager = controller(object);
+        if kind == "pod" {
+            let problem = if deleted { None } else { state::problem(object) };
+            match (problem, &manager) {
+                (Some(problem), Some((_, _, owner))) => self.problems.insert(uid.to_owned(), (owner.clone(), problem)),
+                _ => self.problems.remove(uid),
+            };
+        } else if deleted {
+            self.owners.remove(uid);
+        } else {
+            let workload = match &manager {
+                Some((kind, name, _)) if kind == "Deployment" => {
+                    Key { kind: "deployment", namespace, name: name.clone() }
+                }
+                _ => key.clone(),
+            };
+            self.owners.insert(uid.to_owned(), workload);
+        }
+        if manager.is_none() {
+            self.put(key, if deleted { None } else { state::of(object) });
+        }
+    }
+
+    /// Tracks these workloads, or all if `None`.
+    pub fn new(only: Option<Workloads>) -> Self {
+        Self { only, ..Self::default() }
+    }
+
+    fn put(&mut self, key: Key, state: Option<State>) {
+        let named = || (key.kind.to_owned(), key.namespace.clone(), key.name.clone());
+        if self.only.as_ref().is_some_and(|only| !only.contains(&named())) {
+            return;
+        }
+        match state {
+            Some(state) => self.workloads.insert(key, state),
+            None => self.workloads.remove(&key),
+        };
+    }
+
+    /// Returns whether every workload is ready; true if there are none.
+    pub fn is_ready(&self) -> bool {
+        self.workloads.values().all(|state| state.waiting_for.is_empty())
+    }
+
+    /// Returns the workloads that cannot become ready by themselves, with reasons.
+    pub fn failed(&self) -> Vec<String> {
+        let failed = self.workloads.iter().filter(|(_, state)| state.failed);
+        failed.map(|(key, state)| format!("{}: {}", display_name(key), state.waiting_for)).collect()
+    }
+
+    /// Returns the problem of a workload's pods.
+    fn problem_of(&self, key: &Key) -> Option<&str> {
+        let of = |(owner, _): &&(String, String)| self.owners.get(owner) == Some(key);
+        self.problems.values().find(of).map(|(_, problem)| problem.as_str())
+    }
+
+    /// Returns a line for each workload, sorted by namespace, kind and name.
+    fn lines(&self) -> Vec<String> {
+        self.workloads
+            .iter()
+            .map(|(key, state)| format!("{} {}", display_name(key), self.status_text(key, state)))
+            .collect()
+    }
+
+    fn status_text(&self, key: &Key, state: &State) -> String {
+        let mut status =
+            format!("{}/{} {}", state.ready, state.desired, if key.kind == "job" { "done" } else { "ready" });
+        if state.updated < state.desired {
+            status.push_str(&format!(", {} updated", state.updated));
+        }
+        if state.waiting_for.is_empty() {
+            return status;
+        }
+        match self.problem_of(key) {
+            Some(problem) => status.push_str(&format!(": {problem}")),
+            // The counts already show that the rollout waits for updated pods.
+            None if state.waiting_for.ends_with("have been updated") => {}
+            None => status.push_str(&format!(": {}", state.waiting_for)),
+        }
+        status
+    }
+
+    /// Returns the text that replaces the last frame on a terminal.
+    pub(crate) fn redraw(&mut self, screen: Screen) -> String {
+        let mut text = String::new();
+        if self.drawn > 0 {
+            // Moves to the first line of the last frame and clears the rest of the screen.
+            text.push_str(&format!("\x1b[{}A\x1b[J", self.drawn));
+        }
+        let width = self.workloads.keys().map(|key| display_name(key).chars().count()).max().unwrap_or(0);
+        // The cursor cannot move above the screen. One line is for the cursor, and one for the
+        // number of hidden lines.
+        let max = screen.rows.saturating_sub(2).max(1);
+        for (key, state) in self.workloads.iter().take(max) {
+            let line = format!("{:width$}  {}", display_name(key), self.status_text(key, state));
+            // A wrapped line would make the line count wrong.
+            let line: String = out::escaped(&line).chars().take(screen.columns.saturating_sub(1)).collect();
+            let paint = match (
+                state.failed || self.problem_of(key).is_some_and(|text| !text.starts_with(PULL_PROGRESS)),
+                state.waiting_for.is_empty(),
+            ) {
+                (_, true) => Colour::Green,
+                (true, false) => Colour::Red,
+                (false, false) => Colour::Yellow,
+            };
+            text.push_str(&if screen.colour { paint.paint(&line) } else { line });
+            text.push('\n');
+        }
+        let all = self.workloads.len();
+        self.drawn = all.min(max);
+        if all > max {
+            text.push_str(&format!("… and {} more\n", all - max));
+            self.drawn += 1;
+        }
+        text
+    }
+}
+
+/// Size of the terminal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Screen {
+    /// Characters per line.
+    pub columns: usize,
+    /// Number of lines.
+    pub rows: usize,
+    pub colour: bool,
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+fn display_name(key: &Key) -> String {
+    let namespace = if key.namespace == "default" { String::new() } else { format!("{}/", key.namespace) };
+    format!("{namespace}{}/{}", key.kind, key.name)
+}
+
+/// Returns kind, name and UID of an object's controller.
+fn controller(object: &Value) -> Option<(String, String, String)> {
+    let mut owners = object["metadata"]["ownerReferences"].as_array()?.iter();
+    let owner = owners.find(|owner| owner["controller"] == true)?;
+    Some((text(&owner["kind"]), text(&owner["name"]), text(&owner["uid"])))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    const SCREEN: Screen = Screen { columns: 80, rows: 24, colour: false };
+
+    fn web(updated: i64, available: i64) -> Value {
+        json!({"kind": "Deployment", "metadata": {"namespace": "default", "name": "web", "uid": "web"}, "spec": {"replicas": 2},
+            "status": {"replicas": updated, "updatedReplicas": updated, "readyReplicas": available, "availableReplicas": available}})
+    }
+
+    fn owned(kind: &str, name: &str, owner_kind: &str, owner: &str, status: Value) -> Value {
+        json!({"kind": kind, "metadata": {"namespace": "default", "name": name, "uid": name, "ownerReferences": [
+            {"controller": true, "kind": owner_kind, "name": owner, "uid": owner}]}, "status": status})
+    }
+
+    #[test]
+    fn only_changes_produce_lines() {
+        let mut progress = Progress::default();
+        assert!(progress.is_ready());
+        let lines = progress.observe("ADDED", &web(0, 0));
+        assert_eq!(lines, ["deployment/web 0/2 ready, 0 updated"]);
+        assert!(progress.observe("MODIFIED", &web(0, 0)).is_empty());
+        assert!(!progress.is_ready());
+        assert_eq!(progress.observe("MODIFIED", &web(2, 2)), ["deployment/web 2/2 ready"]);
+        assert!(progress.is_ready() && progress.failed().is_empty());
+        assert!(progress.observe("DELETED", &web(2, 2)).is_empty());
+        assert_eq!(progress.redraw(SCREEN), "");
+    }
+
+    #[test]
+    fn a_pod_problem_is_shown_on_its_deployment() {
+        let mut progress = Progress::default();
+        progress.observe("ADDED", &web(2, 1));
+        progress.observe("ADDED", &owned("ReplicaSet", "web-1", "Deployment", "web", json!({})));
+        let waiting = json!({"containerStatuses": [{"state": {"waiting": {"reason": "CrashLoopBackOff", "message": "again in 10s"}}}]});
+        let lines = progress.observe("ADDED", &owned("Pod", "web-1-x", "ReplicaSet", "web-1", waiting));
+        assert_eq!(lines, ["deployment/web 1/2 ready: web-1-x: CrashLoopBackOff (again in 10s)"]);
+        let lines = progress.observe("MODIFIED", &owned("Pod", "web-1-x", "ReplicaSet", "web-1", json!({})));
+        assert_eq!(lines, ["deployment/web 1/2 ready: 1 of 2 updated replicas are available"]);
+    }
+
+    #[test]
+    fn a_bare_pod_is_a_workload() {
+        let mut progress = Progress::default();
+        let pod = |status: Value| json!({"kind": "Pod", "metadata": {"namespace": "x", "name": "p", "uid": "u"}, "status": status});
+        assert_eq!(progress.observe("ADDED", &pod(json!({}))), ["x/pod/p 0/1 ready: it is Pending"]);
+        let unscheduled = json!({"phase": "Pending", "conditions": [
+            {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no node fits"}]});
+        assert_eq!(
+            progress.observe("MODIFIED", &pod(unscheduled)),
+            ["x/pod/p 0/1 ready: p: Unschedulable (no node fits)"]
+        );
+        progress.observe("MODIFIED", &pod(json!({"phase": "Failed", "reason": "Evicted"})));
+        assert_eq!(progress.failed(), ["x/pod/p: p: Evicted"]);
+    }
+
+    #[test]
+    fn other_workloads_are_left_out() {
+        let document = |object: Value| Document { origin: String::new(), object };
+        let documents = [document(web(0, 0)), document(json!({"kind": "Service", "metadata": {"name": "web"}}))];
+        let only = workloads(&documents, "default");
+        assert_eq!(only.len(), 1);
+        let mut progress = Progress::new(Some(only));
+        let mut other = web(0, 0);
+        other["metadata"]["namespace"] = json!("elsewhere");
+        assert!(progress.observe("ADDED", &other).is_empty() && progress.is_ready());
+        assert_eq!(progress.observe("ADDED", &web(0, 0)).len(), 1);
+    }
+
+    #[test]
+    fn a_frame_fits_on_its_screen() {
+        let mut progress = Progress::default();
+        for number in 0..9 {
+            let mut object = web(2, 2);
+            object["metadata"]["name"] = json!(format!("web-{number}"));
+            progress.observe("ADDED", &object);
+        }
+        let small = Screen { rows: 4, ..SCREEN };
+        let frame = progress.redraw(small);
+        assert_eq!(frame, "deployment/web-0  2/2 ready\ndeployment/web-1  2/2 ready\n… and 7 more\n");
+        assert!(progress.redraw(small).starts_with("\x1b[3A"));
+    }
+
+    #[test]
+    fn a_frame_replaces_the_one_before() {
+        let mut progress = Progress::default();
+        progress.observe("ADDED", &web(2, 2));
+        assert_eq!(progress.redraw(SCREEN), "deployment/web  2/2 ready\n");
+        progress.observe("MODIFIED", &web(2, 1));
+        let frame = progress.redraw(Screen { columns: 30, colour: true, ..SCREEN });
+        assert_eq!(frame, "\x1b[1A\x1b[J\x1b[33mdeployment/web  1/2 ready: 1 \x1b[0m\n");
+    }
+}

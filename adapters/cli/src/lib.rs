@@ -1,0 +1,23 @@
+//! The commands of `steer` that are clients of a cluster. They need no server code, so they also
+//! work against Kubernetes, and compile beside the server.
+//!
+//! `steer get pods`: clap fills the struct of [`commands::get`], [`client`] finds the kubeconfig,
+//! resolves `pods` by discovery and sends the request, [`table`] lays out the response, and [`out`]
+//! prints it with control characters escaped. [`errors`] words a failure as kubectl does.
+//!
+//! To add a command, write a module in [`commands`] with its arguments and a function `run`, and give
+//! it a variant in `facade/src/bin/steer/cli.rs`.
+
+// A closed standard error must not end the process: see `out::eprintln`.
+#![warn(clippy::print_stderr)]
+#![allow(missing_debug_implementations, reason = "only the binary uses this crate")]
+
+pub mod client;
+pub mod commands;
+pub mod errors;
+pub mod files;
+pub mod follow;
+pub mod local;
+pub mod out;
+pub mod settings;
+pub mod table;

@@ -1,0 +1,91 @@
+//! The cluster of this machine, for commands that look for one and do not start one.
+
+use crate::client::default_state_dir;
+use crate::settings;
+use std::path::{Path, PathBuf};
+
+/// Data directory of the service that the packages install.
+const SERVICE_DATA_DIR: &str = "/var/lib/steersman";
+
+/// Returns the data directory of the cluster on this machine: the given one, that of the settings,
+/// the user's own, or that of the service.
+///
+/// # Errors
+/// When the settings file cannot be read, or there is no default directory.
+pub fn data_dir(explicit: Option<PathBuf>) -> anyhow::Result<PathBuf> {
+    let variable = || std::env::var_os("STEERSMAN_DATA_DIR").filter(|dir| !dir.is_empty()).map(PathBuf::from);
+    let explicit = match explicit.or_else(variable) {
+        Some(dir) => Some(dir),
+        None => settings::setting("data-dir")?.map(PathBuf::from),
+    };
+    match explicit {
+        Some(dir) => Ok(std::path::absolute(dir)?),
+        None => choose(default_state_dir(), Path::new(SERVICE_DATA_DIR)),
+    }
+}
+
+fn choose(user_dir: anyhow::Result<PathBuf>, service: &Path) -> anyhow::Result<PathBuf> {
+    // Every server writes this file. It cannot be seen in the directory of another user.
+    let is_used = |dir: &Path| dir.join("lock").exists();
+    match user_dir {
+        Ok(user_dir) if is_used(&user_dir) || !is_used(service) => Ok(user_dir),
+        Err(error) if !is_used(service) => Err(error),
+        _ => Ok(service.to_owned()),
+    }
+}
+
+/// Returns the command to run next on a cluster that has just started.
+pub fn next_command(kubeconfig: &Path, has_workloads: bool) -> String {
+    on_cluster(kubeconfig, if has_workloads { "steer get pods" } else { "steer apply -f FILE" })
+}
+
+/// Returns a command together with what it needs to find the cluster of a kubeconfig.
+pub fn on_cluster(kubeconfig: &Path, command: &str) -> String {
+    let is_default = match std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {
+        Some(list) => std::env::split_paths(&list).find(|path| path.exists()).is_some_and(|path| path == kubeconfig),
+        None => data_dir(None).is_ok_and(|dir| dir.join("kubeconfig") == kubeconfig),
+    };
+    if is_default {
+        return command.to_owned();
+    }
+    format!("export KUBECONFIG={}; {command}", shell_quote(&kubeconfig.display().to_string()))
+}
+
+/// Quotes a word for a shell.
+pub fn shell_quote(word: &str) -> String {
+    let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-+:@%,=".contains(char);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_users_own_cluster_comes_before_that_of_the_service() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let user_dir = dir.path().join("own");
+        let service = dir.path().join("service");
+        let chosen = || choose(Ok(user_dir.clone()), &service).expect("a directory");
+        assert_eq!(chosen(), user_dir, "neither exists");
+        assert!(choose(Err(anyhow::anyhow!("no HOME")), &service).is_err());
+        let start = |dir: &Path| {
+            std::fs::create_dir(dir).expect("made");
+            std::fs::write(dir.join("lock"), "").expect("written");
+        };
+        start(&service);
+        assert_eq!(chosen(), service);
+        assert_eq!(choose(Err(anyhow::anyhow!("no HOME")), &service).expect("a directory"), service);
+        start(&user_dir);
+        assert_eq!(chosen(), user_dir);
+    }
+
+    #[test]
+    fn words_are_quoted_where_a_shell_would_split_them() {
+        assert_eq!(shell_quote("/a/b-1.2"), "/a/b-1.2");
+        assert_eq!(shell_quote("/a b/it's"), r"'/a b/it'\''s'");
+    }
+}

@@ -1,0 +1,22 @@
+//! The way to a pod, whichever runtime has started it.
+//!
+//! A client looks up `db.shop.svc`: [`dns`] returns the cluster IP of the Service. It connects there:
+//! the [`proxy`] accepts, picks a ready endpoint, and relays the bytes, to another host through a
+//! tunnel. If the endpoint is a container, [`pod_sockets`] gets a socket from inside its network
+//! namespace. The same sockets serve probes ([`health`]) and port forwarding ([`port_stream`]).
+//!
+//! Nothing here reads the API. `facade/src/network` turns Services and EndpointSlices into the specs
+//! of the proxy and the zone of the name server. To support a further field of a Service, add it to
+//! the spec in `proxy/spec.rs`, fill it in there, and test it in `proxy/tests`.
+
+#![warn(missing_docs)]
+
+mod address_range;
+pub mod descriptors;
+pub mod dns;
+pub mod health;
+pub mod pod_sockets;
+pub mod port_stream;
+pub mod proxy;
+
+pub use address_range::AddressRange;

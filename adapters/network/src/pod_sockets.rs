@@ -1,0 +1,99 @@
+//! Connections from the host to pods.
+//!
+//! A pod with a network namespace cannot be reached by its address. Its shim listens on an abstract
+//! Unix socket that is named after the address, and hands out sockets that were created inside. The
+//! connection itself then does not pass through the shim.
+
+use crate::descriptors;
+use socket2::{Domain, SockAddr, Socket, Type};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::net::UnixStream;
+use steersman_domain::container_network::is_container_address;
+use tokio::io::Interest;
+use tokio::net::{TcpSocket, TcpStream, UdpSocket};
+
+/// Prefix of the socket names. The address follows.
+pub const PREFIX: &str = "steersman-pod-";
+
+/// The request to a shim, as one byte. The response is that byte with a descriptor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Wanted {
+    /// A TCP socket for IPv4.
+    Tcp = b'T',
+    /// A TCP socket for IPv6.
+    TcpV6 = b'6',
+    /// A UDP socket.
+    Udp = b'U',
+    /// The pod's network device, which takes the packets of other pods. It is valid while the
+    /// connection is open.
+    Device = b'D',
+}
+
+impl Wanted {
+    /// Returns the request that a byte stands for.
+    pub fn from_byte(byte: u8) -> Option<Self> {
+        [Wanted::Tcp, Wanted::TcpV6, Wanted::Udp, Wanted::Device].into_iter().find(|wanted| *wanted as u8 == byte)
+    }
+}
+
+/// Returns whether the other end of a socket is a process of this user. Abstract names have no
+/// permissions.
+pub fn is_same_user(socket: &UnixStream) -> bool {
+    rustix::net::sockopt::socket_peercred(socket).is_ok_and(|peer| peer.uid == rustix::process::geteuid())
+}
+
+/// Connects to the socket that is named after a pod's address, without blocking.
+pub fn connect_to_shim(pod: Ipv4Addr) -> io::Result<UnixStream> {
+    let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
+    socket.connect(&SockAddr::unix(format!("\0{PREFIX}{pod}"))?)?;
+    Ok(UnixStream::from(OwnedFd::from(socket)))
+}
+
+/// Sends a request to the shim of a pod, without blocking. Returns the connection for the response.
+pub fn request(pod: Ipv4Addr, wanted: Wanted) -> io::Result<UnixStream> {
+    let socket = connect_to_shim(pod)?;
+    if !is_same_user(&socket) {
+        return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "the pod belongs to another user"));
+    }
+    descriptors::send(socket.as_fd(), &[wanted as u8], None).map(|()| socket)
+}
+
+async fn socket_in(pod: Ipv4Addr, wanted: Wanted) -> io::Result<OwnedFd> {
+    let shim = tokio::net::UnixStream::from_std(request(pod, wanted)?)?;
+    let (_, socket) = shim.async_io(Interest::READABLE, || descriptors::receive(shim.as_fd(), &mut [0])).await?;
+    socket.ok_or_else(|| io::Error::new(io::ErrorKind::ConnectionRefused, "the shim of the pod sent no socket"))
+}
+
+/// Returns a socket that can connect to an address.
+pub(crate) async fn tcp_socket(to: Ipv4Addr) -> io::Result<TcpSocket> {
+    match is_container_address(to) {
+        true => Ok(TcpSocket::from_std_stream(socket_in(to, Wanted::Tcp).await?.into())),
+        false => TcpSocket::new_v4(),
+    }
+}
+
+/// Connects to any address.
+pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    match address {
+        SocketAddr::V4(v4) => tcp_socket(*v4.ip()).await?.connect(address).await,
+        SocketAddr::V6(_) => TcpStream::connect(address).await,
+    }
+}
+
+/// Connects to an address as a pod with a network namespace sees it, such as its `localhost`.
+pub(crate) async fn connect_within(pod: Ipv4Addr, address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = socket_in(pod, if address.is_ipv4() { Wanted::Tcp } else { Wanted::TcpV6 }).await?;
+    TcpSocket::from_std_stream(socket.into()).connect(address).await
+}
+
+/// Returns a UDP socket that is connected to a pod on this host.
+pub(crate) async fn connect_udp(address: SocketAddrV4) -> io::Result<UdpSocket> {
+    let socket = match is_container_address(*address.ip()) {
+        true => UdpSocket::from_std(socket_in(*address.ip(), Wanted::Udp).await?.into())?,
+        false => UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?,
+    };
+    socket.connect(address).await.map(|()| socket)
+}

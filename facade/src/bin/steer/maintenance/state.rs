@@ -1,0 +1,194 @@
+//! `steer state`: exports all objects of a running or stopped cluster, loads them into a new one,
+//! compares exports, and moves them to another store.
+
+mod diff;
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use std::io::{Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use steersman::domain::ports::SavedSecrets;
+use steersman::{BackupFolder, Cluster, ClusterBuilder, KeyRing, StateFile, Storage, write_whole};
+use steersman_cli::client::{Api, ApiRequest, ClientFlags, default_state_dir};
+use steersman_cli::out;
+
+/// Subcommands of `state`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum State {
+    /// Save all objects of the running cluster or, with --data-dir or --store, of a stopped one
+    Save(Save),
+    /// Load saved objects into a new cluster; the next `up` or `server` runs it
+    Load(Load),
+    /// Show the differences between two saved states, or between one and the running cluster; exits
+    /// with 1 if there are any
+    Diff(diff::Diff),
+    /// Copy all data of the running cluster or, with --data-dir or --store, of a stopped one to
+    /// another store. Set --store to it for the next `up` or `server`; the old store stays
+    /// unchanged
+    Move(Move),
+}
+
+/// The arguments of `state save`.
+#[derive(Debug, Args)]
+pub(crate) struct Save {
+    /// File to write; `-` writes to standard output
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Write Secrets in plain text. Default: encrypted with the keys of the cluster
+    #[arg(long)]
+    plain_secrets: bool,
+    #[command(flatten)]
+    client: ClientFlags,
+    #[command(flatten)]
+    place: StoreOptions,
+}
+
+/// The arguments of `state load`.
+#[derive(Debug, Args)]
+pub(crate) struct Load {
+    /// File to read; `-` reads standard input
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    place: StoreOptions,
+}
+
+/// The arguments of `state move`.
+#[derive(Debug, Args)]
+pub(crate) struct Move {
+    /// Target store: `sqlite:PATH` or `postgres://USER:PASSWORD@HOST/DATABASE`
+    #[arg(value_name = "STORE")]
+    to: String,
+    #[command(flatten)]
+    client: ClientFlags,
+    #[command(flatten)]
+    place: StoreOptions,
+}
+
+/// Storage options of a stopped cluster, the same as those of `up`.
+#[derive(Debug, Args)]
+pub(crate) struct StoreOptions {
+    /// Data directory of the cluster
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: Option<PathBuf>,
+    /// Store of the cluster. Default: in the data directory
+    #[arg(long, value_name = "STORE")]
+    pub(crate) store: Option<Storage>,
+    /// Key file for encrypted Secrets. Default: in the data directory
+    #[arg(long, value_name = "FILE")]
+    pub(crate) encryption_keys: Option<PathBuf>,
+}
+
+impl StoreOptions {
+    pub(crate) fn is_set(&self) -> bool {
+        self.data_dir.is_some() || self.store.is_some()
+    }
+
+    fn data_dir(&self) -> anyhow::Result<PathBuf> {
+        self.data_dir.clone().map_or_else(default_state_dir, Ok)
+    }
+
+    /// Returns a builder for the new cluster.
+    fn new_cluster(self) -> anyhow::Result<ClusterBuilder> {
+        let builder = Cluster::builder().data_dir(self.data_dir()?).storage(self.store.unwrap_or_default());
+        Ok(self.encryption_keys.iter().fold(builder, ClusterBuilder::encryption_keys))
+    }
+
+    /// Returns a builder for the stopped cluster. With an explicit store, the data directory is not
+    /// touched, since a server may use it.
+    pub(crate) fn stopped_cluster(self) -> anyhow::Result<ClusterBuilder> {
+        let Some(store) = self.store.clone() else { return self.new_cluster() };
+        let keys = match &self.encryption_keys {
+            Some(keys) => keys.clone(),
+            None => self.data_dir()?.join(KeyRing::FILE),
+        };
+        Ok(Cluster::builder().storage(store).encryption_keys(keys))
+    }
+}
+
+/// Runs `state`.
+///
+/// # Errors
+/// When a file or store cannot be read or written, or is invalid.
+pub(crate) async fn run(state: State) -> anyhow::Result<ExitCode> {
+    match state {
+        State::Save(arguments) => save(arguments).await?,
+        State::Load(arguments) => load(arguments).await?,
+        State::Move(arguments) => move_to(arguments).await?,
+        State::Diff(arguments) => return Ok(diff::run(arguments).await),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the complete state of the running cluster.
+pub(crate) async fn download_state(client: &ClientFlags, secrets: SavedSecrets) -> anyhow::Result<String> {
+    let api = Api::new(client)?;
+    let mode = if secrets == SavedSecrets::Plain { "plain" } else { "" };
+    let mut lines = api.lines(ApiRequest::get("/apis/steersman.io/v1/state").query("secrets", mode)).await?;
+    let mut text = Vec::new();
+    while let Some(line) = lines.next().await? {
+        text.extend_from_slice(&line);
+        text.push(b'\n');
+    }
+    Ok(String::from_utf8(text)?)
+}
+
+async fn save(Save { file, plain_secrets, client, place: store_options }: Save) -> anyhow::Result<()> {
+    let secrets = if plain_secrets { SavedSecrets::Plain } else { SavedSecrets::Encrypted };
+    let text = if store_options.is_set() {
+        let chunks: Vec<_> = store_options.stopped_cluster()?.save_state(secrets).await?.collect();
+        String::from_utf8(chunks.concat())?
+    } else {
+        download_state(&client, secrets).await?
+    };
+    // Parsing detects an incomplete download.
+    let state = StateFile::read(&text)?;
+    if file == Path::new("-") {
+        return out::print(&text);
+    }
+    write_whole(&file, |file| file.write_all(text.as_bytes()))
+        .with_context(|| format!("writing {}", file.display()))?;
+    let hint = match (state.objects.iter().any(|object| object.is_encrypted()), plain_secrets) {
+        (true, _) => "; its Secrets need the encryption keys of the cluster: keep a backup of them",
+        (false, true) => "; its Secrets are in plain text: protect the file",
+        (false, false) => "",
+    };
+    out::println(format!(
+        "{} objects at revision {} saved to {}{hint}",
+        state.objects.len(),
+        state.revision,
+        file.display()
+    ))
+}
+
+/// Reads a saved state.
+fn read(path: &Path) -> anyhow::Result<StateFile> {
+    let mut text = String::new();
+    let read = match path == Path::new("-") {
+        true => std::io::stdin().read_to_string(&mut text).map(drop),
+        false => BackupFolder::read(path).map(|read| text = read),
+    };
+    read.with_context(|| path.display().to_string())?;
+    StateFile::read(&text).with_context(|| path.display().to_string())
+}
+
+async fn load(Load { file, place: store_options }: Load) -> anyhow::Result<()> {
+    let state = read(&file)?;
+    store_options.new_cluster()?.load_state(&state).await?;
+    out::println(format!("{} objects loaded, from revision {} of {}", state.objects.len(), state.revision, state.time))
+}
+
+async fn move_to(Move { to, client, place: store_options }: Move) -> anyhow::Result<()> {
+    let storage: Storage = to.parse()?;
+    if !store_options.is_set() {
+        Api::new(&client)?.json(ApiRequest::post("/apis/steersman.io/v1/state", &json!({"to": to}))).await?;
+        return out::println(
+            "moved without interruption: start with `--store` set to the new store from now on; the old store is \
+                unchanged",
+        );
+    }
+    store_options.new_cluster()?.move_state(storage).await?;
+    out::println("moved: start the server with `--store` set to the new store from now on; the old store is unchanged")
+}
