@@ -13,6 +13,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("steersman-application", &["steersman-domain"]),
     // Decisions have no executor; ADR 0030.
     ("steersman-driver", &["steersman-domain", "steersman-application"]),
+    // It has no transport, so that it runs in virtual time; ADR 0002.
+    (
+        "steersman-apiserver",
+        &["steersman-domain", "steersman-application", "steersman-driver", "steersman-kubernetes", "steersman-cel"],
+    ),
     ("steersman-store", &["steersman-domain"]),
     // It replaces a dependency of the Raft library; ADR 0026.
     ("base2histogram", &[]),
@@ -29,7 +34,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The wire rules are pure and do no I/O; ADR 0002.
     (
         "steersman-http",
-        &["steersman-domain", "steersman-application", "steersman-driver", "steersman-kubernetes", "steersman-cel"],
+        &[
+            "steersman-domain",
+            "steersman-apiserver",
+            "steersman-application",
+            "steersman-driver",
+            "steersman-kubernetes",
+            "steersman-cel",
+        ],
     ),
     // A second listener, which forwards to the API; ADR 0029.
     ("steersman-dashboard", &["steersman-http"]),
@@ -38,6 +50,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "steersman-domain",
             "steersman-application",
+            "steersman-apiserver",
             "steersman-cli",
             "steersman-dashboard",
             "steersman-driver",

@@ -5,19 +5,18 @@ use crate::audit::Record;
 use crate::auth::attributes::verb;
 use crate::auth::pki::Peer;
 use crate::auth::registration::NodeConnection;
-use crate::auth::user::User;
 use crate::routing::endpoint::{Endpoint, has_method};
 use crate::routing::endpoints::{Route, counter_index, route};
 use crate::routing::path::PathParams;
 use crate::routing::requests::{OTHER, RequestLabels};
-use crate::routing::route::{Address, custom_address, rewrite_legacy_watch};
+use crate::routing::route::{custom_address, rewrite_legacy_watch};
 use crate::routing::subresources;
 use crate::serve::Handler;
 use crate::service::{ApiService, Call};
 use crate::wire::body::Body;
 use crate::wire::decode::MAX_WARNINGS;
 use crate::wire::encode::encode_response;
-use crate::wire::error::Failure;
+use crate::wire::error::failure_response;
 use crate::wire::negotiate::{self, Format};
 use crate::wire::query::Query;
 use crate::wire::websocket::{Framing, Handshake};
@@ -26,6 +25,9 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use steersman_apiserver::access::user::User;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
 
 /// Maximum length of a warning. Clients reject headers above 16 to 64 kB.
 const MAX_WARNING_CHARS: usize = 256;
@@ -62,7 +64,7 @@ impl ApiService {
         let result = Box::pin(self.dispatch(route, &parts, body, &mut warnings, &mut record)).await;
         let mut response = match record {
             Some(record) => Box::pin(record.finish(result)).await,
-            None => result.unwrap_or_else(|failure| failure.response()),
+            None => result.unwrap_or_else(|failure| failure_response(&failure)),
         };
         if let Some(node) = parts.extensions.get::<Arc<NodeConnection>>() {
             response = response.map(|body| body.abort_on(node.revoked(self.api())));
@@ -130,7 +132,7 @@ impl ApiService {
 
     /// Returns the custom resource with a path, by the definitions that this server knows.
     async fn custom_address(&self, path: &str) -> Option<Address> {
-        custom_address(path, &*self.definitions().await.ok()?)
+        custom_address(path, &*self.server().definitions().await.ok()?)
     }
 }
 

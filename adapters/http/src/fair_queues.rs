@@ -4,10 +4,10 @@
 //! gets at most half of all seats. Further requests wait in the queue of their user, and a free seat
 //! goes to the waiting user who holds the fewest. Without contention a request costs two short locks.
 
-use crate::wire::error::Failure;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::Clock;
 use tokio::sync::oneshot;

@@ -2,18 +2,20 @@
 //! and the wait for a seat.
 
 use crate::audit::{Record, Target};
-use crate::auth::attributes::{Attributes, is_stream, verb};
+use crate::auth::attributes::{attributes, verb};
 use crate::auth::registration::NodeConnection;
 use crate::auth::tokens::TokenError;
-use crate::auth::user::{Identity, User, bearer};
+use crate::auth::user::bearer;
 use crate::fair_queues::{LIST_SEATS, Ticket};
 use crate::routing::endpoints::Route;
 use crate::service::ApiService;
-use crate::wire::error::Failure;
 use crate::wire::query::Query;
 use http::Method;
 use http::request::Parts;
 use std::sync::Arc;
+use steersman_apiserver::access::attributes::is_stream;
+use steersman_apiserver::access::user::{Identity, User};
+use steersman_apiserver::status::Failure;
 use steersman_application::service_account::ISSUER;
 
 impl ApiService {
@@ -22,7 +24,7 @@ impl ApiService {
         let log = self.audit_log()?.clone();
         let (target, is_named) = match route {
             Some(Route::Object(address)) => {
-                let attrs = Attributes::of("", address, &Query::default());
+                let attrs = attributes("", address, &Query::default());
                 let names = [attrs.group, address.gvk().version, attrs.resource, attrs.subresource];
                 (Some(target(names, attrs.namespace, attrs.name)), address.name.is_some())
             }

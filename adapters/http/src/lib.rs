@@ -4,18 +4,15 @@
 // `pki` (CA, server and client certificates, kubeconfig) and `serve` (TLS listener loop) do not
 // depend on Kubernetes types; all other modules do.
 
-mod admission;
 mod aggregation;
 mod audit;
 pub mod auth;
 pub mod client;
-mod custom;
 mod deprecated;
 mod dispatch;
 mod fair_queues;
 mod gate;
 pub(crate) mod handlers;
-mod informer;
 pub mod k4s;
 mod mount;
 pub(crate) mod node;
@@ -31,7 +28,7 @@ pub use crate::audit::{AuditError, AuditLog, AuditOptions};
 pub use crate::auth::join::{InvalidToken, JoinToken, Joins, create_join_token};
 #[doc(hidden)]
 pub use crate::auth::registration::claim_for_server;
-pub use crate::auth::user::{TokenTable, User};
+pub use crate::auth::user::TokenTable;
 pub use crate::client::peers::Peers;
 pub use crate::handlers::connect::WithoutStreams;
 pub use crate::node::links::{MessageLink, PodNames, RemoteWorkers, Uplink};
@@ -43,4 +40,7 @@ pub use crate::wire::body::{Body, BoxError};
 pub use auth::pki;
 pub use client::{ClientError, RemoteClient, RemoteConfig, join_cluster, join_servers, keep_renewed};
 pub use mount::HttpApi;
+#[doc(hidden)]
+pub use service::api_server;
 pub use service::{ApiService, LinkIssuer, ServiceConfig};
+pub use steersman_apiserver::access::user::User;

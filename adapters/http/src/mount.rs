@@ -1,6 +1,5 @@
 //! The API as a `tower` service, for routers and clients in the same process.
 
-use crate::auth::user::User;
 use crate::service::{ApiService, LinkIssuer};
 use crate::wire::body::{Body, BoxError};
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use steersman_apiserver::access::user::User;
 
 /// The API as a [`tower_service::Service`]: mount it in a router (such as with axum's
 /// `nest_service`), or pass it to a client that accepts services (such as kube's `Client::new`).

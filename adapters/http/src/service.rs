@@ -1,17 +1,13 @@
 //! State of the API service, and the request that handlers work on.
 
-use crate::admission::configurations::Configurations;
 use crate::aggregation::state::Aggregator;
 use crate::audit::AuditLog;
 use crate::auth::pki::Authority;
-use crate::auth::rbac::Rbac;
-use crate::auth::references::References;
+use crate::auth::pki::requests::Signer;
 use crate::auth::tokens::Tokens;
-use crate::auth::user::{Identity, TokenTable, User};
+use crate::auth::user::TokenTable;
 use crate::client::peers::Peers;
-use crate::custom::definitions::CustomKind;
 use crate::fair_queues::FairQueues;
-use crate::informer::{Informer, Objects};
 use crate::k4s::FunctionNames;
 use crate::node::links::RemoteWorkers;
 use crate::node::log_relay::LogRelay;
@@ -19,17 +15,17 @@ use crate::node::node_metrics::NodeMetrics;
 use crate::routing::requests::Requests;
 use crate::webhook::Webhooks;
 use crate::wire::body::Body;
-use crate::wire::error::{Failure, json_response};
-use crate::wire::managed_fields::UpdateTracker;
+use crate::wire::error::json_response;
 use crate::wire::negotiate::Format;
 use crate::wire::query::Query;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, Response, StatusCode, Uri};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
-use steersman_application::client::ApiError;
+use std::sync::{Arc, OnceLock};
+use steersman_apiserver::ApiServer;
+use steersman_apiserver::access::user::{Identity, User};
+use steersman_apiserver::status::Failure;
 use steersman_domain::Str;
-use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
 use steersman_domain::meter::{Meters, MetricsSnapshot};
 use steersman_domain::ports::{ClusterAdmin, Membership, Messenger, Meter as _};
 use steersman_driver::api::Api;
@@ -70,30 +66,24 @@ pub struct ServiceConfig {
 #[derive(Clone)]
 pub struct ApiService(Arc<Shared>);
 
-/// A reference to a service for the hooks of its own [`Api`].
-pub(crate) struct WeakService(Weak<Shared>);
-
-impl WeakService {
-    pub(crate) fn upgrade(&self) -> Option<ApiService> {
-        self.0.upgrade().map(ApiService)
-    }
+/// Returns an API server that signs with an authority. Unless it `has_network`, it calls no webhook.
+#[doc(hidden)]
+pub fn api_server(api: Arc<Api>, authority: Option<Arc<Authority>>, has_network: bool) -> ApiServer {
+    let webhooks = has_network.then(|| Arc::new(Webhooks::default()) as _);
+    ApiServer::new(api, webhooks, Arc::new(Signer(authority)))
 }
 
 pub(crate) struct Shared {
-    pub(crate) api: Arc<Api>,
+    server: ApiServer,
     pub(crate) config: ServiceConfig,
     ready: AtomicBool,
     stop: watch::Sender<bool>,
-    references: References,
-    rbac: Rbac,
     tokens: Arc<Tokens>,
     queues: FairQueues,
     audit_log: OnceLock<Arc<AuditLog>>,
     requests: Arc<Requests>,
-    definitions: Informer<CustomKind>,
     webhooks: Webhooks,
     aggregator: Aggregator,
-    admission: Configurations,
     node_metrics: NodeMetrics,
     remote_workers: OnceLock<Arc<dyn RemoteWorkers>>,
     function_names: OnceLock<FunctionNames>,
@@ -111,37 +101,33 @@ impl std::fmt::Debug for ApiService {
 impl ApiService {
     /// Creates a service that is ready immediately; see [`ApiService::set_ready`].
     pub fn new(api: Arc<Api>, config: ServiceConfig) -> Self {
-        api.set_field_tracker(Box::new(UpdateTracker(None)));
+        Self::with_server(api_server(api, config.authority.clone(), true), config)
+    }
+
+    /// Creates a service for a server that has further clients.
+    #[doc(hidden)]
+    pub fn with_server(server: ApiServer, config: ServiceConfig) -> Self {
+        let api = server.api();
         let tokens = Arc::new(Tokens::new(config.authority.clone(), api.entropy().clone()));
         api.set_token_signer(tokens.clone());
         let (stop, _) = watch::channel(false);
-        let service = ApiService(Arc::new(Shared {
-            api,
+        ApiService(Arc::new(Shared {
+            server,
             config,
             ready: AtomicBool::new(true),
             stop,
-            references: References::default(),
-            rbac: Rbac::default(),
             tokens,
             queues: FairQueues::default(),
             audit_log: OnceLock::new(),
             requests: Arc::default(),
-            definitions: Informer::new(&CUSTOM_RESOURCE_DEFINITION, CustomKind::parse),
             webhooks: Webhooks::default(),
             aggregator: Aggregator::default(),
-            admission: Configurations::default(),
             node_metrics: NodeMetrics::default(),
             remote_workers: OnceLock::new(),
             function_names: OnceLock::new(),
             local_nodes: OnceLock::new(),
             dashboard: OnceLock::new(),
-        }));
-        service.admit_local_writes();
-        service
-    }
-
-    pub(crate) fn downgrade(&self) -> WeakService {
-        WeakService(Arc::downgrade(&self.0))
+        }))
     }
 
     /// Sets the result of `/readyz`.
@@ -160,20 +146,17 @@ impl ApiService {
     }
 
     pub(crate) fn api(&self) -> &Arc<Api> {
-        &self.0.api
+        self.0.server.api()
+    }
+
+    /// Returns the server, which also has clients in this process.
+    #[doc(hidden)]
+    pub fn server(&self) -> &ApiServer {
+        &self.0.server
     }
 
     pub(crate) fn config(&self) -> &ServiceConfig {
         &self.0.config
-    }
-
-    /// Returns the index of the objects that the pods of each node refer to.
-    pub(crate) fn references(&self) -> &References {
-        &self.0.references
-    }
-
-    pub(crate) fn rbac(&self) -> &Rbac {
-        &self.0.rbac
     }
 
     /// Returns the key of the service accounts' tokens.
@@ -204,17 +187,8 @@ impl ApiService {
         &self.0.requests
     }
 
-    /// Returns the CustomResourceDefinitions that this server knows.
-    pub(crate) async fn definitions(&self) -> Result<Arc<Objects<CustomKind>>, ApiError> {
-        self.0.definitions.get(self.api()).await
-    }
-
     pub(crate) fn aggregator(&self) -> &Aggregator {
         &self.0.aggregator
-    }
-
-    pub(crate) fn admission(&self) -> &Configurations {
-        &self.0.admission
     }
 
     pub(crate) fn webhooks(&self) -> &Webhooks {
@@ -291,6 +265,10 @@ pub(crate) struct Call<'a> {
 impl Call<'_> {
     pub(crate) fn api(&self) -> &Arc<Api> {
         self.service.api()
+    }
+
+    pub(crate) fn server(&self) -> &ApiServer {
+        self.service.server()
     }
 
     pub(crate) fn json(&self, code: StatusCode, value: &serde_json::Value) -> Response<Body> {

@@ -1,13 +1,11 @@
 //! Requests to the servers that extend the API: conversion and admission webhooks, and aggregated
 //! servers. They go over HTTP/1.1 and TLS, on connections that are kept for later requests.
 
-mod config;
 mod service;
 pub(crate) mod tls;
 
 use crate::auth::pki::Identity;
 use crate::wire::body::Body;
-pub(crate) use config::{ClientConfig, Destination};
 use http::{HeaderValue, Request, Response, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
@@ -18,6 +16,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use steersman_apiserver::webhook::{ClientConfig, Destination, WebhookClient};
 use steersman_driver::api::Api;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -38,18 +37,9 @@ pub(crate) struct Webhooks {
     pool: Mutex<BTreeMap<PoolKey, Vec<SendRequest<Body>>>>,
 }
 
-impl Webhooks {
-    /// Posts a review and returns the JSON of the response.
-    ///
-    /// # Errors
-    /// The reason, in the words of Go's client where users search for them.
-    pub(crate) async fn post(
-        &self,
-        api: &Api,
-        config: &ClientConfig,
-        timeout: Duration,
-        review: &Value,
-    ) -> Result<Value, String> {
+#[async_trait::async_trait]
+impl WebhookClient for Webhooks {
+    async fn post(&self, api: &Api, config: &ClientConfig, timeout: Duration, review: &Value) -> Result<Value, String> {
         let path = format!("{}?timeout={}s", config.path, timeout.as_secs());
         let exchange = async {
             let request = Request::post(&path).header(header::CONTENT_TYPE, "application/json");
@@ -67,7 +57,9 @@ impl Webhooks {
             tokio::time::timeout(timeout, exchange).await.unwrap_or_else(|_| Err("context deadline exceeded".into()));
         result.map_err(|reason| format!("Post \"https://{}{path}\": {reason}", config.authority()))
     }
+}
 
+impl Webhooks {
     /// Sends a request, whose URI is a path, and returns once the response headers have arrived. If
     /// a kept connection turns out to be closed before anything was sent, a new one is opened.
     pub(crate) async fn send(

@@ -227,7 +227,7 @@ pub trait Runtime: HealthMonitor + MetricsSource {
         self.prepare_volume(pod, name, content).await
     }
 
-    /// Returns whether containers can read [`CREDENTIALS_VOLUME`]. If so, the agent prepares and
+    /// Returns whether containers can read [`CREDENTIALS_VOLUME`](super::CREDENTIALS_VOLUME). If so, the agent prepares and
     /// mounts it. The default is false.
     fn accepts_credentials(&self) -> bool {
         false

@@ -236,7 +236,7 @@ pub struct StartOptions {
     pub starts_once: bool,
     /// The `oom_score_adj` of its processes, from -1000 to 1000. The kernel kills high scores first.
     pub oom_score: i32,
-    /// The image from [`Runtime::images`]. The following options apply only in such a runtime.
+    /// The image from [`Runtime::images`](super::Runtime::images). The following options apply only in such a runtime.
     pub image: Option<Image>,
     /// If true, the command of the container is only the arguments of the image's entrypoint.
     pub keeps_entrypoint: bool,

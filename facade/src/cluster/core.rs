@@ -4,6 +4,7 @@
 use crate::Scheduling;
 use crate::explain::RecordExplainer;
 use std::sync::Arc;
+use steersman_apiserver::ApiServer;
 use steersman_application::client::Client;
 use steersman_application::controllers::Settings;
 use steersman_application::controllers::cluster::api_access::ApiBoard;
@@ -18,6 +19,8 @@ use steersman_driver::housekeeping;
 use steersman_driver::leadership::{Fenced, Gate, Leading};
 use steersman_driver::scheduler::{self, Records, SchedulerCore, SchedulerMeter};
 use steersman_driver::spawner::Task;
+use steersman_http::User;
+use steersman_http::auth::pki::Authority;
 
 /// The ports that the core needs.
 pub(crate) struct CorePorts {
@@ -25,11 +28,16 @@ pub(crate) struct CorePorts {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) consensus: Arc<dyn Consensus>,
+    /// Signs the approved CertificateSigningRequests.
+    pub(crate) authority: Option<Arc<Authority>>,
+    /// False in virtual time, where no webhook can be called.
+    pub(crate) has_network: bool,
 }
 
 /// The parts that the components of a cluster share.
 pub(crate) struct Core {
     pub(crate) api: Arc<Api>,
+    pub(crate) server: ApiServer,
     pub(crate) store: Arc<dyn Store>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
@@ -56,7 +64,7 @@ pub(crate) struct Core {
 impl Core {
     /// Builds the API on these ports. Writes nothing to the store and starts nothing.
     pub(crate) fn new(ports: CorePorts, config: ApiConfig, scheduling: Scheduling) -> Self {
-        let CorePorts { store, clock, entropy, consensus } = ports;
+        let CorePorts { store, clock, entropy, consensus, authority, has_network } = ports;
         let logs = Arc::new(LogRegistry::default());
         let ports =
             ApiPorts { store: store.clone(), clock: clock.clone(), entropy: entropy.clone(), logs: logs.clone() };
@@ -78,6 +86,7 @@ impl Core {
         meters.add(controller_meter.clone());
         meters.add(scheduler_meter.clone());
         Core {
+            server: steersman_http::api_server(api.clone(), authority, has_network),
             api,
             store,
             clock,
@@ -98,22 +107,36 @@ impl Core {
         }
     }
 
-    /// Returns an in-process client of the API.
+    /// Returns the client of agents and of the server's own start. It skips admission: a webhook that
+    /// needs a node must not keep that node away.
     pub(crate) fn client(&self) -> Arc<dyn Client> {
         self.api.clone()
+    }
+
+    /// Returns the client of the host program and its functions.
+    pub(crate) fn host_client(&self) -> Arc<dyn Client> {
+        self.server.client(User::new("system:steersman", &[]).into())
+    }
+
+    /// Returns the client of a control loop, whose writes count only in the term of its leader, if it has one.
+    fn control_client(&self, user: &str, term: Option<u64>) -> Arc<dyn Client> {
+        let client = self.server.control_client(user);
+        match term {
+            Some(term) => Arc::new(Fenced::new(client, term)),
+            None => client,
+        }
     }
 
     /// Returns the tasks that the leader runs for one term: the controllers, the scheduler and the
     /// compaction of the store.
     pub(crate) fn leader_tasks(self: Arc<Self>) -> Leading {
         Box::new(move |term| {
-            let client: Arc<dyn Client> = Arc::new(Fenced::new(self.client(), term));
             if self.is_api_server_only {
-                return vec![("controllers", self.controllers(client)), ("housekeeping", self.housekeeping(term))];
+                return vec![("controllers", self.controllers(Some(term))), ("housekeeping", self.housekeeping(term))];
             }
             vec![
-                ("controllers", self.controllers(client.clone())),
-                ("scheduler", self.scheduler(client, self.entropy.clone())),
+                ("controllers", self.controllers(Some(term))),
+                ("scheduler", self.scheduler(Some(term), self.entropy.clone())),
                 ("housekeeping", self.housekeeping(term)),
             ]
         })
@@ -128,25 +151,29 @@ impl Core {
     }
 
     /// Starts the controllers with empty caches.
-    pub(crate) fn controllers(&self, client: Arc<dyn Client>) -> Task {
+    pub(crate) fn controllers(&self, term: Option<u64>) -> Task {
         let reconcilers = match self.is_api_server_only {
             true => steersman_application::controllers::of_api_server(&self.api_access),
             false => steersman_application::controllers::all_with_api(&self.settings, &self.api_access),
         };
         let host = ControllerHost::new(reconcilers, self.reasons.clone());
         let host = host.with_meter(self.controller_meter.clone());
-        Box::pin(controllers::run(host, client, self.clock.clone()))
+        Box::pin(controllers::run(
+            host,
+            self.control_client("system:kube-controller-manager", term),
+            self.clock.clone(),
+        ))
     }
 
     /// Starts the scheduler with an empty cache. The decisions of former schedulers can still be
     /// explained.
-    pub(crate) fn scheduler(&self, client: Arc<dyn Client>, entropy: Arc<dyn Entropy>) -> Task {
+    pub(crate) fn scheduler(&self, term: Option<u64>, entropy: Arc<dyn Entropy>) -> Task {
         let Scheduling { scheduler, profiles } = self.scheduling.clone();
         let context = SchedulingContext::new(profiles, &self.config.default_runtime);
         let core = SchedulerCore::new(scheduler, context, self.records.clone(), self.clock.clone(), entropy);
         let core = core.with_meter(self.scheduler_meter.clone());
         let core = core.rebalancing(self.settings.rebalancing);
-        Box::pin(scheduler::run(core, client, self.clock.clone()))
+        Box::pin(scheduler::run(core, self.control_client("system:kube-scheduler", term), self.clock.clone()))
     }
 
     /// Starts the compaction of the store's history for one term.

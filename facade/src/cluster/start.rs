@@ -78,7 +78,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let admin: Arc<dyn ClusterAdmin> = Arc::new(store_admin.with_peers(servers.peers.clone()));
     let consensus = consensus(group, &options, data_dir.as_ref(), &*servers.heartbeats, &clock).await?;
     let store = servers.heartbeats.clone();
-    let core = core(&options, data_dir.as_ref(), authority.as_deref(), store, clock, consensus).await?;
+    let core = core(&options, data_dir.as_ref(), authority.as_ref(), store, clock, consensus).await?;
     meter.into_iter().chain([certificates.meter()]).for_each(|meter| core.meters.add(meter));
     create_initial_objects(&core, data_dir.is_some()).await?;
     let functions = functions(&options, &core);
@@ -93,7 +93,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
         tokens: options.tokens.clone(),
         ..ServiceConfig::default()
     };
-    let service = with_access_control(functions.api_service(core.api.clone(), config), &options, &core);
+    let service = with_access_control(functions.api_service(core.server.clone(), config), &options, &core);
     let opened = socket.zip(authority.as_ref()).map(|(socket, authority)| {
         open(&options, &core, data_dir.as_ref(), &service, authority, socket, &mut certificates)
     });
@@ -101,7 +101,7 @@ async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
     let access =
         api.as_ref().zip(authority.as_deref()).map(|(api, authority)| EndpointPublisher::new(api, authority, &core));
     let mut cluster = Cluster {
-        handle: Handle::new(core.client(), core.clock.clone(), Some(functions.board.clone())),
+        handle: Handle::new(core.host_client(), core.clock.clone(), Some(functions.board.clone())),
         api: core.api.clone(),
         consensus: core.consensus.clone(),
         admin,
@@ -222,8 +222,13 @@ fn schedule_renewals(
 /// Returns the functions of the host program.
 fn functions(options: &ClusterBuilder, core: &Core) -> Functions {
     let spawner = Arc::new(TokioSpawner::new(tokio::runtime::Handle::current()));
-    let functions =
-        Functions::new(options.functions.clone(), core.client(), core.clock.clone(), core.entropy.clone(), spawner);
+    let functions = Functions::new(
+        options.functions.clone(),
+        core.host_client(),
+        core.clock.clone(),
+        core.entropy.clone(),
+        spawner,
+    );
     core.meters.add(Arc::new(functions.board.clone()));
     functions
 }
@@ -241,7 +246,7 @@ fn authority(options: &ClusterBuilder, data_dir: Option<&DataDirLease>) -> Resul
 async fn core(
     options: &ClusterBuilder,
     data_dir: Option<&DataDirLease>,
-    authority: Option<&Authority>,
+    authority: Option<&Arc<Authority>>,
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,
     consensus: Arc<dyn Consensus>,
@@ -261,7 +266,7 @@ async fn core(
     };
     let timeouts = options.healing.eviction_timeouts();
     let config = ApiConfig { default_runtime: options.pod_runtime(), service_cidr, patience: timeouts };
-    let ports = CorePorts { store, clock, entropy, consensus };
+    let ports = CorePorts { store, clock, entropy, consensus, authority: authority.cloned(), has_network: true };
     let mut core = Core::new(ports, config, options.scheduling.clone());
     core.api.set_not_ready_toleration(options.healing.not_ready_toleration());
     if let Some(handler) = &options.imageless_runtime {

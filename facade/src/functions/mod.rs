@@ -29,10 +29,10 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_apiserver::ApiServer;
 use steersman_application::client::{ApiError, Client, Selection};
 use steersman_domain::ports::{Change, Clock, Entropy, Scope};
 use steersman_domain::{EndpointSlice, Kind, Object, Service, Str};
-use steersman_driver::api::Api;
 use steersman_driver::spawner::{Spawner, Task};
 pub use steersman_functions::{
     Address, Balance, BoxError, Context, HANG_AFTER, MAILBOX, Message, Outcome, PodIdentity, RegisterError, Registry,
@@ -132,8 +132,9 @@ impl Functions {
     }
 
     /// Returns an API service that delivers messages to the functions and knows their names.
-    pub(crate) fn api_service(&self, api: Arc<Api>, config: ServiceConfig) -> ApiService {
-        let service = ApiService::new(api, ServiceConfig { messenger: Some(Arc::new(self.board.clone())), ..config });
+    pub(crate) fn api_service(&self, server: ApiServer, config: ServiceConfig) -> ApiService {
+        let service =
+            ApiService::with_server(server, ServiceConfig { messenger: Some(Arc::new(self.board.clone())), ..config });
         let registry = self.registry.clone();
         let workers = JoinedWorkers::new(self.board.clone());
         service.set_functions(FunctionNames::new(move || registry.names()), Arc::new(workers));

@@ -5,7 +5,6 @@
 mod healing;
 mod manifest;
 mod query;
-mod target;
 mod timeout;
 mod watch;
 

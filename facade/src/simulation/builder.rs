@@ -363,6 +363,8 @@ impl SimulationBuilder {
             clock: Arc::new(clock.clone()),
             entropy: Arc::new(SeededRng::of(self.seed, RNG_STREAM_API)),
             consensus: Arc::new(SingleMemberGroup::new(&self.member, Arc::new(clock.clone()))),
+            authority: None,
+            has_network: false,
         };
         let service_cidr =
             ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12).expect("the default range of Kubernetes is valid");
@@ -382,7 +384,7 @@ impl SimulationBuilder {
         let functions = self.functions.take().map(|registry| {
             let entropy = Arc::new(SeededRng::of(self.seed, RNG_STREAM_FUNCTIONS));
             let spawner: Arc<dyn Spawner> = Arc::new(spawner.clone());
-            Functions::new(registry, core.client(), core.clock.clone(), entropy, spawner)
+            Functions::new(registry, core.host_client(), core.clock.clone(), entropy, spawner)
         });
         if let Some(functions) = functions.clone() {
             self.factories.push(Arc::new(move |env: &RuntimeSeat| functions.runtime(function_environment(env))));

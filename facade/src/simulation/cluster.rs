@@ -90,7 +90,7 @@ impl SimulatedCluster {
         seed: u64,
     ) -> Self {
         let board = functions.as_ref().map(|functions| functions.board.clone());
-        let handle = Handle::new(core.client(), Arc::new(clock.clone()), board);
+        let handle = Handle::new(core.host_client(), Arc::new(clock.clone()), board);
         SimulatedCluster(Arc::new(Inner {
             handle,
             core,
@@ -126,6 +126,12 @@ impl SimulatedCluster {
     /// Returns the use cases behind the API.
     pub fn api(&self) -> &Arc<Api> {
         &self.0.core.api
+    }
+
+    /// Returns the webhooks that a live cluster would have called so far. A simulation admits and converts
+    /// objects without them.
+    pub fn skipped_webhooks(&self) -> Vec<String> {
+        self.0.core.server.skipped_webhooks()
     }
 
     /// Returns a spawner for tasks that live as long as the cluster.
@@ -375,7 +381,7 @@ impl SimulatedCluster {
         loops.scheduler = None;
         loops.schedulers += 1;
         let entropy = Arc::new(SeededRng::of(self.0.seed, RNG_STREAM_SCHEDULERS + loops.schedulers));
-        loops.scheduler = Some(self.0.spawner.spawn("scheduler", self.0.core.scheduler(self.0.core.client(), entropy)));
+        loops.scheduler = Some(self.0.spawner.spawn("scheduler", self.0.core.scheduler(None, entropy)));
     }
 
     /// Kills the controllers, whatever they are doing.
@@ -387,6 +393,6 @@ impl SimulatedCluster {
     pub fn start_controllers(&self) {
         let mut loops = self.loops();
         loops.controllers = None;
-        loops.controllers = Some(self.0.spawner.spawn("controllers", self.0.core.controllers(self.0.core.client())));
+        loops.controllers = Some(self.0.spawner.spawn("controllers", self.0.core.controllers(None)));
     }
 }

@@ -58,6 +58,8 @@ fn each_node_serves_its_pages_to_authorized_users() {
         get_until(&k, endpoint, "metrics", "/stats/summary", "cannot get resource \"nodes/stats\"");
         get_until(&k, endpoint, "proxy", "/metrics/cadvisor", "cannot get resource \"nodes/metrics\"");
         get_until(&k, up.url(), "metrics", &proxied, "cannot get resource \"nodes/proxy\"");
+        get_until(&k, up.url(), "proxy", &format!("/api/v1/nodes/{node}/proxy/pods"), "\"kind\":\"PodList\"");
+        get_until(&k, endpoint, "stats", "/pods", "cannot get resource \"nodes/pods\"");
         get_until(&k, endpoint, "wrong", "/metrics", "Unauthorized");
     }
     k.fails(&["get", "--raw", "/api/v1/nodes/far/proxy/logs"], &["a node serves only /metrics"]);

@@ -1,6 +1,7 @@
 //! Scenarios on a whole in-memory cluster, with invariants that every revision must satisfy. Time
 //! is virtual and advances only when no task can run.
 
+mod admission;
 mod autoscaling;
 mod balancers;
 mod crashes;

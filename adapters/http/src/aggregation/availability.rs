@@ -1,7 +1,6 @@
 //! Checks of the aggregated servers: their resources for discovery, and the condition `Available`.
 
 use super::state::{FRONT_PROXY, RemoteApi};
-use crate::informer::Objects;
 use crate::service::ApiService;
 use crate::wire::body::Body;
 use futures_util::future::join_all;
@@ -10,6 +9,7 @@ use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
+use steersman_apiserver::informer::Objects;
 use steersman_application::client::{ApiError, Client as _, Part, WriteOptions};
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::API_SERVICE;

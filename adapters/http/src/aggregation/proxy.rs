@@ -1,15 +1,16 @@
 //! Requests of clients to aggregated servers.
 
 use super::state::RemoteApi;
-use crate::auth::attributes::{Attributes, Decision, verb};
+use crate::auth::attributes::verb;
 use crate::routing::route::segments;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use futures_util::StreamExt as _;
 use http::{HeaderName, Request, Response, StatusCode, header};
 use http_body_util::BodyExt as _;
 use std::time::Duration;
+use steersman_apiserver::access::attributes::{Attributes, Decision};
+use steersman_apiserver::status::Failure;
 
 /// Headers of a request that are sent on. Credentials and claims of identity are not among them.
 const REQUEST_HEADERS: [HeaderName; 4] =
@@ -48,7 +49,7 @@ impl Call<'_> {
         let [resource, name, subresource] = [0, 1, 2].map(|index| path.get(index).copied().unwrap_or_default());
         let verb = verb(self.method, !name.is_empty(), self.query.flag("watch")?);
         let attrs = Attributes { verb, group, resource, subresource, namespace, name, ..Attributes::default() };
-        match self.service.decide(self.user, &attrs).await? {
+        match self.server().decide(self.user, &attrs).await? {
             Decision::Denied(reason) => Err(self.user.forbidden(&attrs, &reason)),
             Decision::Allowed(_) => Ok(()),
         }

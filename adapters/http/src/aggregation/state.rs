@@ -1,12 +1,12 @@
 //! The registered servers, and the results of their last checks.
 
 use crate::auth::pki::{Authority, Identity};
-use crate::informer::Informer;
-use crate::routing::resource::is_builtin;
-use crate::webhook::ClientConfig;
 use serde_json::Value;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
+use steersman_apiserver::informer::Informer;
+use steersman_apiserver::resource::is_builtin;
+use steersman_apiserver::webhook::ClientConfig;
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::API_SERVICE;
 use steersman_domain::{Stored, Str};

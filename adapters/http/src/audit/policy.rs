@@ -1,9 +1,9 @@
 //! Audit policies: the first rule that matches a request decides how much of it is logged.
 
-use crate::auth::rbac::path_matches;
-use crate::auth::user::User;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use steersman_apiserver::access::rbac::path_matches;
+use steersman_apiserver::access::user::User;
 use steersman_kubernetes::yaml_documents;
 
 /// Detail of an event.

@@ -3,10 +3,8 @@
 
 use super::log::AuditLog;
 use super::policy::{Level, Selection, Stage, Target};
-use crate::auth::attributes::is_stream;
-use crate::auth::user::Identity;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
+use crate::wire::error::failure_response;
 use futures_util::StreamExt as _;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, header};
@@ -15,6 +13,9 @@ use hyper::body::Body as _;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use steersman_apiserver::access::attributes::is_stream;
+use steersman_apiserver::access::user::Identity;
+use steersman_apiserver::status::Failure;
 use steersman_domain::MicroTime;
 use steersman_domain::ports::Clock;
 use steersman_driver::api::Api;
@@ -137,7 +138,7 @@ impl Record {
                 if self.has_loggable_bodies() || matches!(failure.code.as_u16(), 401 | 403 | 404 | 429) {
                     status["message"] = json!(shortened(&failure.message));
                 }
-                failure.response()
+                failure_response(&failure)
             })
             .into_parts();
         status["code"] = json!(parts.status.as_u16());

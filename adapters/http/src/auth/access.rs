@@ -1,9 +1,9 @@
 //! Access rules of endpoints. Access to objects is decided by
 //! [`decide`](crate::service::ApiService::decide) instead.
 
-use crate::auth::user::User;
 use crate::routing::path::PathParams;
-use crate::wire::error::Failure;
+use steersman_apiserver::access::user::User;
+use steersman_apiserver::status::Failure;
 
 /// Users that may use an endpoint, and the error for all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,13 +2,13 @@
 //! fingerprint of the CA, so the client verifies the server before it sends the secret.
 
 use crate::auth::pki::Authority;
-use crate::wire::error::Failure;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _, WriteOptions};
 use steersman_application::controllers::cluster::tokens::{EXPIRATION, JOIN_TOKEN};
 use steersman_domain::{Key, Kind, Resource, Secret, Stored, Str, Time, names};

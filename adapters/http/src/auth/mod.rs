@@ -5,8 +5,6 @@ pub(crate) mod attributes;
 pub(crate) mod authorizer;
 pub(crate) mod join;
 pub mod pki;
-pub(crate) mod rbac;
-pub(crate) mod references;
 pub(crate) mod registration;
 pub(crate) mod tokens;
 pub(crate) mod user;

@@ -39,7 +39,7 @@ const CERT_VALIDITY_DAYS: i64 = 365;
 const MAX_BACKDATING: Duration = Duration::hours(1);
 
 /// Group of servers that have presented a join token but are not members yet.
-pub const JOINING: &str = "steersman:joining-servers";
+pub const JOINING: &str = steersman_apiserver::access::user::JOINING;
 
 /// Errors while creating or reading keys and certificates.
 #[derive(Debug, thiserror::Error)]

@@ -9,12 +9,12 @@
 //! release renews it, or a backup from before the join is restored.
 
 use crate::auth::pki::node::NodeCertificate;
-use crate::wire::error::Failure;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _, Part, Selection, WriteOptions};
 use steersman_domain::ports::Scope;
 use steersman_domain::{ConfigMap, Key, Kind, Lease, Resource as _, Stored, Time};

@@ -2,7 +2,6 @@
 //! derived from that of the CA, so every server has it without a further secret to distribute.
 
 use crate::auth::pki::Authority;
-use crate::auth::user::{AUTHENTICATED, Identity, SERVICE_ACCOUNTS, User};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
@@ -10,6 +9,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
+use steersman_apiserver::access::user::{AUTHENTICATED, Identity, SERVICE_ACCOUNTS, User};
 use steersman_application::client::{ApiError, Client as _};
 use steersman_application::service_account::{Claims, TokenSigner};
 use steersman_domain::ports::Entropy;

@@ -1,11 +1,11 @@
 //! Clients of the other servers of the cluster.
 
 use crate::auth::pki::{Authority, Identity, PkiError};
-use crate::auth::user::SERVER;
 use crate::client::{ClientError, RemoteClient, RemoteConfig};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use steersman_apiserver::access::user::SERVER;
 use steersman_application::client::ApiError;
 use steersman_domain::Str;
 use steersman_domain::ports::{Consensus, Member};

@@ -71,7 +71,7 @@ fn causes(status: &Value) -> Vec<FieldError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::error::Failure;
+    use steersman_apiserver::status::Failure;
     use steersman_domain::Kind;
 
     #[test]

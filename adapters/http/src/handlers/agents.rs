@@ -5,8 +5,9 @@ use crate::node::links::accept_link;
 use crate::node::log_relay::Features;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::{Failure, json_response, success};
+use crate::wire::error::json_response;
 use http::{HeaderValue, Method, Response, StatusCode, header};
+use steersman_apiserver::status::{Failure, success};
 use steersman_domain::meter::MetricsSnapshot;
 
 /// Maximum series of a node: about ten for each of a thousand services.

@@ -1,16 +1,15 @@
 //! Server-side apply to an object, its status or its scale. A missing object is created.
 
-use crate::handlers::commit::Committed;
-use crate::handlers::scale::{self, SCALE, rescaled, scale_of};
-use crate::handlers::write::MAX_ATTEMPTS;
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::decode::{media_type, parse, parse_yaml};
-use crate::wire::error::Failure;
-use crate::wire::managed_fields::{self, ApplyTracker, MAX_OBJECT_BYTES};
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
+use steersman_apiserver::write::managed_fields::{self, ApplyTracker, MAX_OBJECT_BYTES};
+use steersman_apiserver::write::scale::{self, SCALE, rescaled, scale_of};
+use steersman_apiserver::write::{Committed, MAX_ATTEMPTS};
 use steersman_application::client::{ApiError, Client as _, WriteOptions};
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_domain::{Object, Revision, Stored};
@@ -52,7 +51,7 @@ impl Call<'_> {
         loop {
             let (code, result) = match self.api().get(&key).await {
                 Ok(stored) => {
-                    let stored = self.service.present(&address.wire, stored).await?;
+                    let stored = self.server().present(&address.wire, stored).await?;
                     (StatusCode::OK, Box::pin(self.apply_to(&apply, &stored)).await?)
                 }
                 Err(ApiError::NotFound(_)) if address.subresource.is_empty() => {
@@ -140,7 +139,7 @@ impl Call<'_> {
         let manager = &apply.options.field_manager;
         let is_converted = address.wire.converted_kind().is_some();
         if is_converted {
-            Box::pin(self.translate_last_apply(address, manager, [&live, &apply.config], &mut after)).await?;
+            Box::pin(self.server().translate_last_apply(address, manager, [&live, &apply.config], &mut after)).await?;
         }
         let merged = self.merge(apply, Some(&live), &mut after)?;
         let mut object = match address.subresource.as_str() {
@@ -148,7 +147,8 @@ impl Call<'_> {
             _ => self.decode_object(address, merged, Some(stored))?,
         };
         if is_converted && !apply.force {
-            let conflicts = Box::pin(self.converted_conflicts(address, manager, &after, [&stored.object, &object]));
+            let conflicts =
+                Box::pin(self.server().converted_conflicts(address, manager, &after, [&stored.object, &object]));
             conflicts.await?.map_or(Ok(()), |error| Err(failure(address, error)))?;
         }
         // The owners were computed for this revision only.
@@ -156,7 +156,7 @@ impl Call<'_> {
             object.meta_mut().resource_version = stored.revision;
         }
         self.warn_of_mistakes(address, &object, Some(stored));
-        self.guard_escalation(&object).await?;
+        self.server().guard_escalation(self.user, &object).await?;
         self.guard_change(address, &object, Some(&stored.object))?;
         set_owners(&mut object, &after)?;
         let tracker = ApplyTracker { before, after, subresource: &address.subresource };
@@ -176,7 +176,7 @@ impl Call<'_> {
         let mut object = self.decode_object(address, self.merge(apply, None, &mut owners)?, None)?;
         object.meta_mut().resource_version = Revision::default();
         self.warn_of_mistakes(address, &object, None);
-        self.guard_escalation(&object).await?;
+        self.server().guard_escalation(self.user, &object).await?;
         self.guard_change(address, &object, None)?;
         set_owners(&mut object, &owners)?;
         self.commit_create(address, object, &apply.options).await

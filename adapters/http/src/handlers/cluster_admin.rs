@@ -5,11 +5,11 @@
 
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
+use steersman_apiserver::status::Failure;
 use steersman_domain::ports::{ClusterAdmin, ClusterAdminError, SavedSecrets};
 
 /// Request body for the encryption keys.
@@ -36,7 +36,7 @@ impl Call<'_> {
     /// another store.
     pub(crate) async fn state(self, body: Body) -> Result<Response<Body>, Failure> {
         let is_move = *self.method == Method::POST;
-        if !self.service.is_admin(self.user).await? {
+        if !self.server().is_admin(self.user).await? {
             let verb = if is_move { "move" } else { "save" };
             let message = format!("User \"{}\" may not {verb} the state of the cluster", self.user.name);
             return Err(Failure::forbidden(message));

@@ -2,13 +2,13 @@
 //! monitoring tools still read them. Here all components run in one process, so each is as healthy
 //! as its dependencies.
 
-use crate::auth::attributes::{Attributes, Decision};
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use crate::wire::negotiate::Format;
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
+use steersman_apiserver::access::attributes::{Attributes, Decision};
+use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_kubernetes::Gvk;
 use steersman_kubernetes::table::{IncludeObject, table};
@@ -28,7 +28,7 @@ impl Call<'_> {
             name: name.unwrap_or_default(),
             ..Attributes::default()
         };
-        if let Decision::Denied(reason) = self.service.decide(self.user, &attrs).await? {
+        if let Decision::Denied(reason) = self.server().decide(self.user, &attrs).await? {
             return Err(self.user.forbidden(&attrs, &reason));
         }
         self.warnings.push("v1 ComponentStatus is deprecated in v1.19+".into());

@@ -2,7 +2,6 @@
 //! agents and other servers take part in their streams.
 
 use crate::node::stream_link::LinkBuilder;
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::streams::channels::{V1, V1_BASE64, V4, V4_BASE64, V5};
 use crate::streams::command::Command;
@@ -10,9 +9,10 @@ use crate::streams::dialer::Dialer;
 use crate::streams::ports::{self, MAX_PORTS, PORT_FORWARD, TUNNELED_SPDY};
 use crate::streams::socket::{Transport, Upgrade};
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use http::Response;
 use std::sync::Arc;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::Client as _;
 use steersman_domain::ports::{StdioOptions, TerminalSize};
 use steersman_domain::{Key, Pod};

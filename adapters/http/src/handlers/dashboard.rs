@@ -1,12 +1,13 @@
 //! Sign-in links to this server's dashboard, which has its own listener.
 
-use crate::auth::user::User;
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::decode::{media_type, parse};
-use crate::wire::error::{Failure, json_response};
+use crate::wire::error::json_response;
 use http::{Response, StatusCode};
 use serde_json::json;
+use steersman_apiserver::access::user::User;
+use steersman_apiserver::status::Failure;
 
 impl Call<'_> {
     /// `POST {view}` returns `{url}`, a sign-in link for the requesting user. With `view` the

@@ -1,13 +1,15 @@
 //! Deletes an object or a collection, with options from the body or the query.
 
-use crate::routing::route::{Address, address};
+use crate::routing::route::address;
 use crate::service::Call;
 use crate::wire::REQUEST;
 use crate::wire::body::Body;
 use crate::wire::decode::{media_type, parse};
-use crate::wire::error::{Failure, json_response, success};
+use crate::wire::error::json_response;
 use http::{Response, StatusCode};
 use serde_json::Value;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::{Failure, success};
 use steersman_application::client::{Client as _, DeleteOptions, Propagation, Write, WriteOptions};
 use steersman_domain::dynamic::builtin::REPLICATION_CONTROLLER;
 use steersman_domain::{Kind, Revision, Stored, Uid};
@@ -20,8 +22,8 @@ impl Call<'_> {
         let write_options = self.write_options()?;
         let options = self.delete_options(body).await?;
         let options = self.with_default_policy(address, options).await;
-        let stored = self.commit_delete(address, &key, &options, &write_options).await??;
-        let stored = self.service.present(&address.wire, stored).await?;
+        let stored = self.write(address, &write_options).delete(&key, &options).await??;
+        let stored = self.server().present(&address.wire, stored).await?;
         Ok(self.delete_response(address, &stored))
     }
 
@@ -71,15 +73,15 @@ impl Call<'_> {
         let options = self.delete_options(body).await?;
         let options = self.with_default_policy(address, options).await;
         let mut deleted = match self.selections(address)? {
-            (selection, None) => self.commit_delete_all(address, &selection, &options, &write_options).await?,
+            (selection, None) => self.write(address, &write_options).delete_all(&selection, &options).await?,
             (selection, Some(converted)) => {
                 let mut items = self.api().list(&selection).await?.items;
-                self.service.present_all(&address.wire, &mut items).await?;
+                self.server().present_all(&address.wire, &mut items).await?;
                 items.retain(|stored| is_selected(&converted, stored));
-                self.commit_delete_each(address, items, &options, &write_options).await?
+                self.write(address, &write_options).delete_each(items, &options).await?
             }
         };
-        self.service.present_all(&address.wire, &mut deleted).await?;
+        self.server().present_all(&address.wire, &mut deleted).await?;
         let revision = self.api().head().await?.revision;
         Ok(self.renderer(address).list(deleted, revision, None, None))
     }
@@ -98,7 +100,8 @@ impl Call<'_> {
             return Err(Failure::bad_request("name in URL does not match name in Eviction object"));
         }
         let dry_run = parse_options(&eviction["deleteOptions"])?.dry_run || self.query.dry_run()?;
-        let eviction = self.admit_posted(address, eviction, &WriteOptions { dry_run, ..self.write_options()? }).await?;
+        let review_options = WriteOptions { dry_run, ..self.write_options()? };
+        let eviction = self.write(address, &review_options).admit_posted(eviction).await?;
         let options = DeleteOptions { dry_run, ..parse_options(&eviction["deleteOptions"])? };
         self.api().evict_as(&key, &options, &self.write_options()?).await?;
         Ok(json_response(StatusCode::CREATED, &success(None)))
@@ -131,7 +134,7 @@ impl Call<'_> {
     ) -> Result<Response<Body>, Failure> {
         // Rules for `pods/binding` also cover the older path `bindings`.
         let binding = match address(&["api", "v1", "namespaces", &key.namespace, "pods", &key.name, "binding"]) {
-            Some(address) => self.admit_posted(&address, binding, options).await?,
+            Some(address) => self.write(&address, options).admit_posted(binding).await?,
             None => binding,
         };
         let target = &binding["target"];

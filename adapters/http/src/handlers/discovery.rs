@@ -4,11 +4,12 @@ mod catalog;
 
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::{Failure, bytes_response};
+use crate::wire::error::bytes_response;
 use crate::wire::negotiate::{self, Format};
 use catalog::{Catalog, Group, Listed};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
+use steersman_apiserver::status::Failure;
 use steersman_kubernetes::Gvk;
 
 /// Kubernetes version whose API rules this server follows. Clients compare it with their own.
@@ -23,7 +24,7 @@ impl Call<'_> {
     /// Returns the groups with the `wanted` names, if the client accepts JSON.
     async fn groups(&self, wanted: &(dyn Fn(&str) -> bool + Sync)) -> Result<Vec<Group>, Failure> {
         self.accepted_format()?;
-        let definitions = self.service.definitions().await?;
+        let definitions = self.server().definitions().await?;
         let mut catalog = Catalog::new(&definitions, wanted);
         for api in self.service.remote_apis().await?.values() {
             if wanted(&api.group) && !catalog.contains(&api.group, &api.version) {
@@ -75,7 +76,7 @@ impl Call<'_> {
     /// Returns the resources of a version of a group.
     pub(crate) async fn api_resources(&self, group: &str, version: &str) -> Result<Response<Body>, Failure> {
         self.accepted_format()?;
-        let groups = Catalog::new(&*self.service.definitions().await?, &|other| other == group).into_groups();
+        let groups = Catalog::new(&*self.server().definitions().await?, &|other| other == group).into_groups();
         let mut versions = groups.iter().flat_map(|group| &group.versions);
         let Some((_, resources)) = versions.find(|(name, _)| name == version) else {
             return Box::pin(self.aggregate(Body::empty())).await;

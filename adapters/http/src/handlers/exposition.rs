@@ -3,13 +3,14 @@
 
 use crate::service::{ApiService, Call};
 use crate::wire::body::Body;
-use crate::wire::error::{Failure, bytes_response};
+use crate::wire::error::bytes_response;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, prometheus_text, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use std::fmt;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_domain::meter::MetricsSnapshot;
 use steersman_domain::ports::{Family, FamilyKind, Labels, Meter, Page, Series, Value};

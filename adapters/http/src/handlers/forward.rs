@@ -7,9 +7,9 @@ use crate::client::RemoteClient;
 use crate::client::peers::Peers;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
+use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 
 /// Marks a forwarded request, which the receiving server must handle itself.

@@ -2,16 +2,16 @@
 //! and the differences between two revisions. To read objects at a past revision, clients use
 //! Kubernetes' own `resourceVersionMatch=Exact`.
 
-use crate::custom::definitions::CustomKind;
-use crate::informer::Objects;
-use crate::routing::resource::BUILTIN;
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::informer::Objects;
+use steersman_apiserver::resource::BUILTIN;
+use steersman_apiserver::status::Failure;
 use steersman_domain::ports::{Change, Scope};
 use steersman_domain::{Kind, Revision, Stored, Time};
 use steersman_driver::api::{ObjectDiff, Point};
@@ -90,7 +90,7 @@ impl Call<'_> {
             Some(to) => to,
             None => self.api().head().await?.revision,
         };
-        let definitions = self.service.definitions().await?;
+        let definitions = self.server().definitions().await?;
         let resources: Vec<&str> = self.query.all("resource").collect();
         let kinds: Vec<Kind> =
             resources.iter().map(|name| stored_kind(name, &definitions)).collect::<Result<_, _>>()?;

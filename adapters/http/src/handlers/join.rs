@@ -6,11 +6,12 @@ use crate::auth::registration::{NodeConnection, Replacement};
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::decode::{media_type, parse};
-use crate::wire::error::{Failure, json_response};
+use crate::wire::error::json_response;
 use http::{Response, StatusCode};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _, DeleteOptions};
 use steersman_domain::{Key, Kind, Node, names};
 

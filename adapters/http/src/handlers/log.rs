@@ -1,13 +1,13 @@
 //! Pod logs as plain text.
 
-use crate::routing::route::Address;
 use crate::service::{ApiService, Call};
 use crate::wire::body::{Body, BoxError};
-use crate::wire::error::Failure;
 use bytes::Bytes;
 use futures_util::stream;
 use http::{HeaderValue, Response, header};
 use std::time::Duration;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_domain::Time;
 use steersman_domain::ports::LogStream;

@@ -5,10 +5,10 @@
 
 use crate::service::{ApiService, Call};
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use http::{Method, Response, StatusCode};
 use serde_json::json;
 use std::sync::Arc;
+use steersman_apiserver::status::Failure;
 use steersman_domain::names;
 use steersman_domain::ports::{Membership, MembershipError};
 
@@ -50,7 +50,7 @@ impl Call<'_> {
     pub(crate) async fn servers(self, path: &[&str]) -> Result<Response<Body>, Failure> {
         // Nodes may list the servers for failover.
         let is_list = path.is_empty() && matches!(*self.method, Method::GET | Method::HEAD);
-        let allowed = is_list && self.user.node().is_some() || self.service.is_admin(self.user).await?;
+        let allowed = is_list && self.user.node().is_some() || self.server().is_admin(self.user).await?;
         if !allowed {
             let message = format!("User \"{}\" may not view or change the servers of the cluster", self.user.name);
             return Err(Failure::forbidden(message));

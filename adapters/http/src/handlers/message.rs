@@ -1,13 +1,14 @@
 //! Messages to functions: `POST …/pods/NAME/ask` and `…/services/NAME/send`, with the value as the
 //! JSON body. `ask` returns the function's response.
 
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::{Failure, json_response};
+use crate::wire::error::json_response;
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::Client as _;
 use steersman_domain::Kind;
 use steersman_domain::ports::{MessageError, Recipient, RecipientKind};

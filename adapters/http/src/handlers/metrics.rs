@@ -1,14 +1,14 @@
 //! `metrics.k8s.io/v1beta1`: resource usage of pods and nodes, for `kubectl top` and autoscalers.
 //! It is computed from the nodes' heartbeats, and nothing is stored under this group.
 
-use crate::auth::attributes::{Attributes, Decision};
 use crate::routing::path::PathParams;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use steersman_apiserver::access::attributes::{Attributes, Decision};
+use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::{FieldSelector, Selector};
@@ -67,7 +67,7 @@ impl Call<'_> {
             name: path.name.as_deref().unwrap_or_default(),
             ..Attributes::default()
         };
-        if let Decision::Denied(reason) = self.service.decide(self.user, &attrs).await? {
+        if let Decision::Denied(reason) = self.server().decide(self.user, &attrs).await? {
             return Err(self.user.forbidden(&attrs, &reason));
         }
         let usages = self.usages().await?;

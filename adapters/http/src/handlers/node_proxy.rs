@@ -3,25 +3,27 @@
 
 use super::exposition::metrics_response;
 use super::proxy::{Target, path_below_proxy};
-use crate::auth::attributes::{Attributes, Decision};
-use crate::auth::user::User;
-use crate::routing::route::Address;
 use crate::service::{ApiService, Call};
 use crate::wire::body::Body;
-use crate::wire::error::{Failure, json_response};
+use crate::wire::error::json_response;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use steersman_apiserver::access::attributes::{Attributes, Decision};
+use steersman_apiserver::access::user::User;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::{Key, Kind, Node};
 use steersman_driver::api::logs::{NodePage, PageContent};
 
 /// Path of each page, and the subresource of nodes that authorizes it at the node's port.
-const PAGES: [(&str, NodePage, &str); 4] = [
+const PAGES: [(&str, NodePage, &str); 5] = [
     ("metrics", NodePage::Agent, "metrics"),
     ("metrics/cadvisor", NodePage::Cadvisor, "metrics"),
     ("metrics/resource", NodePage::Resource, "metrics"),
+    ("pods", NodePage::Pods, "pods"),
     ("stats/summary", NodePage::Summary, "stats"),
 ];
 
@@ -83,7 +85,7 @@ impl ApiService {
         };
         let subresource = &request.subresource;
         let attrs = Attributes { verb: "get", resource: "nodes", subresource, name: node, ..Attributes::default() };
-        Ok(match self.decide(&user, &attrs).await? {
+        Ok(match self.server().decide(&user, &attrs).await? {
             Decision::Allowed(_) => Access::Granted,
             Decision::Denied(reason) => Access::Forbidden(user.forbidden(&attrs, &reason).message),
         })

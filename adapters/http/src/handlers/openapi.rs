@@ -1,15 +1,16 @@
 //! OpenAPI documents of the built-in and custom resources.
 
-use crate::custom::definitions::CustomKind;
-use crate::informer::Objects;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::{Failure, bytes_response};
+use crate::wire::error::bytes_response;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, Mutex, PoisonError};
+use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::informer::Objects;
+use steersman_apiserver::status::Failure;
 use steersman_kubernetes::custom::{Definition, Version};
 use steersman_kubernetes::openapi;
 
@@ -48,7 +49,7 @@ impl Call<'_> {
         let mut accepted = self.headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let protobuf = accepted.any(|value| value.contains("application/com.github.proto-openapi.spec.v2"));
         let (name, media_type) = if protobuf { ("v2.pb", openapi::V2_PROTOBUF) } else { ("v2", "application/json") };
-        let definitions = self.service.definitions().await?;
+        let definitions = self.server().definitions().await?;
         let mut custom = Published::default();
         for kind in definitions.values() {
             kind.served().for_each(|(_, version)| custom.add(kind, version));
@@ -60,7 +61,7 @@ impl Call<'_> {
     /// Returns an OpenAPI document of version 3, or their index if the path is empty.
     pub(crate) async fn openapi_v3(&self, path: &str) -> Result<Response<Body>, Failure> {
         self.accepted_format()?;
-        let definitions = self.service.definitions().await?;
+        let definitions = self.server().definitions().await?;
         let custom = by_path(&definitions);
         let bytes = match custom.get(path) {
             // Clients cache these by their URL, and a copy here would outlive its definition.

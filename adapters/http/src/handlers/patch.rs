@@ -1,33 +1,20 @@
 //! Patches: applied to the stored object, then written as an update. After a conflict, a patch
 //! without a revision is applied to the new version and retried.
 
-use crate::handlers::write::MAX_ATTEMPTS;
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::decode::media_type;
-use crate::wire::error::Failure;
-use crate::wire::managed_fields::UpdateTracker;
 use http::{Response, StatusCode};
 use serde_json::Value;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
+use steersman_apiserver::write::MAX_ATTEMPTS;
+use steersman_apiserver::write::managed_fields::UpdateTracker;
 use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_kubernetes::{
-    Gvk, PatchError, PatchType, carried_fields, duplicate_fields, json_patch, merge_patch, strategic_merge,
-    yaml_documents,
+    Gvk, PatchType, carried_fields, duplicate_fields, json_patch, merge_patch, strategic_merge, yaml_documents,
 };
-
-impl From<PatchError> for Failure {
-    fn from(error: PatchError) -> Self {
-        let message = error.to_string();
-        match error {
-            PatchError::Malformed(_) => Failure::bad_request(message),
-            PatchError::Inapplicable(_) => Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message),
-            PatchError::TooLarge(_) => Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "RequestEntityTooLarge", message),
-            PatchError::Unsupported(_) => Failure::unsupported_media_type(message),
-        }
-    }
-}
 
 /// Applies a patch to an object.
 pub(crate) fn apply(patch_type: PatchType, gvk: Gvk<'_>, original: &Value, patch: &Value) -> Result<Value, Failure> {

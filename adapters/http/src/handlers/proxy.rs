@@ -1,16 +1,16 @@
 //! The subresource `proxy` of pods and services. The target is always a pod object, and its own node
 //! opens the connection. So no address in a status or an endpoint can direct the server elsewhere.
 
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::streams::dialer::Dialer;
 use crate::streams::proxy;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::ports::StreamTarget;
 use steersman_domain::{Endpoints, Key, Kind, Pod, Service};

@@ -1,12 +1,12 @@
 //! Reads: single objects, and lists with selectors, pagination and revisions.
 
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
 use crate::wire::continuation::{Continuation, expired};
-use crate::wire::error::Failure;
-use crate::wire::events;
 use http::{Response, StatusCode};
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
+use steersman_apiserver::versions::events;
 use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_domain::Revision;
 use steersman_domain::ports::Scope;
@@ -25,7 +25,7 @@ impl Call<'_> {
             (None, true) => self.api().get_local(&key).await?,
             (None, false) => self.api().get(&key).await?,
         };
-        let stored = self.service.present(&address.wire, stored).await?;
+        let stored = self.server().present(&address.wire, stored).await?;
         Ok(self.renderer(address).response(StatusCode::OK, &stored))
     }
 
@@ -95,7 +95,7 @@ impl Call<'_> {
             }
             Err(error) => return Err(error.into()),
         };
-        self.service.present_all(&address.wire, &mut page.items).await?;
+        self.server().present_all(&address.wire, &mut page.items).await?;
         if let Some(converted) = &converted {
             page.items.retain(|stored| is_selected(converted, stored));
             page.remaining = None;

@@ -2,17 +2,17 @@
 //! autoscalers read them. Clients read them here, and report values with a `POST` of `{"value":
 //! "12"}` to the same path.
 
-use crate::auth::attributes::{Attributes, Decision};
 use crate::routing::path::PathParams;
 use crate::routing::route::described_kind;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use http::{Method, Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use steersman_apiserver::access::attributes::{Attributes, Decision};
+use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_domain::ports::Scope;
 use steersman_domain::selector::Selector;
@@ -86,7 +86,7 @@ impl Call<'_> {
             subresource: object.map_or("", |_| path.metric.as_str()),
             ..Attributes::default()
         };
-        if let Decision::Denied(reason) = self.service.decide(self.user, &attrs).await? {
+        if let Decision::Denied(reason) = self.server().decide(self.user, &attrs).await? {
             return Err(self.user.forbidden(&attrs, &reason));
         }
         let body = body.read().await?;

@@ -1,16 +1,16 @@
 //! Reviews of a user's identity, access and rules: the user's own, or with a SubjectAccessReview
 //! those of another. They are not stored. The results come from the same rules that authorize requests.
 
-use crate::auth::attributes::{Attributes, Decision};
-use crate::auth::authorizer::BY_RBAC;
-use crate::auth::rbac::Permission;
-use crate::auth::user::User;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use crate::wire::negotiate::{self, Format};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
+use steersman_apiserver::access::BY_RBAC;
+use steersman_apiserver::access::attributes::{Attributes, Decision};
+use steersman_apiserver::access::rbac::Permission;
+use steersman_apiserver::access::user::User;
+use steersman_apiserver::status::Failure;
 use steersman_domain::selector::{FieldRequirement, FieldSelector, Requirement, Selector};
 use steersman_domain::validate::{FieldError, FieldErrorKind};
 use steersman_kubernetes::Gvk;
@@ -92,7 +92,7 @@ impl Call<'_> {
     /// Returns the rules of the user's groups, and those of its roles in a namespace.
     async fn rules_review(&self, namespace: &str, may_use: MayUse) -> Result<Value, Failure> {
         let mut status = rules(self.user, may_use);
-        let policy = self.service.rbac().policy(self.api()).await?;
+        let policy = self.server().rbac().policy(self.api()).await?;
         for rule in policy.grants(self.user, namespace).filter(|_| !self.user.is_master()).flat_map(|grant| grant.rules)
         {
             let field = if rule.paths.is_empty() { "resourceRules" } else { "nonResourceRules" };
@@ -107,7 +107,7 @@ impl Call<'_> {
 
     /// Returns the binding that gives a user a permission, as the reason of a review.
     async fn binding(&self, user: &User, namespace: &str, wanted: Permission<'_>) -> Result<Option<String>, Failure> {
-        let policy = self.service.rbac().policy(self.api()).await?;
+        let policy = self.server().rbac().policy(self.api()).await?;
         Ok(policy.find(user, namespace, wanted).map(|grant| grant.to_string()))
     }
 
@@ -139,7 +139,7 @@ impl Call<'_> {
                     fields: fields(&attrs["fieldSelector"]),
                     labels: labels(&attrs["labelSelector"]),
                 };
-                match self.service.decide(user, &attrs).await? {
+                match self.server().decide(user, &attrs).await? {
                     Decision::Allowed(BY_RBAC) => {
                         (true, self.binding(user, attrs.namespace, Permission::of(&attrs)).await?.unwrap_or_default())
                     }

@@ -1,16 +1,16 @@
 //! The subresources `scale` and `explain`.
 
 use crate::handlers::patch::apply;
-use crate::handlers::scale::{SCALE, rescaled, scale_of};
-use crate::handlers::write::MAX_ATTEMPTS;
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
-use crate::wire::managed_fields::UpdateTracker;
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use serde_json::Value;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
+use steersman_apiserver::write::MAX_ATTEMPTS;
+use steersman_apiserver::write::managed_fields::UpdateTracker;
+use steersman_apiserver::write::scale::{SCALE, rescaled, scale_of};
 use steersman_application::client::{ApiError, Client as _};
 use steersman_domain::{Pod, Stored};
 use steersman_driver::api::explain::Explanation;

@@ -1,16 +1,17 @@
 //! Tokens of service accounts: TokenRequest, TokenReview, and the documents with which other
 //! programs verify them.
 
-use crate::auth::attributes::Attributes;
+use crate::auth::attributes::attributes;
 use crate::auth::tokens::{ALGORITHM, TokenError};
-use crate::auth::user::Identity;
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::{Failure, bytes_response};
+use crate::wire::error::bytes_response;
 use http::{Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::time::Duration;
+use steersman_apiserver::access::user::Identity;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::{ApiError, Client as _};
 use steersman_application::service_account::{DEFAULT_LIFETIME, ISSUER, TokenRequest};
 use steersman_domain::{Key, Kind, Pod, Uid};
@@ -56,7 +57,7 @@ impl Call<'_> {
             }
         }
         let reason = format!("node {node} may request only tokens that are bound to one of its pods, with its UID");
-        Err(self.user.forbidden(&Attributes::of("create", address, &self.query), &reason))
+        Err(self.user.forbidden(&attributes("create", address, &self.query), &reason))
     }
 
     /// Returns the user of a token, or the reason why it is not valid.

@@ -4,11 +4,8 @@
 //! text, never the whole list.
 
 use crate::routing::requests::OpenWatch;
-use crate::routing::resource::Resource;
-use crate::routing::route::Address;
 use crate::service::{ApiService, Call};
 use crate::wire::body::{Body, BoxError};
-use crate::wire::error::{Failure, TOO_LARGE};
 use crate::wire::negotiate;
 use crate::wire::render::Renderer;
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -16,6 +13,9 @@ use futures_util::stream;
 use http::{HeaderValue, Response, header};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::resource::Resource;
+use steersman_apiserver::status::{Failure, TOO_LARGE};
 use steersman_application::client::{ApiError, Client as _, Selection};
 use steersman_domain::dynamic::Dynamic;
 use steersman_domain::dynamic::builtin::CUSTOM_RESOURCE_DEFINITION;
@@ -77,7 +77,7 @@ impl InitialList {
     async fn next(&mut self, service: &ApiService, resource: &Resource) -> Result<Option<Arc<Stored>>, Failure> {
         loop {
             if !std::mem::replace(&mut self.is_presented, true) {
-                service.present_all(resource, self.page.as_mut_slice()).await?;
+                service.server().present_all(resource, self.page.as_mut_slice()).await?;
             }
             if let Some(stored) = self.page.next() {
                 return Ok(Some(stored));
@@ -290,7 +290,7 @@ impl Watcher {
             sent.extend(before.filter(|_| self.converted.is_some()).into_iter().chain([after]));
         }
         let mut items: Vec<Arc<Stored>> = sent.iter().map(|stored| Arc::clone(stored)).collect();
-        self.service.present_all(&self.renderer.resource, &mut items).await?;
+        self.service.server().present_all(&self.renderer.resource, &mut items).await?;
         sent.into_iter().zip(items).for_each(|(sent, presented)| *sent = presented);
         if let Some(converted) = &self.converted {
             let selected = self.changes.by_ref().filter_map(|change| select_change(converted, change));

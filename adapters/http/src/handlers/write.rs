@@ -1,15 +1,15 @@
 //! Creates and updates objects.
 
-use crate::handlers::scale::scale_of;
-use crate::routing::route::Address;
 use crate::service::Call;
 use crate::wire::REQUEST;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
-use crate::wire::managed_fields::{self, UpdateTracker};
 use http::{Method, Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
+use steersman_apiserver::write::managed_fields::{self, UpdateTracker};
+use steersman_apiserver::write::scale::scale_of;
 use steersman_application::client::{ApiError, IdempotencyKey, Part, WriteOptions};
 use steersman_application::controllers::nodes::node_lifecycle::LEASE_NAMESPACE;
 use steersman_domain::{Object, Revision, Stored};
@@ -21,10 +21,6 @@ pub(crate) const PLACEMENT: &str = "steersman.io/placement";
 
 /// Maximum length of a field manager's name, as in Kubernetes.
 const MAX_MANAGER_BYTES: usize = 128;
-
-/// Maximum attempts of a patch that other writes overtake. One writer wins each round, so this many
-/// clients can patch an object at once without a conflict.
-pub(super) const MAX_ATTEMPTS: usize = 100;
 
 impl Call<'_> {
     /// Returns the idempotency key of the request, if it has one.
@@ -43,7 +39,7 @@ impl Call<'_> {
             return Ok(None);
         };
         let Some(stored) = self.api().earlier_result(request, &address.partial_key()).await? else { return Ok(None) };
-        let stored = self.service.present(&address.wire, stored).await?;
+        let stored = self.server().present(&address.wire, stored).await?;
         Ok(Some(match address.subresource.as_str() {
             "scale" => self.json(StatusCode::OK, &scale_of(address, &stored)),
             _ => self.renderer(address).response(StatusCode::OK, &stored),

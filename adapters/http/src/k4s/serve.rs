@@ -5,9 +5,10 @@
 use super::{apply, key, value};
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::{Failure, json_response, success};
+use crate::wire::error::json_response;
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
+use steersman_apiserver::status::{Failure, success};
 use steersman_application::client::{ApiError, Client as _, DeleteOptions, Selection, WriteOptions};
 use steersman_domain::ports::Scope;
 use steersman_domain::{Object, Stored};
@@ -69,7 +70,10 @@ impl Call<'_> {
                         let stored = self.api().get(&key(kind, &namespace, name)).await?;
                         document_with_status(&stored).ok_or(ApiError::NotFound(stored.key.clone()))?;
                         let options = WriteOptions { request: None, ..self.write_options()? };
-                        self.admitted_client().delete_as(&stored.key, &DeleteOptions::default(), &options).await?;
+                        self.server()
+                            .client(self.identity.clone())
+                            .delete_as(&stored.key, &DeleteOptions::default(), &options)
+                            .await?;
                         Ok(json_response(StatusCode::OK, &success(None)))
                     }
                     _ => Err(Failure::method_not_allowed()),
@@ -139,7 +143,14 @@ impl Call<'_> {
                 Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", format!("Container {name:?}: {reason}"))
             })?;
         }
-        let applied = apply(&self.admitted_client(), namespace, document, options, self.api().clock().now()).await?;
+        let applied = apply(
+            &*self.server().client(self.identity.clone()),
+            namespace,
+            document,
+            options,
+            self.api().clock().now(),
+        )
+        .await?;
         Ok((applied.change.word(), applied.runs))
     }
 }

@@ -4,7 +4,6 @@
 
 use super::stream_relay::{PendingLinks, RemoteStreams};
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::BodyExt as _;
@@ -13,11 +12,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{LogQuery, LogStream, PodStream, RuntimeError, StreamRequest};
 use steersman_domain::{Key, Kind, Time, Uid};
-use steersman_driver::api::logs::{LogRegistry, LogSource};
-use steersman_driver::api::logs::{NodePage, PageContent};
+use steersman_driver::api::logs::{LogRegistry, LogSource, NodePage, PageContent};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// Timeout for an agent to start its response.

@@ -25,14 +25,15 @@
 //! table](crate::routing::subresources).
 
 use crate::auth::access::{Access, Users};
-use crate::auth::user::User;
 use crate::handlers::metrics::MetricsPath;
 use crate::handlers::reported::ReportedPath;
 use crate::handlers::review::Review;
 use crate::routing::endpoint::{ANY, Endpoint, POST, READ, READ_AND_POST, READ_AND_REPORT};
 use crate::routing::path::PathParams;
 use crate::routing::requests::{EndpointLabel, MAX_ENDPOINTS, OTHER};
-use crate::routing::route::{Address, address, segments};
+use crate::routing::route::{address, segments};
+use steersman_apiserver::access::user::User;
+use steersman_apiserver::address::Address;
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint {

@@ -5,6 +5,5 @@ pub(crate) mod endpoint;
 pub(crate) mod endpoints;
 pub(crate) mod path;
 pub(crate) mod requests;
-pub(crate) mod resource;
 pub(crate) mod route;
 pub(crate) mod subresources;

@@ -1,11 +1,11 @@
 //! Request metrics of the API: counts, latencies, and requests in flight. Each request maps to an
 //! index in a fixed-size table. Clients therefore cannot create labels, and counting takes no lock.
 
-use crate::routing::resource::Origin;
-use crate::routing::route::Address;
 use http::{Method, StatusCode};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::resource::Origin;
 use steersman_domain::meter::{Counter, Gauge, Histogram, HistogramSnapshot};
 use steersman_domain::ports::{Family, Meter, Page, Value};
 use steersman_kubernetes::schema::KINDS;

@@ -1,86 +1,15 @@
 //! URL paths of objects and collections.
 
-use crate::custom::definitions::CustomKind;
-use crate::informer::Objects;
-use crate::routing::resource::{BUILTIN, Resource};
 use http::Uri;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use std::sync::Arc;
-use steersman_application::client::Part;
-use steersman_domain::{Key, Kind, Str};
-use steersman_kubernetes::Gvk;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::informer::Objects;
+use steersman_apiserver::resource::{BUILTIN, Resource};
+use steersman_domain::Str;
 use steersman_kubernetes::schema::{KINDS, Kind as WireKind};
-
-/// API version in which objects are represented.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Representation {
-    /// The storage version.
-    Stored,
-    /// Events in `events.k8s.io/v1`.
-    EventsV1,
-    /// Autoscalers in `autoscaling/v1`.
-    AutoscalingV1,
-}
-
-/// Address of an object or a collection.
-#[derive(Clone, Debug)]
-pub(crate) struct Address {
-    pub(crate) wire: Arc<Resource>,
-    /// The kind in the store.
-    pub(crate) kind: Kind,
-    /// `None`: cluster scope, or all namespaces.
-    pub(crate) namespace: Option<Str>,
-    pub(crate) name: Option<Str>,
-    /// Subresource; empty for the object itself.
-    pub(crate) subresource: String,
-}
-
-impl Address {
-    /// Returns the group, version and kind on the wire.
-    pub(crate) fn gvk(&self) -> Gvk<'_> {
-        self.wire.gvk()
-    }
-
-    /// Returns whether events are represented in `events.k8s.io/v1`.
-    pub(crate) fn is_events_v1(&self) -> bool {
-        self.representation() == Representation::EventsV1
-    }
-
-    /// Returns the representation of the objects.
-    pub(crate) fn representation(&self) -> Representation {
-        match (&*self.wire.group, &*self.wire.version) {
-            _ if self.wire.dynamic.is_some() => Representation::Stored,
-            ("events.k8s.io", _) => Representation::EventsV1,
-            ("autoscaling", "v1") => Representation::AutoscalingV1,
-            _ => Representation::Stored,
-        }
-    }
-
-    /// Returns the key of the addressed object, if the address names one.
-    pub(crate) fn key(&self) -> Option<Key> {
-        self.name.is_some().then(|| self.partial_key())
-    }
-
-    /// Returns the key of the addressed object, without a name for a collection.
-    pub(crate) fn partial_key(&self) -> Key {
-        self.wire.key(self.namespace.as_deref().unwrap_or_default(), self.name.as_deref().unwrap_or_default())
-    }
-
-    /// Returns whether the subresource reaches into a pod.
-    pub(crate) fn is_connect(&self) -> bool {
-        matches!(self.subresource.as_str(), "exec" | "attach" | "portforward" | "proxy")
-    }
-
-    /// Returns the part of the object that an update of the address changes.
-    pub(crate) fn part(&self) -> Part {
-        match self.subresource.as_str() {
-            "status" | "approval" => Part::Status,
-            "finalize" => Part::Finalize,
-            _ => Part::Main,
-        }
-    }
-}
 
 /// Returns the kind with a plural that may include its group, such as `deployments.apps`.
 pub(crate) fn described_kind(resource: &str) -> Option<&'static WireKind> {
@@ -166,6 +95,7 @@ fn address_in_group(group: &str, rest: &[&str], find: &dyn Fn(&str) -> Option<Ar
 #[cfg(test)]
 mod tests {
     use super::*;
+    use steersman_domain::Kind;
 
     fn read(path: &str) -> Option<(Kind, Option<String>, Option<String>, String)> {
         let segments = segments(path)?;

@@ -1,15 +1,15 @@
 //! Subresources of objects: one row with name, objects, methods and handler for each. To add one,
 //! write a handler and a row. Access is authorized like that to the object, with the subresource
-//! among the [`Attributes`](crate::auth::attributes::Attributes). Discovery lists the subresources
+//! among the [`Attributes`](steersman_apiserver::access::attributes::Attributes). Discovery lists the subresources
 //! in the schema of their kind.
 
 use crate::routing::endpoint::{ANY, GET, POST, has_method};
 use crate::routing::requests::{MAX_SUBRESOURCES, SubresourceLabel};
-use crate::routing::route::Address;
 use crate::service::{Call, ResponseFuture};
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use http::{Method, Response};
+use steersman_apiserver::address::Address;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_domain::Kind;
 

@@ -2,7 +2,6 @@
 
 use crate::serve::Permit;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
 use crate::wire::websocket::{accept_key, header_tokens};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{SplitSink, SplitStream};
@@ -13,6 +12,7 @@ use hyper_util::rt::TokioIo;
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
+use steersman_apiserver::status::Failure;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, watch};
 use tokio_tungstenite::WebSocketStream;

@@ -6,7 +6,7 @@ use crate::client::RemoteClient;
 use crate::handlers::node_proxy::{Access, AccessRequest, find_page, page_response};
 use crate::service::ApiService;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
+use crate::wire::error::failure_response;
 use http::request::Parts;
 use http::{Request, Response, header};
 use hyper::body::Incoming;
@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use steersman_apiserver::status::Failure;
 use steersman_application::client::ApiError;
 use steersman_domain::Str;
 use steersman_driver::api::logs::{LogRegistry, LogSource as _};
@@ -62,7 +63,7 @@ impl Reviewer {
     }
 }
 
-/// Serves `/metrics`, `/metrics/cadvisor`, `/metrics/resource` and `/stats/summary` of one node.
+/// Serves `/metrics`, `/metrics/cadvisor`, `/metrics/resource`, `/pods` and `/stats/summary` of one node.
 #[derive(Debug)]
 pub struct Monitoring {
     node: Str,
@@ -104,7 +105,7 @@ impl Monitoring {
             async move {
                 let outcome = task.join_next().await.and_then(Result::ok);
                 let outcome = outcome.unwrap_or_else(|| Err(Failure::internal("the request was aborted")));
-                Ok::<_, Infallible>(outcome.unwrap_or_else(|failure| failure.response()))
+                Ok::<_, Infallible>(outcome.unwrap_or_else(|failure| failure_response(&failure)))
             }
         });
         let mut builder = hyper::server::conn::http1::Builder::new();

@@ -14,9 +14,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use steersman_domain::dynamic::Dynamic;
-use steersman_domain::{Object, Stored};
-use steersman_kubernetes::{Gvk, complete};
+use steersman_apiserver::versions::wire_json;
+use steersman_domain::Stored;
 
 /// Error while a body is read.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -68,19 +67,6 @@ enum Inner {
     Objects(Box<Objects>),
     Stream(Pin<Box<dyn Stream<Item = Result<Bytes, BoxError>> + Send>>),
     Incoming(Incoming),
-}
-
-/// Returns the JSON of an object in its storage version, as clients receive it.
-pub(crate) fn wire_json(stored: &Stored) -> Bytes {
-    stored.served(|json| complete(stored_gvk(&stored.object), json))
-}
-
-/// Returns the kind of an object in the version that it is stored in.
-pub(crate) fn stored_gvk(object: &Object) -> Gvk<'_> {
-    match Dynamic::of(object) {
-        Some(dynamic) => Gvk::from_api_version(dynamic.api_version(), dynamic.kind()),
-        None => Gvk::from_api_version(object.kind().info().api_version, object.kind().info().kind),
-    }
 }
 
 /// Removes `apiVersion` and `kind` from the JSON of an object.

@@ -1,10 +1,10 @@
 //! Continue tokens of paginated lists: the revision of the list, and the last key of the previous
 //! page.
 
-use crate::wire::error::Failure;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
+use steersman_apiserver::status::Failure;
 use steersman_domain::{Key, Kind, Revision};
 
 #[derive(Serialize, Deserialize)]

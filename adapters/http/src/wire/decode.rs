@@ -1,25 +1,23 @@
 //! Decodes request bodies to objects: JSON, YAML and protobuf, field validation, defaults, and
 //! warnings about fields that have no effect here.
 
-use crate::routing::resource::is_builtin;
-use crate::routing::route::{Address, Representation};
 use crate::service::Call;
 use crate::wire::body::Body;
-use crate::wire::error::Failure;
-use crate::wire::{autoscaling, events, managed_fields};
 use bytes::Bytes;
 use http::{HeaderMap, Method, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use steersman_application::client::ApiError;
+use steersman_apiserver::address::Address;
+use steersman_apiserver::resource::is_builtin;
+use steersman_apiserver::status::Failure;
+use steersman_apiserver::write::decode::{decode_object, ensure_type_meta};
 use steersman_application::client::Client as _;
-use steersman_domain::dynamic::builtin::{API_SERVICE, CUSTOM_RESOURCE_DEFINITION};
-use steersman_domain::validate::{FieldError, FieldErrorKind};
-use steersman_domain::{Kind, Object, Stored};
+use steersman_domain::dynamic::builtin::API_SERVICE;
+use steersman_domain::{Object, Stored};
 use steersman_kubernetes::check::{ProblemKind, unite_problems};
 use steersman_kubernetes::{
-    DoubledKey, FieldProblem, Gvk, apply_defaults, apply_defaults_over, carried_fields, check_fields, duplicate_fields,
-    protobuf, unsupported_values, yaml_documents_and_doubled_keys,
+    DoubledKey, FieldProblem, Gvk, carried_fields, check_fields, duplicate_fields, protobuf,
+    yaml_documents_and_doubled_keys,
 };
 
 /// Maximum warnings in a response, since the size of headers is limited.
@@ -238,114 +236,15 @@ impl Call<'_> {
         }
     }
 
-    /// Rejects values that the typed objects cannot hold or do not validate, unless they are
-    /// already stored.
-    fn check_values(&self, address: &Address, value: &Value, stored: Option<&Value>) -> Result<(), Failure> {
-        let existing = stored.map(|stored| unsupported_values(address.gvk(), stored)).unwrap_or_default();
-        let mut errors = unsupported_values(address.gvk(), value);
-        errors.retain(|error| !existing.contains(error));
-        let is_unconditional = value["metadata"]["resourceVersion"].as_str().is_none_or(str::is_empty);
-        let needs_revision = address.kind == Kind::PodDisruptionBudget
-            || address.wire.custom().is_some()
-            || address.wire.is(&CUSTOM_RESOURCE_DEFINITION);
-        if needs_revision && *self.method == Method::PUT && is_unconditional {
-            let detail = "must be specified for an update: send the object as it was read, with the change";
-            errors.push(FieldError::new(FieldErrorKind::Invalid, "metadata.resourceVersion", detail).value(0));
-        }
-        if errors.is_empty() {
-            return Ok(());
-        }
-        let name = value["metadata"]["name"].as_str().unwrap_or_default();
-        let name = address.name.as_deref().unwrap_or(name);
-        let key = address.wire.key(address.namespace.as_deref().unwrap_or_default(), name);
-        Err(ApiError::Invalid { key, errors }.into())
-    }
-
-    /// Returns the typed object with defaults, and with the name and namespace of the address.
-    /// Where it replaces `stored`, equivalent values keep their stored form.
+    /// Returns the object of a request; see [`decode_object`].
     pub(crate) fn decode_object(
         &self,
         address: &Address,
-        mut value: Value,
+        value: Value,
         stored: Option<&Stored>,
     ) -> Result<Object, Failure> {
-        let custom = address.wire.custom_version();
-        let stored = stored.filter(|_| custom.is_none()).map(|stored| managed_fields::without(&stored.object));
-        let stored: Option<Value> = stored.and_then(|stored| serde_json::from_slice(&stored.manifest()).ok());
-        self.check_values(address, &value, stored.as_ref())?;
-        match (address.representation(), &stored) {
-            (Representation::Stored, Some(stored)) => apply_defaults_over(address.gvk(), stored, &mut value),
-            (Representation::Stored, None) => apply_defaults(address.gvk(), &mut value),
-            (Representation::EventsV1, _) => {
-                apply_defaults(address.gvk(), &mut value);
-                value = events::to_core(value);
-            }
-            (Representation::AutoscalingV1, _) => {
-                value = autoscaling::to_v2(value);
-                apply_defaults(Gvk { version: "v2", ..address.gvk() }, &mut value);
-            }
-        }
-        if address.wire.dynamic.is_some() {
-            // A patch may have changed them, and they are stored.
-            ensure_type_meta(&mut value, address.gvk())?;
-        }
-        if let Some(version) = custom {
-            version.coerce(&mut value);
-        }
-        let mut object = address.wire.object(value).map_err(|e| {
-            let gvk = address.gvk();
-            Failure::bad_request(format!(
-                "{} in version \"{}\" cannot be handled as a {}: {e}",
-                gvk.kind, gvk.version, gvk.kind
-            ))
-        })?;
-        let meta = object.meta_mut();
-        let namespace = address.namespace.clone().unwrap_or_default();
-        if meta.namespace.is_empty() {
-            meta.namespace = namespace;
-        } else if address.wire.namespaced && meta.namespace != namespace {
-            return Err(Failure::bad_request(format!(
-                "the namespace of the provided object does not match the namespace sent on the request: {:?} is not {namespace:?}",
-                meta.namespace
-            )));
-        } else if !address.wire.namespaced {
-            meta.namespace = Default::default();
-        }
-        if let Some(name) = &address.name {
-            if meta.name.is_empty() {
-                meta.name = name.clone();
-            } else if meta.name != *name {
-                return Err(Failure::bad_request(format!(
-                    "the name of the object ({}) does not match the name on the URL ({name})",
-                    meta.name
-                )));
-            }
-        }
-        Ok(object)
+        decode_object(address, value, stored, *self.method == Method::PUT)
     }
-}
-
-/// Sets `apiVersion` and `kind` if they are missing, and rejects a kind other than that of the
-/// path.
-fn ensure_type_meta(value: &mut Value, gvk: Gvk<'_>) -> Result<(), Failure> {
-    let Value::Object(map) = value else {
-        return Err(Failure::bad_request("the request body is not an object: send one with apiVersion and kind"));
-    };
-    for (field, expected) in [("apiVersion", gvk.api_version()), ("kind", gvk.kind.to_owned())] {
-        match map.get(field).and_then(Value::as_str).unwrap_or_default() {
-            "" => {
-                map.insert(field.into(), expected.into());
-            }
-            given if given == expected => {}
-            given => {
-                let label = if field == "kind" { "kind" } else { "API version" };
-                return Err(Failure::bad_request(format!(
-                    "the {label} in the data ({given}) does not match the expected {label} ({expected})"
-                )));
-            }
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,14 +1,10 @@
 //! Bodies and messages on the wire: encoding, negotiation, errors.
 
-pub(crate) mod autoscaling;
 pub(crate) mod body;
 pub(crate) mod continuation;
-pub(crate) mod convert;
 pub(crate) mod decode;
 pub(crate) mod encode;
 pub(crate) mod error;
-pub(crate) mod events;
-pub(crate) mod managed_fields;
 pub(crate) mod negotiate;
 pub(crate) mod query;
 pub(crate) mod render;

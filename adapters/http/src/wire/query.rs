@@ -1,7 +1,7 @@
 //! Query parameters.
 
-use crate::wire::error::Failure;
 use std::borrow::Cow;
+use steersman_apiserver::status::Failure;
 
 /// Decoded query parameters of a request, in order.
 #[derive(Debug, Default)]

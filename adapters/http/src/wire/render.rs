@@ -1,18 +1,18 @@
 //! Encodes objects and lists in the requested representation. A plain object is sent as its stored
 //! bytes.
 
-use crate::routing::resource::Resource;
-use crate::routing::route::{Address, Representation};
 use crate::service::Call;
-use crate::wire::body::{Body, wire_json};
+use crate::wire::body::Body;
 use crate::wire::continuation::Continuation;
-use crate::wire::convert::wire_value;
 use crate::wire::error::{bytes_response, json_response};
 use crate::wire::negotiate::{Format, prefers_protobuf};
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use steersman_apiserver::address::{Address, Representation};
+use steersman_apiserver::resource::Resource;
+use steersman_apiserver::versions::{wire_json, wire_value};
 use steersman_domain::{Revision, Stored};
 use steersman_kubernetes::table::{self, IncludeObject};
 

@@ -2,7 +2,6 @@
 //! Java's fabric8. The content is the same as over plain HTTP, with different framing. Clients send
 //! only pings and the close frame.
 
-use crate::routing::route::Address;
 use crate::serve::Permit;
 use crate::wire::body::Body;
 use base64::Engine as _;
@@ -16,6 +15,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use std::time::Duration;
+use steersman_apiserver::address::Address;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};

@@ -311,7 +311,7 @@ impl Client for Api {
             }
         }
         match self.admission_hook.get().filter(|hook| hook.applies_to(options)) {
-            Some(hook) => Box::pin(self.write_admitted(&**hook, writes, options)).await,
+            Some(hook) => Box::pin(self.write_reviewed(hook.admit(writes, options).await, options)).await,
             None => self.perform_writes(writes, options).await,
         }
     }

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
-use steersman_application::client::{Client as _, Write, WriteOptions};
+use steersman_application::client::{Write, WriteOptions};
 use steersman_domain::{Kind, Object};
 
 const MUTATING: &str = "MutatingWebhookConfiguration";
@@ -107,7 +107,8 @@ async fn mutations_extend_the_default_lists_of_a_pod() {
     let options = WriteOptions { field_manager: "controllers".into(), ..WriteOptions::default() };
     let mut local = pod("b");
     local["metadata"]["namespace"] = json!("default");
-    hooks.env.api.create(Object::from_value(Kind::Pod, local).expect("a pod"), &options).await.expect("admitted");
+    let controllers = hooks.env.service.server().control_client("system:kube-controller-manager");
+    controllers.create(Object::from_value(Kind::Pod, local).expect("a pod"), &options).await.expect("admitted");
     for name in ["a", "b"] {
         let tolerations = hooks.env.get(&format!("{PODS}/{name}")).await.expect(200)["spec"]["tolerations"].take();
         assert_eq!((&tolerations[2]["key"], &tolerations[3]), (&json!("gpu"), &Value::Null));
@@ -258,7 +259,8 @@ async fn writes_of_controllers_and_documents_pass_admission() {
         Write::Create(Object::from_value(Kind::Pod, with(pod(""), metadata)).expect("a pod"))
     });
     let options = WriteOptions { field_manager: "controllers".into(), ..WriteOptions::default() };
-    let results = hooks.env.api.write(writes.into(), &options).await;
+    let controllers = hooks.env.service.server().control_client("system:kube-controller-manager");
+    let results = controllers.write(writes.into(), &options).await;
     let error = results[0].as_ref().expect_err("denied").to_string();
     assert!(error.ends_with(r#"admission webhook "deny.example.com" denied the request: no"#), "{error}");
     assert!(results[1].is_ok());

@@ -2,13 +2,13 @@
 //! authorized like any other access: the verb `impersonate` on the user, on each group, and on the
 //! UID and each extra field.
 
-use crate::auth::attributes::{Attributes, Decision};
-use crate::auth::user::{ANONYMOUS, AUTHENTICATED, Identity, SERVICE_ACCOUNTS, UNAUTHENTICATED, User};
 use crate::service::ApiService;
-use crate::wire::error::Failure;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
+use steersman_apiserver::access::attributes::{Attributes, Decision};
+use steersman_apiserver::access::user::{ANONYMOUS, AUTHENTICATED, Identity, SERVICE_ACCOUNTS, UNAUTHENTICATED, User};
+use steersman_apiserver::status::Failure;
 use steersman_application::service_account::USER_PREFIX;
 
 const USER: HeaderName = HeaderName::from_static("impersonate-user");
@@ -22,7 +22,7 @@ impl ApiService {
     pub(crate) async fn impersonated(&self, user: &User, headers: &HeaderMap) -> Result<Option<Identity>, Failure> {
         let Some(target) = Impersonation::from_headers(headers)? else { return Ok(None) };
         for attrs in target.attributes() {
-            if let Decision::Denied(reason) = self.decide(user, &attrs).await? {
+            if let Decision::Denied(reason) = self.server().decide(user, &attrs).await? {
                 return Err(user.forbidden(&attrs, &reason));
             }
         }

@@ -2,6 +2,9 @@
 
 use super::{Authority, CERT_VALIDITY_DAYS, issued_params};
 use rcgen::{DnType, ExtendedKeyUsagePurpose, SubjectPublicKeyInfo};
+use std::sync::Arc;
+use steersman_apiserver::access::user::User;
+use steersman_apiserver::write::CertificateSigner;
 use time::Duration;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::{Pem, parse_x509_pem};
@@ -37,8 +40,24 @@ impl SigningRequest {
     }
 }
 
-/// Checks that PEM consists of certificates. The error is a message for the user.
-pub(crate) fn check_certificates(pem: &[u8]) -> Result<(), String> {
+/// Reads requests, and signs them if the server has a CA key.
+pub(crate) struct Signer(pub(crate) Option<Arc<Authority>>);
+
+impl CertificateSigner for Signer {
+    fn subject(&self, request: &[u8]) -> Result<User, String> {
+        SigningRequest::parse(request).map(|request| User { name: request.user.into(), groups: request.groups.into() })
+    }
+
+    fn check(&self, certificates: &[u8]) -> Result<(), String> {
+        check_certificates(certificates)
+    }
+
+    fn sign(&self, request: &[u8], seconds: Option<i64>) -> Result<String, String> {
+        self.0.as_ref().ok_or("this server has no CA key")?.sign_client(&SigningRequest::parse(request)?, seconds)
+    }
+}
+
+fn check_certificates(pem: &[u8]) -> Result<(), String> {
     let mut count = 0;
     for block in Pem::iter_from_buffer(pem).map_while(Result::ok) {
         if block.label != "CERTIFICATE" {

@@ -1,11 +1,11 @@
 //! The groups, versions and resources of a server, in the two formats of discovery.
 
-use crate::custom::definitions::CustomKind;
 use crate::handlers::{components, metrics, reported};
-use crate::informer::Objects;
-use crate::routing::resource::{BUILTIN, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use steersman_apiserver::custom::definitions::CustomKind;
+use steersman_apiserver::informer::Objects;
+use steersman_apiserver::resource::{BUILTIN, Resource};
 use steersman_domain::Str;
 use steersman_kubernetes::Gvk;
 use steersman_kubernetes::custom::version_priority;
@@ -74,7 +74,7 @@ impl Listed {
             let names = kind.accepted.clone();
             (listed.singular, listed.short_names, listed.categories) =
                 (names.singular, names.short_names, names.categories);
-            let all = [("status", resource.gvk()), ("scale", crate::handlers::scale::SCALE)].into_iter();
+            let all = [("status", resource.gvk()), ("scale", steersman_apiserver::write::scale::SCALE)].into_iter();
             let present = all.filter(|(name, _)| resource.has_subresource(name));
             listed.subresources = present.map(|(name, gvk)| Listed::new(name, gvk, GET_PUT_PATCH)).collect();
         }

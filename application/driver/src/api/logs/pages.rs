@@ -17,6 +17,8 @@ pub enum NodePage {
     Resource,
     /// `/stats/summary`: the usage of the node and its pods as JSON.
     Summary,
+    /// `/pods`: the pods that the agent runs, with the status that it knows.
+    Pods,
 }
 
 /// The content of a [`NodePage`].

@@ -1,5 +1,4 @@
-//! The hook by which writes from inside the process pass admission webhooks and policies. Those
-//! work on the wire format, so an adapter implements it.
+//! Writes that an admission step outside of this crate has reviewed.
 
 use crate::api::Api;
 use crate::api::write::batch::WriteResult;
@@ -22,14 +21,14 @@ impl Api {
         self.admission_hook.get_or_init(|| hook);
     }
 
-    /// Performs the writes that a hook admits. One rejection stops all writes of a transaction.
-    pub(crate) async fn write_admitted(
+    /// Performs the admitted writes, and returns the rejections of the others in their places. One rejection
+    /// stops all writes of a transaction.
+    #[doc(hidden)]
+    pub async fn write_reviewed(
         &self,
-        hook: &dyn AdmissionHook,
-        writes: Vec<Write>,
+        reviewed: Vec<Result<Write, ApiError>>,
         options: &WriteOptions,
     ) -> Vec<WriteResult> {
-        let reviewed = hook.admit(writes, options).await;
         if let Some(Err(error)) = reviewed.iter().find(|write| options.atomic && write.is_err()) {
             return reviewed.iter().map(|_| Err(error.clone())).collect();
         }

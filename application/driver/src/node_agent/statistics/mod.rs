@@ -10,7 +10,9 @@ use super::shared::Shared;
 use super::usage;
 use crate::api::logs::{NodePage, PageContent};
 pub(super) use disks::DiskScan;
+use serde_json::json;
 use std::sync::{Arc, PoisonError};
+use steersman_domain::Pod;
 use steersman_domain::meter::MetricsSnapshot;
 use steersman_domain::ports::{
     ContainerReading, Headroom, MachineReading, Meter, MetricsSource, Statistic, Statistics,
@@ -78,6 +80,12 @@ pub(super) async fn page(shared: &Arc<Shared>, process: Option<&dyn Meter>, page
         }
         NodePage::Cadvisor => series::cadvisor(&shared.config, &read(shared, true).await, &mut metrics),
         NodePage::Resource => series::resource(&read(shared, false).await, &mut metrics),
+        NodePage::Pods => {
+            let views =
+                shared.registry.all().into_iter().filter_map(|(_, pod)| shared.registry.view(&pod.metadata.uid));
+            let pods: Vec<Pod> = views.map(|view| Pod { status: view.status, ..Pod::clone(&view.pod) }).collect();
+            return PageContent::Json(json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods}));
+        }
         NodePage::Summary => {
             let disks = disks::latest(shared).await;
             let summary = summary::summary(&shared.config, &read(shared, true).await, &headroom(shared).await, &disks);

@@ -22,6 +22,8 @@ pub(super) struct Report {
     pub(super) simulated_seconds: f64,
     /// True if the simulation was stopped after a day in which the cluster never converged.
     pub(super) unfinished: bool,
+    /// The webhooks that a live cluster would have called.
+    pub(super) skipped_webhooks: Vec<String>,
     /// Checksum of all bindings with their nodes and times, in order. It is the same in every run
     /// with the same seed.
     pub(super) placement_checksum: String,
@@ -178,6 +180,7 @@ impl Report {
             seed: script.seed,
             simulated_seconds: since(end),
             unfinished: result.unfinished,
+            skipped_webhooks: result.skipped_webhooks.clone(),
             placement_checksum: format!("{:016x}", counts.checksum),
             pods: Pods {
                 created: counts.created,

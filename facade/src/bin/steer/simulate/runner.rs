@@ -63,6 +63,7 @@ pub(super) struct SimulationResult {
     pub(super) start: Duration,
     /// True if the simulation was stopped before the cluster converged.
     pub(super) unfinished: bool,
+    pub(super) skipped_webhooks: Vec<String>,
 }
 
 /// A scheduled event.
@@ -138,7 +139,8 @@ pub(super) fn run(script: &Script) -> anyhow::Result<SimulationResult> {
     let (end, unfinished) = simulation.run(async |cluster| run_script(script, cluster, &stats, start).await)??;
     let snapshot = simulation.cluster().snapshot();
     stats.counts().integrate(end);
-    Ok(SimulationResult { stats, snapshot, span: end.saturating_sub(start), start, unfinished })
+    let skipped_webhooks = simulation.cluster().skipped_webhooks();
+    Ok(SimulationResult { stats, snapshot, span: end.saturating_sub(start), start, unfinished, skipped_webhooks })
 }
 
 async fn run_script(

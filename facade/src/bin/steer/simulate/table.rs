@@ -65,7 +65,7 @@ fn summary(report: &Report) -> String {
     let ready = report.nodes.iter().filter(|node| node.ready).count();
     let lost = if pods.lost > 0 { format!("; {} are on failed nodes", pods.lost) } else { String::new() };
     let unfinished = if report.unfinished { " (stopped here: the cluster does not converge)" } else { "" };
-    let lines = [
+    let mut lines = vec![
         row(["Simulated", &format!("{}{unfinished}", span(report.simulated_seconds))]),
         row(["Nodes", &format!("{} ({ready} ready at the end)", report.nodes.len())]),
         row(["Pods", &format!("{} created, {} bound", pods.created, pods.bound)]),
@@ -84,6 +84,7 @@ fn summary(report: &Report) -> String {
         ]),
         row(["Placement", &format!("checksum {}, seed {}", report.placement_checksum, report.seed)]),
     ];
+    lines.extend(report.skipped_webhooks.iter().map(|webhook| row(["Skipped", webhook])));
     out::columns(&lines, false)
 }
 

@@ -1,0 +1,254 @@
+//! The admission of writes by webhooks and policies.
+
+use super::WriteRequest;
+use super::commit::{Committed, MODIFIED};
+use super::decode::decode_object;
+use super::scale::{rescaled, scale_of};
+use crate::address::Address;
+use crate::admission::review::{Request, Review, without_empty};
+use crate::admission::versions::encode;
+use crate::status::Failure;
+use serde_json::Value;
+use std::sync::Arc;
+use steersman_application::client::{ApiError, Client as _, DeleteOptions, Selection, WriteOptions};
+use steersman_domain::{Key, Object, Revision, Stored};
+use steersman_driver::api::FieldTracker;
+use steersman_kubernetes::admission::Operation;
+
+/// Maximum reviews of a write whose object others change meanwhile. Each calls all webhooks again.
+const MAX_REVIEWS: usize = 20;
+
+/// An object as admission has changed it, or the error of the write, which a retry may avoid.
+pub(crate) type Reviewed = Result<Result<Object, ApiError>, Failure>;
+
+/// The place of a reviewed write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    Alone,
+    /// Its dry run may fail for the lack of an earlier write of the batch. The write itself then decides.
+    InBatch,
+}
+
+/// Returns what the webhooks of an address see of an object.
+fn view(address: &Address, stored: &Stored) -> Value {
+    if address.subresource == "scale" { scale_of(address, stored) } else { encode(address, &stored.object) }
+}
+
+/// Returns the object that a write leads to, given the result of its dry run. For an update that
+/// removes the last finalizer, that result is the old object.
+fn outcome(written: &Object, trial: &Stored) -> Object {
+    let is_removed = written.meta().finalizers.is_empty() && trial.object.meta().is_deleting();
+    if is_removed && !trial.object.meta().finalizers.is_empty() { written.clone() } else { trial.object.clone() }
+}
+
+/// Returns the object for the validating stage.
+fn completed(written: &Object, trial: Committed, place: Place) -> Reviewed {
+    match trial {
+        Ok(Ok(trial)) => Ok(Ok(outcome(written, &trial))),
+        _ if place == Place::InBatch => Ok(Ok(written.clone())),
+        failed => Ok(failed?.map(|trial| trial.object.clone())),
+    }
+}
+
+impl WriteRequest<'_> {
+    pub(crate) fn dry_run(&self) -> WriteOptions {
+        WriteOptions { dry_run: true, atomic: false, request: None, ..self.options.clone() }
+    }
+
+    pub(crate) fn request(&self, operation: Operation) -> Request<'_> {
+        let WriteRequest { address, identity, options, .. } = *self;
+        let name = address.name.as_deref().unwrap_or_default();
+        Request { address, operation, name, identity, options, delete_options: None }
+    }
+
+    async fn start_review(&self, request: Request<'_>) -> Result<Option<Box<Review>>, Failure> {
+        let configurations = self.server.admission().get(self.api()).await?;
+        Ok(configurations.and_then(|configurations| Review::start(self.server, &configurations, request)))
+    }
+
+    /// Admits and creates an object that has its managed fields.
+    pub async fn create(&mut self, mut object: Object) -> Committed {
+        let request = Request { name: &object.meta().name, ..self.request(Operation::Create) };
+        if let Some(mut review) = self.start_review(request).await? {
+            let reviewed = Box::pin(self.review_create(&mut review, object, Place::Alone)).await;
+            self.warnings.extend(review.take_warnings());
+            object = match reviewed? {
+                Ok(object) => object,
+                Err(error) => return Ok(Err(error)),
+            };
+        }
+        self.create_admitted(object, self.options).await
+    }
+
+    pub(crate) async fn review_create(&self, review: &mut Review, mut object: Object, place: Place) -> Reviewed {
+        if let Object::Namespace(namespace) = &mut object {
+            // Namespace selectors rely on this label from the start.
+            let metadata = &mut Arc::make_mut(namespace).metadata;
+            metadata.labels.insert("kubernetes.io/metadata.name", metadata.name.clone());
+        }
+        review.add_defaults(&mut object).await?;
+        if let Some(changed) = review.mutate(&encode(self.address, &object), &Value::Null).await? {
+            object = decode_object(self.address, changed, None, false)?;
+        }
+        if review.validates() {
+            let trial = self.create_admitted(object.clone(), &self.dry_run()).await;
+            let trial = match completed(&object, trial, place)? {
+                Ok(trial) => trial,
+                failed => return Ok(failed),
+            };
+            object.meta_mut().name = trial.meta().name.clone();
+            review.set_name(&trial.meta().name);
+            review.validate(&encode(self.address, &trial), &Value::Null).await?;
+        }
+        Ok(Ok(object))
+    }
+
+    /// Admits an update, and replaces the part of the object that the address names.
+    pub async fn update(&mut self, object: Object, tracker: &dyn FieldTracker) -> Committed {
+        let Some(review) = self.start_review(self.request(Operation::Update)).await? else {
+            return self.update_admitted(object, self.options, tracker).await;
+        };
+        let is_unconditional = object.meta().resource_version == Revision::default();
+        let mut attempts = 1..MAX_REVIEWS;
+        loop {
+            let reviewed = Box::pin(self.review_update(&review, object.clone(), tracker, Place::Alone)).await;
+            self.warnings.extend(review.take_warnings());
+            let result = match reviewed? {
+                Ok(object) => Box::pin(self.update_admitted(object, self.options, tracker)).await?,
+                Err(error) => Err(error),
+            };
+            if !(is_unconditional && matches!(result, Err(ApiError::Conflict { .. })) && attempts.next().is_some()) {
+                return Ok(result);
+            }
+        }
+    }
+
+    /// Returns the object with the revision that the verdicts hold for.
+    pub(crate) async fn review_update(
+        &self,
+        review: &Review,
+        mut object: Object,
+        tracker: &dyn FieldTracker,
+        place: Place,
+    ) -> Reviewed {
+        let address = self.address;
+        let key = object.key();
+        let expected = object.meta().resource_version;
+        let old = match self.api().get(&key).await {
+            Ok(old) if expected == Revision::default() || expected == old.revision => old,
+            Ok(_) => return Ok(Err(ApiError::Conflict { key, message: MODIFIED.into() })),
+            Err(error) => return Ok(Err(error)),
+        };
+        let old = self.server.present(&address.wire, old).await?;
+        object.meta_mut().resource_version = old.revision;
+        let new = Stored::new(key.clone(), old.revision, object);
+        let before = view(address, &old);
+        let mut object = match review.mutate(&view(address, &new), &before).await? {
+            Some(changed) if address.subresource == "scale" => rescaled(address, &new, &changed)?,
+            Some(changed) => decode_object(address, changed, Some(&old), false)?,
+            None => new.object.clone(),
+        };
+        object.meta_mut().resource_version = old.revision;
+        if review.validates() {
+            let trial = self.update_admitted(object.clone(), &self.dry_run(), tracker).await;
+            match completed(&object, trial, place)? {
+                Ok(trial) => review.validate(&view(address, &Stored::new(key, old.revision, trial)), &before).await?,
+                failed => return Ok(failed),
+            }
+        }
+        Ok(Ok(object))
+    }
+
+    /// Admits a deletion and performs it.
+    pub async fn delete(&mut self, key: &Key, delete: &DeleteOptions) -> Committed {
+        let request = self.request(Operation::Delete);
+        let request = Request { name: key.object_name(), delete_options: Some(delete), ..request };
+        let Some(review) = self.start_review(request).await? else {
+            return Ok(self.api().delete_as(key, delete, self.options).await);
+        };
+        let mut attempts = 1..MAX_REVIEWS;
+        loop {
+            let verdict = Box::pin(self.review_delete(&review, key)).await;
+            self.warnings.extend(review.take_warnings());
+            let old = match verdict? {
+                Ok(old) => old,
+                failed => return Ok(failed),
+            };
+            let is_unconditional = delete.resource_version.is_none()
+                && delete.uid.as_ref().is_none_or(|uid| *uid == old.object.meta().uid);
+            let reviewed =
+                DeleteOptions { resource_version: delete.resource_version.or(Some(old.revision)), ..delete.clone() };
+            match self.api().delete_as(key, &reviewed, self.options).await {
+                Err(ApiError::Conflict { .. }) if is_unconditional && attempts.next().is_some() => {}
+                result => return Ok(result),
+            }
+        }
+    }
+
+    /// Returns the object that the verdicts hold for.
+    pub(crate) async fn review_delete(&self, review: &Review, key: &Key) -> Committed {
+        let old = match self.api().get(key).await {
+            Ok(old) => self.server.present(&self.address.wire, old).await?,
+            failed => return Ok(failed),
+        };
+        review.admit(Value::Null, &view(self.address, &old)).await?;
+        Ok(Ok(old))
+    }
+
+    /// Deletes the selected objects, each after its own admission. Stops at the first denial.
+    pub async fn delete_all(
+        &mut self,
+        selection: &Selection,
+        delete: &DeleteOptions,
+    ) -> Result<Vec<Arc<Stored>>, Failure> {
+        let Some(configurations) = self.server.admission().get(self.api()).await? else {
+            return Ok(self.api().delete_selected(selection, delete, self.options).await?);
+        };
+        let items = self.api().list(selection).await?.items;
+        let request = self.request(Operation::Delete);
+        let is_named = |stored: &Arc<Stored>| {
+            Review::start(self.server, &configurations, Request { name: stored.key.object_name(), ..request }).is_some()
+        };
+        if !items.iter().any(is_named) {
+            return Ok(self.api().delete_selected(selection, delete, self.options).await?);
+        }
+        self.delete_each(items, delete).await
+    }
+
+    /// Deletes these objects, unless they are gone. Stops at the first denial.
+    pub async fn delete_each(
+        &mut self,
+        items: Vec<Arc<Stored>>,
+        delete: &DeleteOptions,
+    ) -> Result<Vec<Arc<Stored>>, Failure> {
+        let mut deleted = Vec::with_capacity(items.len());
+        for stored in items {
+            match self.delete(&stored.key, delete).await? {
+                Err(ApiError::NotFound(_)) => {}
+                result => deleted.push(result?),
+            }
+        }
+        Ok(deleted)
+    }
+
+    /// Admits an object that is posted to a subresource, such as an Eviction. Returns it with its changes.
+    pub async fn admit_posted(&mut self, object: Value) -> Result<Value, Failure> {
+        self.admit_payload(Operation::Create, object).await
+    }
+
+    /// Admits a request that reaches into a pod, with its options.
+    pub async fn admit_connect(&mut self, options: Value) -> Result<(), Failure> {
+        self.admit_payload(Operation::Connect, without_empty(options)).await.map(drop)
+    }
+
+    async fn admit_payload(&mut self, operation: Operation, mut object: Value) -> Result<Value, Failure> {
+        let Some(review) = self.start_review(self.request(operation)).await? else { return Ok(object) };
+        if let Some((gvk, fields)) = review.payload().zip(object.as_object_mut()) {
+            fields.insert("apiVersion".into(), gvk.api_version().into());
+            fields.insert("kind".into(), gvk.kind.into());
+        }
+        let result = Box::pin(review.admit(object, &Value::Null)).await;
+        self.warnings.extend(review.take_warnings());
+        result
+    }
+}
