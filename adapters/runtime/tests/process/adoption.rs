@@ -93,6 +93,22 @@ async fn a_killed_shim_ends_its_containers_and_can_be_replaced() {
 }
 
 #[tokio::test]
+async fn a_pod_that_starts_anew_leaves_an_address_that_is_no_longer_its_own() {
+    let mut fixture = Fixture::new().await;
+    let Pod { uid, ip, .. } = fixture.pod("moves").await;
+    fixture.runtime().reset_sandbox(&uid).await.unwrap();
+    // Another cluster on the host gets the range meanwhile.
+    let other = Fixture::with(|config| config.pod_subnet = fixture.config.pod_subnet).await;
+    assert_eq!(other.pod("takes").await.ip, ip);
+    assert_ne!(fixture.pod("moves").await.ip, ip);
+
+    fixture.runtime().reset_sandbox(&uid).await.unwrap();
+    fixture.config.pod_subnet = Fixture::new().await.config.pod_subnet;
+    fixture.reopen().await;
+    assert_eq!(fixture.pod("moves").await.ip.octets()[..3], fixture.config.pod_subnet.octets()[..3]);
+}
+
+#[tokio::test]
 async fn a_single_start_is_not_repeated_when_its_record_is_lost() {
     let fixture = Fixture::new().await;
     let pod = fixture.pod("once").await;

@@ -71,7 +71,7 @@ impl Inner {
     }
 
     /// Creates a pod, or returns the address of the existing one. A pod without a shim starts anew,
-    /// and keeps only its address, volumes and logs.
+    /// and keeps only its volumes, its logs and, if possible, its address.
     pub(super) async fn run_sandbox(
         self: &Arc<Self>,
         spec: &SandboxSpec,
@@ -92,11 +92,7 @@ impl Inner {
         }
         self.stop_pod(&pod, "its shim was lost").await?;
         let old_ip = pod.sandbox.ip;
-        // A pod from before its node had this range moves into it.
-        let range =
-            options.pod_range.filter(|range| isolation.is_some() && range.octets()[..3] != old_ip.octets()[..3]);
-        let host_ip = isolation.as_ref().and_then(|isolation| isolation.options.host_network);
-        let ip = host_ip.map_or_else(|| range.map_or(Ok(old_ip), |range| self.allocate(range)), Ok)?;
+        let ip = self.address(isolation.as_ref(), Some(old_ip))?;
         let sandbox = self.sandbox_file(spec, ip, isolation);
         let inner = self.clone();
         // Waits for the disk without a lock that other pods need.
@@ -170,12 +166,19 @@ impl Inner {
         if let Some(pod) = pods.get(&spec.uid) {
             return Ok(pod.clone());
         }
-        let options = isolation.as_ref().map(|isolation| &isolation.options);
-        let subnet = options.and_then(|options| options.pod_range).unwrap_or(self.config.pod_subnet);
-        let ip = options.and_then(|options| options.host_network).map_or_else(|| self.allocate(subnet), Ok)?;
+        let ip = self.address(isolation.as_ref(), None)?;
         let pod = Arc::new(Pod::new(self.sandbox_file(spec, ip, isolation), dir));
         pods.insert(spec.uid.clone(), pod.clone());
         Ok(pod)
+    }
+
+    /// Returns the address of a pod. It keeps the one from `before`, unless its node has another
+    /// range now or another cluster has taken the address meanwhile.
+    fn address(&self, isolation: Option<&Isolation>, before: Option<Ipv4Addr>) -> Result<Ipv4Addr, RuntimeError> {
+        let options = isolation.map(|isolation| &isolation.options);
+        let subnet = options.and_then(|options| options.pod_range).unwrap_or(self.config.pod_subnet);
+        let kept = || before.filter(|ip| ip.octets()[..3] == subnet.octets()[..3] && !claim::is_claimed(*ip));
+        options.and_then(|options| options.host_network).or_else(kept).map_or_else(|| self.allocate(subnet), Ok)
     }
 
     fn allocate(&self, subnet: Ipv4Addr) -> Result<Ipv4Addr, RuntimeError> {
