@@ -1,6 +1,6 @@
 //! Admission webhooks and policies.
 //!
-//! A write starts a [`review::Review`] if the rules of any webhook or policy name it. Then:
+//! A write starts a review if the rules of any webhook or policy name it. Then:
 //!
 //! 1. Mutating policies and webhooks change the object, one after the other.
 //! 2. A dry run completes and validates it, so that the next step sees what will be stored.
