@@ -60,6 +60,8 @@
 //! | async functions as pods | [`functions`] |
 //! | virtual time and injected faults | [`simulation`] |
 //! | your own stores, schedulers and other adapters | [`domain::ports`], [`Scheduling`] |
+//! | a store and other adapters chosen in a file | [`Settings`] |
+//! | scheduling, autoscaling and healing without a cluster | [`services`], [`repositories`] |
 //! | programs written for `KubernetesOrchestrator` | [`compat`] |
 //!
 //! The guides in `docs/guides` of the repository, also in [`guides`], contain complete programs.
@@ -77,6 +79,8 @@
 //! | `sqlite` | Objects in an SQLite file, the default with a data directory |
 //! | `postgres` | Objects in a PostgreSQL database |
 //! | `raft` | Several servers that replicate their objects |
+//! | `redis` | Servers that share a PostgreSQL database elect their leader through Redis |
+//! | `testing` | Mocks in [`domain::ports`], and conformance suites in `domain::testing` |
 //! | `kube` | `Cluster::kube_client`, a [kube-rs](https://docs.rs/kube) client of the cluster |
 //! | `cli` (default) | The binary `steer`, with `sqlite`, `postgres` and `raft` |
 //!
@@ -102,7 +106,10 @@ pub(crate) mod nodes;
 pub(crate) mod options;
 #[cfg(feature = "raft")]
 pub(crate) mod replication;
+pub mod repositories;
 mod servers;
+pub mod services;
+mod settings;
 pub mod simulation;
 
 #[doc(hidden)]
@@ -123,6 +130,7 @@ pub use data_dir::DataDirError;
 pub use handle::{ApplyError, Handle, Query, Timeout, WaitError, Watch, WatchEvent};
 pub use live::{OsEntropy, SystemClock, TokioSpawner};
 pub use network::PathError;
+pub use settings::{Settings, SettingsError};
 pub use steersman_application::controllers::cluster::housekeeping::Retention;
 pub use steersman_application::eviction::{EvictionSettings, EvictionThreshold, InvalidThreshold};
 pub use steersman_application::healing::RecoveryRules;
@@ -162,6 +170,14 @@ pub mod guides {
     pub mod kubernetes_orchestrator {}
     #[doc = include_str!("../guides/health-and-scaling.md")]
     pub mod health_and_scaling {}
+    #[doc = include_str!("../guides/ports.md")]
+    pub mod ports {}
+    #[doc = include_str!("../guides/settings.md")]
+    pub mod settings {}
+    #[doc = include_str!("../guides/test-with-mocks.md")]
+    pub mod test_with_mocks {}
+    #[doc = include_str!("../guides/test-with-raft.md")]
+    pub mod test_with_raft {}
     #[doc = include_str!("../guides/metrics.md")]
     pub mod metrics {}
     #[cfg(feature = "raft")]

@@ -40,7 +40,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-application",
             "steersman-driver",
             "steersman-kubernetes",
-            "steersman-cel",
         ],
     ),
     // A second listener, which forwards to the API; ADR 0029.

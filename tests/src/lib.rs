@@ -52,6 +52,14 @@ mod guides {
     mod embed {}
     #[doc = include_str!("../../docs/guides/kubernetes-orchestrator.md")]
     mod kubernetes_orchestrator {}
+    #[doc = include_str!("../../docs/guides/ports.md")]
+    mod ports {}
+    #[doc = include_str!("../../docs/guides/settings.md")]
+    mod settings {}
+    #[doc = include_str!("../../docs/guides/test-with-mocks.md")]
+    mod test_with_mocks {}
+    #[doc = include_str!("../../docs/guides/test-with-raft.md")]
+    mod test_with_raft {}
     #[doc = include_str!("../../docs/guides/several-servers.md")]
     mod several_servers {}
     #[doc = include_str!("../../docs/guides/test-your-operator.md")]

@@ -5,7 +5,8 @@
 //! - the state machine of a replicated log
 //!
 //! Also the shared parts: encryption keys for Secrets, the file format of a saved state, in-memory
-//! lease renewals on top of any store, and consensus for a single server.
+//! lease renewals on top of any store, consensus for a single server, and repositories of pods and
+//! nodes for programs without a cluster.
 
 #![warn(missing_docs)]
 
@@ -16,6 +17,7 @@ mod lines;
 mod memory;
 mod migration_backup;
 mod migration_error;
+mod repository;
 mod reserve;
 mod signal;
 mod single_member;
@@ -32,6 +34,9 @@ pub use lines::JournalError;
 pub use memory::{InitialState, MemoryStore, Replica, ReplicaSnapshot, SnapshotReader};
 pub use migration_backup::save_before_migration;
 pub use migration_error::MigrationBackupError;
+#[cfg(feature = "postgres")]
+pub use repository::postgres::PostgresRepository;
+pub use repository::{InMemoryNodeRepository, InMemoryPodRepository, InMemoryRepository};
 pub use reserve::Reserve;
 pub use single_member::SingleMemberGroup;
 #[cfg(feature = "postgres")]

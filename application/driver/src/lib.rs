@@ -9,6 +9,7 @@ pub mod leadership;
 pub mod node_agent;
 pub mod provisioning;
 pub mod scheduler;
+pub mod services;
 pub mod usage_history;
 pub mod virtual_time;
 

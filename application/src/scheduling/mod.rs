@@ -24,6 +24,7 @@ pub mod filters;
 mod gang;
 mod index;
 mod plugin;
+mod port;
 mod profile;
 mod rebalance;
 #[cfg(test)]
@@ -50,6 +51,8 @@ pub use plugin::PreparedFilter as Check;
 #[doc(hidden)]
 pub use plugin::PreparedScore as Measure;
 pub use plugin::{Basis, CycleInput, Filter, PreparedFilter, PreparedScore, Reason, Score};
+#[doc(hidden)]
+pub use port::PodByPod;
 pub use profile::{Profile, ProfileError, default_profiles};
 pub use rebalance::{Move, Plan, Rebalancing, rebalance};
 pub use runtime_classes::RuntimeClasses;

@@ -4,7 +4,7 @@
 #![allow(missing_debug_implementations, reason = "mocks have nothing to display")]
 
 use super::*;
-use crate::{Condition, Uid};
+use crate::{Condition, Pod, Uid};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -63,5 +63,14 @@ mockall::mock! {
     impl SelfHealer for SelfHealer {
         fn heal<'a>(&self, input: &HealInput<'a>) -> HealDecision;
         fn pace(&self, zone: &ZoneHealth) -> EvictionRate;
+    }
+}
+
+mockall::mock! {
+    /// A scheduler with test-defined decisions.
+    pub Scheduler {}
+
+    impl Scheduler for Scheduler {
+        fn place(&self, pod: &Pod, nodes: &dyn NodeView) -> Placement;
     }
 }

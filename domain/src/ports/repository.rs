@@ -1,5 +1,5 @@
-//! Repositories: typed access to objects for host programs and use cases. Implemented once for
-//! every `Store` (`crate::repository`).
+//! Repositories: typed access to objects for host programs and use cases. `testing::repository`
+//! contains the conformance suite.
 
 #![cfg_attr(feature = "testing", allow(missing_debug_implementations, reason = "mocks have nothing to display"))]
 
@@ -25,7 +25,8 @@ pub enum RepositoryError {
         /// Current revision.
         found: Revision,
     },
-    /// The store does not respond; the outcome is unknown.
+    /// The store does not respond, and the outcome is unknown. Also the rejection of an object by the
+    /// API of a live cluster, whose message begins with `rejected`.
     #[error("store unavailable: {0}")]
     Unavailable(String),
 }

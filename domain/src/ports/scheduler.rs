@@ -1,8 +1,69 @@
 //! Port for scheduling decisions: the assignment of pods to nodes, with reasons.
 
-use crate::{Key, Pod, Str};
+use crate::ledger::{Resources, counts};
+use crate::{Key, Node, Pod, Str};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Selects the node of a pod. Host programs can provide their own implementation.
+///
+/// `testing::decisions::scheduler` is the conformance suite.
+pub trait Scheduler: Send + Sync {
+    /// Returns the placement. It is a pure function of the input, in which the pods that were placed
+    /// before already count.
+    fn place(&self, pod: &Pod, nodes: &dyn NodeView) -> Placement;
+}
+
+/// A read-only view of all nodes, including those that are cordoned or tainted.
+pub trait NodeView {
+    /// Returns the nodes in name order, each with the sum of its pods' requests.
+    fn nodes(&self) -> Box<dyn Iterator<Item = (&Node, &Resources)> + '_>;
+
+    /// Returns the pods that occupy resources on a node.
+    fn pods_on(&self, node: &str) -> Vec<&Arc<Pod>>;
+}
+
+/// A [`NodeView`] of listed objects.
+#[derive(Clone, Debug, Default)]
+pub struct NodeList(BTreeMap<Str, ListedNode>);
+
+#[derive(Clone, Debug)]
+struct ListedNode {
+    node: Arc<Node>,
+    requested: Resources,
+    pods: Vec<Arc<Pod>>,
+}
+
+impl NodeList {
+    /// Creates the view. Pods that have ended or are on none of the nodes do not count.
+    pub fn new(nodes: impl IntoIterator<Item = Arc<Node>>, pods: impl IntoIterator<Item = Arc<Pod>>) -> Self {
+        let empty = |node: Arc<Node>| {
+            (node.metadata.name.clone(), ListedNode { node, requested: Resources::default(), pods: Vec::new() })
+        };
+        let mut list = NodeList(nodes.into_iter().map(empty).collect());
+        pods.into_iter().for_each(|pod| list.add(pod));
+        list
+    }
+
+    /// Counts a pod on its node.
+    pub fn add(&mut self, pod: Arc<Pod>) {
+        if let Some(listed) = self.0.get_mut(&pod.spec.node_name).filter(|_| counts(&pod)) {
+            listed.requested.add(&pod.requests());
+            listed.pods.push(pod);
+        }
+    }
+}
+
+impl NodeView for NodeList {
+    fn nodes(&self) -> Box<dyn Iterator<Item = (&Node, &Resources)> + '_> {
+        Box::new(self.0.values().map(|listed| (&*listed.node, &listed.requested)))
+    }
+
+    fn pods_on(&self, node: &str) -> Vec<&Arc<Pod>> {
+        self.0.get(node).into_iter().flat_map(|listed| &listed.pods).collect()
+    }
+}
 
 /// Maximum scores per profile.
 pub const MAX_SCORES: usize = 16;

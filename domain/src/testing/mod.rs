@@ -3,6 +3,7 @@
 
 pub mod clock;
 pub mod consensus;
+pub mod decisions;
 mod differential;
 pub mod directories;
 pub mod health;
@@ -10,8 +11,10 @@ pub mod images;
 pub mod messenger;
 pub mod meter;
 pub mod metrics;
+mod objects;
 pub mod provisioner;
 pub mod randomness;
+pub mod repository;
 pub mod runtime;
 pub mod spawner;
 pub mod store;
@@ -19,6 +22,7 @@ mod time;
 
 use crate::ports::Clock;
 pub use differential::differential;
+pub use objects::{node, pod};
 #[doc(hidden)]
 pub use randomness as chance;
 use std::future::{Future, poll_fn};

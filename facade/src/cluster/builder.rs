@@ -2,8 +2,9 @@
 
 use super::Storage;
 use super::api_server::ApiServerSettings;
-use super::host_ports::{HostClock, HostStore};
+use super::host_ports::{HostClock, HostConsensus, HostStore};
 use crate::functions::Registry;
+use crate::nodes::adapters::NodeAdapters;
 use crate::simulation::SimulatedNode;
 use crate::{Autoscaling, Backups, Healing, Metrics, Provisioner, Scheduling};
 use std::ffi::OsString;
@@ -27,6 +28,10 @@ pub struct ClusterBuilder {
     pub(crate) data_dir: Option<PathBuf>,
     pub(super) store: Option<HostStore>,
     pub(super) clock: Option<HostClock>,
+    pub(super) consensus: Option<HostConsensus>,
+    #[cfg(feature = "redis")]
+    pub(super) redis: Option<super::host_ports::RedisUrl>,
+    pub(super) adapters: NodeAdapters,
     pub(super) storage: Storage,
     pub(super) encryption_keys: Option<PathBuf>,
     pub(super) listen: Option<SocketAddr>,
@@ -75,6 +80,10 @@ impl ClusterBuilder {
             data_dir: None,
             store: None,
             clock: None,
+            consensus: None,
+            #[cfg(feature = "redis")]
+            redis: None,
+            adapters: NodeAdapters::default(),
             storage: Storage::default(),
             encryption_keys: None,
             listen: None,

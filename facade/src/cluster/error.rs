@@ -58,7 +58,9 @@ pub enum StartError {
     Absent(std::path::PathBuf),
     /// The database holds encrypted Secrets, and the keys must not be stored beside them.
     #[cfg(feature = "postgres")]
-    #[error("PostgreSQL does not store the encryption keys of Secrets: set a data directory, or a file for the keys")]
+    #[error(
+        "PostgreSQL does not store the encryption keys of Secrets: set `data-dir`, or a file for them as `encryption-keys`"
+    )]
     NeedsKeys,
     /// The objects are in SQLite, which this program is built without.
     #[cfg(not(feature = "sqlite"))]

@@ -1,7 +1,7 @@
 //! Ports that the host program provides in place of those of the cluster.
 
 use std::sync::Arc;
-use steersman_domain::ports::{Clock, Store};
+use steersman_domain::ports::{Clock, Consensus, Store};
 
 /// A [`Store`] that the host program provides.
 #[derive(Clone)]
@@ -20,5 +20,27 @@ pub(super) struct HostClock(pub(super) Arc<dyn Clock>);
 impl std::fmt::Debug for HostClock {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("HostClock").finish_non_exhaustive()
+    }
+}
+
+/// A [`Consensus`] that the host program provides.
+#[derive(Clone)]
+pub(super) struct HostConsensus(pub(super) Arc<dyn Consensus>);
+
+impl std::fmt::Debug for HostConsensus {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HostConsensus").finish_non_exhaustive()
+    }
+}
+
+/// The URL of a Redis server, which may contain a password.
+#[cfg(feature = "redis")]
+#[derive(Clone, serde::Deserialize)]
+pub(crate) struct RedisUrl(pub(crate) String);
+
+#[cfg(feature = "redis")]
+impl std::fmt::Debug for RedisUrl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RedisUrl").finish_non_exhaustive()
     }
 }

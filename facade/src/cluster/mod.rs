@@ -2,6 +2,7 @@
 //! them in order.
 
 mod access;
+mod adapters;
 mod addresses;
 mod api_server;
 mod backup;
@@ -10,7 +11,7 @@ pub(crate) mod core;
 mod data_dir_lease;
 mod endpoint;
 mod error;
-mod host_ports;
+pub(crate) mod host_ports;
 mod kubeconfig;
 mod lease;
 mod listener;
@@ -22,6 +23,8 @@ mod restore;
 #[cfg(any(feature = "postgres", feature = "raft"))]
 mod shared_config;
 mod simulated;
+#[cfg(all(feature = "raft", feature = "testing"))]
+pub(crate) mod simulated_servers;
 mod start;
 mod storage;
 mod storage_kind;

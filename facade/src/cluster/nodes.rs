@@ -164,6 +164,7 @@ pub(super) async fn start_nodes(
         usage_window: options.autoscaling.window,
         metrics: options.metrics.clone(),
         runtimes: options.runtimes.clone(),
+        adapters: options.adapters.clone(),
         images: options.images.clone(),
         eviction: options.eviction.clone(),
         max_pods: options.max_pods,

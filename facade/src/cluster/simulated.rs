@@ -10,6 +10,18 @@ pub(super) fn simulated_size() -> Resources {
 }
 
 impl ClusterBuilder {
+    /// Returns a setting that virtual time cannot have.
+    pub(super) fn needs_machine(&self) -> Option<&'static str> {
+        match () {
+            () if self.data_dir.is_some() => Some("a data directory"),
+            () if self.listen.is_some() => Some("an address to listen on"),
+            () if !matches!(self.storage, Storage::DataDir | Storage::Memory) => Some("a database"),
+            () if !self.adapters.is_empty() => Some("a runtime or health monitor of `ClusterBuilder`"),
+            () if self.consensus.is_some() => Some("the consensus of a host program"),
+            () => None,
+        }
+    }
+
     /// Returns a builder for the same cluster in virtual time, for tests: a deterministic function
     /// of `seed`.
     ///
@@ -20,12 +32,7 @@ impl ClusterBuilder {
     /// directory, a database, a listen address and processes.
     #[must_use]
     pub fn simulated_time(self, seed: u64) -> SimulationBuilder {
-        let needs_machine = match () {
-            () if self.data_dir.is_some() => Some("a data directory"),
-            () if self.listen.is_some() => Some("an address to listen on"),
-            () if !matches!(self.storage, Storage::DataDir | Storage::Memory) => Some("a database"),
-            () => None,
-        };
+        let needs_machine = self.needs_machine();
         let builder = Simulation::builder().seed(seed).default_runtime(&self.pod_runtime());
         let builder = if self.declared.is_empty() {
             let provisioned = self.provisioned.as_ref().map_or(0, |(nodes, _)| *nodes);

@@ -55,6 +55,32 @@ impl ClusterBuilder {
         }
         Ok(cluster)
     }
+
+    /// Returns the core of a server with these settings.
+    pub(super) fn core(
+        &self,
+        ports: CorePorts,
+        default_runtime: steersman_domain::Str,
+        service_cidr: ServiceCidr,
+    ) -> Arc<Core> {
+        let timeouts = self.healing.eviction_timeouts();
+        let config = ApiConfig { default_runtime, service_cidr, patience: timeouts };
+        let mut core = Core::new(ports, config, self.scheduling.clone());
+        core.api.set_not_ready_toleration(self.healing.not_ready_toleration());
+        if let Some(handler) = &self.imageless_runtime {
+            core.api.set_imageless_runtime(handler);
+        }
+        core.settings.healer = self.healing.healer.clone();
+        core.settings.recovery = self.healing.recovery;
+        core.settings.node_grace = self.healing.grace;
+        core.settings.autoscaler = self.autoscaling.scaler.clone();
+        core.settings.autoscaler_sync = self.autoscaling.sync;
+        core.settings.rebalancing = self.rebalancing;
+        core.retention = self.retention;
+        core.is_api_server_only = self.api_server.is_alone;
+        self.api_server.configure(&core.api);
+        Arc::new(core)
+    }
 }
 
 async fn start(options: ClusterBuilder) -> Result<Cluster, StartError> {
@@ -264,24 +290,8 @@ async fn core(
         // No proxy serves these addresses. The range is the Kubernetes default.
         (None, _) => options.api_server.service_cidr.unwrap_or(ServiceCidr::new(Ipv4Addr::new(10, 96, 0, 0), 12)?),
     };
-    let timeouts = options.healing.eviction_timeouts();
-    let config = ApiConfig { default_runtime: options.pod_runtime(), service_cidr, patience: timeouts };
     let ports = CorePorts { store, clock, entropy, consensus, authority: authority.cloned(), has_network: true };
-    let mut core = Core::new(ports, config, options.scheduling.clone());
-    core.api.set_not_ready_toleration(options.healing.not_ready_toleration());
-    if let Some(handler) = &options.imageless_runtime {
-        core.api.set_imageless_runtime(handler);
-    }
-    core.settings.healer = options.healing.healer.clone();
-    core.settings.recovery = options.healing.recovery;
-    core.settings.node_grace = options.healing.grace;
-    core.settings.autoscaler = options.autoscaling.scaler.clone();
-    core.settings.autoscaler_sync = options.autoscaling.sync;
-    core.settings.rebalancing = options.rebalancing;
-    core.retention = options.retention;
-    core.is_api_server_only = options.api_server.is_alone;
-    options.api_server.configure(&core.api);
-    Ok(Arc::new(core))
+    Ok(options.core(ports, options.pod_runtime(), service_cidr))
 }
 
 /// Returns whether other servers can use the same store.
@@ -318,6 +328,17 @@ async fn consensus(
     store: &dyn Store,
     clock: &Arc<dyn Clock>,
 ) -> Result<Arc<dyn Consensus>, StartError> {
+    if let Some(own) = &options.consensus {
+        let leadership = own.0.leadership();
+        let stored = term_of(store, &**clock).await.map_err(ApiError::from)?;
+        if leadership.is_self && leadership.term < stored {
+            let term = leadership.term;
+            let message =
+                format!("the consensus leads in term {term}, but the store has term {stored}: begin above that");
+            return Err(ApiError::BadRequest(message).into());
+        }
+        return Ok(own.0.clone());
+    }
     if let Some(group) = group {
         return Ok(group);
     }

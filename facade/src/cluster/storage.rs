@@ -16,6 +16,7 @@ use crate::replication::{self, Group};
 use std::path::Path;
 use std::path::PathBuf;
 use std::sync::Arc;
+use steersman_application::client::ApiError;
 use steersman_domain::ports::{Clock, Consensus, Member, Membership, Meter, Store};
 use steersman_http::ApiService;
 use steersman_http::serve::SniRouter;
@@ -147,6 +148,7 @@ pub(super) async fn open(
     if let Some(location) = marker_path(options).and_then(|marker| std::fs::read_to_string(marker).ok()) {
         return Err(StartError::Moved(location));
     }
+    check_consensus(options)?;
     #[cfg(feature = "raft")]
     if let (true, Some(data_dir)) = (is_replicated(options), data_dir) {
         return open_replicated(options, data_dir, opener).await;
@@ -155,7 +157,11 @@ pub(super) async fn open(
     let mut objects = open_local(options, data_dir, None).await?;
     #[cfg(feature = "postgres")]
     if let (Storage::Postgres(url), ConcreteStore::Sql(_)) = (&options.storage, &objects.backend) {
-        let group = Arc::new(DatabaseGroup::join(url, opener.member, opener.clock).await?);
+        if let Some(consensus) = &options.consensus {
+            objects.group = Some(consensus.0.clone());
+            return Ok(objects);
+        }
+        let group = Arc::new(join_database(options, url, opener).await?);
         let leaving = group.clone();
         objects.lease = std::mem::take(&mut objects.lease).with(async move { leaving.leave().await });
         objects.group = Some(group);
@@ -163,6 +169,33 @@ pub(super) async fn open(
     #[cfg(not(feature = "postgres"))]
     let _unused = opener;
     Ok(objects)
+}
+
+#[cfg(feature = "postgres")]
+#[cfg_attr(not(feature = "redis"), expect(unused_variables))]
+async fn join_database(options: &ClusterBuilder, url: &str, opener: Opener) -> Result<DatabaseGroup, StartError> {
+    #[cfg(feature = "redis")]
+    if let Some(redis) = &options.redis {
+        return Ok(DatabaseGroup::join_with_redis(url, &redis.0, opener.member, opener.clock).await?);
+    }
+    Ok(DatabaseGroup::join(url, opener.member, opener.clock).await?)
+}
+
+/// Rejects a consensus that the store cannot use.
+fn check_consensus(options: &ClusterBuilder) -> Result<(), StartError> {
+    let problem = match () {
+        () if options.consensus.is_some() && is_replicated(options) => {
+            "the store `raft` has its own consensus: select another store, or leave out `consensus`"
+        }
+        #[cfg(feature = "redis")]
+        () if options.redis.is_some()
+            && (options.consensus.is_some() || !matches!(options.storage, Storage::Postgres(_))) =>
+        {
+            "`redis` needs a `store` in PostgreSQL, and no other consensus"
+        }
+        () => return Ok(()),
+    };
+    Err(ApiError::BadRequest(problem.into()).into())
 }
 
 /// Returns whether the store is, or is to be, replicated by Raft.

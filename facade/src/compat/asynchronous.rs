@@ -11,8 +11,9 @@ use std::sync::Arc;
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::healing::{HealingEvent, MAX_HEALING_EVENTS};
 use steersman_domain::ledger::Resources;
-use steersman_domain::ports::Consensus;
+use steersman_domain::ports::{Consensus, NodeList, NodeView as _};
 use steersman_domain::{MicroTime, PodPhase};
+use steersman_http::HttpApi;
 use tokio::sync::Mutex;
 
 /// The async form of [`KubernetesOrchestrator`](super::KubernetesOrchestrator), which documents the
@@ -25,6 +26,7 @@ pub struct AsyncOrchestrator {
     pub(super) handle: Handle,
     pub(super) images: Images,
     consensus: Arc<dyn Consensus>,
+    http: Option<HttpApi>,
     /// Locked while the pods of a deployment change, so that the number of replicas stays right.
     pub(super) replicas_lock: Arc<Mutex<()>>,
 }
@@ -37,7 +39,7 @@ impl std::fmt::Debug for AsyncOrchestrator {
 
 impl From<&Cluster> for AsyncOrchestrator {
     fn from(cluster: &Cluster) -> Self {
-        Self::new(cluster.handle(), cluster.functions(), cluster.consensus())
+        Self { http: Some(cluster.http()), ..Self::new(cluster.handle(), cluster.functions(), cluster.consensus()) }
     }
 }
 
@@ -54,6 +56,7 @@ impl AsyncOrchestrator {
             handle: handle.clone(),
             images,
             consensus: consensus.clone(),
+            http: None,
             replicas_lock: Arc::default(),
         }
     }
@@ -61,6 +64,11 @@ impl AsyncOrchestrator {
     /// Returns the handle of the cluster, for new code.
     pub fn handle(&self) -> &Handle {
         &self.handle
+    }
+
+    /// See [`KubernetesOrchestrator::http`](super::KubernetesOrchestrator::http).
+    pub fn http(&self) -> Option<HttpApi> {
+        self.http.clone()
     }
 
     /// Returns the registry of functions that images can name.
@@ -118,25 +126,24 @@ impl AsyncOrchestrator {
 
     /// See [`KubernetesOrchestrator::get_cluster_stats`](super::KubernetesOrchestrator::get_cluster_stats).
     pub async fn get_cluster_stats(&self) -> ClusterStats {
-        let snapshot = log_error(self.handle.snapshot().await).unwrap_or_default();
+        let nodes = log_error(self.handle.node_repository().list(None).await).unwrap_or_default();
+        let pods = log_error(self.handle.pod_repository().list(None).await).unwrap_or_default();
         let events = log_error(self.handle.healing_events(MAX_HEALING_EVENTS).await).unwrap_or_default();
         let group = self.consensus.state().await;
         let mut capacity = Resources::default();
         let mut requested = Resources::default();
-        for node in snapshot.all::<steersman_domain::Node>() {
+        for (node, of_pods) in NodeList::new(nodes.clone(), pods.clone()).nodes() {
             capacity.add(&Resources::of_list(&node.status.capacity));
-            requested.add(&objects::requested(&snapshot, &node.metadata.name));
+            requested.add(of_pods);
         }
         let percent = |part: i64, whole: i64| if whole > 0 { part as f64 / whole as f64 * 100.0 } else { 0.0 };
-        let pods =
-            |phase: PodPhase| snapshot.all::<steersman_domain::Pod>().filter(|pod| pod.status.phase == phase).count();
-        let ready = |node: &&Arc<steersman_domain::Node>| objects::state(node) == NodeState::Ready;
+        let in_phase = |phase: PodPhase| pods.iter().filter(|pod| pod.status.phase == phase).count();
         ClusterStats {
-            total_nodes: snapshot.all::<steersman_domain::Node>().count(),
-            ready_nodes: snapshot.all::<steersman_domain::Node>().filter(ready).count(),
-            total_pods: snapshot.all::<steersman_domain::Pod>().count(),
-            running_pods: pods(PodPhase::Running),
-            failed_pods: pods(PodPhase::Failed),
+            total_nodes: nodes.len(),
+            ready_nodes: nodes.iter().filter(|node| objects::state(node) == NodeState::Ready).count(),
+            total_pods: pods.len(),
+            running_pods: in_phase(PodPhase::Running),
+            failed_pods: in_phase(PodPhase::Failed),
             cpu_utilization: percent(requested.cpu_milli, capacity.cpu_milli),
             memory_utilization: percent(requested.memory_bytes, capacity.memory_bytes),
             raft_role: group.role,

@@ -206,6 +206,12 @@ impl KubernetesOrchestrator {
         self.orchestrator.handle()
     }
 
+    /// Returns the Kubernetes API as a service to mount in a router, as [`Cluster::http`] does. A
+    /// [simulated](KubernetesOrchestrator::simulated) cluster has none.
+    pub fn http(&self) -> Option<crate::http::HttpApi> {
+        self.orchestrator.http()
+    }
+
     /// Returns the registry of functions that images can name; see [`Program`].
     pub fn functions(&self) -> &Registry {
         self.orchestrator.functions()

@@ -15,11 +15,10 @@ use steersman_domain::{
     RestartPolicy, Shared, Str, Taint, names,
 };
 use steersman_driver::node_agent::LEASE_NAMESPACE;
+pub(super) use steersman_driver::services::DEPLOYMENT;
 
 /// Annotation with the original specification as JSON, for fields that Kubernetes does not have.
 pub(super) const SPEC_ANNOTATION: &str = "steersman.io/founding";
-/// Label with the deployment of a pod.
-pub(super) const DEPLOYMENT: &str = "steersman.io/deployment";
 
 /// Number of characters that an object name keeps of an ID that is not a valid name.
 const MAX_NAME_PREFIX: usize = 40;
@@ -118,6 +117,40 @@ pub(super) fn objects(pod: &Pod, program: Option<&Program>) -> Vec<steersman_dom
         steersman_domain::Pod { metadata, spec: spec.clone(), ..steersman_domain::Pod::default() }
     };
     (1..=pod.replicas).map(replica).collect()
+}
+
+/// Converts one replica, for the [`services`](crate::services).
+impl From<Pod> for steersman_domain::Pod {
+    fn from(pod: Pod) -> Self {
+        objects(&Pod { replicas: 1, ..pod }, None).remove(0)
+    }
+}
+
+/// Converts a node with room for 110 pods. What it uses follows from its pods.
+impl From<Node> for steersman_domain::Node {
+    fn from(node: Node) -> Self {
+        let size = |cores, megabytes| {
+            let mut size = quantities(cores, megabytes);
+            size.insert("pods", Quantity::from_units(110));
+            size
+        };
+        let taint = |text: &String| {
+            let (pair, effect) = text.rsplit_once(':').unwrap_or((text, "NoSchedule"));
+            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+            Taint { key: key.into(), value: value.into(), effect: effect.into(), ..Taint::default() }
+        };
+        let is_ready = matches!(node.state, NodeState::Ready | NodeState::Cordoned);
+        let mut object = steersman_domain::Node::default();
+        object.metadata.name = object_name(&node.node_id);
+        object.metadata.labels = node.labels.iter().map(|(key, value)| (Str::from(key), Str::from(value))).collect();
+        object.spec.unschedulable = node.state == NodeState::Cordoned;
+        object.spec.taints = node.taints.iter().map(taint).collect();
+        object.status.capacity = size(node.cpu_capacity, node.memory_capacity);
+        object.status.allocatable = size(node.cpu_allocatable, node.memory_allocatable);
+        object.status.conditions =
+            vec![steersman_domain::Condition::new("Ready", is_ready, "", "", node.last_heartbeat.0)];
+        object
+    }
 }
 
 /// Returns the original specification of an object, if it was scheduled by this interface.

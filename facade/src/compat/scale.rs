@@ -117,6 +117,13 @@ fn autoscaler(config: &AutoScalingConfig, kind: &str) -> HorizontalPodAutoscaler
     }
 }
 
+/// Converts a configuration for the [`services`](crate::services).
+impl From<AutoScalingConfig> for HorizontalPodAutoscaler {
+    fn from(config: AutoScalingConfig) -> Self {
+        autoscaler(&config, "ReplicaSet")
+    }
+}
+
 /// Returns the configuration of an autoscaler, with the time of its last scaling.
 fn config_of(autoscaler: &HorizontalPodAutoscaler) -> Option<AutoScalingConfig> {
     let original: AutoScalingConfig =

@@ -60,12 +60,12 @@ fn key<T: Resource>(namespace: &str, name: &str) -> Key {
     }
 }
 
-fn typed<T: Resource>(stored: &Stored) -> Result<Arc<T>, ApiError> {
+pub(crate) fn typed<T: Resource>(stored: &Stored) -> Result<Arc<T>, ApiError> {
     let unexpected = || ApiError::Unavailable(format!("unexpected response: expected {}, got {}", T::KIND, stored.key));
     stored.typed().cloned().ok_or_else(unexpected)
 }
 
-fn options() -> WriteOptions {
+pub(crate) fn options() -> WriteOptions {
     WriteOptions { field_manager: FIELD_MANAGER.into(), ..WriteOptions::default() }
 }
 

@@ -4,6 +4,7 @@ use crate::data_dir::Addresses;
 use crate::functions::{self, FunctionEnvironment, Functions, Switchboard};
 use crate::live::{TokioSpawner, spawn};
 use crate::network::ProxyDrain;
+use crate::nodes::adapters::NodeAdapters;
 use crate::nodes::machine;
 use crate::options::metrics::Metrics;
 use crate::simulation::SimulatedNode;
@@ -76,6 +77,7 @@ pub(crate) struct NodePorts {
     pub(crate) metrics: Metrics,
     /// Runtimes that the nodes may offer. `None`: all that they support.
     pub(crate) runtimes: Option<Vec<Str>>,
+    pub(crate) adapters: NodeAdapters,
     pub(crate) images: ImageSettings,
     pub(crate) eviction: EvictionSettings,
     /// Maximum number of pods per node. `None`: 110, as in Kubernetes.
@@ -336,7 +338,7 @@ impl NodePorts {
         let name = config.node_name.clone();
         let ports = AgentPorts {
             client: self.client.clone(),
-            runtimes: node.runtimes,
+            runtimes: self.adapters.runtimes_of(&name, node.runtimes),
             metrics: self.metrics.source(),
             clock: self.clock.clone(),
             entropy: self.entropy.clone(),
@@ -346,7 +348,13 @@ impl NodePorts {
         };
         // Created before the node can get requests.
         let eviction = self.eviction.clone();
-        let first = Agent::new(config.clone(), ports.clone()).with_eviction(eviction.clone());
+        let adapters = self.adapters.clone();
+        let clock = self.clock.clone();
+        let new_agent = move || {
+            Agent::with_monitors(config.clone(), ports.clone(), &|built_in| adapters.monitor(built_in))
+                .with_eviction(eviction.clone())
+        };
+        let first = new_agent();
         let first_logs: Arc<dyn LogSource> = log_source(&first);
         let logs = self.logs.clone();
         logs.register(&name, first_logs.clone());
@@ -355,7 +363,7 @@ impl NodePorts {
             let mut source = first_logs;
             let mut pause = MIN_BACKOFF;
             loop {
-                let started = ports.clock.monotonic();
+                let started = clock.monotonic();
                 let mut running = JoinSet::new();
                 running.spawn(run(agent, stop.clone()));
                 // An agent whose main task panicked returns no result.
@@ -364,13 +372,13 @@ impl NodePorts {
                 if ended == Ended::Asked || *stop.borrow() != Stop::Run {
                     return;
                 }
-                if ports.clock.monotonic().saturating_sub(started) > BACKOFF_RESET_TIME {
+                if clock.monotonic().saturating_sub(started) > BACKOFF_RESET_TIME {
                     pause = MIN_BACKOFF;
                 }
                 tracing::error!(node = %name, ?pause, "a node agent panicked: restarting it, its pods keep running");
-                ports.clock.sleep(pause).await;
+                clock.sleep(pause).await;
                 pause = (pause * 2).min(MAX_BACKOFF);
-                agent = Agent::new(config.clone(), ports.clone()).with_eviction(eviction.clone());
+                agent = new_agent();
                 source = log_source(&agent);
                 logs.register(&name, source.clone());
             }

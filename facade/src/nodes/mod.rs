@@ -1,5 +1,6 @@
 //! Nodes: in this process, joined from other hosts, and provisioned.
 
+pub(crate) mod adapters;
 pub(crate) mod leftovers;
 pub(crate) mod local;
 pub(crate) mod machine;

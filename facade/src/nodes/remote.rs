@@ -247,6 +247,7 @@ impl JoinedNode {
             usage_window: options.usage_window,
             metrics: options.metrics.clone(),
             runtimes: settings.runtimes.map(|handlers| handlers.into_iter().map(Str::from).collect()),
+            adapters: Default::default(),
             images: settings.images,
             pod_max_pids: settings.pod_max_pids,
             max_pods: settings.max_pods,

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use steersman_application::scheduling::{DefaultScheduler, Profile, ProfileError, Scheduler, default_profiles};
-use steersman_domain::Str;
+use steersman_application::scheduling::{
+    DefaultScheduler, PodByPod, Profile, ProfileError, Scheduler, default_profiles,
+};
+use steersman_domain::{Str, ports};
 
 /// The scheduler of a cluster and its profiles.
 ///
@@ -43,6 +45,13 @@ impl Scheduling {
     pub fn scheduler(mut self, scheduler: Arc<dyn Scheduler>) -> Self {
         self.scheduler = scheduler;
         self
+    }
+
+    /// Replaces the built-in scheduler by one that places a pod at a time. It gets the pods of all
+    /// profiles, and no filter runs before it.
+    #[must_use]
+    pub fn placed_by(self, scheduler: Arc<dyn ports::Scheduler>) -> Self {
+        self.scheduler(Arc::new(PodByPod(scheduler)))
     }
 
     /// Adds a profile, or replaces the one of the same name.

@@ -57,6 +57,16 @@ impl ClusterBuilder {
 }
 
 impl ServersBuilder {
+    /// Starts the same servers in virtual time, as a deterministic function of `seed`. It needs the
+    /// feature `testing`.
+    ///
+    /// # Errors
+    /// When a setting needs the machine: see [`ClusterBuilder::simulated_time`].
+    #[cfg(feature = "testing")]
+    pub fn simulated_time(self, seed: u64) -> Result<crate::simulation::RaftSimulation, crate::simulation::StartError> {
+        crate::simulation::RaftSimulation::start(self.options, self.count.max(1).into(), seed)
+    }
+
     /// Starts the servers one after the other. Returns once the cluster tolerates the loss of any
     /// minority.
     ///

@@ -58,6 +58,8 @@ mod record;
 mod trace;
 
 use crate::Timeout;
+#[cfg(all(feature = "raft", feature = "testing"))]
+pub use crate::cluster::simulated_servers::{RaftSimulation, SimulatedServers};
 pub use builder::{SimulationBuilder, StartError, size};
 pub use cluster::SimulatedCluster;
 pub use nodes::{FaultError, Life, RuntimeFactory, RuntimeSeat, SimulatedNode};
@@ -99,6 +101,15 @@ pub enum RunError {
     Timeout(#[from] Timeout),
 }
 
+/// Runs a closure on a thread with room for deeply nested futures, and passes on its panic.
+pub(crate) fn on_large_stack<T: Send>(run: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK_SIZE);
+        let thread = thread.spawn_scoped(scope, run).expect("a thread can be started");
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
 impl Simulation {
     /// Returns a builder. By default three nodes, and the seed 0.
     pub fn builder() -> SimulationBuilder {
@@ -123,14 +134,8 @@ impl Simulation {
     /// # Panics
     /// When the thread cannot be started.
     pub fn run<T: Send>(&mut self, test: impl AsyncFnOnce(&SimulatedCluster) -> T + Send) -> Result<T, Stalled> {
-        let executor = &mut self.executor;
-        let cluster = &self.cluster;
-        std::thread::scope(|scope| {
-            let run = move || executor.run(test(cluster));
-            let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK_SIZE);
-            let thread = thread.spawn_scoped(scope, run).expect("a thread can be started");
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })
+        let Simulation { executor, cluster, .. } = self;
+        on_large_stack(move || executor.run(test(cluster)))
     }
 
     /// Runs the cluster for this long in virtual time.

@@ -5,7 +5,6 @@
 use crate::deletions::ObservedReconciler;
 use crate::network::Network;
 use crate::plan::Bug;
-use crate::process::TaskGroup;
 use crate::sim::Server;
 use async_trait::async_trait;
 use serde_json::Value;
@@ -29,6 +28,7 @@ use steersman_driver::housekeeping;
 use steersman_driver::leadership::{Fenced, Gate, Leading};
 use steersman_driver::scheduler::{self, Records, SchedulerCore};
 use steersman_driver::virtual_time::SeededRng;
+use steersman_raft::testing::TaskGroup;
 use steersman_raft::{Member, MemberId};
 use steersman_store::{HeartbeatStore, LeaseObserver};
 

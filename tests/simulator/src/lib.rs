@@ -7,6 +7,7 @@
 #![warn(missing_docs)]
 
 mod clients;
+mod clock;
 mod connection;
 mod control;
 mod deletions;
@@ -17,7 +18,6 @@ mod network;
 mod oracle;
 mod parallel;
 mod plan;
-mod process;
 mod revisions;
 mod run;
 mod server_watch;

@@ -4,7 +4,6 @@
 use crate::connection::Connection;
 use crate::control::HEARTBEAT_INTERVAL;
 use crate::network::Network;
-use crate::process::TaskGroup;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,6 +15,7 @@ use steersman_driver::node_agent::{
     Stop,
 };
 use steersman_driver::virtual_time::{SeededRng, TaskSpawner};
+use steersman_raft::testing::TaskGroup;
 use tokio::sync::watch;
 
 /// First network address of the machines; servers have lower ones.

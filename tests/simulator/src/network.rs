@@ -2,7 +2,6 @@
 //! partitioned in one or both directions.
 
 use crate::plan::Bug;
-use crate::process::TaskGroup;
 use crate::sim::{ResultSlot, Server, Sim};
 use std::collections::BTreeSet;
 use std::future::{Future, pending};
@@ -10,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use steersman_domain::ports::{Clock as _, Spawner as _};
 use steersman_driver::virtual_time::SeededRng;
+use steersman_raft::testing::TaskGroup;
 use steersman_raft::{MemberId, Peer, Peers, Unreachable};
 
 /// Error rates of the network.

@@ -1,10 +1,10 @@
 //! A watch that ends with its server: a server task reads it and forwards the changes.
 
-use crate::process::TaskGroup;
 use async_trait::async_trait;
 use std::future::Future;
 use steersman_domain::Revision;
 use steersman_domain::ports::{Change, Spawner as _, StoreError, WatchStream};
+use steersman_raft::testing::TaskGroup;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// Changes with the progress of the watch.

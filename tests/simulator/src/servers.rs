@@ -1,11 +1,11 @@
 //! The servers and the operations on them: start with the data on their disk, pause, power off,
 //! replace.
 
+use crate::clock::DriftingClock;
 use crate::control::ServerConfig;
 use crate::machines::Machines;
 use crate::network::{LinkQuality, Network, Transport};
 use crate::plan::{Bug, Plan};
-use crate::process::{DriftingClock, TaskGroup, slow_disk};
 use crate::sim::{Server, Sim, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use steersman_domain::ports::{Clock, Consensus as _, Entropy as _, Spawner as _, Store as _};
 use steersman_driver::virtual_time::{SeededRng, TaskSpawner};
-use steersman_raft::testing::{Fault, SimulatedDisk};
+use steersman_raft::testing::{Fault, SimulatedDisk, TaskGroup, slow_disk};
 use steersman_raft::{Host, Member, MemberId, Peer, Settings, Timing};
 
 /// Maximum error of a server's wall clock in microseconds.
@@ -90,7 +90,7 @@ impl Servers {
     fn disk(&mut self, id: MemberId, tasks: &TaskGroup) -> Arc<SimulatedDisk> {
         let clock = self.sim.clock.clone();
         let rng = self.next_rng();
-        let perform = slow_disk(tasks.clone(), clock, rng, Duration::from_millis(8));
+        let perform = slow_disk(tasks.clone(), Arc::new(clock), move || rng.duration(Duration::from_millis(8)));
         let disk = match self.disks.get(&id) {
             Some(before) => before.after_crash(&self.rng, perform),
             None => SimulatedDisk::with_executor(perform),

@@ -3,7 +3,6 @@
 use crate::machines::Machines;
 use crate::oracle::Oracle;
 use crate::plan::Bug;
-use crate::process::TaskGroup;
 use crate::revisions;
 use crate::trace::Trace;
 use std::collections::BTreeMap;
@@ -15,6 +14,7 @@ use std::time::Duration;
 use steersman_domain::ports::{Clock as _, Spawner as _};
 use steersman_driver::api::Api;
 use steersman_driver::virtual_time::{SeededRng, VirtualClock};
+use steersman_raft::testing::TaskGroup;
 use steersman_raft::{Member, MemberId};
 use tokio::sync::oneshot;
 

@@ -6,8 +6,10 @@ mod handle;
 mod mount;
 mod operator;
 mod orchestrator;
+mod ports;
 mod programs;
 mod provisioner;
+mod raft_simulation;
 mod servers;
 mod volumes;
 

@@ -10,8 +10,8 @@ use crate::run::{capture, cargo, root, run};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// Features that build the binary. The step `lints` covers them.
-const BINARY: [&str; 2] = ["cli", "default"];
+/// Features that the step `lints` covers: those of the binary, and one that only adds to `raft`.
+const NOT_COMBINED: [&str; 3] = ["cli", "default", "testing"];
 
 /// Arguments that select the library, and other crates with their features in the whole workspace.
 const SELECTION: [&str; 6] = [
@@ -34,11 +34,18 @@ pub(crate) fn check() -> Result<()> {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "md") {
             for name in features_in_guide(&std::fs::read_to_string(&path)?) {
-                ensure!(features.iter().any(|known| known == name), "{}: no library feature {name}", path.display());
+                ensure!(
+                    name == "testing" || features.iter().any(|known| known == name),
+                    "{}: no library feature {name}",
+                    path.display()
+                );
             }
         }
     }
-    for combination in combinations(&features) {
+    // `redis` includes `postgres`.
+    for combination in
+        combinations(&features).into_iter().filter(|it| it.contains(&"postgres") || !it.contains(&"redis"))
+    {
         let mut clippy = cargo(&["clippy", "--quiet"])?;
         clippy.args(SELECTION).args(combination.iter().map(|name| format!("--features=steersman/{name}")));
         run(clippy.args(["--", "--deny", "warnings"])).with_context(|| format!("features = {combination:?}"))?;
@@ -51,7 +58,7 @@ fn library_features() -> Result<Vec<String>> {
     let metadata: Value = serde_json::from_str(&metadata)?;
     let library = metadata["packages"].as_array().into_iter().flatten().find(|package| package["name"] == "steersman");
     let features = library.and_then(|package| package["features"].as_object()).context("steersman has no features")?;
-    Ok(features.keys().filter(|name| !BINARY.contains(&name.as_str())).cloned().collect())
+    Ok(features.keys().filter(|name| !NOT_COMBINED.contains(&name.as_str())).cloned().collect())
 }
 
 /// Returns all subsets of the features.

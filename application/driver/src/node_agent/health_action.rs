@@ -4,7 +4,7 @@ use steersman_domain::ports::HealthAction;
 use steersman_domain::{Container, HttpGetAction, IntOrString, Probe, Str};
 
 /// Returns the action of a probe. The error says why it is invalid.
-pub(super) fn probe_action(container: &Container, probe: &Probe) -> Result<HealthAction, String> {
+pub(crate) fn probe_action(container: &Container, probe: &Probe) -> Result<HealthAction, String> {
     if let Some(exec) = &probe.exec {
         return Ok(HealthAction::Exec(exec.command.iter().map(ToString::to_string).collect()));
     }

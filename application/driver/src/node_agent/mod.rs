@@ -48,6 +48,7 @@ pub use crate::node_agent::simulated::runtime::{Script, SimulatedConfig, Simulat
 use crate::spawner::Spawner;
 use claim_directories::ClaimDirectories;
 pub use config::AgentConfig;
+pub(crate) use health_action::probe_action;
 use lease_fence::LeaseFence;
 pub use logs::AgentLogs;
 pub use node::LEASE_NAMESPACE;
@@ -63,6 +64,7 @@ use steersman_application::eviction::EvictionSettings;
 pub use steersman_application::pod::config::expand;
 use steersman_application::pod::{Observation, grace};
 use steersman_domain::Uid;
+use steersman_domain::ports::HealthMonitor;
 use steersman_domain::ports::{Clock, Entropy, MetricsSource, Runtime, VolumeDirectories};
 use tokio::sync::watch;
 pub use traffic::{NoTraffic, TrafficDrain};
@@ -142,6 +144,15 @@ const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 impl Agent {
     /// Creates an agent. [`Agent::run`] starts it.
     pub fn new(config: AgentConfig, ports: AgentPorts) -> Self {
+        Self::with_monitors(config, ports, &|built_in| built_in)
+    }
+
+    /// Creates an agent whose probes go to the monitor that `wrap` returns for that of each runtime.
+    pub fn with_monitors(
+        config: AgentConfig,
+        ports: AgentPorts,
+        wrap: &dyn Fn(Arc<dyn HealthMonitor>) -> Arc<dyn HealthMonitor>,
+    ) -> Self {
         let runtimes: BTreeMap<&'static str, Arc<dyn Runtime>> =
             ports.runtimes.into_iter().map(|r| (r.handler(), r)).collect();
         let panic_monitor = Arc::<PanicMonitor>::default();
@@ -156,6 +167,7 @@ impl Agent {
         });
         let shared = Shared {
             config,
+            monitors: runtimes.iter().map(|(handler, runtime)| (*handler, wrap(runtime.clone()))).collect(),
             runtimes,
             metrics: ports.metrics,
             entropy: ports.entropy,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::controllers::fnv64;
 use steersman_application::pod::Observation;
+use steersman_domain::ports::HealthMonitor;
 use steersman_domain::ports::{HealthAction, HealthCheck, Runtime, Unhealthy};
 use steersman_domain::{Container, ProbeKind, Shared as Sub, Time, Uid};
 
@@ -32,6 +33,7 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
     let ProbeTask { runtime, ip, container, attempt, kind, started_at, adopted, mut healthy } = task;
     let Some(probe) = container.probe(kind).cloned() else { return };
     let clock = Arc::clone(&context.shared.clock);
+    let Some(monitor) = context.shared.monitors.get(runtime.handler()) else { return };
     let action = probe_action(&container, &probe);
     let check = |action: &HealthAction| HealthCheck {
         pod: context.pod.metadata.uid.clone(),
@@ -55,7 +57,7 @@ pub(super) async fn run(context: Context, task: ProbeTask) {
     loop {
         let due = clock.monotonic() + probe.period();
         let outcome = match &action {
-            Ok(action) => run_probe(&*runtime, &check(action), &*clock).await,
+            Ok(action) => run_probe(&**monitor, &check(action), &*clock).await,
             Err(reason) => Err(Unhealthy(reason.clone())),
         };
         match outcome {
@@ -95,13 +97,13 @@ fn initial_offset(period: Duration, pod: &Uid, container: &str, kind: ProbeKind)
 
 /// Runs a probe once, within its timeout.
 async fn run_probe(
-    runtime: &dyn Runtime,
+    monitor: &dyn HealthMonitor,
     check: &HealthCheck,
     clock: &dyn steersman_domain::ports::Clock,
 ) -> Result<(), Unhealthy> {
     tokio::select! {
         biased;
-        outcome = runtime.check(check) => outcome,
+        outcome = monitor.check(check) => outcome,
         // The port must return by then.
         () = clock.sleep(check.timeout.saturating_add(Duration::from_millis(100))) => {
             Err(Unhealthy(format!("no response within {} s", check.timeout.as_secs())))

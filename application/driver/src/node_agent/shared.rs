@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 use steersman_application::client::Client;
 use steersman_application::eviction::Pressure;
 use steersman_domain::Pod;
-use steersman_domain::ports::{Clock, Entropy, MetricsSource, Runtime};
+use steersman_domain::ports::{Clock, Entropy, HealthMonitor, MetricsSource, Runtime};
 use steersman_domain::usage::NodeUsage;
 use tokio::sync::watch;
 
@@ -27,6 +27,8 @@ pub(super) struct Shared {
     pub(super) config: AgentConfig,
     pub(super) client: Arc<dyn Client>,
     pub(super) runtimes: Runtimes,
+    /// The monitors that run the probes, by the handler of their runtime.
+    pub(super) monitors: BTreeMap<&'static str, Arc<dyn HealthMonitor>>,
     pub(super) metrics: Option<Arc<dyn MetricsSource>>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,

@@ -153,7 +153,7 @@ impl Reconciler for Autoscalers {
 }
 
 /// Validates a decision, because custom autoscalers may return any value.
-fn validate_decision(decision: ScaleDecision, input: &ScaleInput<'_>) -> ScaleDecision {
+pub fn validate_decision(decision: ScaleDecision, input: &ScaleInput<'_>) -> ScaleDecision {
     let max = input.autoscaler.spec.max_replicas.max(input.spec_replicas);
     let Some(replicas) = decision.replicas.filter(|replicas| !(0..=max).contains(replicas)) else { return decision };
     let message = format!("the autoscaler returned {replicas} replicas, but 0 to {max} are allowed: not scaled");

@@ -3,6 +3,9 @@
 //! the database's clock. The leader measures its lease with its own clock from before the renewal,
 //! so it stops leading before another can start.
 
+#[cfg(feature = "redis")]
+mod redis;
+
 use super::session::{Session, parse_url};
 use crate::sql::SqlError;
 use crate::sql::log::{LogError, signed};
@@ -39,7 +42,7 @@ const MAX_ENTRY_BYTES: usize = 64 << 10;
 const RENEW: &str = "UPDATE steersman_leader SET until = clock_timestamp() + interval '2 s' WHERE id = $1 \
     RETURNING term, id, name, address, TRUE, set_config('synchronous_commit', 'off', true)";
 const ACQUIRE: &str = "WITH turn AS (UPDATE steersman_leader \
-        SET term = term + 1, id = $1, name = $2, address = $3, until = clock_timestamp() + interval '2 s' \
+        SET term = greatest(term, (SELECT term FROM steersman_head)) + 1, id = $1, name = $2, address = $3, until = clock_timestamp() + interval '2 s' \
         WHERE until < clock_timestamp() RETURNING term, id, name, address) \
     SELECT term, id, name, address, TRUE FROM turn UNION ALL \
     SELECT term, id, name, address, until > clock_timestamp() FROM steersman_leader WHERE NOT EXISTS (SELECT 1 FROM turn)";
@@ -113,6 +116,15 @@ impl DatabaseGroup {
     /// # Errors
     /// If the database is unreachable.
     pub async fn join(url: &str, member: Member, clock: Arc<dyn Clock>) -> Result<Self, SqlError> {
+        Self::start(url, member, clock, |_| {}).await
+    }
+
+    async fn start(
+        url: &str,
+        member: Member,
+        clock: Arc<dyn Clock>,
+        prepare: impl FnOnce(&mut LeaseTask),
+    ) -> Result<Self, SqlError> {
         let (options, location) = parse_url(url)?;
         let session = || Session::new(options.clone(), location.clone(), "");
         let random_id = "SELECT ('x' || left(md5(gen_random_uuid()::text), 16))::bit(64)::bigint";
@@ -123,7 +135,14 @@ impl DatabaseGroup {
         let known = watch::Sender::default();
         let session = session();
         let shared = Arc::new(Shared { member, id, clock, known, session: Mutex::new(query_session) });
-        let mut task = LeaseTask { shared: shared.clone(), session, count: 0 };
+        let mut task = LeaseTask {
+            shared: shared.clone(),
+            #[cfg(feature = "redis")]
+            redis: None,
+            session,
+            count: 0,
+        };
+        prepare(&mut task);
         task.tick().await.map_err(failed)?;
         Ok(DatabaseGroup { shared, lease_task: tokio::spawn(task.run()) })
     }
@@ -151,6 +170,8 @@ async fn fetch(session: &mut Session, statement: super::Statement<'_>) -> Result
 /// Task that renews the lease or waits for its expiry.
 struct LeaseTask {
     shared: Arc<Shared>,
+    #[cfg(feature = "redis")]
+    redis: Option<redis::RedisLease>,
     session: Session,
     count: u32,
 }
@@ -166,18 +187,29 @@ impl LeaseTask {
         }
     }
 
+    /// Renews or claims the lease if it can. Returns term, ID, name and address of the leader, and whether
+    /// its lease is valid.
+    async fn leader(&mut self) -> Result<Vec<PgRow>, LogError> {
+        let shared = &self.shared;
+        #[cfg(feature = "redis")]
+        if let Some(redis) = &mut self.redis {
+            return redis.leader(shared, &mut self.session).await;
+        }
+        if shared.known.borrow().is_self {
+            let rows = fetch(&mut self.session, sqlx::query(RENEW).bind(shared.id)).await?;
+            if !rows.is_empty() {
+                return Ok(rows);
+            }
+        }
+        let Member { name, address } = &shared.member;
+        fetch(&mut self.session, sqlx::query(ACQUIRE).bind(shared.id).bind(name.as_str()).bind(address.as_str())).await
+    }
+
     async fn tick(&mut self) -> Result<(), LogError> {
         let shared = self.shared.clone();
         let started = self.shared.clock.monotonic();
         let Member { name, address } = &shared.member;
-        let mut rows = Vec::new();
-        if shared.known.borrow().is_self {
-            rows = fetch(&mut self.session, sqlx::query(RENEW).bind(shared.id)).await?;
-        }
-        if rows.is_empty() {
-            let acquire = sqlx::query(ACQUIRE).bind(shared.id).bind(name.as_str()).bind(address.as_str());
-            rows = fetch(&mut self.session, acquire).await?;
-        }
+        let rows = self.leader().await?;
         let row = rows.first().ok_or_else(|| LogError::Refused("there has never been a leader".into()))?;
         let known = shared.read(row, started).map_err(|error| LogError::Refused(error.to_string()))?;
         // Sent after each check. Receivers compare it with the previous value.

@@ -116,7 +116,7 @@ pub(crate) async fn run(state: State) -> anyhow::Result<ExitCode> {
     match state {
         State::Save(arguments) => save(arguments).await?,
         State::Load(arguments) => load(arguments).await?,
-        State::Move(arguments) => move_to(arguments).await?,
+        State::Move(arguments) => Box::pin(move_to(arguments)).await?,
         State::Diff(arguments) => return Ok(diff::run(arguments).await),
     }
     Ok(ExitCode::SUCCESS)

@@ -9,7 +9,9 @@ use std::time::Duration;
 use steersman::domain::cron::CronError;
 use steersman::functions::{Registry, workers};
 use steersman::http::{AuditOptions, InvalidToken, JoinToken};
-use steersman::{Autoscaling, Backups, Cluster, ClusterBuilder, Healing, Metrics, Rebalancing, Retention, Storage};
+use steersman::{
+    Autoscaling, Backups, Cluster, ClusterBuilder, Healing, Metrics, Rebalancing, Retention, Settings, Storage,
+};
 
 /// Storage and network options of a server.
 #[derive(Debug, Args)]
@@ -204,6 +206,18 @@ impl ServeOptions {
             .default_unreachable_toleration(unreachable)
     }
 
+    fn settings(&self) -> Settings {
+        let mut settings = Settings::default();
+        settings.store = Some(self.store.clone());
+        settings.data_dir = Some(self.data_dir.clone());
+        settings.encryption_keys.clone_from(&self.encryption_keys);
+        settings.listen = Some(self.listen);
+        settings.advertise_address = self.address;
+        settings.server_name.clone_from(&self.server_name);
+        settings.default_runtime.clone_from(&self.default_runtime);
+        settings
+    }
+
     /// Returns a builder for a cluster with these options and one node.
     ///
     /// # Errors
@@ -212,9 +226,7 @@ impl ServeOptions {
         let functions = Registry::new();
         workers::register(&functions).expect("all names are free in an empty registry");
         let builder = Cluster::builder()
-            .data_dir(&self.data_dir)
-            .storage(self.store.clone())
-            .listen(self.listen)
+            .settings(self.settings())
             .program_name(PROGRAM)
             .autoscaling(Autoscaling::default().sync(self.autoscaling.0).window(self.autoscaling.1))
             .healing(self.healing())
@@ -222,10 +234,7 @@ impl ServeOptions {
             .functions(functions)
             .max_requests(self.max_requests.into())
             .tokens(self.tokens.as_deref().map(token_file::read).transpose()?.unwrap_or_default());
-        let builder = match &self.default_runtime {
-            Some(handler) => builder.default_runtime(handler),
-            None => builder.imageless_runtime("process"),
-        };
+        let builder = if self.default_runtime.is_none() { builder.imageless_runtime("process") } else { builder };
         let audit_log = self.audit.as_ref().map(AuditOptions::open).transpose()?;
         let builder = audit_log.into_iter().fold(builder, ClusterBuilder::audit_log);
         let builder = self.backups.iter().cloned().fold(builder, ClusterBuilder::backups);
@@ -235,14 +244,8 @@ impl ServeOptions {
             Rebalancing { settled: min_age, rest: default.rest.min(min_age), ..default }
         });
         let builder = rebalancing.into_iter().fold(builder, ClusterBuilder::rebalancing);
-        let builder = match &self.join {
+        Ok(match &self.join {
             Some((server, token)) => builder.join(server, token.clone()),
-            None => builder,
-        };
-        let builder = self.server_name.iter().fold(builder, |builder, name| builder.server_name(name));
-        let builder = self.encryption_keys.iter().fold(builder, ClusterBuilder::encryption_keys);
-        Ok(match self.address {
-            Some(address) => builder.address(address),
             None => builder,
         })
     }

@@ -1,15 +1,12 @@
-//! One lifetime of a server. Its tasks, clock and disk operations end with it and pause together.
+//! One lifetime of a simulated server. Its tasks and disk operations end with it and pause together.
 
+use crate::{IoQueue, Work};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
-use steersman_domain::Time;
 use steersman_domain::ports::{Clock, SpawnHandle, Spawner, Task};
-use steersman_driver::virtual_time::{SeededRng, TaskSpawner, VirtualClock};
-use steersman_raft::{IoQueue, Work};
 
 #[derive(Default)]
 struct Tasks {
@@ -23,14 +20,21 @@ struct Tasks {
 
 /// Spawns tasks that end with the server, even if they are detached.
 #[derive(Clone)]
-pub(crate) struct TaskGroup {
-    inner: TaskSpawner,
+pub struct TaskGroup {
+    inner: Arc<dyn Spawner>,
     tasks: Arc<Mutex<Tasks>>,
 }
 
+impl std::fmt::Debug for TaskGroup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TaskGroup").finish_non_exhaustive()
+    }
+}
+
 impl TaskGroup {
-    pub(crate) fn new(inner: TaskSpawner) -> Self {
-        TaskGroup { inner, tasks: Arc::default() }
+    /// Creates a group whose tasks run on another spawner.
+    pub fn new(inner: impl Spawner + 'static) -> Self {
+        TaskGroup { inner: Arc::new(inner), tasks: Arc::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Tasks> {
@@ -38,7 +42,7 @@ impl TaskGroup {
     }
 
     /// Ends all tasks, including those that are spawned later.
-    pub(crate) fn kill(&self) {
+    pub fn kill(&self) {
         let handles = {
             let mut tasks = self.lock();
             tasks.killed = true;
@@ -48,12 +52,12 @@ impl TaskGroup {
     }
 
     /// Pauses all tasks, like a suspended machine; clocks continue.
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         self.lock().paused = true;
     }
 
     /// Resumes all tasks.
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         let waiting = {
             let mut tasks = self.lock();
             tasks.paused = false;
@@ -99,53 +103,18 @@ impl Spawner for TaskGroup {
     }
 }
 
-/// A clock with drift and a wrong wall-clock time, which may jump.
-pub(crate) struct DriftingClock {
-    pub(crate) clock: VirtualClock,
-    /// Drift in thousandths.
-    pub(crate) drift: i32,
-    /// Offset of the wall clock in microseconds.
-    pub(crate) offset: Arc<AtomicI64>,
-}
-
-impl DriftingClock {
-    fn scaled(duration: Duration, by: i32, of: i32) -> Duration {
-        let by = by.unsigned_abs();
-        let of = of.unsigned_abs();
-        duration.saturating_mul(by) / of
-    }
-}
-
-#[async_trait::async_trait]
-impl Clock for DriftingClock {
-    fn now(&self) -> Time {
-        Time::from_micros(self.clock.now().micros().saturating_add(self.offset.load(Ordering::Relaxed)))
-    }
-
-    fn monotonic(&self) -> Duration {
-        Self::scaled(self.clock.monotonic(), 1000 + self.drift, 1000)
-    }
-
-    async fn sleep(&self, duration: Duration) {
-        // Rounded up, so that the deadline has passed when the wait ends.
-        let real = Self::scaled(duration, 1000, 1000 + self.drift) + Duration::from_micros(1);
-        self.clock.sleep(real.min(Duration::from_secs(1 << 30))).await;
-    }
-}
-
 /// Performs disk operations with a delay, in order within each queue.
-pub(crate) fn slow_disk(
+pub fn slow_disk(
     spawner: TaskGroup,
-    clock: VirtualClock,
-    rng: SeededRng,
-    max_delay: Duration,
+    clock: Arc<dyn Clock>,
+    delay: impl Fn() -> Duration + Send + Sync + 'static,
 ) -> impl Fn(IoQueue, Work) + Send + Sync + 'static {
     let free = Mutex::new([Duration::ZERO; 2]);
     move |queue, work| {
         let at = {
             let mut free = free.lock().unwrap_or_else(PoisonError::into_inner);
             let free = &mut free[usize::from(queue == IoQueue::Snapshots)];
-            *free = clock.monotonic().max(*free) + rng.duration(max_delay) + Duration::from_micros(1);
+            *free = clock.monotonic().max(*free) + delay() + Duration::from_micros(1);
             *free
         };
         let clock = clock.clone();

@@ -1,0 +1,71 @@
+//! The methods of the builder that take adapters of the host program.
+
+use super::ClusterBuilder;
+use super::host_ports::HostConsensus;
+use std::sync::Arc;
+use steersman_domain::ports::{Consensus, HealthMonitor, Runtime};
+
+impl ClusterBuilder {
+    /// Gives each node in this process a further runtime, which `make` creates for the node's name. It
+    /// replaces a built-in one with the same handler. Pods select it by `runtimeClassName`, or by
+    /// [`ClusterBuilder::default_runtime`].
+    #[must_use]
+    pub fn runtime(mut self, make: impl Fn(&str) -> Arc<dyn Runtime> + Send + Sync + 'static) -> Self {
+        self.adapters.runtimes.push(Arc::new(move |node, mut runtimes| {
+            let runtime = make(node);
+            runtimes.retain(|other| other.handler() != runtime.handler());
+            runtimes.push(runtime);
+            runtimes
+        }));
+        self
+    }
+
+    /// Replaces each runtime of the nodes in this process by what `wrap` returns for it and the name of
+    /// its node. That includes the runtimes of earlier calls of [`ClusterBuilder::runtime`].
+    #[must_use]
+    pub fn wrap_runtimes(
+        mut self,
+        wrap: impl Fn(&str, Arc<dyn Runtime>) -> Arc<dyn Runtime> + Send + Sync + 'static,
+    ) -> Self {
+        let step = move |node: &str, all: Vec<Arc<dyn Runtime>>| all.into_iter().map(|it| wrap(node, it)).collect();
+        self.adapters.runtimes.push(Arc::new(step));
+        self
+    }
+
+    /// Has a monitor run the probes of all pods on the nodes in this process. By default each runtime
+    /// runs those of its pods.
+    #[must_use]
+    pub fn health_monitor(self, monitor: Arc<dyn HealthMonitor>) -> Self {
+        self.wrap_health_monitors(move |_| monitor.clone())
+    }
+
+    /// Replaces the monitor of each runtime in this process by what `wrap` returns for it.
+    #[must_use]
+    pub fn wrap_health_monitors(
+        mut self,
+        wrap: impl Fn(Arc<dyn HealthMonitor>) -> Arc<dyn HealthMonitor> + Send + Sync + 'static,
+    ) -> Self {
+        self.adapters.monitors.push(Arc::new(wrap));
+        self
+    }
+
+    /// Sets the consensus that decides when this server runs the controllers and the scheduler.
+    ///
+    /// It must pass the conformance suite `domain::testing::consensus`, and its terms must not be below
+    /// those of the store's earlier leaders. A store that Raft replicates has its own, and refuses it.
+    #[must_use]
+    pub fn consensus(mut self, consensus: Arc<dyn Consensus>) -> Self {
+        self.consensus = Some(HostConsensus(consensus));
+        self
+    }
+
+    /// Keeps the lease of the leader in the Redis server at `redis://[USER:PASSWORD@]HOST:PORT/DB`, for
+    /// servers that share a PostgreSQL database. Terms still come from the database, so Redis needs no
+    /// persistence.
+    #[cfg(feature = "redis")]
+    #[must_use]
+    pub fn redis(mut self, url: &str) -> Self {
+        self.redis = Some(super::host_ports::RedisUrl(url.to_owned()));
+        self
+    }
+}

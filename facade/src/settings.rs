@@ -1,0 +1,139 @@
+//! The settings that select the adapters of a cluster, under the keys of `steersman.toml`.
+
+use crate::{ClusterBuilder, Storage};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+/// Settings that serde reads from TOML, JSON or the [environment](Settings::from_env). Each is the
+/// method of [`ClusterBuilder`] that it names, and one that is missing leaves that as it is.
+///
+/// ```
+/// use steersman::{Cluster, Settings};
+///
+/// let settings: Settings = serde_json::from_str(r#"{"store": "memory", "server-name": "a"}"#)?;
+/// let builder = Cluster::builder().settings(settings);
+/// # Ok::<(), serde_json::Error>(())
+/// ```
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct Settings {
+    /// `store`: `memory`, `sqlite:PATH`, `postgres://…` or `raft`; see [`ClusterBuilder::storage`].
+    pub store: Option<Storage>,
+    /// `data-dir`: see [`ClusterBuilder::data_dir`].
+    pub data_dir: Option<PathBuf>,
+    /// `encryption-keys`: see [`ClusterBuilder::encryption_keys`].
+    pub encryption_keys: Option<PathBuf>,
+    /// `listen`: see [`ClusterBuilder::listen`].
+    pub listen: Option<SocketAddr>,
+    /// `advertise-address`: see [`ClusterBuilder::address`].
+    pub advertise_address: Option<IpAddr>,
+    /// `server-name`: see [`ClusterBuilder::server_name`].
+    pub server_name: Option<String>,
+    /// `default-runtime`: see [`ClusterBuilder::default_runtime`].
+    pub default_runtime: Option<String>,
+    /// `redis`: see [`ClusterBuilder::redis`].
+    #[cfg(feature = "redis")]
+    redis: Option<crate::cluster::host_ports::RedisUrl>,
+}
+
+/// A variable with an invalid value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{variable}: {problem}")]
+pub struct SettingsError {
+    variable: String,
+    problem: String,
+}
+
+const KEYS: [&str; 8] =
+    ["store", "data-dir", "encryption-keys", "listen", "advertise-address", "server-name", "default-runtime", "redis"];
+
+impl Settings {
+    /// Reads the variables of the settings, such as `STEERSMAN_DATA_DIR`. Empty ones count as unset.
+    ///
+    /// # Errors
+    /// When a value is invalid.
+    pub fn from_env() -> Result<Self, SettingsError> {
+        Self::from_variables(|name| std::env::var_os(name))
+    }
+
+    fn from_variables(read: impl Fn(&str) -> Option<std::ffi::OsString>) -> Result<Self, SettingsError> {
+        let mut values = Map::new();
+        let mut settings = Settings::default();
+        for key in KEYS {
+            let variable = format!("STEERSMAN_{}", key.to_uppercase().replace('-', "_"));
+            let Some(text) = read(&variable).filter(|text| !text.is_empty()) else { continue };
+            let invalid = |problem: String| SettingsError { variable: variable.clone(), problem };
+            values.insert(key.into(), text.to_str().ok_or_else(|| invalid("the value is not UTF-8".into()))?.into());
+            // After each value, so that the error names its variable.
+            settings =
+                Settings::deserialize(Value::from(values.clone())).map_err(|error| invalid(error.to_string()))?;
+        }
+        Ok(settings)
+    }
+}
+
+impl<'de> Deserialize<'de> for Storage {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        text.parse().map_err(|error| {
+            let missing = match text.split(':').next() {
+                Some("raft") if cfg!(not(feature = "raft")) => "raft",
+                Some("sqlite") if cfg!(not(feature = "sqlite")) => "sqlite",
+                Some("postgres" | "postgresql") if cfg!(not(feature = "postgres")) => "postgres",
+                _ => return D::Error::custom(format_args!("`store`: {error}")),
+            };
+            D::Error::custom(format_args!(
+                "`store`: build this program with the feature `{missing}` of the crate `steersman`"
+            ))
+        })
+    }
+}
+
+impl ClusterBuilder {
+    /// Applies the settings that are present.
+    #[must_use]
+    pub fn settings(self, settings: Settings) -> Self {
+        let builder = settings.store.into_iter().fold(self, Self::storage);
+        let builder = settings.data_dir.into_iter().fold(builder, Self::data_dir);
+        let builder = settings.encryption_keys.into_iter().fold(builder, Self::encryption_keys);
+        let builder = settings.listen.into_iter().fold(builder, Self::listen);
+        let builder = settings.advertise_address.into_iter().fold(builder, Self::address);
+        let builder = settings.server_name.iter().fold(builder, |builder, name| builder.server_name(name));
+        #[cfg(feature = "redis")]
+        let builder = settings.redis.iter().fold(builder, |builder, url| builder.redis(&url.0));
+        settings.default_runtime.iter().fold(builder, |builder, handler| builder.default_runtime(handler))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn variables_are_read_and_named_in_errors() {
+        let with = |listen: &'static str| {
+            Settings::from_variables(|name| match name {
+                "STEERSMAN_STORE" => Some("memory".into()),
+                "STEERSMAN_LISTEN" => Some(listen.into()),
+                _ => None,
+            })
+        };
+        let settings = with("127.0.0.1:1").expect("valid");
+        assert_eq!((settings.store, settings.listen), (Some(Storage::Memory), Some(([127, 0, 0, 1], 1).into())));
+        assert_eq!(with("").expect("unset").listen, None);
+        assert!(with("here").expect_err("invalid").to_string().starts_with("STEERSMAN_LISTEN: invalid socket address"));
+    }
+
+    #[test]
+    fn errors_name_the_key_and_the_remedy() {
+        let error = |json| serde_json::from_str::<Settings>(json).expect_err("invalid").to_string();
+        assert!(error(r#"{"store": "disk"}"#).starts_with("`store`: unknown store: use raft, sqlite:PATH"));
+        assert!(
+            error(r#"{"data_dir": "/a"}"#).starts_with("unknown field `data_dir`, expected one of `store`, `data-dir`")
+        );
+    }
+}
