@@ -10,6 +10,8 @@ use std::process::Command;
 const CARGO_DENY: [&str; 2] = ["0.19.", "0.20."];
 /// Version to build if no download is available.
 const CARGO_DENY_FALLBACK: &str = "0.20.2";
+/// The version of cargo-machete.
+const MACHETE: &str = "0.9.1";
 /// The version of cargo-semver-checks. Each reads the documentation of some toolchains only.
 const SEMVER_CHECKS: &str = "0.51.0";
 
@@ -46,6 +48,24 @@ pub(crate) fn cargo_deny() -> Result<PathBuf> {
         Err(error) => println!("   conda-forge's cargo-deny is not available: {error:#}"),
     }
     build_tool("cargo-deny", CARGO_DENY_FALLBACK)
+}
+
+/// Returns the cargo-machete of conda-forge, else one that is built once in `target/tools`.
+///
+/// # Errors
+/// When a required build fails.
+pub(crate) fn cargo_machete() -> Result<PathBuf> {
+    let cached = tools_dir()?.join("bin/cargo-machete");
+    if cached.is_file() {
+        return Ok(cached);
+    }
+    match conda::programs("cargo-machete", &[&format!("cargo-machete={MACHETE}")]) {
+        Ok(bin) => Ok(bin.join("cargo-machete")),
+        Err(error) => {
+            println!("   conda-forge's cargo-machete is not available: {error:#}");
+            build_tool("cargo-machete", MACHETE)
+        }
+    }
 }
 
 /// Returns a cargo-semver-checks that reads the documentation of this toolchain: the one on `PATH`,

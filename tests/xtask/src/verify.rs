@@ -5,7 +5,8 @@ use crate::{features, python, schema, tools};
 use anyhow::Result;
 
 /// Checks formatting, lints, every combination of the library's features, the documentation, the
-/// licences, bans and sources of all dependencies, and that the generated field tables are current.
+/// licences, bans and sources of all dependencies, that each is used, and that the generated field
+/// tables are current.
 ///
 /// Security advisories are not checked. Their database is downloaded for every run, while `verify`
 /// gives the same result for the same tree, with or without a network.
@@ -48,6 +49,10 @@ pub(crate) fn verify() -> Result<()> {
             "bans",
             "sources",
         ]))
+    });
+    steps.step("unused dependencies", || {
+        let mut machete = std::process::Command::new(tools::cargo_machete()?);
+        run(machete.current_dir(crate::run::root()?).arg("--skip-target-dir"))
     });
     steps.step("Python scripts", python::check_scripts);
     steps.step("field tables", || schema::run(true));
