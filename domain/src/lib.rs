@@ -6,6 +6,7 @@
 
 pub mod amounts;
 mod auto_traits;
+mod backoff;
 pub mod container_network;
 pub mod cron;
 mod docker_config;
@@ -44,6 +45,7 @@ pub mod tls_trust;
 pub mod usage;
 pub mod validate;
 
+pub use backoff::Backoff;
 pub use docker_config::DockerConfig;
 pub use entity::Extra;
 pub use image_reference::{

@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use steersman_domain::Backoff;
 use steersman_domain::ports::{MessageError, Recipient};
 use tokio::sync::mpsc;
 
@@ -88,7 +89,7 @@ impl Address {
     pub async fn ready(&self, within: Duration) -> Result<(), MessageError> {
         let clock = &self.destination.routes.clock;
         let end = clock.monotonic().saturating_add(within);
-        let mut delay = Duration::from_millis(1);
+        let mut delay = Backoff::POLL.first;
         while !self.is_ready() {
             let left = end.saturating_sub(clock.monotonic());
             if left.is_zero() {
@@ -101,7 +102,7 @@ impl Address {
                 });
             }
             clock.sleep(delay.min(left)).await;
-            delay = (delay * 2).min(Duration::from_millis(50));
+            delay = Backoff::POLL.after(delay);
         }
         Ok(())
     }

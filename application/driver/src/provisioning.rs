@@ -13,12 +13,10 @@ use steersman_domain::ports::{
 };
 use steersman_domain::recovery::Instance;
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
-use steersman_domain::{Key, Kind, Node, Resource, Stored, Str};
+use steersman_domain::{Backoff, Key, Kind, Node, Resource, Stored, Str};
 
-/// Delay before a retry if the API or the provisioner is unreachable; doubled each time, up to a
-/// minute.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay before a retry if the API or the provisioner is unreachable.
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// Issues join credentials for nodes.
 #[async_trait::async_trait]
@@ -141,7 +139,7 @@ impl Provisioning {
 
     /// Maintains a node until it is removed.
     async fn maintain(&self, name: &Str, wanted: bool) {
-        let mut wait = RETRY_INTERVAL;
+        let mut wait = RETRY.first;
         loop {
             match self.reconcile_loop(name, wanted).await {
                 Ok(()) => return,
@@ -149,12 +147,12 @@ impl Provisioning {
                 Err(TemporaryError::Api(
                     ApiError::Conflict { .. } | ApiError::AlreadyExists(_) | ApiError::NotFound(_),
                 )) => {
-                    wait = RETRY_INTERVAL;
+                    wait = RETRY.first;
                 }
                 Err(trouble) => {
                     tracing::warn!(node = %name, %trouble, "maintaining a node failed, retrying");
                     self.clock.sleep(wait).await;
-                    wait = (wait * 2).min(MAX_RETRY_INTERVAL);
+                    wait = RETRY.after(wait);
                 }
             }
         }

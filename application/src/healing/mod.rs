@@ -15,15 +15,13 @@ pub use nodes::RecoveryRules;
 use std::time::Duration;
 use steersman_domain::healing::HealingRule;
 use steersman_domain::ports::{EvictionRate, HealDecision, HealInput, Remedy, SelfHealer, ZoneHealth};
-use steersman_domain::{Pod, RestartPolicy};
+use steersman_domain::{Backoff, Pod, RestartPolicy};
 
 /// Number of failures that are left to the node agent.
 pub const RESTARTS: usize = 5;
 
-/// Minimum time between the first and the second move of a pod; doubled after each further one.
-const INITIAL_MOVE_INTERVAL: Duration = Duration::from_secs(600);
-/// Maximum time between two moves.
-const MAX_MOVE_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+/// Minimum time between two moves of a pod.
+const MOVES: Backoff = Backoff::new(Duration::from_secs(600), Duration::from_secs(6 * 3600));
 
 /// One node per ten seconds, as in Kubernetes.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
@@ -120,8 +118,7 @@ fn reason_to_stay(pod: &Pod) -> Option<&'static str> {
 
 /// Returns the minimum time on a node after this many moves.
 fn move_interval(moves: usize) -> Duration {
-    let doublings = u32::try_from(moves.saturating_sub(1)).unwrap_or(u32::MAX).min(16);
-    INITIAL_MOVE_INTERVAL.saturating_mul(1 << doublings).min(MAX_MOVE_INTERVAL)
+    MOVES.delay(moves.saturating_sub(1))
 }
 
 /// Former name.

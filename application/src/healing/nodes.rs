@@ -9,7 +9,7 @@ pub use crate::healing::nodes::RecoveryStep as Deed;
 use std::time::Duration;
 use steersman_domain::ports::ProvisionedNode;
 use steersman_domain::recovery::{Instance, NodeEvent, NodeLife, Recovery};
-use steersman_domain::{MicroTime, Node, Resource, Str, Time};
+use steersman_domain::{Backoff, MicroTime, Node, Resource, Str, Time};
 
 /// A node that was healthy this long starts with a new restart count, like containers.
 const RESTART_COUNT_RESET_AFTER: Duration = Duration::from_secs(600);
@@ -41,7 +41,7 @@ impl RecoveryRules {
     fn wait_after(&self, attempts: u32) -> Duration {
         match attempts.checked_sub(1) {
             None => Duration::ZERO,
-            Some(doublings) => self.wait.saturating_mul(1 << doublings.min(16)).min(MAX_RESTART_DELAY),
+            Some(doublings) => Backoff::new(self.wait, MAX_RESTART_DELAY).delay(doublings),
         }
     }
 }

@@ -4,10 +4,9 @@
 use super::observation::Block;
 use std::time::Duration;
 use steersman_domain::ports::{Image, ImageError};
-use steersman_domain::{Container, ImageReference, PullPolicy};
+use steersman_domain::{Backoff, Container, ImageReference, PullPolicy};
 
-const INITIAL_DELAY: Duration = Duration::from_secs(10);
-const MAX_DELAY: Duration = Duration::from_secs(300);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 /// Maximum effect of a registry's `Retry-After`, so that a wrong value does not block a pod for good.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(6 * 3600);
 /// Interval at which a waiting container looks for an image that was loaded in the meantime.
@@ -49,7 +48,7 @@ impl PullFailures {
             ImageError::Throttled { retry_after, .. } => MAX_RETRY_AFTER.min(*retry_after),
             _ => Duration::ZERO,
         };
-        let delay = INITIAL_DELAY.saturating_mul(1 << self.count.min(8)).min(MAX_DELAY).max(demanded);
+        let delay = BACKOFF.delay(self.count).max(demanded);
         (self.count, self.retry_at) = (self.count.saturating_add(1), now + delay);
         self.message = format!("failed to pull image \"{image}\": {error}");
         if is_present {

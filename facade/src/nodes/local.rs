@@ -22,7 +22,7 @@ use steersman_domain::container_network::container_subnet;
 use steersman_domain::ledger::Resources;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Entropy, Messenger, Runtime, VolumeDirectories};
-use steersman_domain::{NodeAddress, Str};
+use steersman_domain::{Backoff, NodeAddress, Str};
 use steersman_driver::api::logs::{LogRegistry, LogSource};
 use steersman_driver::node_agent::{
     Agent, AgentConfig, AgentPorts, Ended, NoTraffic, SimulatedConfig, SimulatedDirectories, SimulatedRuntime, Stop,
@@ -46,9 +46,8 @@ const HIGHEST_MAX_PIDS: u32 = 1 << 22;
 /// The directory of a node's containers, within that of its processes.
 pub(super) const CONTAINERS_DIR: &str = "containers";
 
-/// Delay before an agent that panicked is restarted. It doubles each time.
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// Delay before an agent that panicked is restarted.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// Time without a panic after which the delay is reset.
 const BACKOFF_RESET_TIME: Duration = Duration::from_secs(600);
 
@@ -361,7 +360,7 @@ impl NodePorts {
         let task = spawn(async move {
             let mut agent = first;
             let mut source = first_logs;
-            let mut pause = MIN_BACKOFF;
+            let mut pause = BACKOFF.first;
             loop {
                 let started = clock.monotonic();
                 let mut running = JoinSet::new();
@@ -373,11 +372,11 @@ impl NodePorts {
                     return;
                 }
                 if clock.monotonic().saturating_sub(started) > BACKOFF_RESET_TIME {
-                    pause = MIN_BACKOFF;
+                    pause = BACKOFF.first;
                 }
                 tracing::error!(node = %name, ?pause, "a node agent panicked: restarting it, its pods keep running");
                 clock.sleep(pause).await;
-                pause = (pause * 2).min(MAX_BACKOFF);
+                pause = BACKOFF.after(pause);
                 agent = new_agent();
                 source = log_source(&agent);
                 logs.register(&name, source.clone());

@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{Clock, Entropy};
-use steersman_domain::{Key, Kind, Time};
+use steersman_domain::{Backoff, Key, Kind, Time};
 
 /// Minimum and maximum backoff between failed attempts. The delay doubles with each failure.
-const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
 /// Interval at which a long wait checks the wall clock, since the clock may be changed or the
 /// machine suspended.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -87,7 +87,7 @@ fn jitter(max: Duration, random: u64) -> Duration {
 
 /// Returns the backoff after a number of consecutive failures.
 fn backoff(failures: u32, random: u64) -> Duration {
-    let delay = BACKOFF_RANGE.0.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(BACKOFF_RANGE.1);
+    let delay = BACKOFF.delay(failures.saturating_sub(1));
     delay / 2 + jitter(delay / 2, random)
 }
 
@@ -161,6 +161,6 @@ mod tests {
             last = wait;
         }
         assert_eq!(last, Duration::from_secs(256));
-        assert!(backoff(u32::MAX, u64::MAX) <= BACKOFF_RANGE.1 && backoff(1, u64::MAX) <= BACKOFF_RANGE.0);
+        assert!(backoff(u32::MAX, u64::MAX) <= BACKOFF.max && backoff(1, u64::MAX) <= BACKOFF.first);
     }
 }

@@ -11,14 +11,14 @@ use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use steersman_domain::Backoff;
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 use tokio::task::JoinSet;
 
 /// Bounds of the delay after a failed accept: long enough for file descriptors to be freed, and
 /// short enough to go unnoticed.
-const ACCEPT_RETRY_MIN: Duration = Duration::from_millis(5);
-const ACCEPT_RETRY_MAX: Duration = Duration::from_millis(500);
+const ACCEPT_RETRY: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
 
 /// A bound socket with its file descriptor budget.
 pub(super) struct BoundListener {
@@ -71,15 +71,15 @@ pub(super) async fn run(port: Arc<Port>, first: Option<BoundListener>, mut stop:
 
 /// Returns the socket as soon as it is bound.
 async fn listen(port: &Port, first: Option<BoundListener>) -> BoundListener {
-    let mut delay = port.shared.config.bind_retry_min;
-    let max_delay = port.shared.config.bind_retry_max;
+    let retry = Backoff::new(port.shared.config.bind_retry_min, port.shared.config.bind_retry_max);
+    let mut delay = retry.first;
     let mut listening = first;
     loop {
         if let Some(listening) = listening {
             return listening;
         }
         tokio::time::sleep(delay).await;
-        delay = (delay * 2).min(max_delay);
+        delay = retry.after(delay);
         listening = try_listen(port);
     }
 }
@@ -93,7 +93,7 @@ async fn accept(
 ) {
     let mut connections = JoinSet::new();
     let mut next = None;
-    let mut delay = ACCEPT_RETRY_MIN;
+    let mut delay = ACCEPT_RETRY.first;
     loop {
         tokio::select! {
             biased;
@@ -108,13 +108,13 @@ async fn accept(
             }
             accepted = listener.accept(), if next.is_none() => match accepted {
                 Ok((client, from)) => {
-                    delay = ACCEPT_RETRY_MIN;
+                    delay = ACCEPT_RETRY.first;
                     next = Some((client, v4(from)));
                 }
                 Err(error) if is_local_exhaustion(&error) => {
                     tracing::warn!(service = %port.binding.service, %error, "accept failed; retrying");
                     tokio::time::sleep(delay).await;
-                    delay = (delay * 2).min(ACCEPT_RETRY_MAX);
+                    delay = ACCEPT_RETRY.after(delay);
                 }
                 // The client disconnected before the accept, or a firewall interfered. Other
                 // clients are not affected.

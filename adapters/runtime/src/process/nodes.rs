@@ -26,7 +26,7 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::{Fleet, NodeProvisioner, NodeRequest, ProvisionError, ProvisionedNode, Runtime as _};
-use steersman_domain::{Str, names};
+use steersman_domain::{Backoff, Str, names};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::{Notify, watch};
@@ -185,10 +185,10 @@ fn send_signal(process: &ProcessId, signal: Signal) -> io::Result<()> {
 
 /// Waits for the end of a process, which need not be a child of this one.
 async fn wait_for_exit(process: &ProcessId) {
-    let mut delay = Duration::from_millis(1);
+    let mut delay = Backoff::POLL.first;
     while process.is_alive() {
         tokio::time::sleep(delay).await;
-        delay = (delay * 2).min(Duration::from_millis(50));
+        delay = Backoff::POLL.after(delay);
     }
 }
 

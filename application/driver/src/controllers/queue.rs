@@ -5,12 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
-use steersman_domain::{Key, Revision};
+use steersman_domain::{Backoff, Key, Revision};
 
-/// Initial back-off after a failure, doubled each time, as in Kubernetes' work queues.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
-/// Maximum back-off.
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// Back-off after a failure, as in Kubernetes' work queues.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_secs(60));
 /// Maximum time that a key waits for the snapshot to catch up. A watch that lags more is faulty.
 /// Reconciling then is safe, because every write has a precondition.
 const MAX_HOLD: Duration = Duration::from_secs(5);
@@ -137,7 +135,7 @@ impl Queue {
 
     fn backoff(&mut self, key: &Key) -> Duration {
         let failures = self.failures.entry(key.clone()).or_insert(0);
-        let backoff = INITIAL_BACKOFF.saturating_mul(1 << (*failures).min(16)).min(MAX_BACKOFF);
+        let backoff = BACKOFF.delay(*failures);
         *failures = failures.saturating_add(1);
         backoff
     }
@@ -209,12 +207,12 @@ mod tests {
         for _ in 0..20 {
             queue.failed(&key("a"), Revision(0), NOW);
             waits.extend(queue.wait(Revision(0), NOW));
-            assert_eq!(queue.take(1, Revision(0), MAX_BACKOFF).len(), 1);
+            assert_eq!(queue.take(1, Revision(0), BACKOFF.max).len(), 1);
         }
-        assert_eq!((waits[0], waits[1], waits[19]), (INITIAL_BACKOFF, 2 * INITIAL_BACKOFF, MAX_BACKOFF));
+        assert_eq!((waits[0], waits[1], waits[19]), (BACKOFF.first, 2 * BACKOFF.first, BACKOFF.max));
         queue.converged(&key("a"));
         queue.failed(&key("a"), Revision(0), NOW);
-        assert_eq!(queue.wait(Revision(0), NOW), Some(INITIAL_BACKOFF));
+        assert_eq!(queue.wait(Revision(0), NOW), Some(BACKOFF.first));
         queue.add(key("a"));
         assert_eq!(queue.take(1, Revision(0), NOW).len(), 1, "a change does not wait for the back-off");
         assert_eq!(queue.wait(Revision(0), NOW), None, "nor is the key looked at twice");
@@ -225,7 +223,7 @@ mod tests {
         let mut queue = Queue::default();
         queue.stale(&key("a"), Revision(4), NOW);
         assert!(queue.take(1, Revision(3), NOW).is_empty());
-        assert_eq!(queue.wait(Revision(3), NOW), Some(INITIAL_BACKOFF));
+        assert_eq!(queue.wait(Revision(3), NOW), Some(BACKOFF.first));
         assert_eq!(queue.take(1, Revision(4), NOW).len(), 1);
     }
 

@@ -15,12 +15,11 @@ use steersman_application::client::{ApiError, Selection};
 use steersman_application::pod::{Observation, PodRuntimeState, has_containers};
 use steersman_domain::ports::{Change, Runtime, RuntimeEvent, RuntimeEvents, SandboxRecord, Scope};
 use steersman_domain::selector::{FieldRequirement, FieldSelector};
-use steersman_domain::{Kind, Pod, Revision, Uid};
+use steersman_domain::{Backoff, Kind, Pod, Revision, Uid};
 
 /// Delay before a retry if the API or a runtime is unreachable.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum delay between attempts to remove an orphaned sandbox.
-const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// It grows only for the removal of orphaned sandboxes.
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// Existing sandboxes by pod.
 type SandboxesByPod = BTreeMap<Uid, (&'static str, SandboxRecord)>;
@@ -44,7 +43,7 @@ pub(super) async fn run(shared: Arc<Shared>) -> Infallible {
             }
         }
         // The watch failed or expired: list again to find missed changes.
-        shared.clock.sleep(RETRY_INTERVAL).await;
+        shared.clock.sleep(RETRY.first).await;
         revision = relist(&shared).await;
     }
 }
@@ -85,7 +84,7 @@ async fn route(shared: Arc<Shared>, runtime: Arc<dyn Runtime>, mut events: Box<d
                 }
             }
             None => {
-                shared.clock.sleep(RETRY_INTERVAL).await;
+                shared.clock.sleep(RETRY.first).await;
                 events = runtime.events().await;
                 report_missed_exits(&shared).await;
             }
@@ -112,7 +111,7 @@ async fn list_sandboxes(shared: &Shared) -> SandboxesByPod {
                 Ok(records) => break records,
                 Err(error) => {
                     tracing::warn!(handler, %error, "listing the sandboxes of a runtime failed");
-                    shared.clock.sleep(RETRY_INTERVAL).await;
+                    shared.clock.sleep(RETRY.first).await;
                 }
             }
         };
@@ -135,7 +134,7 @@ async fn list(shared: &Shared) -> (Vec<Arc<Pod>>, Revision) {
             }
             Err(error) => {
                 log_unreachable(shared, &error);
-                shared.clock.sleep(RETRY_INTERVAL).await;
+                shared.clock.sleep(RETRY.first).await;
             }
         }
     }
@@ -161,7 +160,7 @@ async fn adopt_pods(shared: &Arc<Shared>, mut sandboxes: SandboxesByPod) -> (Rev
 /// Removes the sandboxes of deleted pods until none is left. Their processes would otherwise run
 /// unnoticed.
 async fn remove_orphans(shared: Arc<Shared>, mut orphans: SandboxesByPod) {
-    let mut backoff = RETRY_INTERVAL;
+    let mut backoff = RETRY.first;
     while !orphans.is_empty() {
         let mut remaining = SandboxesByPod::new();
         for (uid, (handler, record)) in orphans {
@@ -177,7 +176,7 @@ async fn remove_orphans(shared: Arc<Shared>, mut orphans: SandboxesByPod) {
         orphans = remaining;
         if !orphans.is_empty() {
             shared.clock.sleep(backoff).await;
-            backoff = (backoff * 2).min(MAX_RETRY_INTERVAL);
+            backoff = RETRY.after(backoff);
         }
     }
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use steersman_application::client::{ApiError, Client, DeleteOptions, Part, Write, WriteOptions};
 use steersman_application::pod::{Observation, merge};
 use steersman_domain::ports::Clock;
-use steersman_domain::{Object, Pod, Resource, Stored};
+use steersman_domain::{Backoff, Object, Pod, Resource, Stored};
 
 /// Initial and maximum delay if the API is unreachable; doubled after each failure.
-const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
 /// Result of a status write.
 enum WriteResult {
@@ -26,7 +26,7 @@ enum WriteResult {
 
 /// Runs the writer task.
 pub(super) async fn run(queue: Arc<WriteQueue>, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
-    let mut wait = RETRY_DELAYS.0;
+    let mut wait = RETRY.first;
     loop {
         let Some((statuses, events)) = queue.take() else {
             queue.wait().await;
@@ -34,12 +34,12 @@ pub(super) async fn run(queue: Arc<WriteQueue>, client: Arc<dyn Client>, clock: 
         };
         let retries = write(&queue, &*client, statuses, events).await;
         if retries.is_empty() {
-            wait = RETRY_DELAYS.0;
+            wait = RETRY.first;
             continue;
         }
         retries.into_iter().for_each(|pending| queue.requeue(pending));
         clock.sleep(wait).await;
-        wait = (wait * 2).min(RETRY_DELAYS.1);
+        wait = RETRY.after(wait);
     }
 }
 

@@ -7,12 +7,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::{Key, Pod, Resource, Str};
+use steersman_domain::{Backoff, Key, Pod, Resource, Str};
 
-/// Initial back-off after a failed bind, doubled each time, as in kube-scheduler.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
-/// Maximum back-off.
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// Back-off after a failed bind, as in kube-scheduler.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum QueueState {
@@ -143,7 +141,7 @@ impl Queue {
     /// Puts a pod into back-off after a failed bind. `now` is monotonic.
     pub fn failed(&mut self, key: &Key, now: Duration) {
         if let Some(waiting) = self.pods.get_mut(key) {
-            let backoff = INITIAL_BACKOFF.saturating_mul(1 << waiting.failures.min(16)).min(MAX_BACKOFF);
+            let backoff = BACKOFF.delay(waiting.failures);
             waiting.failures += 1;
             waiting.state = QueueState::BackingOff(now + backoff);
         }
@@ -240,15 +238,15 @@ mod tests {
         queue.failed(&pod("b").key(), Duration::ZERO);
         assert!(queue.is_idle());
         assert_eq!(queue.lengths(), QueueLengths { ready: 0, backing_off: 1, unschedulable: 1 });
-        assert_eq!(queue.next_tick(), Some(INITIAL_BACKOFF));
+        assert_eq!(queue.next_tick(), Some(BACKOFF.first));
         let mut status_only = Pod::clone(&pod("a"));
         status_only.status.reason = "x".into();
         queue.put(&Arc::new(status_only));
         assert!(queue.is_idle(), "a change of status wakes no pod");
-        assert_eq!((queue.wake(), queue.tick(INITIAL_BACKOFF)), (1, 1));
+        assert_eq!((queue.wake(), queue.tick(BACKOFF.first)), (1, 1));
         assert_eq!(queue.take(9).len(), 2);
         queue.failed(&pod("b").key(), Duration::ZERO);
-        assert_eq!(queue.next_tick(), Some(2 * INITIAL_BACKOFF));
+        assert_eq!(queue.next_tick(), Some(2 * BACKOFF.first));
     }
 
     #[test]

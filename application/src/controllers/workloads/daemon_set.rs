@@ -19,13 +19,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use steersman_domain::ports::Change;
 use steersman_domain::selector::Selector;
-use steersman_domain::{DaemonSet, Key, Kind, Namespace, Node, Object, Pod, REVISION_HASH, Resource, Stored, Str, Uid};
+use steersman_domain::{
+    Backoff, DaemonSet, Key, Kind, Namespace, Node, Object, Pod, REVISION_HASH, Resource, Stored, Str, Uid,
+};
 
 /// Maximum number of pods created or deleted for one DaemonSet per pass; the next pass continues.
 const MAX_CHANGES_PER_PASS: usize = 250;
-/// Initial delay before a failed pod is replaced; doubled after each failure, up to the maximum.
-const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(15 * 60);
+/// Delay before a failed pod is replaced.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15 * 60));
 
 /// State of a DaemonSet between passes. Losing it costs a back-off, or a reused pod name.
 #[derive(Clone, Debug, Default)]
@@ -212,7 +213,7 @@ impl DaemonSetPass<'_> {
         if *last != pod.metadata.uid {
             let wait = match *count {
                 0 => Duration::ZERO,
-                n => INITIAL_BACKOFF.saturating_mul(1 << (n - 1).min(16)).min(MAX_BACKOFF),
+                n => BACKOFF.delay(n - 1),
             };
             (*count, *last, *due) = (count.saturating_add(1), pod.metadata.uid.clone(), now + wait);
         }

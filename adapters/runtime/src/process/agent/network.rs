@@ -4,14 +4,14 @@ use super::Inner;
 use super::pod::Pod;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use steersman_domain::Backoff;
 use steersman_domain::ports::{PodStream, RuntimeError};
 use steersman_network::{pod_sockets, port_stream};
 use tokio::sync::Notify;
 
 /// Bounds of the interval between connection attempts. If the shim sees the pod's calls, a
 /// listening pod is noticed at once.
-const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
-const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 
 /// Opens a stream to a port of the pod.
 pub(super) async fn connect(inner: &Inner, pod: &Pod, port: u16) -> Result<PodStream, RuntimeError> {
@@ -36,7 +36,7 @@ pub(super) async fn ports_open(pod: &Pod, ports: &[u16]) {
 
 /// Repeats an attempt until it succeeds, at growing intervals and whenever the pod calls `listen`.
 async fn poll_until<F: Future<Output = bool>>(listening: &Notify, attempt: impl Fn() -> F) {
-    let mut delay = MIN_POLL_INTERVAL;
+    let mut delay = POLL.first;
     loop {
         // Registered before the attempt, so that no call between the attempt and the wait is missed.
         let called = listening.notified();
@@ -49,10 +49,10 @@ async fn poll_until<F: Future<Output = bool>>(listening: &Notify, attempt: impl 
             biased;
             () = called => {
                 // The event arrives before the kernel performs the call.
-                delay = MIN_POLL_INTERVAL;
-                tokio::time::sleep(MIN_POLL_INTERVAL).await;
+                delay = POLL.first;
+                tokio::time::sleep(POLL.first).await;
             }
-            () = tokio::time::sleep(delay) => delay = (delay * 2).min(MAX_POLL_INTERVAL),
+            () = tokio::time::sleep(delay) => delay = POLL.after(delay),
         }
     }
 }
@@ -73,7 +73,7 @@ mod tests {
                 listening.notify_waiters();
             };
             tokio::join!(poll_until(&listening, || async { Instant::now() >= opens }), call);
-            assert_eq!(opens.elapsed(), MIN_POLL_INTERVAL);
+            assert_eq!(opens.elapsed(), POLL.first);
         }
     }
 }

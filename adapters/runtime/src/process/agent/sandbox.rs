@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use steersman_domain::Uid;
 use steersman_domain::ports::{RuntimeError, SandboxOptions, SandboxSpec};
+use steersman_domain::{Backoff, Uid};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
@@ -308,13 +308,13 @@ impl Inner {
 /// Polls until a condition holds. The last steps of a process's exit and the removal of a cgroup
 /// have no event, and take about a millisecond.
 async fn wait_until(deadline: Instant, mut condition: impl FnMut() -> bool) -> Result<(), ()> {
-    let mut delay = Duration::from_millis(1);
+    let mut delay = Backoff::POLL.first;
     while !condition() {
         if Instant::now() >= deadline {
             return Err(());
         }
         tokio::time::sleep(delay).await;
-        delay = (delay * 2).min(Duration::from_millis(50));
+        delay = Backoff::POLL.after(delay);
     }
     Ok(())
 }

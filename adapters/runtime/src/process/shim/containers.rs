@@ -24,12 +24,11 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use steersman_domain::Backoff;
 use steersman_domain::ports::ExitRecord;
 
-/// Bounds of the interval between checks whether a killed process tree is gone. It doubles each
-/// time.
-const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
-const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between checks whether a killed process tree is gone.
+const CHECKS: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(100));
 
 impl Shim {
     /// Starts a container, or returns the existing one for the same attempt.
@@ -221,7 +220,7 @@ impl Shim {
                     signal,
                     finished_at_micros,
                     next_check: now,
-                    check_interval: MIN_CHECK_INTERVAL,
+                    check_interval: CHECKS.first,
                 });
             } else if self.pause_process() == Some(pid) {
                 // Its namespace has ended with it. The next container gets a new one.
@@ -267,7 +266,7 @@ impl Shim {
             if due(running.deadline) {
                 tree::kill(&running.group, main, &mains);
                 // Until the first process is reaped, all that is left is to repeat the kill.
-                running.deadline = Some(now + MAX_CHECK_INTERVAL);
+                running.deadline = Some(now + CHECKS.max);
             }
             return;
         }
@@ -285,7 +284,7 @@ impl Shim {
         if let Some(end) = running.main_exit.as_mut().filter(|_| !gone) {
             end.term_sent |= has_grace;
             end.next_check = now + end.check_interval;
-            end.check_interval = (end.check_interval * 2).min(MAX_CHECK_INTERVAL);
+            end.check_interval = CHECKS.after(end.check_interval);
             return;
         }
         self.finish(name);

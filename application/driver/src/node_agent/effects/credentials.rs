@@ -10,13 +10,14 @@ use steersman_application::pod::config::{
     TOKEN_FILE, account_automounts, credential_files, host_seen_from, pod_automounts, token_options,
 };
 use steersman_application::service_account::{POD_LIFETIME, Token, TokenRequest, account_of};
-use steersman_domain::ServiceAccount;
 use steersman_domain::ports::{CREDENTIALS_VOLUME, Runtime};
+use steersman_domain::{Backoff, ServiceAccount};
 use tokio::sync::watch;
 
 /// Wait for a service account that is created at about the same time as its pod, such as `default`
 /// in a new namespace: two seconds in all.
 const ACCOUNT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const RETRY: Backoff = Backoff::new(DEPENDENCY_RETRY_INTERVAL, REJECTED_RETRY_INTERVAL);
 const MAX_ACCOUNT_POLLS: u32 = 40;
 
 /// True once the volume of the credentials exists. Closed without that, the pod gets none.
@@ -38,7 +39,7 @@ pub(in crate::node_agent) async fn keep_credentials(
     let Some((host, port)) = &shared.config.api_server else { return };
     let host = &host_seen_from(pod, runtime.images().is_some(), host);
     let mut polls = 0..MAX_ACCOUNT_POLLS;
-    let mut retry_interval = DEPENDENCY_RETRY_INTERVAL;
+    let mut retry_interval = RETRY.first;
     loop {
         let is_written = *ready.borrow();
         let token = match request(&context, is_written).await {
@@ -77,7 +78,7 @@ pub(in crate::node_agent) async fn keep_credentials(
             }
         }
         shared.clock.sleep(if is_current { renewal_interval(POD_LIFETIME) } else { retry_interval }).await;
-        retry_interval = (retry_interval * 2).min(REJECTED_RETRY_INTERVAL);
+        retry_interval = RETRY.after(retry_interval);
     }
 }
 

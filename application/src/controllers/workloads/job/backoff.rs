@@ -5,10 +5,9 @@ use super::counts::PodCounts;
 use super::failure::terminated;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::{Job, Pod, Time};
+use steersman_domain::{Backoff, Job, Pod, Time};
 
-const INITIAL_BACKOFF: Duration = Duration::from_secs(10);
-const MAX_BACKOFF: Duration = Duration::from_secs(600);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));
 
 /// Returns the approximate end time of a pod.
 fn finish_time(pod: &Pod) -> Option<Time> {
@@ -19,7 +18,7 @@ fn finish_time(pod: &Pod) -> Option<Time> {
 fn delay(failures: usize) -> Duration {
     match failures {
         0 => Duration::ZERO,
-        n => INITIAL_BACKOFF.saturating_mul(1 << (n - 1).min(16)).min(MAX_BACKOFF),
+        n => BACKOFF.delay(n - 1),
     }
 }
 
