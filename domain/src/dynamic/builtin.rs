@@ -20,6 +20,10 @@ macro_rules! kinds {
             namespaced: $namespaced,
         };)*
 
+        /// Group, kind, plural and scope of each, for constants.
+        #[doc(hidden)]
+        pub const NAMES: &[(&str, &str, &str, bool)] = &[$(($group, $kind, $plural, $namespaced)),*];
+
         /// All built-in dynamic kinds.
         pub static ALL: &[&DynamicKind] = &[$(&$name),*];
     };

@@ -1,6 +1,6 @@
 //! Kinds of authentication, authorization and flow control.
 
-use super::kind::{CORE, Kind, Subresource, status};
+use super::kind::{CORE, Kind, Subresource, status, stored};
 
 const REQUEST_STATUS: Subresource = status("certificates.k8s.io", "v1", "CertificateSigningRequest");
 
@@ -60,68 +60,23 @@ pub(super) const KINDS: &[Kind] = &[
         ..CORE
     },
     Kind {
-        group: "certificates.k8s.io",
-        kind: "CertificateSigningRequest",
-        plural: "certificatesigningrequests",
         singular: "certificatesigningrequest",
         short_names: &["csr"],
-        namespaced: false,
-        type_name: "certificates.v1.CertificateSigningRequest",
         subresources: &[Subresource { name: "approval", ..REQUEST_STATUS }, REQUEST_STATUS],
-        ..CORE
+        ..stored("certificates.v1.CertificateSigningRequest")
     },
     Kind {
-        group: "flowcontrol.apiserver.k8s.io",
-        kind: "FlowSchema",
-        plural: "flowschemas",
         singular: "flowschema",
-        namespaced: false,
-        type_name: "flowcontrol.v1.FlowSchema",
         subresources: &[status("flowcontrol.apiserver.k8s.io", "v1", "FlowSchema")],
-        ..CORE
+        ..stored("flowcontrol.v1.FlowSchema")
     },
     Kind {
-        group: "flowcontrol.apiserver.k8s.io",
-        kind: "PriorityLevelConfiguration",
-        plural: "prioritylevelconfigurations",
         singular: "prioritylevelconfiguration",
-        namespaced: false,
-        type_name: "flowcontrol.v1.PriorityLevelConfiguration",
         subresources: &[status("flowcontrol.apiserver.k8s.io", "v1", "PriorityLevelConfiguration")],
-        ..CORE
+        ..stored("flowcontrol.v1.PriorityLevelConfiguration")
     },
-    Kind {
-        group: "rbac.authorization.k8s.io",
-        kind: "ClusterRole",
-        plural: "clusterroles",
-        singular: "clusterrole",
-        namespaced: false,
-        type_name: "rbac.v1.ClusterRole",
-        ..CORE
-    },
-    Kind {
-        group: "rbac.authorization.k8s.io",
-        kind: "ClusterRoleBinding",
-        plural: "clusterrolebindings",
-        singular: "clusterrolebinding",
-        namespaced: false,
-        type_name: "rbac.v1.ClusterRoleBinding",
-        ..CORE
-    },
-    Kind {
-        group: "rbac.authorization.k8s.io",
-        kind: "Role",
-        plural: "roles",
-        singular: "role",
-        type_name: "rbac.v1.Role",
-        ..CORE
-    },
-    Kind {
-        group: "rbac.authorization.k8s.io",
-        kind: "RoleBinding",
-        plural: "rolebindings",
-        singular: "rolebinding",
-        type_name: "rbac.v1.RoleBinding",
-        ..CORE
-    },
+    Kind { singular: "clusterrole", ..stored("rbac.v1.ClusterRole") },
+    Kind { singular: "clusterrolebinding", ..stored("rbac.v1.ClusterRoleBinding") },
+    Kind { singular: "role", ..stored("rbac.v1.Role") },
+    Kind { singular: "rolebinding", ..stored("rbac.v1.RoleBinding") },
 ];

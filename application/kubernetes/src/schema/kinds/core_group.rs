@@ -1,6 +1,6 @@
 //! Kinds of the core group.
 
-use super::kind::{CORE, GET_PUT_PATCH, Kind, SCALE, Subresource, status};
+use super::kind::{CORE, GET_PUT_PATCH, Kind, SCALE, Subresource, status, stored};
 
 const PROXY_VERBS: &[&str] = &["create", "delete", "get", "patch", "update"];
 
@@ -11,79 +11,23 @@ const fn connect(name: &'static str, kind: &'static str, verbs: &'static [&'stat
 
 pub(super) const KINDS: &[Kind] = &[
     Kind { kind: "Binding", plural: "bindings", singular: "binding", type_name: "core.v1.Binding", ..CORE },
+    stored("core.v1.ConfigMap"),
+    stored("core.v1.Endpoints"),
+    stored("core.v1.Event"),
     Kind {
-        kind: "ConfigMap",
-        plural: "configmaps",
-        singular: "configmap",
-        short_names: &["cm"],
-        type_name: "core.v1.ConfigMap",
-        ..CORE
-    },
-    Kind {
-        kind: "Endpoints",
-        plural: "endpoints",
-        singular: "endpoints",
-        short_names: &["ep"],
-        type_name: "core.v1.Endpoints",
-        ..CORE
-    },
-    Kind {
-        kind: "Event",
-        plural: "events",
-        singular: "event",
-        short_names: &["ev"],
-        type_name: "core.v1.Event",
-        ..CORE
-    },
-    Kind {
-        kind: "Namespace",
-        plural: "namespaces",
-        singular: "namespace",
-        short_names: &["ns"],
-        namespaced: false,
-        type_name: "core.v1.Namespace",
         subresources: &[
             Subresource { name: "finalize", group: "", version: "v1", kind: "Namespace", verbs: &["update"] },
             status("", "v1", "Namespace"),
         ],
-        ..CORE
+        ..stored("core.v1.Namespace")
     },
     Kind {
-        kind: "Node",
-        plural: "nodes",
-        singular: "node",
-        short_names: &["no"],
-        namespaced: false,
-        type_name: "core.v1.Node",
         subresources: &[connect("proxy", "NodeProxyOptions", PROXY_VERBS), status("", "v1", "Node")],
-        ..CORE
+        ..stored("core.v1.Node")
     },
+    Kind { subresources: &[status("", "v1", "PersistentVolume")], ..stored("core.v1.PersistentVolume") },
+    Kind { subresources: &[status("", "v1", "PersistentVolumeClaim")], ..stored("core.v1.PersistentVolumeClaim") },
     Kind {
-        kind: "PersistentVolume",
-        plural: "persistentvolumes",
-        singular: "persistentvolume",
-        short_names: &["pv"],
-        namespaced: false,
-        type_name: "core.v1.PersistentVolume",
-        subresources: &[status("", "v1", "PersistentVolume")],
-        ..CORE
-    },
-    Kind {
-        kind: "PersistentVolumeClaim",
-        plural: "persistentvolumeclaims",
-        singular: "persistentvolumeclaim",
-        short_names: &["pvc"],
-        type_name: "core.v1.PersistentVolumeClaim",
-        subresources: &[status("", "v1", "PersistentVolumeClaim")],
-        ..CORE
-    },
-    Kind {
-        kind: "Pod",
-        plural: "pods",
-        singular: "pod",
-        short_names: &["po"],
-        categories: &["all"],
-        type_name: "core.v1.Pod",
         subresources: &[
             connect("attach", "PodAttachOptions", &["create", "get"]),
             Subresource { name: "binding", group: "", version: "v1", kind: "Binding", verbs: &["create"] },
@@ -96,42 +40,16 @@ pub(super) const KINDS: &[Kind] = &[
             Subresource { name: "resize", group: "", version: "v1", kind: "Pod", verbs: GET_PUT_PATCH },
             status("", "v1", "Pod"),
         ],
-        ..CORE
+        ..stored("core.v1.Pod")
     },
+    Kind { subresources: &[status("", "v1", "ResourceQuota")], ..stored("core.v1.ResourceQuota") },
+    stored("core.v1.LimitRange"),
+    stored("core.v1.Secret"),
     Kind {
-        kind: "ResourceQuota",
-        plural: "resourcequotas",
-        singular: "resourcequota",
-        short_names: &["quota"],
-        type_name: "core.v1.ResourceQuota",
-        subresources: &[status("", "v1", "ResourceQuota")],
-        ..CORE
-    },
-    Kind {
-        kind: "LimitRange",
-        plural: "limitranges",
-        singular: "limitrange",
-        short_names: &["limits"],
-        type_name: "core.v1.LimitRange",
-        ..CORE
-    },
-    Kind { kind: "Secret", plural: "secrets", singular: "secret", type_name: "core.v1.Secret", ..CORE },
-    Kind {
-        kind: "Service",
-        plural: "services",
-        singular: "service",
-        short_names: &["svc"],
-        categories: &["all"],
-        type_name: "core.v1.Service",
         subresources: &[connect("proxy", "ServiceProxyOptions", PROXY_VERBS), status("", "v1", "Service")],
-        ..CORE
+        ..stored("core.v1.Service")
     },
     Kind {
-        kind: "ServiceAccount",
-        plural: "serviceaccounts",
-        singular: "serviceaccount",
-        short_names: &["sa"],
-        type_name: "core.v1.ServiceAccount",
         subresources: &[Subresource {
             name: "token",
             group: "authentication.k8s.io",
@@ -139,23 +57,14 @@ pub(super) const KINDS: &[Kind] = &[
             kind: "TokenRequest",
             verbs: &["create"],
         }],
-        ..CORE
+        ..stored("core.v1.ServiceAccount")
     },
+    Kind { singular: "podtemplate", ..stored("core.v1.PodTemplate") },
     Kind {
-        kind: "PodTemplate",
-        plural: "podtemplates",
-        singular: "podtemplate",
-        type_name: "core.v1.PodTemplate",
-        ..CORE
-    },
-    Kind {
-        kind: "ReplicationController",
-        plural: "replicationcontrollers",
         singular: "replicationcontroller",
         short_names: &["rc"],
         categories: &["all"],
-        type_name: "core.v1.ReplicationController",
         subresources: &[SCALE, status("", "v1", "ReplicationController")],
-        ..CORE
+        ..stored("core.v1.ReplicationController")
     },
 ];

@@ -1,6 +1,7 @@
 //! The description of a served kind.
 
 use crate::schema::Gvk;
+use steersman_domain::KindInfo;
 use steersman_domain::dynamic::builtin;
 
 /// A kind that the API serves.
@@ -132,3 +133,34 @@ pub(super) const CORE: Kind = Kind {
     type_name: "",
     subresources: &[],
 };
+
+/// Returns a stored kind by its type in the field table, such as `apps.v1.Deployment`, with the names and
+/// the scope that the domain gives it. An unknown kind does not compile.
+pub(super) const fn stored(type_name: &'static str) -> Kind {
+    let (rest, kind) = split_last(type_name);
+    let named = Kind { kind, type_name, version: split_last(rest).1, ..CORE };
+    let mut at = 0;
+    while at < steersman_domain::Kind::ALL.len() {
+        let KindInfo { group, plural, singular, short_names, categories, namespaced, kind: name, .. } =
+            *steersman_domain::Kind::ALL[at].info();
+        if name.eq_ignore_ascii_case(kind) {
+            return Kind { group, plural, singular, short_names, categories, namespaced, ..named };
+        }
+        at += 1;
+    }
+    at = 0;
+    while !builtin::NAMES[at].1.eq_ignore_ascii_case(kind) {
+        at += 1;
+    }
+    let (group, _, plural, namespaced) = builtin::NAMES[at];
+    Kind { group, plural, namespaced, ..named }
+}
+
+/// Splits a name at its last dot.
+const fn split_last(name: &str) -> (&str, &str) {
+    let mut at = name.len() - 1;
+    while name.as_bytes()[at] != b'.' {
+        at -= 1;
+    }
+    (name.split_at(at).0, name.split_at(at + 1).1)
+}
