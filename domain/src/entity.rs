@@ -53,6 +53,19 @@ impl Extra {
         }
     }
 
+    /// Returns the value of a field, or the default if it is absent or has another type.
+    pub(crate) fn parse<T: Default + serde::de::DeserializeOwned>(&self, field: &str) -> T {
+        self.get(field).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    }
+
+    /// Replaces a field by that of another entity, with the same text.
+    pub(crate) fn copy_from(&mut self, from: &Extra, field: &str) {
+        match from.entries().find(|(name, _)| *name == field) {
+            Some((_, raw)) => self.insert(field, raw.to_owned()),
+            None => self.remove(field),
+        }
+    }
+
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&Str, &RawValue)> {
         self.0.iter().flat_map(|list| list.iter()).map(|(name, raw)| (name, &**raw))
     }

@@ -150,7 +150,7 @@ fn add_service_usage(service: &Service, used: &mut Amounts) {
     let node_ports = |all: bool| spec.ports.iter().filter(|port| all || port.node_port != 0).count();
     let ports = match spec.kind.as_str() {
         "NodePort" => node_ports(true),
-        "LoadBalancer" => node_ports(spec.extra.get("allocateLoadBalancerNodePorts") != Some("false")),
+        "LoadBalancer" => node_ports(spec.allocate_load_balancer_node_ports() != Some(false)),
         _ => 0,
     };
     used.put("services.nodeports", Amount::units(i64::try_from(ports).unwrap_or(i64::MAX)));
@@ -170,8 +170,7 @@ fn add_claim_usage(claim: &PersistentVolumeClaim, used: &mut Amounts) {
 /// Returns the VolumeAttributesClass of a claim. Steersman only counts it; other controllers can
 /// use it.
 fn attributes_class(claim: &PersistentVolumeClaim) -> Str {
-    let named = claim.spec.extra.get("volumeAttributesClassName");
-    named.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    claim.spec.volume_attributes_class_name()
 }
 
 fn class_of(pod: &Pod) -> PodClass {

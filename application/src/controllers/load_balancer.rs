@@ -113,10 +113,10 @@ fn claim(service: &Service, owners: &mut BTreeMap<(Protocol, i32), Key>) -> Resu
 }
 
 fn restricts_clients(service: &Service) -> bool {
-    let field = service.spec_field("loadBalancerSourceRanges");
-    let ranges: Vec<&str> = match (field.as_array(), service.metadata.annotations.get(SOURCE_RANGES)) {
-        (Some(ranges), _) if !ranges.is_empty() => ranges.iter().filter_map(|range| range.as_str()).collect(),
-        (_, Some(ranges)) if !ranges.trim().is_empty() => ranges.split(',').collect(),
+    let field = service.spec.load_balancer_source_ranges();
+    let ranges: Vec<&str> = match service.metadata.annotations.get(SOURCE_RANGES) {
+        _ if !field.is_empty() => field.iter().map(|range| range.as_str()).collect(),
+        Some(ranges) if !ranges.trim().is_empty() => ranges.split(',').collect(),
         _ => return false,
     };
     !ranges.iter().any(|range| range.trim() == "0.0.0.0/0")

@@ -10,7 +10,7 @@ impl Pod {
     /// links, and the deprecated service account field.
     pub fn set_defaults(&mut self) {
         let spec = &mut self.spec;
-        let on_host = spec.extra.get("hostNetwork") == Some("true");
+        let on_host = spec.host_network();
         for container in spec.containers.iter_mut().chain(&mut spec.init_containers) {
             // Containers are shared with the template and with other pods, so they are only copied
             // if they change.

@@ -2,9 +2,8 @@
 //! container has those that its node has allocated, and those that it runs with.
 
 use crate::ledger::Resources;
-use crate::{Container, ContainerStatus, Extra, Map, Pod, Quantity, ResourceRequirements, Str, meta};
+use crate::{Container, ContainerStatus, Map, Pod, Quantity, ResourceRequirements, Str, meta};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::value::to_raw_value;
 
 /// The condition of a pod whose node has not allocated the desired resources.
@@ -16,8 +15,6 @@ pub const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
 /// The resources that can change.
 pub const RESIZABLE: [&str; 2] = ["cpu", "memory"];
 
-const POLICY: &str = "resizePolicy";
-
 /// An entry of `resizePolicy`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -26,15 +23,7 @@ pub(crate) struct ResizePolicy {
     pub(crate) restart_policy: Str,
 }
 
-fn parse<T: DeserializeOwned>(extra: &Extra, field: &str) -> Option<T> {
-    serde_json::from_str(extra.get(field)?).ok()
-}
-
 impl Container {
-    pub(crate) fn resize_policy(&self) -> Vec<ResizePolicy> {
-        parse(&self.extra, POLICY).unwrap_or_default()
-    }
-
     /// Returns whether its `resizePolicy` demands a restart for the change from other resources.
     pub fn restarts_after(&self, before: &ResourceRequirements) -> bool {
         let now = &self.resources;
@@ -47,19 +36,11 @@ impl Container {
     /// Replaces the resources and the `resizePolicy` by those of another container.
     pub fn copy_resources(&mut self, from: &Container) {
         self.resources = from.resources.clone();
-        match from.extra.entries().find(|(name, _)| *name == POLICY) {
-            Some((_, raw)) => self.extra.insert(POLICY, raw.to_owned()),
-            None => self.extra.remove(POLICY),
-        }
+        self.extra.copy_from(&from.extra, "resizePolicy");
     }
 }
 
 impl ContainerStatus {
-    /// Returns the resources that the container runs with, if its node reports them.
-    pub fn resources(&self) -> Option<ResourceRequirements> {
-        parse(&self.extra, "resources")
-    }
-
     /// Sets the allocated requests, and the resources that the container runs with.
     pub fn set_resources(&mut self, allocated: &Map<Quantity>, enacted: &ResourceRequirements) {
         if let Some(Ok(raw)) = (!allocated.is_empty()).then(|| to_raw_value(allocated)) {
@@ -89,9 +70,7 @@ impl Pod {
         };
         let Some(enacted) = status.resources() else { return desired };
         let mut held = Resources::of_container(&Container { resources: enacted, ..Container::default() });
-        held.max_with(&Resources::of_list(
-            &parse::<Map<Quantity>>(&status.extra, "allocatedResources").unwrap_or_default(),
-        ));
+        held.max_with(&Resources::of_list(&status.allocated_resources()));
         if meta::condition(&self.status.conditions, RESIZE_PENDING).is_none_or(|c| c.reason != RESIZE_INFEASIBLE) {
             held.max_with(&desired);
         }

@@ -169,25 +169,23 @@ impl Service {
     /// Returns whether the hosts are the load balancer of the service. A service with a
     /// `loadBalancerClass` belongs to another implementation.
     pub fn is_balanced_by_hosts(&self) -> bool {
-        self.is_load_balancer() && self.spec.extra.get("loadBalancerClass").is_none()
+        self.is_load_balancer() && self.spec.load_balancer_class().is_none()
     }
 
     /// Returns the target of a service of type `ExternalName`, without a final dot.
     pub fn external_name(&self) -> Option<String> {
-        let name =
-            || self.spec_field("externalName").as_str().map(|name| name.strip_suffix('.').unwrap_or(name).into());
-        (self.spec.kind == "ExternalName").then(|| name().unwrap_or_default())
+        let name = (self.spec.kind == "ExternalName").then(|| self.spec.external_name())?;
+        Some(name.strip_suffix('.').unwrap_or(&name).into())
     }
 
     /// Returns a field of the spec that has no member; null if it is absent.
     pub fn spec_field(&self, name: &str) -> Value {
-        self.spec.extra.get(name).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+        self.spec.extra.parse(name)
     }
 
     /// Returns the IPv4 addresses in `status.loadBalancer.ingress`.
     pub fn ingress_addresses(&self) -> Vec<Ipv4Addr> {
-        let status = self.status.extra.get("loadBalancer");
-        let status: Value = status.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        let status: Value = self.status.extra.parse("loadBalancer");
         status["ingress"]
             .as_array()
             .into_iter()

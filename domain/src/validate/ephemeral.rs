@@ -25,9 +25,9 @@ pub(super) fn update(new: &Pod, old: &Pod, errors: &mut Errors) {
     for (at, c) in containers.iter().enumerate() {
         let path = list.index(at);
         container::check(c, false, &mut context, &path, errors);
-        let target = c.extra.get("targetContainerName").and_then(|json| serde_json::from_str::<String>(json).ok());
-        if let Some(target) = target.filter(|target| !target.is_empty() && !regular().any(|name| name == target)) {
-            errors.not_found(&path.field("targetContainerName"), target);
+        let target = c.target_container();
+        if !target.is_empty() && !regular().any(|name| *name == *target) {
+            errors.not_found(&path.field("targetContainerName"), target.as_str());
         }
         forbidden_fields(c, &path, errors);
     }

@@ -124,11 +124,9 @@ fn node_demands(spec: &PodSpec, path: &Path<'_>, errors: &mut Errors) {
 /// Validates names of kernel parameters: lower-case letters, digits, `-` and `_`, separated by dots
 /// or slashes.
 fn sysctls(context: &PodSecurityContext, path: &Path<'_>, errors: &mut Errors) {
-    let list: Vec<serde_json::Value> =
-        context.extra.get("sysctls").and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
-    for (at, parameter) in list.iter().enumerate() {
-        let name = parameter["name"].as_str().unwrap_or_default();
+    for (at, parameter) in context.sysctls().iter().enumerate() {
+        let name = parameter.name.as_str();
         let is_valid = |part: &str| {
             let ends = [part.bytes().next(), part.bytes().next_back()];
             ends.iter().all(|b| b.is_some_and(inner)) && part.bytes().all(|b| inner(b) || matches!(b, b'-' | b'_'))

@@ -58,10 +58,13 @@ pub(super) fn check(service: &Service, errors: &mut Errors) {
 
 /// Validates a change of a Service.
 pub(super) fn update(new: &Service, old: &Service, errors: &mut Errors) {
-    const CLASS: &str = "loadBalancerClass";
-    if new.is_load_balancer() && old.is_load_balancer() && new.spec_field(CLASS) != old.spec_field(CLASS) {
-        let class = new.spec_field(CLASS);
-        errors.invalid(&Path::root().field("spec").field(CLASS), class.as_str(), "may not change once set");
+    let class = new.spec.load_balancer_class();
+    if new.is_load_balancer() && old.is_load_balancer() && class != old.spec.load_balancer_class() {
+        errors.invalid(
+            &Path::root().field("spec").field("loadBalancerClass"),
+            class.as_deref(),
+            "may not change once set",
+        );
     }
 }
 
@@ -81,19 +84,17 @@ fn alias(service: &Service, name: &str, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn load_balancer(service: &Service, path: &Path<'_>, errors: &mut Errors) {
-    if let Some(class) = service.spec_field("loadBalancerClass").as_str() {
+    if let Some(class) = &service.spec.load_balancer_class() {
         errors.check_name(&path.field("loadBalancerClass"), class, names::qualified_name(class));
     }
-    let ranges = service.spec_field("loadBalancerSourceRanges");
-    for (at, range) in ranges.as_array().into_iter().flatten().filter_map(|range| range.as_str()).enumerate() {
+    for (at, range) in service.spec.load_balancer_source_ranges().iter().enumerate() {
         let checked = super::builtin::cidr(range.trim());
         errors.check_name(&path.field("LoadBalancerSourceRanges").index(at), range, checked);
     }
 }
 
 fn external_addresses(service: &Service, path: &Path<'_>, errors: &mut Errors) {
-    let addresses: Vec<String> =
-        service.spec.extra.get("externalIPs").and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+    let addresses = service.spec.external_ips();
     for (at, address) in addresses.iter().enumerate().filter(|(_, address)| address.parse::<IpAddr>().is_err()) {
         errors.invalid(&path.index(at), address.as_str(), "must be a valid IP address");
     }

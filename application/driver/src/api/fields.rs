@@ -111,7 +111,7 @@ fn pod_field<'a>(pod: &'a Pod, path: &str) -> Option<&'a str> {
         },
         "spec.schedulerName" => pod.scheduler_name(),
         "spec.serviceAccountName" => &pod.spec.service_account_name,
-        "spec.hostNetwork" if pod.spec.extra.get("hostNetwork") == Some("true") => "true",
+        "spec.hostNetwork" if pod.spec.host_network() => "true",
         "spec.hostNetwork" => "false",
         "status.phase" => match pod.status.phase {
             PodPhase::Pending => "Pending",

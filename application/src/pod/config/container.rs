@@ -104,10 +104,10 @@ pub(in crate::pod) fn limits(container: &Container, pids_limit: i64) -> Limits {
 
 /// Returns the path in the volume: `subPath`, or `subPathExpr` with its variables expanded.
 fn sub_path(mount: &VolumeMount, environment: &Environment) -> Result<PathBuf, ConfigError> {
-    let expression = mount.extra.get("subPathExpr").and_then(|raw| serde_json::from_str::<String>(raw).ok());
-    let Some(expression) = expression.filter(|expression| !expression.is_empty()) else {
+    let expression = mount.sub_path_expr();
+    if expression.is_empty() {
         return Ok(PathBuf::from(mount.sub_path.as_str()));
-    };
+    }
     // Otherwise pods whose paths differ only by that variable would share a directory.
     let missing = Cell::new(None);
     let path = expand(&expression, |name| {

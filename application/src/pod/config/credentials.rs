@@ -15,7 +15,6 @@ use std::time::Duration;
 use steersman_domain::ports::{CREDENTIALS_KUBECONFIG, CREDENTIALS_VOLUME, Mount, VolumeContent, VolumeOptions};
 use steersman_domain::{Pod, ServiceAccount, Str, Volume};
 
-const AUTOMOUNT: &str = "automountServiceAccountToken";
 pub(super) const PROJECTION: &str = "serviceAccountToken";
 /// The directory in which clients look for the credentials.
 pub const CREDENTIALS_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -26,12 +25,12 @@ const RESOLVED_PATH: &str = "/run/secrets/kubernetes.io/serviceaccount";
 
 /// Returns whether a pod wants credentials, or `None` if its service account decides.
 pub fn pod_automounts(pod: &Pod) -> Option<bool> {
-    pod.spec.extra.get(AUTOMOUNT).and_then(|value| value.parse().ok())
+    pod.spec.automount_service_account_token()
 }
 
 /// Returns whether the pods of a service account get credentials by default.
 pub fn account_automounts(account: &ServiceAccount) -> bool {
-    account.extra.get(AUTOMOUNT) != Some("false")
+    account.automount_service_account_token() != Some(false)
 }
 
 /// Returns the files with which a program in a pod reaches the API at a host and port. Without a

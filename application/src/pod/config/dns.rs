@@ -12,7 +12,7 @@ pub fn uses_cluster_dns(pod: &Pod) -> bool {
 
 /// Returns whether a pod in containers uses the cluster DNS. On the host's network, it must say so.
 pub fn containers_use_cluster_dns(pod: &Pod) -> bool {
-    uses_cluster_dns(pod) && (!pod.spec.is_enabled("hostNetwork") || pod.spec.dns_policy == "ClusterFirstWithHostNet")
+    uses_cluster_dns(pod) && (!pod.spec.host_network() || pod.spec.dns_policy == "ClusterFirstWithHostNet")
 }
 
 /// Returns the resolver configuration of a pod. `dns`: address of the cluster DNS, if there is one.

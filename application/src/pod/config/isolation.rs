@@ -28,9 +28,9 @@ pub fn sandbox_options(pod: &Pod, host_ips: &[Str]) -> Result<SandboxOptions, Co
     let spec = &pod.spec;
     let mut options = SandboxOptions::default();
     let host_ip = host_ips.iter().find_map(|ip| ip.parse().ok()).unwrap_or(Ipv4Addr::LOCALHOST);
-    options.host_network = spec.is_enabled("hostNetwork").then_some(host_ip);
-    options.host_ipc = spec.is_enabled("hostIPC");
-    options.pid_namespace = match (spec.is_enabled("hostPID"), spec.is_enabled("shareProcessNamespace")) {
+    options.host_network = spec.host_network().then_some(host_ip);
+    options.host_ipc = spec.host_ipc();
+    options.pid_namespace = match (spec.host_pid(), spec.share_process_namespace()) {
         (true, _) => PidNamespace::Host,
         (false, true) => PidNamespace::Pod,
         (false, false) => PidNamespace::Container,
@@ -84,9 +84,7 @@ pub fn with_image(
 pub fn host_seen_from(pod: &Pod, has_images: bool, host: &str) -> Str {
     let address = if host == "localhost" { Ok(Ipv4Addr::LOCALHOST) } else { host.parse() };
     match address {
-        Ok(address) if has_images && !pod.spec.is_enabled("hostNetwork") => {
-            seen_from_container(address).to_string().into()
-        }
+        Ok(address) if has_images && !pod.spec.host_network() => seen_from_container(address).to_string().into(),
         Ok(_) | Err(_) => host.into(),
     }
 }

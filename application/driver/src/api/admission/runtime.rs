@@ -67,20 +67,24 @@ fn containers(spec: &PodSpec) -> impl Iterator<Item = &Shared<Container>> {
 fn ignored_fields(spec: &PodSpec, runtime: &str) -> Vec<String> {
     let mut fields = Vec::new();
     if HOST_RUNTIMES.contains(&runtime) {
-        let namespaces = ["hostNetwork", "hostPID", "hostIPC", "shareProcessNamespace"].into_iter();
-        fields.extend(namespaces.filter(|field| spec.is_enabled(field)).map(str::to_owned));
+        let namespaces = [
+            ("hostNetwork", spec.host_network()),
+            ("hostPID", spec.host_pid()),
+            ("hostIPC", spec.host_ipc()),
+            ("shareProcessNamespace", spec.share_process_namespace()),
+        ];
+        fields.extend(namespaces.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| field.to_owned()));
         fields.extend((!spec.sysctls().is_empty()).then(|| "securityContext.sysctls".to_owned()));
         let debuggers = spec.ephemeral_containers().into_iter().enumerate().filter(|(_, one)| one.has_image());
         fields.extend(debuggers.map(|(index, _)| format!("ephemeralContainers[{index}].image")));
     }
     for (index, container) in spec.containers.iter().enumerate() {
-        let is_shared =
-            |mount: &VolumeMount| mount.extra.get("mountPropagation").is_some_and(|mode| mode != "\"None\"");
+        let is_shared = |mount: &VolumeMount| mount.mount_propagation().is_some_and(|mode| mode != "None");
         let shared =
             container.volume_mounts.iter().enumerate().filter(|(_, mount)| runtime == CONTAINER && is_shared(mount));
         fields.extend(shared.map(|(mount, _)| format!("containers[{index}].volumeMounts[{mount}].mountPropagation")));
     }
-    if runtime == CONTAINER && !spec.is_enabled("hostNetwork") {
+    if runtime == CONTAINER && !spec.host_network() {
         for (index, container) in spec.containers.iter().enumerate() {
             let ports = container.ports.iter().enumerate().filter(|(_, port)| port.host_port != 0);
             fields.extend(ports.map(|(port, _)| format!("containers[{index}].ports[{port}].hostPort")));

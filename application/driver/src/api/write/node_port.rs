@@ -46,7 +46,7 @@ fn previous_port(old: Option<&Service>, protocol: Protocol, port: i32) -> i32 {
 /// changes, unless the client sets them: then validation rejects the update.
 pub(crate) fn preserve(new: &mut Service, old: &Service) {
     let has_node_ports = new.has_node_ports();
-    if old.has_node_ports() && !has_node_ports && new.spec.extra.get("externalIPs").is_none() {
+    if old.has_node_ports() && !has_node_ports && new.spec.external_ips().is_empty() {
         // This default came with the node ports.
         new.spec.extra.remove("externalTrafficPolicy");
     }
@@ -94,7 +94,7 @@ fn allocate_ports(
             return Err(FieldError::new(FieldErrorKind::Invalid, path, detail).value(port.node_port));
         }
     }
-    let allocates = new.is_node_port() || new.spec_field("allocateLoadBalancerNodePorts") != false;
+    let allocates = new.is_node_port() || new.spec.allocate_load_balancer_node_ports() != Some(false);
     for (at, port) in new.spec.ports.iter_mut().enumerate().filter(|(_, p)| allocates && p.node_port == 0) {
         let Some(free) = find_free(&taken, port.protocol, random) else {
             let detail = "all node ports are allocated: delete a service of type NodePort";

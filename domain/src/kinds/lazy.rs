@@ -1,0 +1,88 @@
+//! Fields with an effect that are no members of their structs. Released structs cannot grow, and few
+//! objects have these fields, so they stay in `extra` and are parsed on demand.
+
+use super::resize::ResizePolicy;
+use crate::{
+    Container, ContainerStatus, Map, PersistentVolumeClaimSpec, PodSecurityContext, PodSpec, PodStatus, Quantity,
+    ResourceRequirements, SecurityContext, ServiceAccount, ServiceSpec, Shared, Str, VolumeMount,
+};
+use serde::Deserialize;
+
+/// The union of the small objects in these fields.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Entry {
+    pub(crate) name: Str,
+    pub(crate) value: Str,
+    pub(crate) r#type: Str,
+    pub(crate) condition_type: Str,
+}
+
+macro_rules! lazy {
+    ($($entity:ident { $($vis:vis $name:ident: $ty:ty = $wire:literal,)* })*) => {
+        $(impl $entity {$(
+            #[doc = concat!("Returns `", $wire, "`, or the default of its type.")]
+            $vis fn $name(&self) -> $ty {
+                self.extra.parse($wire)
+            }
+        )*})*
+
+        /// Struct and wire name of each such field, for a comparison with Kubernetes' schema.
+        #[doc(hidden)]
+        pub const LAZY_FIELDS: &[(&str, &str)] = &[$($((stringify!($entity), $wire),)*)*];
+    };
+}
+
+lazy! {
+    PodSpec {
+        pub host_network: bool = "hostNetwork",
+        pub host_ipc: bool = "hostIPC",
+        pub host_pid: bool = "hostPID",
+        pub share_process_namespace: bool = "shareProcessNamespace",
+        pub automount_service_account_token: Option<bool> = "automountServiceAccountToken",
+        pub ephemeral_containers: Vec<Shared<Container>> = "ephemeralContainers",
+        pub(crate) pull_secret_entries: Vec<Entry> = "imagePullSecrets",
+        pub(crate) readiness_gate_entries: Vec<Entry> = "readinessGates",
+        pub(crate) os: Entry = "os",
+    }
+    PodStatus {
+        pub ephemeral_container_statuses: Vec<ContainerStatus> = "ephemeralContainerStatuses",
+    }
+    PodSecurityContext {
+        pub(crate) sysctls: Vec<Entry> = "sysctls",
+        pub(crate) supplemental_groups_policy: Str = "supplementalGroupsPolicy",
+        pub(crate) seccomp_profile: Entry = "seccompProfile",
+    }
+    SecurityContext {
+        pub(crate) seccomp_profile: Entry = "seccompProfile",
+    }
+    Container {
+        pub target_container: Str = "targetContainerName",
+        pub(crate) image_pull_policy: Str = "imagePullPolicy",
+        pub(crate) resize_policy: Vec<ResizePolicy> = "resizePolicy",
+        pub(crate) stdin: bool = "stdin",
+        pub(crate) stdin_once: bool = "stdinOnce",
+        pub(crate) tty: bool = "tty",
+    }
+    ContainerStatus {
+        pub resources: Option<ResourceRequirements> = "resources",
+        pub(crate) allocated_resources: Map<Quantity> = "allocatedResources",
+    }
+    VolumeMount {
+        pub sub_path_expr: Str = "subPathExpr",
+        pub mount_propagation: Option<Str> = "mountPropagation",
+    }
+    ServiceAccount {
+        pub automount_service_account_token: Option<bool> = "automountServiceAccountToken",
+    }
+    ServiceSpec {
+        pub allocate_load_balancer_node_ports: Option<bool> = "allocateLoadBalancerNodePorts",
+        pub external_ips: Vec<Str> = "externalIPs",
+        pub load_balancer_class: Option<Str> = "loadBalancerClass",
+        pub load_balancer_source_ranges: Vec<Str> = "loadBalancerSourceRanges",
+        pub(crate) external_name: Str = "externalName",
+    }
+    PersistentVolumeClaimSpec {
+        pub volume_attributes_class_name: Str = "volumeAttributesClassName",
+    }
+}
