@@ -40,8 +40,6 @@ pub mod spans;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod time;
-#[doc(hidden)]
-pub mod tls_trust;
 pub mod usage;
 pub mod validate;
 

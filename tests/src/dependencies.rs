@@ -40,6 +40,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "steersman-application",
             "steersman-driver",
             "steersman-kubernetes",
+            "steersman-network",
         ],
     ),
     // A second listener, which forwards to the API; ADR 0029.

@@ -18,5 +18,6 @@ pub mod health;
 pub mod pod_sockets;
 pub mod port_stream;
 pub mod proxy;
+pub mod tls;
 
 pub use address_range::AddressRange;

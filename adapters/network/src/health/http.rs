@@ -5,9 +5,7 @@ use super::connect;
 use http::{HeaderName, HeaderValue, Request, Uri, header};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rustls::pki_types::ServerName;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use steersman_domain::Str;
@@ -111,7 +109,9 @@ async fn send_request(
         return exchange(stream, request).await;
     }
     let server = ServerName::try_from(name).map_err(|error| error.to_string())?;
-    let stream = tokio_rustls::TlsConnector::from(any_certificate()?).connect(server, stream).await;
+    // Probes accept any certificate, as in Kubernetes.
+    let config = crate::tls::client(crate::tls::Trust::Any).with_no_client_auth();
+    let stream = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(server, stream).await;
     exchange(stream.map_err(|error| format!("TLS handshake at port {port} failed: {error}"))?, request).await
 }
 
@@ -134,57 +134,6 @@ async fn exchange(
     let response = response.map_err(|error| format!("HTTP request failed: {error}"))?;
     let location = response.headers().get(header::LOCATION).and_then(|to| to.to_str().ok()).map(str::to_owned);
     Ok((response.status().as_u16(), location))
-}
-
-/// Probes accept any certificate, as in Kubernetes.
-fn any_certificate() -> Result<Arc<ClientConfig>, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let schemes = provider.signature_verification_algorithms.supported_schemes();
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyCertificate(schemes)))
-        .with_no_client_auth();
-    Ok(Arc::new(config))
-}
-
-#[derive(Debug)]
-struct AnyCertificate(Vec<SignatureScheme>);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.clone()
-    }
 }
 
 #[cfg(test)]
