@@ -37,6 +37,23 @@ pub(crate) struct Webhooks {
     pool: Mutex<BTreeMap<PoolKey, Vec<SendRequest<Body>>>>,
 }
 
+/// The reason why a request has no usable response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SendError {
+    #[error("service {0:?} not found")]
+    NoService(String),
+    #[error("no endpoints available for service {0:?}")]
+    NoEndpoints(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<String> for SendError {
+    fn from(reason: String) -> Self {
+        SendError::Failed(reason)
+    }
+}
+
 #[async_trait::async_trait]
 impl WebhookClient for Webhooks {
     async fn post(&self, api: &Api, config: &ClientConfig, timeout: Duration, review: &Value) -> Result<Value, String> {
@@ -45,7 +62,7 @@ impl WebhookClient for Webhooks {
             let request = Request::post(&path).header(header::CONTENT_TYPE, "application/json");
             let request = request.header(header::ACCEPT, "application/json").body(Body::whole(review.to_string()));
             let request = request.map_err(|error| error.to_string())?;
-            let (parts, body) = self.send(api, config, None, request).await?.into_parts();
+            let (parts, body) = self.send(api, config, None, request).await.map_err(|e| e.to_string())?.into_parts();
             let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|e| e.to_string())?.to_bytes();
             if !parts.status.is_success() {
                 let text: String = String::from_utf8_lossy(&body).trim().chars().take(200).collect();
@@ -68,7 +85,7 @@ impl Webhooks {
         config: &ClientConfig,
         identity: Option<&Identity>,
         mut request: Request<Body>,
-    ) -> Result<Response<Incoming>, String> {
+    ) -> Result<Response<Incoming>, SendError> {
         let addresses = match &config.destination {
             Destination::Host(host) => vec![(host.clone(), config.port)],
             Destination::Service { namespace, name } => service::addresses(api, namespace, name, config.port).await?,
@@ -94,7 +111,7 @@ impl Webhooks {
                 Err(_) => {}
             }
         }
-        Err(reason)
+        Err(reason.into())
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PoolKey, Vec<SendRequest<Body>>>> {

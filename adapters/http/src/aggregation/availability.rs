@@ -2,6 +2,7 @@
 
 use super::state::{FRONT_PROXY, RemoteApi};
 use crate::service::ApiService;
+use crate::webhook::SendError;
 use crate::wire::body::Body;
 use futures_util::future::join_all;
 use http::Request;
@@ -69,19 +70,19 @@ impl ApiService {
 
     /// Checks a server and writes the result to its status.
     async fn check(&self, name: &str, api: &RemoteApi) -> Result<(), ApiError> {
-        let timed_out = |_| Err(format!("no response within {} s", CHECK_TIMEOUT.as_secs()));
+        let timed_out = |_| Err(format!("no response within {} s", CHECK_TIMEOUT.as_secs()).into());
         let found = match api.is_builtin {
             true => Ok(Value::Null),
             false => tokio::time::timeout(CHECK_TIMEOUT, self.discover(api)).await.unwrap_or_else(timed_out),
         };
         let (reason, message) = match &found {
-            Ok(_) if api.is_builtin => ("Local", "Local APIServices are always available"),
-            Ok(_) => ("Passed", "all checks passed"),
-            Err(error) if error.starts_with("no endpoints") => ("MissingEndpoints", error.as_str()),
-            Err(error) if error.starts_with("service ") => ("ServiceNotFound", error.as_str()),
-            Err(error) => ("FailedDiscoveryCheck", error.as_str()),
+            Ok(_) if api.is_builtin => ("Local", "Local APIServices are always available".to_owned()),
+            Ok(_) => ("Passed", "all checks passed".to_owned()),
+            Err(error @ SendError::NoEndpoints(_)) => ("MissingEndpoints", error.to_string()),
+            Err(error @ SendError::NoService(_)) => ("ServiceNotFound", error.to_string()),
+            Err(error @ SendError::Failed(_)) => ("FailedDiscoveryCheck", error.to_string()),
         };
-        let available = Condition::new("Available", found.is_ok(), reason, message, self.api().now().truncated());
+        let available = Condition::new("Available", found.is_ok(), reason, &message, self.api().now().truncated());
         *api.resources.lock().unwrap_or_else(PoisonError::into_inner) = found.ok().map(Arc::new);
         let stored = self.api().get_local(&API_SERVICE.key("", name)).await?;
         let Some(object) = Dynamic::of(&stored.object) else { return Ok(()) };
@@ -109,16 +110,16 @@ impl ApiService {
         }
     }
 
-    async fn discover(&self, api: &RemoteApi) -> Result<Value, String> {
+    async fn discover(&self, api: &RemoteApi) -> Result<Value, SendError> {
         let request = Request::get(format!("/apis/{}/{}", api.group, api.version)).header("accept", "application/json");
         let request =
             request.header("x-remote-user", "system:kube-aggregator").header("x-remote-group", "system:masters");
         let response = self.send_to(api, request.body(Body::empty()).map_err(|error| error.to_string())?).await?;
         if !response.status().is_success() {
-            return Err(format!("bad status from {}: {}", api.config.authority(), response.status().as_u16()));
+            return Err(format!("bad status from {}: {}", api.config.authority(), response.status().as_u16()).into());
         }
         let body = response.into_body().read().await.map_err(|error| error.to_string())?;
-        serde_json::from_slice(&body).map_err(|error| format!("the discovery document is not JSON: {error}"))
+        serde_json::from_slice(&body).map_err(|error| format!("the discovery document is not JSON: {error}").into())
     }
 
     /// Sends a request with the front-proxy certificate.
@@ -126,7 +127,7 @@ impl ApiService {
         &self,
         api: &RemoteApi,
         request: Request<Body>,
-    ) -> Result<http::Response<Body>, String> {
+    ) -> Result<http::Response<Body>, SendError> {
         let identity = self.aggregator().identity(self.config().authority.as_deref());
         Ok(self.webhooks().send(self.api(), &api.config, identity, request).await?.map(Body::from))
     }

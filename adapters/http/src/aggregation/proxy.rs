@@ -68,7 +68,8 @@ impl Call<'_> {
         let request =
             request.body(Body::whole(body.read().await?)).map_err(|error| Failure::bad_request(error.to_string()))?;
         let sent = tokio::time::timeout(RESPONSE_TIMEOUT, self.service.send_to(api, request)).await;
-        let (parts, body) = sent.unwrap_or_else(|elapsed| Err(elapsed.to_string())).map_err(unavailable)?.into_parts();
+        let sent = sent.unwrap_or_else(|elapsed| Err(elapsed.to_string().into()));
+        let (parts, body) = sent.map_err(|error| unavailable(error.to_string()))?.into_parts();
         // Watches end with this server, like its own.
         let mut stopping = self.service.stopping();
         let stopped = async move { drop(stopping.wait_for(|stop| *stop).await) };

@@ -9,6 +9,7 @@ use http::{HeaderValue, Request, Response, Uri, header};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::{CertificateError, Error};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -215,9 +216,7 @@ impl Connection {
     }
 
     async fn connect(&self, (authority, name): &Server) -> Result<OpenConnection, ApiError> {
-        let fail = |e: &dyn std::fmt::Display| {
-            ApiError::Unavailable(connect_error_message(authority.as_ref(), &e.to_string()))
-        };
+        let fail = |e: &dyn std::fmt::Display| ApiError::Unavailable(format!("cannot reach {authority}: {e}"));
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
         let stream = TcpStream::connect((host, authority.port_u16().unwrap_or(443))).await.map_err(|e| fail(&e))?;
         stream.set_nodelay(true).map_err(|e| fail(&e))?;
@@ -225,7 +224,8 @@ impl Connection {
         let socket = stream.try_clone().map_err(|e| fail(&e))?;
         let stream = TcpStream::from_std(stream).map_err(|e| fail(&e))?;
         let tls = self.tls.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let stream = TlsConnector::from(tls).connect(name.clone(), stream).await.map_err(|e| fail(&e))?;
+        let stream = TlsConnector::from(tls).connect(name.clone(), stream).await;
+        let stream = stream.map_err(|e| ApiError::Unavailable(handshake_message(authority.as_ref(), &e)))?;
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_INTERVAL)
@@ -243,18 +243,17 @@ impl Connection {
     }
 }
 
-/// Returns the error message for a failed connection. For deliberate rejections during the
-/// handshake, it drops the prefix that the TLS library adds.
-fn connect_error_message(server: &str, reason: &str) -> String {
-    match reason.strip_prefix("unexpected error: ") {
-        Some(rejection) => format!("{server}: {rejection}"),
-        None if reason.contains("BadSignature") || reason.contains("UnknownIssuer") => {
+/// Returns the message for a failed handshake.
+fn handshake_message(server: &str, reason: &std::io::Error) -> String {
+    match reason.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Error::General(rejection)) => format!("{server}: {rejection}"),
+        Some(Error::InvalidCertificate(CertificateError::BadSignature | CertificateError::UnknownIssuer)) => {
             format!("{server} belongs to another cluster: its certificate is not signed by the expected CA ({reason})")
         }
-        None if reason.contains("not valid for name") => format!(
+        Some(Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. })) => format!(
             "{server}: the server's certificate is not valid for this address: start the server with --advertise-address and \
                 the address that other hosts use, or connect to an address in the certificate ({reason})"
         ),
-        None => format!("cannot reach {server}: {reason}"),
+        _ => format!("cannot reach {server}: {reason}"),
     }
 }

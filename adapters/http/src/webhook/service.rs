@@ -1,5 +1,6 @@
 //! The addresses at which this server reaches a Service.
 
+use super::SendError;
 use steersman_application::client::Selection;
 use steersman_domain::container_network::{LOW_PORT_OFFSET, is_container_address};
 use steersman_domain::ports::Scope;
@@ -15,14 +16,19 @@ const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// Returns hosts and ports in the order in which to try them. Ready endpoints come first, since a
 /// server without nodes may have no service proxy. The cluster IP then reaches containers, and pods
 /// on other hosts.
-pub(super) async fn addresses(api: &Api, namespace: &str, name: &str, port: u16) -> Result<Vec<(String, u16)>, String> {
+pub(super) async fn addresses(
+    api: &Api,
+    namespace: &str,
+    name: &str,
+    port: u16,
+) -> Result<Vec<(String, u16)>, SendError> {
     let stored = api.get_local(&Key::new(Kind::Service, namespace, name)).await.ok();
     let service = stored.as_ref().and_then(|stored| stored.typed::<Service>());
-    let spec = &service.ok_or_else(|| format!("service {name:?} not found"))?.spec;
-    if spec.kind == "ExternalName" {
-        let json: serde_json::Value = serde_json::to_value(spec).unwrap_or_default();
-        return Ok(vec![(json["externalName"].as_str().unwrap_or_default().to_owned(), port)]);
+    let service = service.ok_or_else(|| SendError::NoService(name.into()))?;
+    if let Some(host) = service.external_name() {
+        return Ok(vec![(host, port)]);
     }
+    let spec = &service.spec;
     let listed = spec.ports.iter().find(|listed| listed.port == i32::from(port));
     let port_name = &listed.ok_or_else(|| format!("no service port {port} found for service {name:?}"))?.name;
     let labels = Selector::parse(&format!("kubernetes.io/service-name={name}"))?;
@@ -39,7 +45,7 @@ pub(super) async fn addresses(api: &Api, namespace: &str, name: &str, port: u16)
         found.extend(ready.filter_map(|endpoint| Some((endpoint.addresses.first()?.to_string(), target))));
     }
     if found.is_empty() {
-        return Err(format!("no endpoints available for service {name:?}"));
+        return Err(SendError::NoEndpoints(name.into()));
     }
     let first = api.entropy().random() as usize % found.len();
     found.rotate_left(first);
