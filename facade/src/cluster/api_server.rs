@@ -5,7 +5,7 @@ use super::{Cluster, ClusterBuilder};
 use std::time::Duration;
 use steersman_application::snapshot::Snapshot;
 use steersman_domain::Service;
-use steersman_driver::api::{Api, ServiceCidr};
+use steersman_driver::api::{ApiBuilder, ServiceCidr};
 use steersman_http::auth::pki::ServingTls;
 
 /// Maximum wait for the Service `kubernetes`. It is below the timeout of the TLS handshakes that
@@ -26,19 +26,9 @@ pub(super) struct ApiServerSettings {
 
 impl ApiServerSettings {
     /// Turns admission steps on or off.
-    pub(super) fn configure(&self, api: &Api) {
-        if self.is_alone {
-            api.disable_node_admission();
-        }
-        if self.ignores_service_accounts {
-            api.disable_service_account_admission();
-        }
-        if self.adds_token_volumes {
-            api.enable_token_volumes();
-        }
-        if self.is_strict {
-            api.enable_strict_mode();
-        }
+    pub(super) fn configure(&self, api: ApiBuilder) -> ApiBuilder {
+        let api = api.node_admission(!self.is_alone).service_account_admission(!self.ignores_service_accounts);
+        api.token_volumes(self.adds_token_volumes).strict(self.is_strict)
     }
 }
 

@@ -13,7 +13,7 @@ use steersman_application::scheduling::SchedulingContext;
 use steersman_domain::meter::Meters;
 use steersman_domain::ports::{Clock, Consensus, Entropy, Spawner, Store};
 use steersman_driver::api::logs::LogRegistry;
-use steersman_driver::api::{Api, ApiConfig, ApiPorts};
+use steersman_driver::api::{Api, ApiBuilder, ApiConfig, ApiPorts};
 use steersman_driver::controllers::{self, ControllerHost, ControllerMeter, ReasonLog};
 use steersman_driver::housekeeping;
 use steersman_driver::leadership::{Fenced, Gate, Leading};
@@ -63,21 +63,26 @@ pub(crate) struct Core {
 
 impl Core {
     /// Builds the API on these ports. Writes nothing to the store and starts nothing.
-    pub(crate) fn new(ports: CorePorts, config: ApiConfig, scheduling: Scheduling) -> Self {
+    pub(crate) fn new(
+        ports: CorePorts,
+        config: ApiConfig,
+        scheduling: Scheduling,
+        configure: impl FnOnce(ApiBuilder) -> ApiBuilder,
+    ) -> Self {
         let CorePorts { store, clock, entropy, consensus, authority, has_network } = ports;
         let logs = Arc::new(LogRegistry::default());
         let ports =
             ApiPorts { store: store.clone(), clock: clock.clone(), entropy: entropy.clone(), logs: logs.clone() };
-        let api = Arc::new(Api::new(ports, config.clone()));
         let records = Records::default();
         let reasons = ReasonLog::default();
-        api.set_explainer(Arc::new(RecordExplainer {
+        let explainer = Arc::new(RecordExplainer {
             records: records.clone(),
             reasons: reasons.clone(),
             legend: scheduling.legend(),
             scheduling: scheduling.clone(),
             default_runtime: config.default_runtime.clone(),
-        }));
+        });
+        let api = Arc::new(configure(Api::builder(ports, config.clone()).explainer(explainer)).build());
         let placing = (scheduling.scheduler.clone(), scheduling.profiles.clone(), config.default_runtime.clone());
         let settings = Settings { placing, reported: api.reported().clone(), ..Settings::default() };
         let meters = Meters::default();

@@ -24,7 +24,7 @@ use crate::nodes::machine;
 use crate::nodes::provisioned::ProvisionedNodes;
 #[cfg(feature = "raft")]
 use crate::replication::{self, promote_learners};
-use crate::servers::{HealthMonitor, LeaderMeter, PeerLinks};
+use crate::servers::{ConditionReporter, LeaderMeter, PeerLinks};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use steersman_application::client::ApiError;
@@ -65,11 +65,10 @@ impl ClusterBuilder {
     ) -> Arc<Core> {
         let timeouts = self.healing.eviction_timeouts();
         let config = ApiConfig { default_runtime, service_cidr, patience: timeouts };
-        let mut core = Core::new(ports, config, self.scheduling.clone());
-        core.api.set_not_ready_toleration(self.healing.not_ready_toleration());
-        if let Some(handler) = &self.imageless_runtime {
-            core.api.set_imageless_runtime(handler);
-        }
+        let mut core = Core::new(ports, config, self.scheduling.clone(), |api| {
+            let api = api.not_ready_toleration(self.healing.not_ready_toleration());
+            self.api_server.configure(api.imageless_runtime(self.imageless_runtime.as_deref()))
+        });
         core.settings.healer = self.healing.healer.clone();
         core.settings.recovery = self.healing.recovery;
         core.settings.node_grace = self.healing.grace;
@@ -78,7 +77,6 @@ impl ClusterBuilder {
         core.settings.rebalancing = self.rebalancing;
         core.retention = self.retention;
         core.is_api_server_only = self.api_server.is_alone;
-        self.api_server.configure(&core.api);
         Arc::new(core)
     }
 }
@@ -175,7 +173,7 @@ fn watch_servers(cluster: &mut Cluster, core: &Core) {
     let service = cluster.service.clone();
     let membership = cluster.membership.clone();
     let conditions =
-        HealthMonitor { consensus: core.consensus.clone(), membership, clock: core.clock.clone(), service };
+        ConditionReporter { consensus: core.consensus.clone(), membership, clock: core.clock.clone(), service };
     cluster.loops.push(spawn(conditions.watch()));
 }
 

@@ -17,7 +17,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// The health check of the servers.
-pub(crate) struct HealthMonitor {
+pub(crate) struct ConditionReporter {
     pub(crate) consensus: Arc<dyn Consensus>,
     /// `None`: the store is not replicated.
     pub(crate) membership: Option<Arc<dyn Membership>>,
@@ -73,7 +73,7 @@ fn unreachable_servers(status: &GroupStatus, tenure: Duration) -> BTreeSet<Str> 
         .collect()
 }
 
-impl HealthMonitor {
+impl ConditionReporter {
     /// Checks the servers while it is polled.
     pub(crate) async fn watch(self) {
         let mut before = None::<Health>;

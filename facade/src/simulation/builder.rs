@@ -371,8 +371,8 @@ impl SimulationBuilder {
         let grace = self.heartbeat.map_or(self.healing.grace, |interval| interval * MAX_MISSED_HEARTBEATS);
         let timeouts = EvictionTimeouts { nodes: grace, ..self.healing.eviction_timeouts() };
         let config = ApiConfig { default_runtime: self.default_runtime.clone(), service_cidr, patience: timeouts };
-        let mut core = Core::new(ports, config, self.scheduling);
-        core.api.set_not_ready_toleration(self.healing.not_ready_toleration());
+        let toleration = self.healing.not_ready_toleration();
+        let mut core = Core::new(ports, config, self.scheduling, |api| api.not_ready_toleration(toleration));
         core.settings.node_grace = grace;
         core.settings.healer = self.healing.healer.clone();
         core.settings.recovery = self.healing.recovery;

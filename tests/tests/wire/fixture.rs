@@ -13,7 +13,7 @@ use steersman_domain::Key;
 use steersman_domain::ports::{LogQuery, LogStream, RuntimeError};
 use steersman_domain::testing::{ManualClock, SeededEntropy};
 use steersman_driver::api::logs::LogSource;
-use steersman_driver::api::{Api, ApiConfig, ApiPorts, EvictionTimeouts, ServiceCidr};
+use steersman_driver::api::{Api, ApiBuilder, ApiConfig, ApiPorts, EvictionTimeouts, ServiceCidr};
 use steersman_http::{ApiService, Body, ServiceConfig, TokenTable, User};
 use steersman_store::MemoryStore;
 
@@ -110,6 +110,11 @@ impl TestEnv {
 
     /// Creates a cluster with another default runtime, and one for pods without an image.
     pub(crate) async fn with_runtime(default: &str, imageless: Option<&str>) -> Self {
+        Self::with_api(default, |api| api.imageless_runtime(imageless)).await
+    }
+
+    /// Creates a cluster with a default runtime and other settings.
+    pub(crate) async fn with_api(default: &str, configure: impl FnOnce(ApiBuilder) -> ApiBuilder) -> Self {
         let store = MemoryStore::new();
         let clock = Arc::new(ManualClock::default());
         let ports = ApiPorts {
@@ -123,10 +128,7 @@ impl TestEnv {
             service_cidr: ServiceCidr::parse("127.64.0.0/20").expect("a range"),
             patience: EvictionTimeouts::default(),
         };
-        let api = Arc::new(Api::new(ports, config));
-        if let Some(handler) = imageless {
-            api.set_imageless_runtime(handler);
-        }
+        let api = Arc::new(configure(Api::builder(ports, config)).build());
         api.bootstrap().await.expect("the store is there");
         let tokens = TokenTable::new([(TOKEN.to_owned(), User::master("token-bearer"))]);
         let service = ApiService::new(api.clone(), ServiceConfig { tokens, ..ServiceConfig::default() });

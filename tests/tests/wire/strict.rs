@@ -6,11 +6,7 @@ use serde_json::{Value, json};
 const JOBS: &str = "/apis/batch/v1/namespaces/default/jobs";
 
 async fn cluster(is_strict: bool) -> TestEnv {
-    let env = TestEnv::new().await;
-    if is_strict {
-        env.api.enable_strict_mode();
-    }
-    env
+    TestEnv::with_api("process", |api| api.strict(is_strict)).await
 }
 
 fn template(policy: &str) -> Value {

@@ -5,6 +5,7 @@
 //! patches, defaults, HTTP status codes) belong to the adapters.
 
 pub(crate) mod admission;
+mod builder;
 pub mod explain;
 mod fields;
 mod history;
@@ -26,6 +27,7 @@ pub use crate::api::write::admission_hook::AdmissionHook;
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;
 pub use crate::api::write::evict::EVICTION_REFUSED;
 pub use crate::api::write::field_tracker::{FieldTracker, TrackedUpdate};
+pub use builder::ApiBuilder;
 use explain::{Explainer, Explanation};
 pub use fields::supported_fields;
 pub use history::{History, ObjectDiff, Point};
@@ -83,10 +85,10 @@ pub struct Api {
     entropy: Arc<dyn Entropy>,
     config: ApiConfig,
     logs: Arc<dyn LogSource>,
-    explainer: RwLock<Option<Arc<dyn Explainer>>>,
+    pub(crate) explainer: RwLock<Option<Arc<dyn Explainer>>>,
     field_tracker: OnceLock<Box<dyn FieldTracker>>,
     token_signer: OnceLock<Arc<dyn TokenSigner>>,
-    admission_hook: OnceLock<Arc<dyn AdmissionHook>>,
+    pub(crate) admission_hook: OnceLock<Arc<dyn AdmissionHook>>,
     /// Serializes retries of writes that conflicted on a ledger, so that none starves.
     retry_lock: tokio::sync::Mutex<()>,
     /// Metrics reported by hosts, functions and tools.
@@ -94,12 +96,12 @@ pub struct Api {
     /// Recent usage of nodes and pods.
     used: Arc<UsageHistory>,
     /// Runtime of pods with neither runtime nor image, if it is not the default one.
-    imageless_runtime: OnceLock<Str>,
+    pub(crate) imageless_runtime: OnceLock<Str>,
     /// Default tolerations, normal and in compatibility mode; shared by all pods.
     tolerations: [[Shared<Toleration>; 2]; 2],
     /// Default toleration of nodes that are not ready, if it differs from that of unreachable ones.
-    not_ready_toleration: OnceLock<Shared<Toleration>>,
-    switches: admission::switches::AdmissionSwitches,
+    pub(crate) not_ready_toleration: OnceLock<Shared<Toleration>>,
+    pub(crate) switches: admission::switches::AdmissionSwitches,
 }
 
 impl std::fmt::Debug for Api {
@@ -149,18 +151,6 @@ impl Api {
             not_ready_toleration: OnceLock::new(),
             switches: admission::switches::AdmissionSwitches::default(),
         }
-    }
-
-    /// Sets how long pods tolerate a node that is not ready, unless they have their own toleration.
-    /// Default: as long as an unreachable one. Later calls have no effect.
-    pub fn set_not_ready_toleration(&self, toleration: Duration) {
-        let [not_ready_toleration, _] = write::create::default_tolerations(toleration);
-        self.not_ready_toleration.get_or_init(|| not_ready_toleration);
-    }
-
-    /// Sets the component that explains objects. Later calls replace it.
-    pub fn set_explainer(&self, explainer: Arc<dyn Explainer>) {
-        *self.explainer.write().unwrap_or_else(PoisonError::into_inner) = Some(explainer);
     }
 
     /// Explains the state of an object; `None`: no decision about it is known.

@@ -1,7 +1,7 @@
 //! The default runtime of pods, and warnings about it.
 //!
 //! A program on the host must never run in place of an image by accident. Therefore only pods
-//! without an image can get another runtime than the default (see [`Api::set_imageless_runtime`]).
+//! without an image can get another runtime than the default (see `ApiBuilder::imageless_runtime`).
 
 use crate::api::Api;
 use steersman_domain::validate::{advice, tolerated};
@@ -13,12 +13,6 @@ const CONTAINER: &str = "container";
 const HOST_RUNTIMES: [&str; 2] = ["process", "task"];
 
 impl Api {
-    /// Sets the runtime of pods that specify neither a runtime nor an image. All others use the
-    /// default one. Only the first call has an effect.
-    pub fn set_imageless_runtime(&self, handler: &str) {
-        self.imageless_runtime.get_or_init(|| handler.into());
-    }
-
     /// Returns the runtime class of a new pod without `runtimeClassName`.
     pub(crate) fn runtime_of(&self, spec: &PodSpec) -> Str {
         match self.imageless_runtime.get() {

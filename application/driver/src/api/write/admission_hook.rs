@@ -2,7 +2,6 @@
 
 use crate::api::Api;
 use crate::api::write::batch::WriteResult;
-use std::sync::Arc;
 use steersman_application::client::{ApiError, Write, WriteOptions};
 
 /// Changes or rejects writes before they are planned. No lock is held while it runs.
@@ -16,11 +15,6 @@ pub trait AdmissionHook: Send + Sync {
 }
 
 impl Api {
-    /// Sets the hook of all writes but those of [`Api::update_tracked`]. Later calls have no effect.
-    pub fn set_admission_hook(&self, hook: Arc<dyn AdmissionHook>) {
-        self.admission_hook.get_or_init(|| hook);
-    }
-
     /// Performs the admitted writes, and returns the rejections of the others in their places. One rejection
     /// stops all writes of a transaction.
     #[doc(hidden)]

@@ -1,0 +1,73 @@
+//! The optional parts of an [`Api`].
+
+use super::{Api, ApiConfig, ApiPorts, Explainer};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+/// An [`Api`] before its first request.
+#[derive(Debug)]
+#[must_use]
+pub struct ApiBuilder(Api);
+
+impl ApiBuilder {
+    /// Sets the component that explains objects.
+    pub fn explainer(self, explainer: Arc<dyn Explainer>) -> Self {
+        *self.0.explainer.write().unwrap_or_else(PoisonError::into_inner) = Some(explainer);
+        self
+    }
+
+    /// Sets how long pods tolerate a node that is not ready, unless they have their own toleration.
+    /// Default: as long as an unreachable one.
+    pub fn not_ready_toleration(mut self, toleration: Duration) -> Self {
+        let [not_ready, _] = super::write::create::default_tolerations(toleration);
+        self.0.not_ready_toleration = not_ready.into();
+        self
+    }
+
+    /// Sets the runtime of pods that specify neither a runtime nor an image. `None` is the default one.
+    pub fn imageless_runtime(mut self, handler: Option<&str>) -> Self {
+        self.0.imageless_runtime =
+            handler.map(|handler| steersman_domain::Str::from(handler).into()).unwrap_or_default();
+        self
+    }
+
+    /// With `false`, accepts pods whose service account does not exist, and gives them no default
+    /// account, as `--disable-admission-plugins=ServiceAccount` of kube-apiserver does.
+    pub fn service_account_admission(self, is_on: bool) -> Self {
+        self.0.switches.no_service_accounts.store(!is_on, Relaxed);
+        self
+    }
+
+    /// With `false`, accepts pods on any node, whether or not it exists and has room, and creates no
+    /// runtime classes. For an API without node agents.
+    pub fn node_admission(self, is_on: bool) -> Self {
+        self.0.switches.no_nodes.store(!is_on, Relaxed);
+        self
+    }
+
+    /// Adds the volume with the token of its service account to the spec of each new pod, as
+    /// Kubernetes does. Node agents of earlier releases reject such pods.
+    pub fn token_volumes(self, is_on: bool) -> Self {
+        self.0.switches.token_volumes.store(is_on, Relaxed);
+        self
+    }
+
+    /// Has the Kubernetes API follow kube-apiserver where earlier releases were lenient.
+    pub fn strict(self, is_on: bool) -> Self {
+        self.0.switches.strict.store(is_on, Relaxed);
+        self
+    }
+
+    /// Returns the API. Call [`Api::bootstrap`] as soon as the store is writable.
+    pub fn build(self) -> Api {
+        self.0
+    }
+}
+
+impl Api {
+    /// Begins an API with optional parts.
+    pub fn builder(ports: ApiPorts, config: ApiConfig) -> ApiBuilder {
+        ApiBuilder(Api::new(ports, config))
+    }
+}
