@@ -176,7 +176,7 @@ async fn watches_at_each_server_see_every_revision_once_and_in_order() {
 #[tokio::test]
 async fn the_repositories_in_postgresql_conform() {
     let postgres = Postgres::start();
-    let repository = PostgresRepository::connect(&postgres.url("repositories")).await.expect("connected");
+    let repository = PostgresRepository::connect(&postgres.url("public")).await.expect("connected");
     steersman_domain::testing::repository::pods(&repository).await;
     steersman_domain::testing::repository::nodes(&repository).await;
 }
