@@ -1,6 +1,8 @@
 //! The API client interface, implemented in the same process (`usecase::Api`) and over the network.
 //! Agents, controllers and host programs depend only on this trait.
 
+#[allow(deprecated)]
+pub use crate::deprecated::Request;
 use crate::service_account::{Token, TokenRequest};
 use std::fmt;
 use std::str::FromStr;
@@ -219,12 +221,6 @@ impl WriteOptions {
             (user, manager) => format!("{user} ({manager})").into(),
         }
     }
-
-    /// Former name of [`Self::author`].
-    #[deprecated(note = "renamed to `author`")]
-    pub fn who(&self) -> Str {
-        self.author()
-    }
 }
 
 /// The part of an object that an update replaces. The other parts stay as stored.
@@ -348,8 +344,3 @@ pub trait Client: Send + Sync + 'static {
 pub fn only(mut results: Vec<Result<Arc<Stored>, ApiError>>) -> Result<Arc<Stored>, ApiError> {
     results.pop().unwrap_or_else(|| Err(ApiError::Unavailable("no response from the server".into())))
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `IdempotencyKey`")]
-pub type Request = IdempotencyKey;

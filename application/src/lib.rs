@@ -20,6 +20,7 @@
 pub mod autoscaling;
 pub mod client;
 pub mod controllers;
+mod deprecated;
 #[doc(hidden)]
 pub mod eviction;
 pub mod healing;

@@ -9,6 +9,7 @@ mod auto_traits;
 mod backoff;
 pub mod container_network;
 pub mod cron;
+mod deprecated;
 mod docker_config;
 pub mod dynamic;
 mod entity;

@@ -94,6 +94,7 @@ mod certificates;
 mod cluster;
 pub mod compat;
 mod data_dir;
+mod deprecated;
 pub mod domain;
 mod explain;
 pub mod functions;

@@ -1,16 +1,22 @@
-//! Former names of public methods. They stay for programs that were written for earlier versions.
+//! Former names and setters. They stay for programs that were written for earlier versions.
 
 use crate::api::explain::Explainer;
-use crate::api::{AdmissionHook, Api};
-use crate::scheduler::Pass;
+use crate::api::usage_history::UsageHistory;
+use crate::api::{AdmissionHook, Api, EvictionTimeouts, ObjectDiff, Point, StateMetrics};
+use crate::controllers::{ControllerHost, ControllerMeter, Reasons};
+use crate::leadership::{Gate, Leading};
+use crate::node_agent::{SimulatedDirectories, SimulatedRuntime};
+use crate::scheduler::{Pass, QueueLengths, SchedulerCore, SchedulerMeter};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
-use steersman_application::client::{ApiError, Write};
+use steersman_application::client::{ApiError, Client, IdempotencyKey, Write};
 use steersman_application::controllers::Moment;
-use steersman_domain::Stored;
+use steersman_application::snapshot::Snapshot;
+use steersman_domain::ports::{Change, Clock};
+use steersman_domain::{Key, Stored};
 
-impl crate::controllers::ControllerHost {
+impl ControllerHost {
     /// Former name.
     #[deprecated(note = "renamed to `apply_results`")]
     pub fn settle(
@@ -29,7 +35,7 @@ impl crate::controllers::ControllerHost {
     }
 }
 
-impl crate::scheduler::SchedulerCore {
+impl SchedulerCore {
     /// Former name.
     #[deprecated(note = "renamed to `apply_results`")]
     pub fn settle(&mut self, pass: &Pass, results: &[Result<Arc<Stored>, ApiError>]) -> Vec<Write> {
@@ -96,5 +102,137 @@ impl Api {
     #[deprecated(note = "use `ApiBuilder::strict`")]
     pub fn enable_strict_mode(&self) {
         self.switches.strict.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ObjectDiff`")]
+pub type Changed = ObjectDiff;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `EvictionTimeouts`")]
+pub type Patience = EvictionTimeouts;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `Reasons`")]
+pub type Why = Reasons;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `QueueLengths`")]
+pub type Census = QueueLengths;
+
+/// Former name of [`run`].
+#[deprecated(note = "renamed to `run`")]
+pub async fn keep(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
+    crate::usage_history::run(history, client, clock).await
+}
+
+impl Api {
+    /// Former name of [`Self::retained_range`].
+    #[deprecated(note = "renamed to `retained_range`")]
+    pub async fn kept(&self) -> Result<(Point, Point), ApiError> {
+        self.retained_range().await
+    }
+
+    /// Former name of [`Self::get_local`].
+    #[deprecated(note = "renamed to `get_local`")]
+    pub async fn known(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
+        self.get_local(key).await
+    }
+
+    /// Former name of [`Self::state_metrics`].
+    #[deprecated(note = "renamed to `state_metrics`")]
+    pub async fn census(&self, each_pod: bool) -> Result<StateMetrics, ApiError> {
+        self.state_metrics(each_pod).await
+    }
+
+    /// Former name of [`Self::ensure_storage_class`].
+    #[deprecated(note = "renamed to `ensure_storage_class`")]
+    pub async fn offer_directories(&self) -> Result<(), ApiError> {
+        self.ensure_storage_class().await
+    }
+
+    /// Former name of [`Self::ensure_dns_service`].
+    #[deprecated(note = "renamed to `ensure_dns_service`")]
+    pub async fn offer_names(&self) -> Result<(), ApiError> {
+        self.ensure_dns_service().await
+    }
+
+    /// Former name of [`Self::earlier_result`].
+    #[deprecated(note = "renamed to `earlier_result`")]
+    pub async fn done(&self, request: IdempotencyKey, key: &Key) -> Result<Option<Arc<Stored>>, ApiError> {
+        self.earlier_result(request, key).await
+    }
+}
+
+impl ControllerHost {
+    /// Former name of [`Self::with_meter`].
+    #[deprecated(note = "renamed to `with_meter`")]
+    pub fn counted_by(self, meter: Arc<ControllerMeter>) -> Self {
+        self.with_meter(meter)
+    }
+
+    /// Former name of [`Self::snapshot`].
+    #[deprecated(note = "renamed to `snapshot`")]
+    pub fn world(&self) -> &Snapshot {
+        self.snapshot()
+    }
+
+    /// Former name of [`Self::apply_changes`].
+    #[deprecated(note = "renamed to `apply_changes`")]
+    pub fn take_in(&mut self, changes: &[Change]) {
+        self.apply_changes(changes)
+    }
+}
+
+impl Gate {
+    /// Former name of [`Self::run`].
+    #[deprecated(note = "renamed to `run`")]
+    pub async fn keep(self, make_tasks: Leading) {
+        self.run(make_tasks).await
+    }
+}
+
+impl crate::controllers::Queue {
+    /// Former name of [`Self::converged`].
+    #[deprecated(note = "renamed to `converged`")]
+    pub fn settled(&mut self, key: &Key) {
+        self.converged(key)
+    }
+}
+
+impl crate::scheduler::Queue {
+    /// Former name of [`Self::lengths`].
+    #[deprecated(note = "renamed to `lengths`")]
+    pub fn census(&self) -> QueueLengths {
+        self.lengths()
+    }
+}
+
+impl SchedulerCore {
+    /// Former name of [`Self::with_meter`].
+    #[deprecated(note = "renamed to `with_meter`")]
+    pub fn counted_by(self, meter: Arc<SchedulerMeter>) -> Self {
+        self.with_meter(meter)
+    }
+}
+
+impl SimulatedDirectories {
+    /// Former name of [`Self::assume_existing`].
+    #[deprecated(note = "renamed to `assume_existing`")]
+    pub fn after_another_life(self) -> Self {
+        self.assume_existing()
+    }
+}
+
+impl SimulatedRuntime {
+    /// Former name of [`Self::with_handler`].
+    #[deprecated(note = "renamed to `with_handler`")]
+    pub fn under(&self, handler: &'static str) -> Self {
+        self.with_handler(handler)
     }
 }

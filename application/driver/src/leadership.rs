@@ -93,12 +93,6 @@ impl Gate {
         }
     }
 
-    /// Former name of [`Self::run`].
-    #[deprecated(note = "renamed to `run`")]
-    pub async fn keep(self, make_tasks: Leading) {
-        self.run(make_tasks).await
-    }
-
     /// Runs the tasks until the leadership changes.
     async fn lead(&self, current: &Leadership, make_tasks: &Leading) -> Leadership {
         let mut changed = self.consensus.changed(current);

@@ -59,32 +59,14 @@ impl Outcome {
         self.writes.is_empty()
     }
 
-    /// Former name of [`Self::is_converged`].
-    #[deprecated(note = "renamed to `is_converged`")]
-    pub fn is_settled(&self) -> bool {
-        self.is_converged()
-    }
-
     /// Adds a write, and an event to record after its success.
     pub fn write_with_event(&mut self, write: Write, note: Note) {
         self.notes_of_writes.push((self.writes.len(), note));
         self.writes.push(write);
     }
 
-    /// Former name of [`Self::write_with_event`].
-    #[deprecated(note = "renamed to `write_with_event`")]
-    pub fn write_noting(&mut self, write: Write, note: Note) {
-        self.write_with_event(write, note)
-    }
-
     /// Requests another reconciliation after at most this time.
     pub fn requeue_after(&mut self, after: Duration) {
         self.requeue_after = Some(self.requeue_after.map_or(after, |old| old.min(after)));
-    }
-
-    /// Former name of [`Self::requeue_after`].
-    #[deprecated(note = "renamed to `requeue_after`")]
-    pub fn look_again(&mut self, after: Duration) {
-        self.requeue_after(after)
     }
 }

@@ -2,6 +2,8 @@
 //! give up. The recovery controller executes the decisions, and `driver::provisioning` performs the
 //! steps.
 
+#[allow(deprecated)]
+pub use crate::deprecated::{Signs, deed, turn};
 #[doc(hidden)]
 pub use crate::healing::nodes::RecoveryDecision as Turn;
 #[doc(hidden)]
@@ -113,12 +115,6 @@ pub fn decide_recovery(last: &Recovery, observed: &NodeObservation<'_>, rules: &
         },
         NodeLife::PermanentlyFailed => RecoveryDecision::Stays(None),
     }
-}
-
-/// Former name of [`decide_recovery`].
-#[deprecated(note = "renamed to `decide_recovery`")]
-pub fn turn(last: &Recovery, observed: &NodeObservation<'_>, rules: &RecoveryRules) -> RecoveryDecision {
-    decide_recovery(last, observed, rules)
 }
 
 fn times(count: u32) -> String {
@@ -253,17 +249,6 @@ pub fn next_step(
     }
 }
 
-/// Former name of [`next_step`].
-#[deprecated(note = "renamed to `next_step`")]
-pub fn deed(
-    name: &str,
-    node: Option<&Node>,
-    found: Option<&ProvisionedNode>,
-    (wanted, now): (bool, Time),
-) -> RecoveryStep {
-    next_step(name, node, found, (wanted, now))
-}
-
 /// Returns existing nodes that are no longer wanted, left by an earlier run with more nodes.
 pub fn surplus<'a>(nodes: impl Iterator<Item = &'a Node>, found: &[ProvisionedNode], wanted: &[Str]) -> Vec<Str> {
     let provisioned = nodes.filter(|node| node.recovery().is_some()).map(|node| node.key().name);
@@ -276,8 +261,3 @@ pub fn surplus<'a>(nodes: impl Iterator<Item = &'a Node>, found: &[ProvisionedNo
 
 #[cfg(test)]
 mod tests;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeObservation`")]
-pub type Signs<'a> = NodeObservation<'a>;

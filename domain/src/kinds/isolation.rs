@@ -36,12 +36,6 @@ impl Container {
 }
 
 impl PodSpec {
-    /// Returns whether an untyped field such as `hostNetwork` is true.
-    #[deprecated(note = "use the accessor of the field, such as `host_network`")]
-    pub fn is_enabled(&self, field: &str) -> bool {
-        self.extra.get(field) == Some("true")
-    }
-
     /// Returns the names in `imagePullSecrets`.
     pub fn image_pull_secrets(&self) -> Vec<Str> {
         self.pull_secret_entries().into_iter().map(|entry| entry.name).filter(|name| !name.is_empty()).collect()

@@ -131,11 +131,6 @@ pub struct NameTable {
 impl NameTable {
     /// Names per chunk.
     pub const NAMES_PER_CHUNK: usize = 64;
-    /// Former name.
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `NAMES_PER_CHUNK`")]
-    pub const PIECE: usize = Self::NAMES_PER_CHUNK;
-
     fn node(&self, number: u32) -> Str {
         let at = number as usize;
         self.nodes

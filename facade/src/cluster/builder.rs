@@ -334,12 +334,6 @@ impl ClusterBuilder {
         self
     }
 
-    /// Former name of [`Self::server_name`].
-    #[deprecated(note = "renamed to `server_name`")]
-    pub fn member(self, name: &str) -> Self {
-        self.server_name(name)
-    }
-
     /// Sets the command that starts the shim, the process that supervises a pod. The program must
     /// call [`crate::init`] first. By default this program with the argument `__shim`.
     #[must_use]

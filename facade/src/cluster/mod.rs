@@ -243,12 +243,6 @@ impl Cluster {
         }
     }
 
-    /// Former name of [`Self::removed`].
-    #[deprecated(note = "renamed to `removed`")]
-    pub async fn dismissed(&self) {
-        self.removed().await
-    }
-
     /// Returns the reason why this server left the Raft cluster, once [`Cluster::removed`] has
     /// completed.
     #[cfg(feature = "raft")]
@@ -260,12 +254,6 @@ impl Cluster {
     /// Returns the port for backup, migration and key rotation. It works while the cluster runs.
     pub fn admin(&self) -> &Arc<dyn ClusterAdmin> {
         &self.admin
-    }
-
-    /// Former name of [`Self::admin`].
-    #[deprecated(note = "renamed to `admin`")]
-    pub fn keeper(&self) -> &Arc<dyn ClusterAdmin> {
-        self.admin()
     }
 
     /// Returns the names of the nodes on this machine, whose pods end when the cluster stops.

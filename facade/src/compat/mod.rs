@@ -48,6 +48,8 @@ mod program;
 mod scale;
 mod schedule;
 
+#[allow(deprecated)]
+pub use crate::deprecated::founding_nodes;
 use crate::functions::Registry;
 use crate::simulation::SimulatedNode;
 use crate::{Cluster, ClusterBuilder, Handle, WaitError};
@@ -103,12 +105,6 @@ pub fn default_nodes() -> [SimulatedNode; 3] {
             .label("zone", &format!("zone-{}", number % 3 + 1))
             .label("node-type", "worker")
     })
-}
-
-/// Former name of [`default_nodes`].
-#[deprecated(note = "renamed to `default_nodes`")]
-pub fn founding_nodes() -> [SimulatedNode; 3] {
-    default_nodes()
 }
 
 /// The synchronous `KubernetesOrchestrator` interface. Every method blocks until it has a result.

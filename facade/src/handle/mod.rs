@@ -270,12 +270,6 @@ impl Handle {
         Ok(snapshot)
     }
 
-    /// Former name of [`Self::snapshot`].
-    #[deprecated(note = "renamed to `snapshot`")]
-    pub async fn world(&self) -> Result<Snapshot, ApiError> {
-        self.snapshot().await
-    }
-
     /// Waits until a condition holds for the whole cluster, and returns the snapshot in which it
     /// did.
     ///

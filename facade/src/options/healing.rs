@@ -109,12 +109,6 @@ impl Healing {
         self
     }
 
-    /// Former name of [`Self::evacuate_compat_after`].
-    #[deprecated(note = "renamed to `evacuate_compat_after`")]
-    pub fn evacuate_founding_after(self, timeout: Duration) -> Self {
-        self.evacuate_compat_after(timeout)
-    }
-
     pub(crate) fn eviction_timeouts(&self) -> EvictionTimeouts {
         let compat = self.compat.saturating_sub(self.grace);
         EvictionTimeouts { nodes: self.grace, pods: self.tolerations[1], founding: compat }

@@ -132,12 +132,6 @@ impl SimulationBuilder {
         self
     }
 
-    /// Former name of [`Self::server_name`].
-    #[deprecated(note = "renamed to `server_name`")]
-    pub fn member(self, name: &str) -> Self {
-        self.server_name(name)
-    }
-
     /// Sets the order of concurrent events. By default the seed determines it. [`Order::Arrival`]
     /// changes least when the code of the cluster changes, which keeps golden traces stable.
     #[must_use]

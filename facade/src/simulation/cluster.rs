@@ -187,12 +187,6 @@ impl SimulatedCluster {
         self.0.recorder.snapshot()
     }
 
-    /// Former name of [`Self::snapshot`].
-    #[deprecated(note = "renamed to `snapshot`")]
-    pub fn world(&self) -> Snapshot {
-        self.snapshot()
-    }
-
     /// Returns the history up to now.
     pub fn trace(&self) -> Trace {
         self.0.recorder.trace()
@@ -253,12 +247,6 @@ impl SimulatedCluster {
                 return Err(self.timeout_error("the cluster is idle", timeout));
             }
         }
-    }
-
-    /// Former name of [`Self::wait_until_idle`].
-    #[deprecated(note = "renamed to `wait_until_idle`")]
-    pub async fn rest(&self, quiet: Duration, timeout: Duration) -> Result<(), Timeout> {
-        self.wait_until_idle(quiet, timeout).await
     }
 
     /// Returns the names of all machines in order, including those without power.

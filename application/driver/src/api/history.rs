@@ -51,12 +51,6 @@ impl Api {
         Ok((self.point(head.oldest).await?, self.point(head.revision).await?))
     }
 
-    /// Former name of [`Self::retained_range`].
-    #[deprecated(note = "renamed to `retained_range`")]
-    pub async fn kept(&self) -> Result<(Point, Point), ApiError> {
-        self.retained_range().await
-    }
-
     /// Returns the commit time of a revision.
     pub async fn point(&self, revision: Revision) -> Result<Point, ApiError> {
         self.newest(revision).await?;

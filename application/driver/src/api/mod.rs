@@ -27,6 +27,8 @@ pub use crate::api::write::admission_hook::AdmissionHook;
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;
 pub use crate::api::write::evict::EVICTION_REFUSED;
 pub use crate::api::write::field_tracker::{FieldTracker, TrackedUpdate};
+#[allow(deprecated)]
+pub use crate::deprecated::{Changed, Patience};
 pub use builder::ApiBuilder;
 use explain::{Explainer, Explanation};
 pub use fields::supported_fields;
@@ -214,12 +216,6 @@ impl Api {
         self.store.get(key, None).await?.ok_or_else(|| ApiError::NotFound(key.clone()))
     }
 
-    /// Former name of [`Self::get_local`].
-    #[deprecated(note = "renamed to `get_local`")]
-    pub async fn known(&self, key: &Key) -> Result<Arc<Stored>, ApiError> {
-        self.get_local(key).await
-    }
-
     /// Deletes every selected object, like Kubernetes' delete-collection. Returns the deleted
     /// objects. Ignores objects that vanish meanwhile. Attempts all objects before it returns the
     /// first other error.
@@ -318,13 +314,3 @@ impl Client for Api {
         })
     }
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ObjectDiff`")]
-pub type Changed = ObjectDiff;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EvictionTimeouts`")]
-pub type Patience = EvictionTimeouts;

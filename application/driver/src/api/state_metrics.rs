@@ -62,12 +62,6 @@ impl Api {
         })
     }
 
-    /// Former name of [`Self::state_metrics`].
-    #[deprecated(note = "renamed to `state_metrics`")]
-    pub async fn census(&self, each_pod: bool) -> Result<StateMetrics, ApiError> {
-        self.state_metrics(each_pod).await
-    }
-
     async fn list_cached<T: Resource>(&self, namespace: Option<&str>) -> Result<Vec<Arc<T>>, ApiError> {
         let scope = Scope { namespace: namespace.map(Str::from), ..Scope::kind(T::KIND) };
         // Read from the local cache: monitoring must work especially while the store is

@@ -118,12 +118,6 @@ impl ControllerHost {
         self
     }
 
-    /// Former name of [`Self::with_meter`].
-    #[deprecated(note = "renamed to `with_meter`")]
-    pub fn counted_by(self, meter: Arc<ControllerMeter>) -> Self {
-        self.with_meter(meter)
-    }
-
     fn record_queue_depths(&self) {
         for controller in &self.controllers {
             controller.counters.depth.set(controller.queue.len());
@@ -133,12 +127,6 @@ impl ControllerHost {
     /// Returns the controllers' snapshot.
     pub fn snapshot(&self) -> &Snapshot {
         &self.snapshot
-    }
-
-    /// Former name of [`Self::snapshot`].
-    #[deprecated(note = "renamed to `snapshot`")]
-    pub fn world(&self) -> &Snapshot {
-        self.snapshot()
     }
 
     /// Resets the state from a full list and queues every key.
@@ -172,12 +160,6 @@ impl ControllerHost {
             }
         }
         self.record_queue_depths();
-    }
-
-    /// Former name of [`Self::apply_changes`].
-    #[deprecated(note = "renamed to `apply_changes`")]
-    pub fn take_in(&mut self, changes: &[Change]) {
-        self.apply_changes(changes)
     }
 
     /// Sets the revision up to which all changes have been applied.

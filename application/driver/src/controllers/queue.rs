@@ -111,12 +111,6 @@ impl Queue {
         self.failures.remove(key);
     }
 
-    /// Former name of [`Self::converged`].
-    #[deprecated(note = "renamed to `converged`")]
-    pub fn settled(&mut self, key: &Key) {
-        self.converged(key)
-    }
-
     /// Reports a stale snapshot for this key: it is retried when the snapshot reaches `revision`,
     /// or after a back-off.
     pub fn stale(&mut self, key: &Key, revision: Revision, now: Duration) {

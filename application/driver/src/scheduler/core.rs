@@ -75,12 +75,6 @@ impl SchedulerCore {
         SchedulerCore { meter, ..self }
     }
 
-    /// Former name of [`Self::with_meter`].
-    #[deprecated(note = "renamed to `with_meter`")]
-    pub fn counted_by(self, meter: Arc<SchedulerMeter>) -> Self {
-        self.with_meter(meter)
-    }
-
     /// Clears the state except the records, before a new list.
     pub fn reset(&mut self) {
         self.nodes = Nodes::default();

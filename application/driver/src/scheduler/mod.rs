@@ -19,6 +19,8 @@ pub use self::queue::{Queue, QueueLengths};
 pub use self::records::{DetailedRecord, Record, Records};
 use crate::api::write::disruption::SCHEDULER;
 use crate::background_write::BackgroundWrite;
+#[allow(deprecated)]
+pub use crate::deprecated::Census;
 use crate::node_agent::LEASE_NAMESPACE;
 use std::future::pending;
 use std::sync::Arc;
@@ -190,8 +192,3 @@ async fn wait(duration: Option<Duration>, clock: &dyn Clock) {
         Some(duration) => clock.sleep(duration).await,
     }
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `QueueLengths`")]
-pub type Census = QueueLengths;

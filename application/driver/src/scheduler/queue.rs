@@ -190,12 +190,6 @@ impl Queue {
         lengths
     }
 
-    /// Former name of [`Self::lengths`].
-    #[deprecated(note = "renamed to `lengths`")]
-    pub fn census(&self) -> QueueLengths {
-        self.lengths()
-    }
-
     /// Returns whether no pod is ready.
     pub fn is_idle(&self) -> bool {
         self.ready.is_empty()

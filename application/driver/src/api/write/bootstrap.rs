@@ -83,12 +83,6 @@ impl Api {
         }
     }
 
-    /// Former name of [`Self::ensure_storage_class`].
-    #[deprecated(note = "renamed to `ensure_storage_class`")]
-    pub async fn offer_directories(&self) -> Result<(), ApiError> {
-        self.ensure_storage_class().await
-    }
-
     /// Creates the DNS service if it does not exist. For clusters with service proxies. It has no
     /// selector: every host answers DNS queries itself, unless a selector is added.
     pub async fn ensure_dns_service(&self) -> Result<(), ApiError> {
@@ -115,11 +109,5 @@ impl Api {
             }
         }
         Ok(())
-    }
-
-    /// Former name of [`Self::ensure_dns_service`].
-    #[deprecated(note = "renamed to `ensure_dns_service`")]
-    pub async fn offer_names(&self) -> Result<(), ApiError> {
-        self.ensure_dns_service().await
     }
 }

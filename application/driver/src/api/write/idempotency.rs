@@ -38,12 +38,6 @@ impl Api {
         }
     }
 
-    /// Former name of [`Self::earlier_result`].
-    #[deprecated(note = "renamed to `earlier_result`")]
-    pub async fn done(&self, request: IdempotencyKey, key: &Key) -> Result<Option<Arc<Stored>>, ApiError> {
-        self.earlier_result(request, key).await
-    }
-
     /// Returns whether an earlier attempt may have been committed but is no longer remembered.
     async fn may_be_compacted(&self, request: IdempotencyKey) -> Result<bool, ApiError> {
         let oldest = self.store.head().await?.oldest;

@@ -27,12 +27,6 @@ impl SimulatedDirectories {
         SimulatedDirectories { assume_exists: true, ..self }
     }
 
-    /// Former name of [`Self::assume_existing`].
-    #[deprecated(note = "renamed to `assume_existing`")]
-    pub fn after_another_life(self) -> Self {
-        self.assume_existing()
-    }
-
     /// Returns the existing names; an error if `name` is invalid.
     fn names(&self, name: &str) -> Result<MutexGuard<'_, BTreeSet<String>>, RuntimeError> {
         if !is_directory_name(name) {

@@ -135,12 +135,6 @@ impl SimulatedRuntime {
         SimulatedRuntime(self.0.clone(), handler)
     }
 
-    /// Former name of [`Self::with_handler`].
-    #[deprecated(note = "renamed to `with_handler`")]
-    pub fn under(&self, handler: &'static str) -> Self {
-        self.with_handler(handler)
-    }
-
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

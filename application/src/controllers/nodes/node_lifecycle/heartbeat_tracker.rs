@@ -61,12 +61,6 @@ impl HeartbeatTracker {
         }
     }
 
-    /// Former name of [`Self::on_renewal`].
-    #[deprecated(note = "renamed to `on_renewal`")]
-    pub fn hear(&self, lease: &Lease, now: Duration) {
-        self.on_renewal(lease, now)
-    }
-
     /// Drops a deleted node.
     pub fn forget(&self, node: &str) {
         self.lock().renewals.remove(node);

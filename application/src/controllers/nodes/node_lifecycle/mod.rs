@@ -21,6 +21,8 @@ use crate::client::{Part, Write};
 #[doc(hidden)]
 pub use crate::controllers::nodes::node_lifecycle::HeartbeatTracker as SignsOfLife;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
+#[allow(deprecated)]
+pub use crate::deprecated::Listening;
 use crate::healing::DefaultHealer;
 use crate::snapshot::Snapshot;
 use ages::TaintAges;
@@ -108,12 +110,6 @@ impl NodeLifecycle {
     #[must_use]
     pub fn with_tracker(self, tracker: Arc<HeartbeatTracker>) -> Self {
         NodeLifecycle { tracker, ..self }
-    }
-
-    /// Former name of [`Self::with_tracker`].
-    #[deprecated(note = "renamed to `with_tracker`")]
-    pub fn knowing(self, tracker: Arc<HeartbeatTracker>) -> Self {
-        self.with_tracker(tracker)
     }
 
     /// Returns the time since the last heartbeat of a node. Its lease lasts at least for the grace
@@ -366,8 +362,3 @@ fn mark_not_ready(pod: &Arc<Pod>, now: Time) -> Write {
     set_condition(&mut updated.status.conditions, condition);
     Write::Update(Object::Pod(Arc::new(updated)), Part::Status)
 }
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ListenGuard`")]
-pub type Listening<'a> = ListenGuard<'a>;

@@ -269,12 +269,6 @@ impl Nodes {
         self.set_state(key, if terminating { PlacementState::Terminating } else { PlacementState::Bound });
     }
 
-    /// Former name of [`Self::set_terminating`].
-    #[deprecated(note = "renamed to `set_terminating`")]
-    pub fn set_going(&mut self, key: &Key, terminating: bool) {
-        self.set_terminating(key, terminating)
-    }
-
     /// Returns the lowest priority of all placed pods.
     pub(crate) fn lowest_priority(&self) -> Option<i32> {
         self.priorities.keys().next().copied()
