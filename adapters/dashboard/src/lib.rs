@@ -11,6 +11,7 @@
 //! | `POST /session` | signs in; `GET` returns the user, `DELETE` signs out |
 //! | `/cluster` | all objects that the pages show, then their changes, in one stream |
 //! | `/logs` | the logs of several pods in one stream |
+//! | `/machines/…` | adds or deletes a node, if the server has [`Machines`] |
 //! | `/api/…`, `/apis/…` | the API |
 
 #![warn(missing_docs)]
@@ -19,6 +20,7 @@ mod cluster;
 mod files;
 mod listener;
 mod logs;
+mod machines;
 mod rejection;
 mod sessions;
 mod site;
@@ -26,6 +28,7 @@ mod tls;
 
 pub use files::Files;
 pub use listener::serve;
+pub use machines::Machines;
 pub use sessions::Sessions;
 pub use site::Site;
 pub use tls::Tls;

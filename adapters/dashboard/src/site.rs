@@ -4,6 +4,7 @@
 use crate::cluster;
 use crate::files::Files;
 use crate::logs;
+use crate::machines::{self, Machines};
 use crate::rejection::{Rejection, json_response};
 use crate::sessions::{SESSION_LIFETIME, Sessions};
 use http::header::{self, HeaderName};
@@ -37,7 +38,7 @@ const MAX_SIGN_IN_BYTES: usize = 16 * 1024;
 
 /// The dashboard of one server. Clones share their state.
 #[derive(Clone, Debug)]
-pub struct Site(Arc<Shared>);
+pub struct Site(Arc<Shared>, Option<Arc<dyn Machines>>);
 
 #[derive(Debug)]
 struct Shared {
@@ -54,7 +55,13 @@ impl Site {
     /// Creates the dashboard for a port, with or without TLS. `api` has no user yet.
     pub fn new(api: HttpApi, sessions: Arc<Sessions>, files: Files, port: u16, is_secure: bool) -> Self {
         let scheme = if is_secure { "https" } else { "http" };
-        Site(Arc::new(Shared { api, files, sessions, scheme, cookie: format!("steersman-{port}") }))
+        Site(Arc::new(Shared { api, files, sessions, scheme, cookie: format!("steersman-{port}") }), None)
+    }
+
+    /// Lets users add and delete nodes.
+    #[must_use]
+    pub fn with_machines(self, machines: Option<Arc<dyn Machines>>) -> Self {
+        Site(self.0, machines)
     }
 
     pub(crate) async fn respond<B>(&self, request: Request<B>) -> Response<Body>
@@ -85,12 +92,16 @@ impl Site {
             return self.session(request).await;
         }
         let is_api = ["/api/", "/apis/"].iter().any(|root| path.starts_with(root)) || path == "/version";
-        if !is_api && path != "/cluster" && path != "/logs" {
+        let machine = self.1.clone().zip(path.strip_prefix("/machines/"));
+        if !is_api && path != "/cluster" && path != "/logs" && machine.is_none() {
             return self.file(&request);
         }
         self.check_origin(&request)?;
         let cookie = self.cookie_of(request.headers()).ok_or_else(Rejection::signed_out)?;
         let user = self.0.sessions.find(&cookie).ok_or_else(Rejection::signed_out)?;
+        if let Some((machines, subject)) = machine {
+            return machines::respond(machines, &user, request.method().clone(), subject.to_owned()).await;
+        }
         let mut api = self.0.api.clone().as_user(user);
         if !is_api {
             let sessions = self.0.sessions.clone();
@@ -147,7 +158,7 @@ impl Site {
         match *request.method() {
             Method::GET => {
                 let user = cookie.and_then(|cookie| sessions.find(&cookie)).ok_or_else(Rejection::signed_out)?;
-                Ok(json_response(StatusCode::OK, &user_json(&user)))
+                Ok(json_response(StatusCode::OK, &self.user_json(&user)))
             }
             Method::DELETE => {
                 cookie.into_iter().for_each(|cookie| sessions.sign_out(&cookie));
@@ -163,7 +174,7 @@ impl Site {
                         format!("no random numbers from the system: {error}"),
                     )
                 })?;
-                let response = json_response(StatusCode::CREATED, &user_json(&user));
+                let response = json_response(StatusCode::CREATED, &self.user_json(&user));
                 Ok(self.with_cookie(response, &cookie, SESSION_LIFETIME.as_secs()))
             }
             _ => Err(Rejection::method_not_allowed()),
@@ -219,6 +230,15 @@ impl Site {
         info["username"].as_str().map(|name| User::new(name, &groups)).ok_or_else(unknown)
     }
 
+    /// Returns a user in the JSON format of the pages.
+    fn user_json(&self, user: &User) -> Value {
+        let mut json = json!({"user": &*user.name, "canWrite": user.can_write()});
+        if self.1.is_some() {
+            json["hasMachines"] = true.into();
+        }
+        json
+    }
+
     fn cookie_of(&self, headers: &HeaderMap) -> Option<String> {
         let lines = headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
         let mut pairs = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
@@ -263,9 +283,4 @@ impl Site {
 fn host<B>(request: &Request<B>) -> Option<&str> {
     let header = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     request.uri().authority().map(http::uri::Authority::as_str).or(header)
-}
-
-/// Returns a user in the JSON format of the pages.
-fn user_json(user: &User) -> Value {
-    json!({"user": &*user.name, "canWrite": user.can_write()})
 }

@@ -3,6 +3,7 @@
 mod access;
 mod browser;
 mod interaction;
+mod kube9;
 mod large_cluster;
 mod outages;
 

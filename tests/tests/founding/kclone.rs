@@ -262,3 +262,20 @@ fn concurrent_commands_both_take_effect() {
     let uids: Vec<&str> = rows(&pods).into_iter().map(|row| row[0]).collect();
     assert_eq!(uids, ["pod-1", "pod-2", "pod-3", "pod-4", "pod-5", "pod-6", "pod-7", "pod-8"], "{pods}");
 }
+
+#[test]
+fn the_python_module_and_the_demo_run_the_commands() {
+    let dir = WorkDir::new();
+    let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples/python").into_os_string();
+    let modules = std::env::join_paths([package].into_iter().chain(std::env::var_os("STEERSMAN_PYTHONPATH")));
+    let mut python = dir.command(Path::new("python3"));
+    python.env("STEER", binary()).env("PYTHONPATH", modules.expect("paths")).args(["-B", "-m", "kclone"]);
+    let added = python.args(["--db", "my.db", "node-add", "node-a", "--cpu", "4"]).output().expect("python3 starts");
+    assert_eq!(String::from_utf8_lossy(&added.stdout), "Added node node-a\n", "{added:?}");
+    assert!(dir.run("--db my.db nodes").stdout.contains("node-a"));
+
+    let demo = dir.command(binary()).args(["demo", "kclone"]).output().expect("steer starts");
+    let text = String::from_utf8_lossy(&demo.stdout);
+    let shown = ["Created pod pod-2 -> Pending", "routed to pod pod-4", "Running  node-c", "Loaded state"];
+    assert!(demo.status.success() && shown.iter().all(|line| text.contains(line)), "{text}{demo:?}");
+}

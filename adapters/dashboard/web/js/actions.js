@@ -100,6 +100,23 @@ const ACTIONS = {
       after: kind === 'Pod' ? undefined : '#/workloads',
     };
   },
+  addNode: () => ({
+    title: 'Add a node',
+    yes: 'Add',
+    value: 4,
+    unit: 'Cores',
+    noDryRun: true,
+    text: value => `It is a process on this machine, and offers ${plural(value, 'core')}.`,
+    send: (_, value) => send(`/machines/${value}`, {method: 'POST'}),
+  }),
+  deleteNode: name => ({
+    title: `Delete ${name}`,
+    yes: 'Delete',
+    noDryRun: true,
+    text: () => 'Its process ends. It must have no pods, unless it has failed for good.',
+    send: () => send(`/machines/${encodeURIComponent(name)}`, {method: 'DELETE'}),
+    after: '#/map',
+  }),
   cordon: name => ({
     title: `Cordon ${name}`,
     yes: 'Cordon',
@@ -184,13 +201,14 @@ export async function ask(dialog, [verb, ...about], said) {
   const text = h('p');
   const yes = h('button.button.strong', {disabled: ''}, action.yes);
   const no = h('button.button', {value: 'no'}, 'Cancel');
+  const unit = action.unit ?? 'Pods';
   const input =
-    action.value !== undefined && h('input', {type: 'number', min: 0, max: 10000, value: action.value, 'aria-label': 'Pods'});
+    action.value !== undefined && h('input', {type: 'number', min: 0, max: 10000, value: action.value, 'aria-label': unit});
   const form = h(
     'form',
     {method: 'dialog'},
     h('h2', {id: 'asked'}, `${action.title}?`),
-    input && h('label', 'Pods', input),
+    input && h('label', unit, input),
     text,
     answer,
     h('div.actions', yes, no),
@@ -214,10 +232,10 @@ export async function ask(dialog, [verb, ...about], said) {
       if (input && !(value() >= 0 && Number.isInteger(value()))) throw Error('Write a number from 0 on.');
       looked ??= action.look ? await action.look() : {};
       text.textContent = action.text(value(), looked);
-      await action.send(true, value(), looked, () => {});
+      if (!action.noDryRun) await action.send(true, value(), looked, () => {});
       if (own !== checks) return;
       delete answer.dataset.bad;
-      answer.textContent = 'A dry run went well.';
+      answer.textContent = action.noDryRun ? '' : 'A dry run went well.';
       yes.disabled = false;
     } catch (error) {
       if (own === checks) refuse(error);

@@ -24,6 +24,7 @@ import {
   table,
   workloadRows,
 } from './parts.js';
+import {user} from './sign-in.js';
 import {metricsOf} from './usage.js';
 import {why} from './why.js';
 
@@ -123,7 +124,9 @@ export function overview(world) {
 
 export const map = world =>
   page(
-    head('Map', 'Each box is a pod, as large as its CPU request. The empty part of a node is free.'),
+    head('Map', 'Each box is a pod, as large as its CPU request. The empty part of a node is free.', [
+      user?.hasMachines && ['Add a node', ['addNode']],
+    ]),
     h('steer-map'),
     section(
       'Nodes',
@@ -237,6 +240,7 @@ export function node(world, [name]) {
     closed ? ['Uncordon', ['uncordon', name]] : ['Cordon', ['cordon', name]],
     alive(pods).length > 0 && ['Drain', ['drain', name]],
     off ? ['Bring back', ['recover', name]] : ['Simulate a failure', ['fail', name]],
+    user?.hasMachines && ['Delete', ['deleteNode', name]],
   ];
   return page(
     head(name, text, actions),

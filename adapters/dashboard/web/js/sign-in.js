@@ -2,7 +2,7 @@
 import {get, send} from './api.js';
 import {h} from './dom.js';
 
-/** The signed-in user: {user, canWrite}. */
+/** The signed-in user: {user, canWrite, hasMachines}. */
 export let user = null;
 
 const begin = async body => {

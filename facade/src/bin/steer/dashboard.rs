@@ -1,7 +1,6 @@
-//! The dashboard of `up` and `server`, and `steer dashboard`, which prints a sign-in link.
+//! The dashboard of `up`, `server` and `kube9`, and `steer dashboard`, which prints a sign-in link.
 
 use crate::config::DashboardAddress;
-use crate::server::settings::ServeOptions;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use serde_json::json;
@@ -11,7 +10,7 @@ use steersman::Cluster;
 use steersman::http::{LinkIssuer, User};
 use steersman_cli::client::{Api, ApiRequest, ClientFlags};
 use steersman_cli::out;
-use steersman_dashboard::{Files, Sessions, Site, Tls};
+use steersman_dashboard::{Files, Machines, Sessions, Site, Tls};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
@@ -46,18 +45,18 @@ pub(crate) async fn run(dashboard: Dashboard) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// When the requested address cannot be bound.
-pub(crate) async fn bind(options: &ServeOptions) -> anyhow::Result<Option<TcpListener>> {
+pub(crate) async fn bind(wanted: Option<DashboardAddress>, listen: SocketAddr) -> anyhow::Result<Option<TcpListener>> {
     let bind = |address| async move {
         let failed =
             || format!("the dashboard cannot listen on {address}: set --dashboard to another address or `off`");
         TcpListener::bind(address).await.with_context(failed)
     };
     let free = SocketAddr::new(DEFAULT_ADDRESS.ip(), 0);
-    match options.dashboard {
+    match wanted {
         Some(DashboardAddress::Off) => Ok(None),
         Some(DashboardAddress::At(address)) => bind(address).await.map(Some),
         // With `--listen` port 0, several clusters may run on this host.
-        None if options.listen.port() == 0 => bind(free).await.map(Some),
+        None if listen.port() == 0 => bind(free).await.map(Some),
         None => match bind(DEFAULT_ADDRESS).await {
             Ok(listener) => Ok(Some(listener)),
             Err(_) => {
@@ -108,6 +107,7 @@ pub(crate) fn open(
     listener: Option<TcpListener>,
     cluster: &Cluster,
     link: bool,
+    machines: Option<Arc<dyn Machines>>,
 ) -> anyhow::Result<Option<RunningDashboard>> {
     let Some(listener) = listener else { return Ok(None) };
     let address = listener.local_addr()?;
@@ -122,7 +122,7 @@ pub(crate) fn open(
     };
     let sessions = Arc::new(sessions);
     let files = std::env::var_os(FILES_ENV).map_or(Files::Embedded, |dir| Files::Dir(dir.into()));
-    let site = Site::new(cluster.http(), sessions.clone(), files, address.port(), !is_plain);
+    let site = Site::new(cluster.http(), sessions.clone(), files, address.port(), !is_plain).with_machines(machines);
     let tls = match is_plain {
         true => None,
         false => {

@@ -43,9 +43,9 @@ impl Server {
 pub(crate) fn run_server(options: &ServeOptions) -> anyhow::Result<()> {
     let builder = options.builder()?.nodes(0);
     stop::block_on(async move |mut stop| {
-        let listener = dashboard::bind(options).await?;
+        let listener = dashboard::bind(options.dashboard, options.listen).await?;
         let Some(cluster) = stop::start(builder, &mut stop).await? else { return Ok(()) };
-        let _dashboard = dashboard::open(listener, &cluster, false)?;
+        let _dashboard = dashboard::open(listener, &cluster, false, None)?;
         let _watchdog = notify::ready(&format!("the API listens on {}", cluster.url().unwrap_or_default()));
         let result = stop::wait_for_stop(&cluster, &mut stop).await;
         stop::shut_down(cluster, &mut stop, PodShutdown::Terminate).await;

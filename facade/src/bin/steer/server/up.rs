@@ -212,10 +212,10 @@ pub(crate) fn run_up(options: UpOptions) -> anyhow::Result<()> {
         let builder =
             builder.tunnel_port(options.tunnel_port).runtimes(&runtimes).metrics(metrics(&options.metrics_source));
         let has_leftovers = options.strict && has_leftover_pods(&options.serve.data_dir).await;
-        let listener = dashboard::bind(&options.serve).await?;
+        let listener = dashboard::bind(options.serve.dashboard, options.serve.listen).await?;
         let started = stop::start(builder, &mut stop).await;
         let Some(cluster) = started.map_err(|error| background::suggest_apply(error, &options))? else { return Ok(()) };
-        let _dashboard = dashboard::open(listener, &cluster, !notify::has_journal())?;
+        let _dashboard = dashboard::open(listener, &cluster, !notify::has_journal(), None)?;
         if let Some(kubeconfig) = cluster.kubeconfig_path() {
             let next = local::next_command(kubeconfig, !documents.is_empty());
             ignore_closed_output(out::println(format!("next: {next}")))?;

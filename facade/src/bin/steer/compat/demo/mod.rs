@@ -10,6 +10,8 @@ use clap::{Args, Subcommand};
 pub(crate) enum Demo {
     /// Workers addressed by name, in seven parts
     K4s(K4s),
+    /// Nodes, pods, deployments and services with the commands of kclone
+    Kclone,
 }
 
 /// The arguments of `demo k4s`.
@@ -28,12 +30,12 @@ pub(crate) struct K4s {
 /// # Errors
 /// When a part fails.
 pub(crate) fn run(demo: Demo) -> anyhow::Result<()> {
-    let Demo::K4s(k4s) = demo;
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     executor.block_on(async {
-        match k4s.example {
-            true => k4s::example().await,
-            false => k4s::parts(&k4s.parts).await,
+        match demo {
+            Demo::K4s(k4s) if k4s.example => k4s::example().await,
+            Demo::K4s(k4s) => k4s::parts(&k4s.parts).await,
+            Demo::Kclone => super::kclone::demo::run().await,
         }
     })
 }

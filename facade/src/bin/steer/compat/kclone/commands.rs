@@ -45,7 +45,7 @@ async fn read(db: &Path) -> anyhow::Result<State> {
     Ok(database::read(db).await?.unwrap_or_default())
 }
 
-async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
+pub(super) async fn execute(command: Command, db: &Path) -> anyhow::Result<()> {
     match command {
         Command::NodeAdd { name, cpu, mem, labels } => {
             let message = format!("Added node {name}");

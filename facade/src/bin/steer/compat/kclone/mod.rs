@@ -18,6 +18,7 @@ mod commands;
 mod control;
 mod database;
 mod decisions;
+pub(crate) mod demo;
 mod files;
 mod json;
 mod labels;

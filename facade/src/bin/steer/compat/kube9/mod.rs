@@ -12,6 +12,7 @@
 //! it automatically.
 
 mod access;
+mod dashboard;
 mod fields;
 mod guard;
 mod http;
@@ -28,6 +29,7 @@ mod routes;
 mod service;
 mod view;
 
+use crate::config::DashboardAddress;
 use crate::server::stop;
 use access::Access;
 use anyhow::Context as _;
@@ -62,6 +64,9 @@ pub(crate) struct Kube9 {
     /// Address to listen on; any address other than loopback needs a token
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5000", value_parser = crate::config::listen_address)]
     listen: SocketAddr,
+    /// Address of the dashboard, or `off`. Default: 127.0.0.1:6480, or a free port if that is in use
+    #[arg(long, value_name = "ADDR")]
+    dashboard: Option<DashboardAddress>,
     /// Directory that keeps nodes and pods for the next start. Default: nothing is kept
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -144,12 +149,13 @@ pub(crate) fn run(mut options: Kube9) -> anyhow::Result<()> {
         let data_dir = DataDir::open(options.data_dir.as_deref())?;
         let context = || format!("cannot listen on {}: choose another address with --listen", options.listen);
         let listener = TcpListener::bind(options.listen).await.with_context(context)?;
+        let pages = crate::dashboard::bind(options.dashboard, options.listen).await?;
         let cluster = tokio::select! {
             biased;
             () = stop.signalled() => return Ok(()),
             cluster = start_cluster(&options, data_dir.path()) => cluster?,
         };
-        let result = serve(&options, &cluster, listener, &mut stop).await;
+        let result = serve(&options, &cluster, listener, pages, &mut stop).await;
         cluster.stop().await;
         result
     })
@@ -160,6 +166,7 @@ async fn serve(
     options: &Kube9,
     cluster: &Cluster,
     listener: TcpListener,
+    pages: Option<TcpListener>,
     stop: &mut stop::StopSignals,
 ) -> anyhow::Result<()> {
     let address = listener.local_addr()?;
@@ -174,6 +181,9 @@ async fn serve(
         if let Err(error) = out::println(format!("ready: http://{address} kubeconfig: {kubeconfig}")) {
             out::eprintln(format!("cannot write to standard output ({error:#}): the service keeps running"));
         }
+        let _dashboard =
+            crate::dashboard::open(pages, cluster, true, Some(Arc::new(dashboard::Nodes(service.clone()))))
+                .inspect_err(|error| out::eprintln(format!("there is no dashboard: {error:#}")));
         tokio::select! {
             biased;
             () = stop.signalled() => {}
