@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use std::time::Duration;
 use steersman::Query;
-use steersman::domain::{ConfigMap, Deployment, Pod};
+use steersman::domain::{ConfigMap, Deployment, Namespace, Pod};
 use steersman::simulation::{SimulatedCluster, Simulation};
 use steersman_application::client::{ApiError, Part, Write, WriteOptions};
 use steersman_domain::dynamic::{Dynamic, DynamicKind};
@@ -62,6 +62,44 @@ fn a_policy_denies_the_writes_of_a_controller() {
         assert_eq!(pods(cluster).await, 0);
         let web = cluster.get::<Deployment>("default", "web").await.expect("exists");
         assert!(web.status.conditions.iter().any(|it| it.kind == "ReplicaFailure"), "{:?}", web.status);
+    });
+}
+
+fn web_with_account() -> String {
+    web(1).replace(r#""containers""#, r#""serviceAccountName":"api","containers""#)
+}
+
+#[test]
+fn a_deployment_waits_for_its_service_account() {
+    simulate(async |cluster| {
+        cluster.apply(&web_with_account()).await.expect("admitted");
+        assert_eq!(pods(cluster).await, 0);
+        let web = cluster.get::<Deployment>("default", "web").await.expect("exists");
+        let failure = web.status.conditions.iter().find(|it| it.kind == "ReplicaFailure").expect("it says why");
+        assert!(failure.message.contains("serviceAccountName"), "{failure:?}");
+        cluster.apply("{apiVersion: v1, kind: ServiceAccount, metadata: {name: api}}").await.expect("created");
+        cluster.sleep(Duration::from_secs(30)).await;
+        assert_eq!(pods(cluster).await, 1);
+    });
+}
+
+#[test]
+fn a_deployment_of_an_earlier_release_runs_without_its_service_account() {
+    simulate(async |cluster| {
+        let as_before = |system: &mut Namespace| system.metadata.annotations = Default::default();
+        cluster.edit("", "kube-system", as_before).await.expect("edited");
+        cluster.apply(&web_with_account()).await.expect("admitted");
+        assert_eq!(pods(cluster).await, 1);
+        // The first start of this release.
+        cluster.api().bootstrap().await.expect("starts");
+        let change = |web: &mut Deployment| {
+            web.spec.replicas = Some(2);
+            std::sync::Arc::make_mut(&mut web.spec.template).metadata.labels.insert("revision", "2".into());
+        };
+        cluster.edit("default", "web", change).await.expect("edited");
+        cluster.apply(&web_with_account().replace("web", "new")).await.expect("admitted");
+        cluster.sleep(Duration::from_secs(60)).await;
+        assert_eq!(pods(cluster).await, 2);
     });
 }
 

@@ -8,7 +8,10 @@ use std::sync::Arc;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::{ListQuery, Scope};
 use steersman_domain::validate::{FieldError, FieldErrorKind};
-use steersman_domain::{Key, Kind, Node, Object, Pod, PriorityClass, Resource as _, RuntimeClass, Str};
+use steersman_domain::{Key, Kind, Node, Object, Pod, PriorityClass, Resource as _, RuntimeClass, Str, Time};
+
+/// The annotation of `kube-system` with the time since which workloads need their service account.
+pub(crate) const ACCOUNTS_CHECKED: &str = "steersman.io/accounts-checked-since";
 
 /// Default preemption policy.
 const DEFAULT_PREEMPTION_POLICY: Str = Str::new_static("PreemptLowerPriority");
@@ -40,15 +43,19 @@ impl WriteBatch<'_> {
             FieldError::new(FieldErrorKind::NotFound, path, detail).value(name).to_string()
         };
         let mut errors = Vec::new();
-        if !class.is_empty() && !self.is_runtime(class).await? {
-            errors.push(missing("spec.runtimeClassName", class, "runtimeclasses"));
+        // Pods of a controller follow its template, which was not subject to these checks.
+        if pod.metadata.controller().is_none() {
+            if !class.is_empty() && !self.is_runtime(class).await? {
+                errors.push(missing("spec.runtimeClassName", class, "runtimeclasses"));
+            }
+            errors.extend(self.selector_conflicts(pod).await?);
         }
-        errors.extend(self.selector_conflicts(pod).await?);
         // The `default` account is created shortly after its namespace.
         let key = Key::new(Kind::ServiceAccount, &pod.metadata.namespace, account);
         if self.api.admits_service_accounts()
             && !matches!(account.as_str(), "" | "default")
             && self.get_cached(&key).await?.is_none()
+            && !self.has_older_owner(pod).await?
         {
             errors.push(missing("spec.serviceAccountName", account, "serviceaccounts"));
         }
@@ -56,6 +63,27 @@ impl WriteBatch<'_> {
             return Ok(());
         }
         Err(ApiError::Forbidden { key: pod.key(), message: errors.join(", ") })
+    }
+
+    /// Returns whether the workload of a pod may be from before [`ACCOUNTS_CHECKED`]. It keeps working
+    /// without its account.
+    async fn has_older_owner(&mut self, pod: &Pod) -> Result<bool, ApiError> {
+        let Some(mut owner) = pod.metadata.controller().cloned() else { return Ok(false) };
+        let system = self.get_cached(&Key::cluster(Kind::Namespace, "kube-system")).await?;
+        let since = system.and_then(|stored| Time::parse(stored.object.meta().annotations.get(ACCOUNTS_CHECKED)?).ok());
+        // A ReplicaSet and its Deployment, or a Job and its CronJob.
+        for _ in 0..2 {
+            let Some(kind) = Kind::find_api(&owner.api_version, &owner.kind) else { break };
+            let Some(stored) = self.get_cached(&Key::new(kind, &pod.metadata.namespace, &owner.name)).await? else {
+                break;
+            };
+            let meta = stored.object.meta();
+            match meta.controller() {
+                Some(next) => owner = next.clone(),
+                None => return Ok(since.is_none() || meta.creation_timestamp < since),
+            }
+        }
+        Ok(true)
     }
 
     /// Describes the labels for which a pod and its RuntimeClass demand different values.

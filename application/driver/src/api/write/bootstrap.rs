@@ -1,12 +1,12 @@
 //! Objects that every cluster has from the start.
 
 use crate::api::Api;
+use crate::api::admission::pod::ACCOUNTS_CHECKED;
 use std::sync::Arc;
-use steersman_application::client::Write;
-use steersman_application::client::{ApiError, Client, WriteOptions};
+use steersman_application::client::{ApiError, Client, Part, Write, WriteOptions, only};
 use steersman_domain::{
     DEFAULT_CLASS, DNS_SERVICE, Key, Kind, LOCAL_PROVISIONER, Namespace, PriorityClass, Protocol, Resource,
-    RuntimeClass, SYSTEM_PRIORITY_CLASSES, Service, ServicePort, StorageClass,
+    RuntimeClass, SYSTEM_PRIORITY_CLASSES, Service, ServicePort, StorageClass, Stored,
 };
 
 /// Namespaces that exist in every cluster and cannot be deleted.
@@ -31,13 +31,16 @@ fn local_class() -> StorageClass {
 }
 
 impl Api {
-    /// Creates the system namespaces, runtime classes and system priority classes. Leaves existing
-    /// objects unchanged, so every start can call it.
+    /// Creates the system namespaces, runtime classes and system priority classes. Every start can
+    /// call it.
     pub async fn bootstrap(&self) -> Result<(), ApiError> {
         let mut required = Vec::new();
         for name in SYSTEM_NAMESPACES {
             let mut namespace = Namespace::default();
             namespace.metadata.name = (*name).into();
+            if *name == "kube-system" {
+                self.note_checks(&mut namespace);
+            }
             required.push((Key::cluster(Kind::Namespace, name), Namespace::into_object(Arc::new(namespace))));
         }
         for name in RUNTIMES.iter().filter(|_| self.admits_to_nodes()) {
@@ -56,6 +59,7 @@ impl Api {
         let mut missing = Vec::new();
         for (key, object) in required {
             match self.get(&key).await {
+                Ok(stored) if key.name == "kube-system" => self.begin_checks(&stored).await,
                 Ok(_) => {}
                 Err(ApiError::NotFound(_)) => missing.push(Write::Create(object)),
                 Err(error) => return Err(error),
@@ -68,6 +72,21 @@ impl Api {
             }
         }
         Ok(())
+    }
+
+    fn note_checks(&self, system: &mut Namespace) {
+        system.metadata.annotations.insert(ACCOUNTS_CHECKED, self.now().truncated().to_string().into());
+    }
+
+    /// Notes the first start of a release with the checks. After a failure they wait for the next start.
+    async fn begin_checks(&self, system: &Stored) {
+        let system = system.typed::<Namespace>().filter(|it| it.metadata.annotations.get(ACCOUNTS_CHECKED).is_none());
+        let Some(mut system) = system.map(|system| Namespace::clone(system)) else { return };
+        self.note_checks(&mut system);
+        let update = Write::Update(Namespace::into_object(Arc::new(system)), Part::Main);
+        if let Err(error) = only(self.write(vec![update], &WriteOptions::default()).await) {
+            tracing::warn!(%error, "cannot annotate the namespace kube-system");
+        }
     }
 
     /// Creates the default storage class if it does not exist. For clusters whose nodes provide

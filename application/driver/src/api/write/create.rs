@@ -65,8 +65,7 @@ impl WriteBatch<'_> {
             return Err(ApiError::AlreadyExists(key_of(&object)));
         }
         if let Object::Pod(pod) = &mut object {
-            // Pods of a controller follow its template, which was not subject to these checks.
-            if old.is_none() && pod.metadata.controller().is_none() {
+            if old.is_none() {
                 self.check_references(pod).await?;
             }
             self.apply_default_limits(pod).await?;
