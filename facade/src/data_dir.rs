@@ -4,7 +4,6 @@
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::net::Ipv4Addr;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
@@ -148,6 +147,10 @@ impl DataDir {
     /// # Errors
     /// When the directory cannot be written, or the host has no free block.
     pub(crate) fn addresses(&self) -> Result<Addresses, DataDirError> {
+        if !cfg!(target_os = "linux") {
+            let message = "a cluster with a data directory needs Linux: on this system, use `steer test-cluster`";
+            return Err(DataDirError::Io { path: self.path.clone(), source: io::Error::other(message) });
+        }
         let file = self.path.join("addresses");
         let before = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse::<u16>().ok());
         let before = before.filter(|block| *block < MAX_CLUSTERS);
@@ -169,9 +172,17 @@ impl DataDir {
     }
 }
 
-/// Reserves a block by an abstract socket name, which the kernel frees whenever the process ends.
+/// Returns an abstract socket name, which the kernel frees whenever the process ends.
+pub(crate) fn host_socket(name: &str) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    return <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
+    #[cfg(not(target_os = "linux"))]
+    Err(io::Error::new(io::ErrorKind::Unsupported, format!("the socket {name} needs Linux")))
+}
+
+/// Reserves a block.
 fn reserve(block: u16) -> Option<UnixListener> {
-    let name = SocketAddr::from_abstract_name(format!("steersman-addresses-{block}")).ok()?;
+    let name = host_socket(&format!("steersman-addresses-{block}")).ok()?;
     UnixListener::bind_addr(&name).ok()
 }
 
@@ -294,8 +305,7 @@ mod tests {
     fn blocks_stay_within_their_ranges() {
         for block in [0, MAX_CLUSTERS - 1] {
             let reservation = UnixListener::bind_addr(
-                &SocketAddr::from_abstract_name(format!("steersman-test-{}-{block}", std::process::id()))
-                    .expect("a name"),
+                &host_socket(&format!("steersman-test-{}-{block}", std::process::id())).expect("a name"),
             )
             .expect("free");
             let addresses = Addresses { block, _reservation: reservation };

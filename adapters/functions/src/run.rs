@@ -76,7 +76,10 @@ struct MeasuredFuture {
 /// advances by ticks, so a short poll counts as one tick or none. Over many polls, the sum is
 /// right.
 fn coarse_nanos() -> u64 {
+    #[cfg(target_os = "linux")]
     let time = rustix::time::clock_gettime(rustix::time::ClockId::MonotonicCoarse);
+    #[cfg(not(target_os = "linux"))]
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0)
 }
 

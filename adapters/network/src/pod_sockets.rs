@@ -41,13 +41,15 @@ impl Wanted {
 
 /// Returns whether the other end of a socket is a process of this user. Abstract names have no
 /// permissions.
+#[cfg(target_os = "linux")]
 pub fn is_same_user(socket: &UnixStream) -> bool {
     rustix::net::sockopt::socket_peercred(socket).is_ok_and(|peer| peer.uid == rustix::process::geteuid())
 }
 
 /// Connects to the socket that is named after a pod's address, without blocking.
 pub fn connect_to_shim(pod: Ipv4Addr) -> io::Result<UnixStream> {
-    let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
     socket.connect(&SockAddr::unix(format!("\0{PREFIX}{pod}"))?)?;
     Ok(UnixStream::from(OwnedFd::from(socket)))
 }
@@ -55,6 +57,7 @@ pub fn connect_to_shim(pod: Ipv4Addr) -> io::Result<UnixStream> {
 /// Sends a request to the shim of a pod, without blocking. Returns the connection for the response.
 pub fn request(pod: Ipv4Addr, wanted: Wanted) -> io::Result<UnixStream> {
     let socket = connect_to_shim(pod)?;
+    #[cfg(target_os = "linux")]
     if !is_same_user(&socket) {
         return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "the pod belongs to another user"));
     }

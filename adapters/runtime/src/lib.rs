@@ -11,10 +11,11 @@
 //! This is the only crate that may use `unsafe`, and it does so only in `process::sys`.
 
 #![warn(missing_docs)]
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "its callers need Linux"))]
 
 mod directories;
-#[cfg(target_os = "linux")]
 mod image;
+mod portable;
 #[cfg(target_os = "linux")]
 pub mod process;
 #[cfg(not(target_os = "linux"))]
@@ -24,11 +25,11 @@ mod process_metrics;
 mod tree_removal;
 
 pub use directories::{Directories, disk_size};
-#[cfg(target_os = "linux")]
 pub use image::{ImageSettings, LocalImages, RegistryMirror};
 #[cfg(target_os = "linux")]
-pub use process::{LocalNodes, LocalNodesConfig};
+pub use process::ProcessRuntime;
 pub use process::{
-    OpenError, ProcessConfig, ProcessRuntime, claimed_addresses, init, serve_as_first_process, shim_main,
+    LocalNodes, LocalNodesConfig, OpenError, ProcessConfig, claimed_addresses, init, open, serve_as_first_process,
+    shim_main,
 };
 pub use process_metrics::ProcessMetrics;

@@ -2,7 +2,6 @@
 //! takes over when that process ends for any reason.
 
 use std::io;
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
 use steersman_domain::ports::Clock;
@@ -20,7 +19,7 @@ pub(crate) struct ProxyLock {
 }
 
 fn name(fingerprint: &str) -> io::Result<SocketAddr> {
-    SocketAddr::from_abstract_name(format!("steersman-proxy-{fingerprint}"))
+    crate::data_dir::host_socket(&format!("steersman-proxy-{fingerprint}"))
 }
 
 impl ProxyLock {

@@ -10,9 +10,9 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::ports::{NodeProvisioner as _, ProvisionError, Runtime as _, RuntimeError};
+use steersman_domain::ports::{NodeProvisioner as _, ProvisionError, Runtime, RuntimeError};
 use steersman_domain::{Str, Uid};
-use steersman_runtime::{LocalNodes, LocalNodesConfig, OpenError, ProcessConfig, ProcessRuntime};
+use steersman_runtime::{LocalNodes, LocalNodesConfig, OpenError, ProcessConfig};
 use tokio::task::JoinSet;
 
 /// The reason why leftover pods and agents could not be found or ended.
@@ -45,7 +45,7 @@ pub enum LeftoversError {
 
 /// A running pod.
 struct RunningPod {
-    runtime: ProcessRuntime,
+    runtime: std::sync::Arc<dyn Runtime>,
     uid: Uid,
     /// Namespace and name.
     name: String,
@@ -171,7 +171,7 @@ impl Leftovers {
 /// Returns the running pods of a node.
 async fn running_pods(node: PathBuf, shim: Vec<OsString>) -> Result<Vec<RunningPod>, LeftoversError> {
     // Nothing is started here, so any address range will do.
-    let runtime = ProcessRuntime::open(ProcessConfig::new(node, Ipv4Addr::new(127, 72, 0, 0), shim)).await?;
+    let runtime = steersman_runtime::open(ProcessConfig::new(node, Ipv4Addr::new(127, 72, 0, 0), shim), None).await?;
     let sandboxes = runtime.sandboxes().await.unwrap_or_default();
     let pods = sandboxes.into_iter().map(|sandbox| RunningPod {
         runtime: runtime.clone(),

@@ -31,9 +31,7 @@ use steersman_driver::node_agent::{
 use steersman_functions::mailbox::{MailboxConfig, MailboxRuntime, PodNames};
 use steersman_network::AddressRange;
 use steersman_network::proxy::Proxy;
-use steersman_runtime::{
-    Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessMetrics, ProcessRuntime,
-};
+use steersman_runtime::{Directories, ImageSettings, LocalImages, OpenError, ProcessConfig, ProcessMetrics};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -99,10 +97,10 @@ pub(crate) struct Mailboxes {
 
 impl Mailboxes {
     /// Wraps a runtime so that its pods have mailboxes.
-    fn wrap(&self, runtime: ProcessRuntime, directory: PathBuf) -> Arc<dyn Runtime> {
+    fn wrap(&self, runtime: Arc<dyn Runtime>, directory: PathBuf) -> Arc<dyn Runtime> {
         let Mailboxes { board, remote, open } = self.clone();
         Arc::new(MailboxRuntime::new(
-            Arc::new(runtime),
+            runtime,
             MailboxConfig { switchboard: board, remote, open_names: open, directory },
         ))
     }
@@ -194,7 +192,7 @@ impl NodePorts {
         let mailboxes = config.data_dir.join("mailboxes");
         let containers = self.containers(data_dir, &config).await?;
         let processes: Option<Arc<dyn Runtime>> = match self.offers("process") {
-            true => Some(self.mailboxes.wrap(ProcessRuntime::open(config).await?, mailboxes)),
+            true => Some(self.mailboxes.wrap(steersman_runtime::open(config, None).await?, mailboxes)),
             false => None,
         };
         let directories = Directories::open(&volumes);
@@ -229,7 +227,7 @@ impl NodePorts {
         let pod_subnet = container_subnet(processes.pod_subnet);
         share_logs(&data_dir).map_err(|source| OpenError::Directory { path: data_dir.clone(), source })?;
         let config = ProcessConfig { data_dir, pod_subnet, ..processes.clone() };
-        Ok(Some((Arc::new(ProcessRuntime::open_for_containers(config, images.clone()).await?), images)))
+        Ok(Some((steersman_runtime::open(config, Some(images.clone())).await?, images)))
     }
 
     /// Starts a node that runs only functions. It needs nothing from the machine but threads.

@@ -41,6 +41,7 @@ mod semver_report;
 mod simulate;
 mod suite;
 mod tally;
+mod targets;
 mod tools;
 mod verify;
 mod vm;

@@ -36,6 +36,7 @@ pub(crate) fn verify() -> Result<()> {
             "warnings",
         ])?)
     });
+    steps.step("macOS", crate::targets::check_macos);
     steps.step("documentation", || {
         run(cargo(&["doc", "--quiet", "--workspace", "--no-deps"])?.env("RUSTDOCFLAGS", "--deny warnings"))
     });

@@ -20,6 +20,7 @@ use tokio_rustls::TlsConnector;
 /// Timeout for connecting to another node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time without an acknowledgement of sent data after which a connection counts as broken.
+#[cfg(target_os = "linux")]
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Idle time before the first keepalive probe, and interval between probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -150,7 +151,9 @@ pub(super) fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_keepalive(
         &socket2::TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL),
     )?;
-    socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
+    Ok(())
 }
 
 /// Returns the error message of the remote side, or its status.

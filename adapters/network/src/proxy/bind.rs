@@ -92,7 +92,8 @@ pub(super) struct SystemBinder;
 impl Binder for SystemBinder {
     fn bind(&self, protocol: Protocol, address: SocketAddrV4, backlog: i32) -> io::Result<BoundSocket> {
         let kind = if protocol == Protocol::Tcp { Type::STREAM } else { Type::DGRAM };
-        let socket = Socket::new(Domain::IPV4, kind.nonblocking().cloexec(), None)?;
+        let socket = Socket::new(Domain::IPV4, kind, None)?;
+        socket.set_nonblocking(true)?;
         if protocol == Protocol::Udp {
             // With address reuse, another program could share a UDP address unnoticed.
             socket.bind(&address.into())?;
@@ -111,7 +112,10 @@ impl Binder for SystemBinder {
 /// inherit the setting.
 pub(super) fn tune_for_loopback(socket: &SockRef<'_>) {
     // Every kernel has it. If it is rejected, the system's default works as well.
+    #[cfg(target_os = "linux")]
     let _ = socket.set_tcp_congestion(b"reno");
+    #[cfg(not(target_os = "linux"))]
+    let _ = socket;
 }
 
 /// The Service port and virtual IP of a bind.

@@ -26,8 +26,11 @@ pub(super) const BUFFER_BYTES: usize = 64 * 1024;
 /// Writes the archive of a directory. Returns whether no file has changed meanwhile, so that the
 /// archive shows one moment.
 pub(crate) fn pack(directory: &Path, to: impl Write) -> io::Result<bool> {
-    let top =
-        File::from(rustix::fs::open(directory, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?);
+    let top = File::from(rustix::fs::open(
+        directory,
+        crate::portable::LOCATE | OFlags::DIRECTORY | OFlags::CLOEXEC,
+        Mode::empty(),
+    )?);
     let before = fingerprint(&top)?;
     let encoder = BufWriter::with_capacity(BUFFER_BYTES, GzEncoder::new(to, Compression::fast()));
     let mut packer = Packer { archive: tar::Builder::new(encoder), linked: HashMap::new() };
@@ -63,7 +66,12 @@ fn walk(
         return Err(io::Error::other(format!("directories are nested deeper than {MAX_DEPTH} levels")));
     }
     for name in names_in(file).map_err(|error| failed(error.into()))? {
-        match rustix::fs::openat(file, &name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()) {
+        match rustix::fs::openat(
+            file,
+            &name,
+            crate::portable::LOCATE | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+            Mode::empty(),
+        ) {
             Ok(child) => walk(&child.into(), &path.join(name), depth + 1, visit)?,
             Err(Errno::NOENT) => {}
             Err(error) => return Err(failed(error.into())),

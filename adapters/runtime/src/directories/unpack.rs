@@ -29,7 +29,7 @@ pub(crate) fn unpack(from: impl Read, into: &Path) -> io::Result<()> {
     // The checksum of gzip comes last.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
     tree.below.iter().rev().chain([&tree.top]).try_for_each(OpenDirectory::finish)?;
-    Ok(rustix::fs::syncfs(&tree.top.descriptor)?)
+    Ok(crate::portable::syncfs(&tree.top.descriptor)?)
 }
 
 fn invalid(message: &str) -> io::Error {
@@ -100,7 +100,7 @@ impl Tree {
                 write_sparse(entry, &rustix::fs::openat(at, name, flags, Mode::RUSR)?.into(), &mut self.buffer)?;
             }
             EntryType::Symlink => rustix::fs::symlinkat(&target, at, name)?,
-            EntryType::Fifo => rustix::fs::mknodat(at, name, FileType::Fifo, Mode::RUSR, 0)?,
+            EntryType::Fifo => crate::portable::mknodat(at, name, FileType::Fifo, Mode::RUSR, 0)?,
             other => return Err(invalid(&format!("unsupported type {other:?}"))),
         }
         set_metadata(at, name, &header)
@@ -146,7 +146,7 @@ fn set_metadata(at: &OwnedFd, name: &Path, header: &Header) -> io::Result<()> {
     let times = Timestamps { last_access: time, last_modification: time };
     rustix::fs::utimensat(at, name, &times, AtFlags::SYMLINK_NOFOLLOW)?;
     if !header.entry_type().is_symlink() {
-        rustix::fs::chmodat(at, name, Mode::from_raw_mode(header.mode()? & 0o7777), AtFlags::empty())?;
+        rustix::fs::chmodat(at, name, Mode::from_raw_mode((header.mode()? & 0o7777) as _), AtFlags::empty())?;
     }
     Ok(())
 }

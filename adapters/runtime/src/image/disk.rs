@@ -260,7 +260,7 @@ impl Disk {
         });
         // Open directories, since a layer may be replaced during the flush.
         let new: Vec<File> = new.flat_map(|layer| File::open(layer.path())).collect();
-        rustix::fs::syncfs(File::open(&self.root)?)?;
+        crate::portable::syncfs(File::open(&self.root)?)?;
         for layer in new {
             let flags = rustix::fs::OFlags::CREATE | rustix::fs::OFlags::CLOEXEC;
             let _removed_since = rustix::fs::openat(layer, FLUSHED, flags, rustix::fs::Mode::RUSR);

@@ -112,7 +112,7 @@ impl Layer {
             EntryType::Regular => entry.copy_to(&mut File::create_new(&path)?, add_hole)?,
             EntryType::Symlink => std::os::unix::fs::symlink(&entry.target, &path)?,
             EntryType::Link => link(&entry.target, &path)?,
-            EntryType::Fifo => rustix::fs::mknodat(CWD, &path, FileType::Fifo, Mode::empty(), 0)?,
+            EntryType::Fifo => crate::portable::mknodat(CWD, &path, FileType::Fifo, Mode::empty(), 0)?,
             // No container may open a device of its image, but it still replaces the file of a lower layer.
             EntryType::Char | EntryType::Block => return self.add_whiteout(&parent, name),
             kind => return Err(invalid(format!("unsupported type '{}'", kind.as_byte().escape_ascii()))),
@@ -180,7 +180,7 @@ impl Layer {
     }
 
     fn add_whiteout(&self, parent: &Path, name: &OsStr) -> io::Result<()> {
-        rustix::fs::mknodat(CWD, parent.join(name), FileType::CharacterDevice, Mode::empty(), 0)?;
+        crate::portable::mknodat(CWD, parent.join(name), FileType::CharacterDevice, Mode::empty(), 0)?;
         // Without this attribute, overlayfs lists the whiteouts of a directory that only one layer has.
         self.mark(parent, "origin", b"")
     }
@@ -215,7 +215,7 @@ impl Layer {
                 }
             }
         }
-        Ok(rustix::fs::chmod(path, Mode::from_raw_mode(entry.mode))?)
+        Ok(rustix::fs::chmod(path, Mode::from_raw_mode(entry.mode as _))?)
     }
 }
 

@@ -84,3 +84,17 @@ pub enum OpenError {
     #[error("process runtime: {0}")]
     Unsupported(&'static str),
 }
+
+/// The configuration of nodes that run as processes.
+#[derive(Clone, Debug)]
+pub struct LocalNodesConfig {
+    /// Parent directory of the nodes' directories. Only one process at a time may use it.
+    pub data_dir: PathBuf,
+    /// Command that starts an agent: `["/usr/bin/steer", "agent"]`.
+    ///
+    /// It gets the arguments `--name`, `--data-dir` and, to join, `--server`, and the token in
+    /// `STEERSMAN_TOKEN`. No other variable with that prefix is passed on.
+    pub agent: Vec<OsString>,
+    /// Command of the shim, as in [`ProcessConfig::shim`], to end the pods of a lost node.
+    pub shim: Vec<OsString>,
+}

@@ -38,8 +38,22 @@ mod wire;
 
 pub use agent::ProcessRuntime;
 pub use claim::claimed_addresses;
-pub use config::{OpenError, ProcessConfig, UsageSource};
-pub use nodes::{LocalNodes, LocalNodesConfig};
+pub use config::{LocalNodesConfig, OpenError, ProcessConfig, UsageSource};
+pub use nodes::LocalNodes;
 pub use oom::protect_from_oom_killer;
 pub use pid1::serve_as_first_process;
 pub use shim::{init, shim_main};
+
+/// Opens the runtime for processes, or with images the one for containers.
+///
+/// # Errors
+/// See [`ProcessRuntime::open`].
+pub async fn open(
+    config: ProcessConfig,
+    images: Option<crate::LocalImages>,
+) -> Result<std::sync::Arc<dyn steersman_domain::ports::Runtime>, OpenError> {
+    Ok(std::sync::Arc::new(match images {
+        Some(images) => ProcessRuntime::open_for_containers(config, images).await?,
+        None => ProcessRuntime::open(config).await?,
+    }))
+}

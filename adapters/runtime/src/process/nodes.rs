@@ -9,13 +9,12 @@
 //! ```
 
 use super::agent::ProcessRuntime;
-use super::config::{OpenError, ProcessConfig};
+use super::config::{LocalNodesConfig, OpenError, ProcessConfig};
 use super::record::{self, ProcessId};
 use parking_lot::Mutex;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
@@ -39,20 +38,6 @@ const TOKEN_VARIABLE: &str = "STEERSMAN_TOKEN";
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time to read the remaining output of an agent that has exited.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(200);
-
-/// The configuration of nodes that run as processes.
-#[derive(Clone, Debug)]
-pub struct LocalNodesConfig {
-    /// Parent directory of the nodes' directories. Only one process at a time may use it.
-    pub data_dir: PathBuf,
-    /// Command that starts an agent: `["/usr/bin/steer", "agent"]`.
-    ///
-    /// It gets the arguments `--name`, `--data-dir` and, to join, `--server`, and the token in
-    /// `STEERSMAN_TOKEN`. No other variable with that prefix is passed on.
-    pub agent: Vec<OsString>,
-    /// Command of the shim, as in [`ProcessConfig::shim`], to end the pods of a lost node.
-    pub shim: Vec<OsString>,
-}
 
 /// A provisioner that runs nodes as processes. Clones are cheap and share the same state. Dropping
 /// it leaves agents and pods running.

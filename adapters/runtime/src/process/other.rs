@@ -2,25 +2,80 @@
 
 #[path = "config.rs"]
 mod config;
+#[path = "helper.rs"]
+pub(crate) mod helper;
 
-pub use config::{OpenError, ProcessConfig, UsageSource};
+pub use config::{LocalNodesConfig, OpenError, ProcessConfig, UsageSource};
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::sync::Arc;
+use steersman_domain::ports::{Fleet, NodeProvisioner, NodeRequest, ProvisionError, Runtime};
 
-/// The process runtime, which needs Linux: subreapers, cgroups, seccomp user notification, and all
-/// of 127.0.0.0/8 on loopback.
-#[derive(Debug)]
-pub struct ProcessRuntime {
-    _private: (),
+const NEEDS_LINUX: &str = "processes and containers need Linux: use simulated or function pods, or a Linux machine";
+
+mod id_map {
+    /// There are no user namespaces.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub(crate) enum IdMap {
+        Host,
+    }
+
+    impl IdMap {
+        pub(crate) fn detect() -> Self {
+            IdMap::Host
+        }
+    }
+
+    impl std::fmt::Display for IdMap {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("host")
+        }
+    }
 }
 
-impl ProcessRuntime {
-    /// Always returns an error.
-    pub async fn open(_config: ProcessConfig) -> Result<Self, OpenError> {
-        Err(OpenError::Unsupported(
-            "process pods need Linux (subreapers, cgroups, seccomp user notification): use another runtime class, or \
-                run steer in a Linux machine",
-        ))
+/// Always returns an error.
+pub async fn open(_: ProcessConfig, _: Option<crate::LocalImages>) -> Result<Arc<dyn Runtime>, OpenError> {
+    Err(OpenError::Unsupported(NEEDS_LINUX))
+}
+
+/// Nodes as processes, which cannot exist on this system.
+#[derive(Clone, Debug)]
+pub struct LocalNodes(Infallible);
+
+#[allow(missing_docs, reason = "the type has no values")]
+impl LocalNodes {
+    pub fn open(_: LocalNodesConfig) -> Result<Self, OpenError> {
+        Err(OpenError::Unsupported(NEEDS_LINUX))
+    }
+
+    pub async fn stop(&self) {}
+
+    pub async fn abandon(&self) {}
+
+    pub async fn crash(&self, _: &str) -> Result<(), ProvisionError> {
+        match self.0 {}
+    }
+}
+
+#[async_trait::async_trait]
+impl NodeProvisioner for LocalNodes {
+    async fn nodes(&self) -> Result<Fleet, ProvisionError> {
+        match self.0 {}
+    }
+
+    async fn changed(&self, _: u64) {}
+
+    async fn provision(&self, _: &NodeRequest) -> Result<(), ProvisionError> {
+        match self.0 {}
+    }
+
+    async fn restart(&self, _: &NodeRequest) -> Result<(), ProvisionError> {
+        match self.0 {}
+    }
+
+    async fn remove(&self, _: &str) -> Result<(), ProvisionError> {
+        match self.0 {}
     }
 }
 
@@ -48,5 +103,6 @@ pub fn serve_as_first_process() -> std::io::Result<()> {
 
 /// Fails, since there are no shims on this system.
 pub fn shim_main(_args: Vec<OsString>) -> ExitCode {
+    let _closed = std::io::Write::write_all(&mut std::io::stderr(), NEEDS_LINUX.as_bytes());
     ExitCode::FAILURE
 }

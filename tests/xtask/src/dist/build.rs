@@ -3,8 +3,8 @@
 use super::Plan;
 use crate::binaries::build_steer;
 use crate::python;
-use crate::run::{capture, cargo, run, target_dir};
-use anyhow::{Context, Result, bail};
+use crate::run::{cargo, run, target_dir};
+use anyhow::{Result, bail};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -30,7 +30,7 @@ pub(super) fn binary(plan: &Plan) -> Result<PathBuf> {
         run(cargo(&["build", "--quiet", "--profile", &plan.profile])?.args(STEER))?;
         target_dir()?.join(dir).join("steer")
     } else {
-        add_target(&target)?;
+        crate::targets::add_target(&target)?;
         let tools = python::packages("zig", &ZIG)?;
         let cargo = cargo(&[])?;
         let mut build = Command::new(tools.join("bin/cargo-zigbuild"));
@@ -57,14 +57,4 @@ pub(super) fn binary(plan: &Plan) -> Result<PathBuf> {
     let stripped = built.with_file_name("steer-stripped");
     run(Command::new("strip").arg("-o").arg(&stripped).arg(&built))?;
     Ok(stripped)
-}
-
-/// Installs the standard library of a target, if it is missing.
-fn add_target(target: &str) -> Result<()> {
-    let installed = capture(Command::new("rustup").args(["target", "list", "--installed"]))
-        .with_context(|| format!("install the standard library for {target}"))?;
-    if installed.lines().any(|known| known == target) {
-        return Ok(());
-    }
-    run(Command::new("rustup").args(["target", "add", target]).current_dir(crate::run::root()?))
 }

@@ -1,4 +1,5 @@
 use super::*;
+use std::ffi::OsString;
 use steersman_domain::testing::provisioner;
 
 fn open(dir: &Path, script: &str) -> LocalNodes {
