@@ -1,6 +1,13 @@
-//! The domain layer of Steersman: entities in the form of Kubernetes' API objects, their value
-//! types and rules, and the ports to all external systems. It has no I/O, no runtime and no clock:
-//! time and randomness are arguments.
+//! Entities in the form of Kubernetes' API objects, their rules, and the [`ports`] to everything else.
+//! There is no I/O, no runtime and no clock: time and randomness are arguments.
+//!
+//! A [`Pod`] is decoded from a client's JSON. The fields that Steersman acts on become members, and the
+//! others stay as text in its [`Extra`], so nothing is lost. [`validate`] returns its errors in the words
+//! of kube-apiserver. A [`ports::Store`] keeps it as a [`Stored`] object, and the [`ledger`] of its node
+//! counts its requests in the same transaction.
+//!
+//! To act on a further field, declare its accessor in `kinds/lazy.rs`: released structs cannot grow. A
+//! new port gets a mock in `ports/mocks.rs` and a conformance suite in `testing`.
 
 #![warn(missing_docs)]
 

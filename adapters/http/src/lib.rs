@@ -1,4 +1,14 @@
-//! The Kubernetes API of Steersman over HTTPS, and its client.
+//! The Kubernetes API over HTTPS, and its client: TLS, routes, bodies, streams and the audit log. What
+//! a request may do is decided in `steersman-apiserver`.
+//!
+//! `kubectl apply` of a Deployment: [`serve`] accepts the connection and notes the client's
+//! certificate. `gate` authenticates the user, begins the audit record and waits for a seat in the
+//! fair queues. `dispatch` finds the route in the tables of `routing`, and has the API server authorize
+//! it. The handler decodes the body, hands the write to the API server, and encodes the result as the
+//! client has asked. Node agents and other servers send such requests through [`client`].
+//!
+//! To add an endpoint or a subresource, write its handler in `handlers` and give it a row in `routing`.
+//! A rule for all writes does not belong here: host programs and controllers would miss it.
 
 #![warn(missing_docs)]
 // `pki` (CA, server and client certificates, kubeconfig) and `serve` (TLS listener loop) do not

@@ -1,7 +1,14 @@
-//! Replicated store on Raft: a durable log, the state machine that it drives, and members that
-//! agree on it through openraft. Clients can use any member as if there were a single store.
-//! Openraft's types are not part of the public API. Messages between members travel over mutual TLS
-//! (feature `tls`) or over the host's own transport.
+//! A store that several servers replicate by Raft. Clients can use any [`Member`] as if there were a
+//! single store, and the same member tells them who leads. Openraft's types are not part of the API.
+//!
+//! A follower gets a transaction, and forwards it to the leader. The leader appends it to its `log` on
+//! disk and replicates it. Once a majority has synced the entry, the `state_machine` of each member
+//! applies it to an in-memory store, which checks the preconditions and serves all reads and watches.
+//! Only then is the write acknowledged. Snapshots replace the beginning of the log.
+//!
+//! Disk, network and clock are ports: messages travel over mutual TLS (feature `tls`) or the host's own
+//! [`Peers`], and simulations cut the power of a disk in memory. To add a message, add it in `rpc` in a
+//! way that members of earlier releases survive, since they share a group during an update.
 
 #![warn(missing_docs)]
 

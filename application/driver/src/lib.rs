@@ -1,4 +1,16 @@
-//! The async part of the core: queues, event loops and the executor.
+//! The event loops that run the decisions of `steersman-application`, and the operations on the store.
+//! They know time, tasks and randomness only as ports, so the same code runs on tokio and in
+//! [`virtual_time`].
+//!
+//! A Deployment is scaled up: [`api`] validates the change and commits it. The watch of [`controllers`]
+//! adds it to their snapshot and queues the Deployment, whose controller returns a write of its
+//! ReplicaSet. That write wakes the next controller, which creates pods. The [`scheduler`] binds each
+//! to a node, and the [`node_agent`] there starts its containers. Every write has preconditions, so a
+//! decision on a stale snapshot fails and is repeated. [`leadership`] runs controllers and scheduler on
+//! one server only.
+//!
+//! A new controller needs no code here: add it to the list in `steersman_application::controllers`. A
+//! new loop takes a `Client`, a `Clock` and a `Spawner`, as [`provisioning`] does.
 
 pub mod api;
 mod background_write;
