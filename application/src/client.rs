@@ -1,8 +1,6 @@
 //! The API client interface, implemented in the same process (`usecase::Api`) and over the network.
 //! Agents, controllers and host programs depend only on this trait.
 
-#[allow(deprecated)]
-pub use crate::deprecated::Request;
 use crate::service_account::{Token, TokenRequest};
 use std::fmt;
 use std::str::FromStr;
@@ -344,3 +342,8 @@ pub trait Client: Send + Sync + 'static {
 pub fn only(mut results: Vec<Result<Arc<Stored>, ApiError>>) -> Result<Arc<Stored>, ApiError> {
     results.pop().unwrap_or_else(|| Err(ApiError::Unavailable("no response from the server".into())))
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `IdempotencyKey`")]
+pub type Request = IdempotencyKey;

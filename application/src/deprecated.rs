@@ -1,75 +1,12 @@
-//! Former names. They stay for programs that were written for earlier releases.
+//! Former methods, for programs that were written for earlier releases. Other aliases stay at their paths.
 
-use crate::client::{IdempotencyKey, Write, WriteOptions};
-use crate::controllers::healing::HealingController;
-use crate::controllers::nodes::node_lifecycle::{HeartbeatTracker, ListenGuard, NodeLifecycle};
+use crate::client::{Write, WriteOptions};
+use crate::controllers::nodes::node_lifecycle::{HeartbeatTracker, NodeLifecycle};
 use crate::controllers::{Note, Outcome};
-use crate::healing::nodes::{NodeObservation, RecoveryDecision, RecoveryStep, decide_recovery, next_step};
-use crate::healing::{NodeFinder, RecoveryRules};
-use crate::scheduling::{AllocatedResources, CycleInput, Nodes};
-use crate::snapshot::Snapshot;
+use crate::scheduling::Nodes;
 use std::sync::Arc;
 use std::time::Duration;
-use steersman_domain::ports::ProvisionedNode;
-use steersman_domain::recovery::Recovery;
-use steersman_domain::{Key, Lease, Node, Str, Time};
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `IdempotencyKey`")]
-pub type Request = IdempotencyKey;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `HealingController`")]
-pub type Healings = HealingController;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ListenGuard`")]
-pub type Listening<'a> = ListenGuard<'a>;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeFinder`")]
-pub type Places = NodeFinder;
-
-/// Former name of [`decide_recovery`].
-#[deprecated(note = "renamed to `decide_recovery`")]
-pub fn turn(last: &Recovery, observed: &NodeObservation<'_>, rules: &RecoveryRules) -> RecoveryDecision {
-    decide_recovery(last, observed, rules)
-}
-
-/// Former name of [`next_step`].
-#[deprecated(note = "renamed to `next_step`")]
-pub fn deed(
-    name: &str,
-    node: Option<&Node>,
-    found: Option<&ProvisionedNode>,
-    (wanted, now): (bool, Time),
-) -> RecoveryStep {
-    next_step(name, node, found, (wanted, now))
-}
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeObservation`")]
-pub type Signs<'a> = NodeObservation<'a>;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CycleInput`")]
-pub type Situation<'a> = CycleInput<'a>;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `AllocatedResources`")]
-pub type Taken = AllocatedResources;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `Snapshot`")]
-pub type World = Snapshot;
+use steersman_domain::{Key, Lease, Str};
 
 impl HeartbeatTracker {
     /// Former name of [`Self::on_renewal`].

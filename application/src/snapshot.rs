@@ -4,8 +4,6 @@
 
 mod dynamic;
 
-#[allow(deprecated)]
-pub use crate::deprecated::World;
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use std::sync::Arc;
@@ -282,6 +280,11 @@ fn unlink<K: Ord + Clone>(index: &mut OrdMap<K, OrdSet<Key>>, at: &K, key: &Key)
         }
     }
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `Snapshot`")]
+pub type World = Snapshot;
 
 #[cfg(test)]
 mod tests {

@@ -2,8 +2,6 @@
 //! records of each action. Healing events are normal Events with a label, so API clients can read
 //! them and no second store is needed.
 
-#[allow(deprecated)]
-pub use crate::deprecated::{FOUNDING, MOST_DEPARTURES, MOST_HEALING_EVENTS};
 use crate::{Event, EventSource, Kind, Map, MicroTime, ObjectMeta, ObjectReference, Pod, Str, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -236,6 +234,21 @@ impl HealingEvent {
         }
     }
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `COMPAT`")]
+pub const FOUNDING: &str = COMPAT;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_DEPARTURES`")]
+pub const MOST_DEPARTURES: usize = MAX_DEPARTURES;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_HEALING_EVENTS`")]
+pub const MOST_HEALING_EVENTS: usize = MAX_HEALING_EVENTS;
 
 #[cfg(test)]
 mod tests {

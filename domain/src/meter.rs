@@ -2,8 +2,6 @@
 //! merged and sent.
 
 use crate::Str;
-#[allow(deprecated)]
-pub use crate::deprecated::Spread;
 #[doc(hidden)]
 pub use crate::meter::MetricsSnapshot as Record;
 #[doc(hidden)]
@@ -363,6 +361,11 @@ impl Meter for MetricsSnapshot {
         }
     }
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `HistogramSnapshot`")]
+pub type Spread = HistogramSnapshot;
 
 #[cfg(test)]
 mod tests {

@@ -1,9 +1,6 @@
 //! The Kubernetes rules for names, label keys and label values (RFC 1123, RFC 1035 and the API
 //! conventions). Each check returns Kubernetes' own message for the violated rule.
 
-#[allow(deprecated)]
-pub use crate::deprecated::Checked;
-
 /// Result of a check: `Ok` or the reason why the text is invalid.
 pub type CheckResult = Result<(), String>;
 
@@ -153,6 +150,11 @@ pub fn suffix(mut random: u64) -> String {
 pub fn safe_encode(hash: u32) -> String {
     hash.to_string().bytes().map(|b| char::from(ALPHABET[usize::from(b) % 27])).collect()
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CheckResult`")]
+pub type Checked = CheckResult;
 
 #[cfg(test)]
 mod tests {

@@ -7,8 +7,6 @@ mod check;
 mod tests;
 
 use crate::amounts::Amounts;
-#[allow(deprecated)]
-pub use crate::deprecated::{Exceeded, Lack};
 use crate::entity::Omit;
 use crate::limits::is_bytes;
 use crate::quantity::Amount;
@@ -328,3 +326,13 @@ impl QuotaLedger {
         ResourceQuotaStatus { hard, used, ..ResourceQuotaStatus::default() }
     }
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ExceededQuota`")]
+pub type Exceeded = ExceededQuota;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ExceededResource`")]
+pub type Lack = ExceededResource;

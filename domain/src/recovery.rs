@@ -2,8 +2,6 @@
 //! leader can continue: [`RECOVERY`] with the desired state and [`INSTANCE`] with the observed
 //! state. Each has a single writer.
 
-#[allow(deprecated)]
-pub use crate::deprecated::{FOR_GOOD, IllegalSign};
 use crate::meta::set_condition;
 #[doc(hidden)]
 pub use crate::recovery::NodeEvent as NodeSign;
@@ -202,6 +200,16 @@ impl Node {
         self.instance().removed && self.recovery().is_some_and(|it| it.state == NodeLife::PermanentlyFailed)
     }
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PERMANENTLY_FAILED`")]
+pub const FOR_GOOD: &str = PERMANENTLY_FAILED;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `IllegalNodeEvent`")]
+pub type IllegalSign = IllegalNodeEvent;
 
 #[cfg(test)]
 mod tests {

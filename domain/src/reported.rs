@@ -1,8 +1,6 @@
 //! Custom and external metrics, which hosts, functions and tools report and autoscalers read. Plain
 //! data.
 
-#[allow(deprecated)]
-pub use crate::deprecated::{MOST_SERIES, REPORT_LIFE, Reported};
 use crate::selector::Selector;
 use crate::{Map, Str, Time};
 use std::collections::BTreeMap;
@@ -189,6 +187,21 @@ impl ReportedMetrics {
         })
     }
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_SERIES`")]
+pub const MOST_SERIES: usize = MAX_SERIES;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `REPORT_LIFETIME`")]
+pub const REPORT_LIFE: std::time::Duration = REPORT_LIFETIME;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ReportedValue`")]
+pub type Reported = ReportedValue;
 
 #[cfg(test)]
 mod tests {

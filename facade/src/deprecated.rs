@@ -1,18 +1,11 @@
-//! Former names. They stay for programs that were written for earlier releases.
+//! Former methods, for programs that were written for earlier releases. Other aliases stay at their paths.
 
-use crate::compat::default_nodes;
-use crate::simulation::{SimulatedCluster, SimulatedNode, SimulationBuilder};
+use crate::simulation::{SimulatedCluster, SimulationBuilder};
 use crate::{Cluster, ClusterBuilder, Handle, Healing, Snapshot, Timeout};
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::ApiError;
 use steersman_domain::ports::ClusterAdmin;
-
-/// Former name of [`default_nodes`].
-#[deprecated(note = "renamed to `default_nodes`")]
-pub fn founding_nodes() -> [SimulatedNode; 3] {
-    default_nodes()
-}
 
 impl Cluster {
     /// Former name of [`Self::removed`].

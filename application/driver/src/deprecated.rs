@@ -1,19 +1,18 @@
 //! Former names and setters. They stay for programs that were written for earlier versions.
 
 use crate::api::explain::Explainer;
-use crate::api::usage_history::UsageHistory;
-use crate::api::{AdmissionHook, Api, EvictionTimeouts, ObjectDiff, Point, StateMetrics};
-use crate::controllers::{ControllerHost, ControllerMeter, Reasons};
+use crate::api::{AdmissionHook, Api, Point, StateMetrics};
+use crate::controllers::{ControllerHost, ControllerMeter};
 use crate::leadership::{Gate, Leading};
 use crate::node_agent::{SimulatedDirectories, SimulatedRuntime};
 use crate::scheduler::{Pass, QueueLengths, SchedulerCore, SchedulerMeter};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
-use steersman_application::client::{ApiError, Client, IdempotencyKey, Write};
+use steersman_application::client::{ApiError, IdempotencyKey, Write};
 use steersman_application::controllers::Moment;
 use steersman_application::snapshot::Snapshot;
-use steersman_domain::ports::{Change, Clock};
+use steersman_domain::ports::Change;
 use steersman_domain::{Key, Stored};
 
 impl ControllerHost {
@@ -103,32 +102,6 @@ impl Api {
     pub fn enable_strict_mode(&self) {
         self.switches.strict.store(true, Ordering::Relaxed);
     }
-}
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ObjectDiff`")]
-pub type Changed = ObjectDiff;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `EvictionTimeouts`")]
-pub type Patience = EvictionTimeouts;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `Reasons`")]
-pub type Why = Reasons;
-
-/// Former name.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `QueueLengths`")]
-pub type Census = QueueLengths;
-
-/// Former name of [`run`].
-#[deprecated(note = "renamed to `run`")]
-pub async fn keep(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
-    crate::usage_history::run(history, client, clock).await
 }
 
 impl Api {

@@ -1,8 +1,6 @@
 //! Records the usage of nodes and pods every minute, from the heartbeats of nodes.
 
 use crate::api::usage_history::{STEP, UsageHistory};
-#[allow(deprecated)]
-pub use crate::deprecated::keep;
 use crate::node_agent::LEASE_NAMESPACE;
 use std::sync::Arc;
 use steersman_application::client::{Client, Selection};
@@ -22,4 +20,10 @@ pub async fn run(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Arc
             leases.filter_map(|lease| Some((lease.metadata.name.clone(), NodeUsage::of(lease)?))).collect();
         history.record(clock.now(), usages.iter().map(|(node, usage)| (node, usage)));
     }
+}
+
+/// Former name of [`run`].
+#[deprecated(note = "renamed to `run`")]
+pub async fn keep(history: Arc<UsageHistory>, client: Arc<dyn Client>, clock: Arc<dyn Clock>) {
+    run(history, client, clock).await
 }

@@ -10,8 +10,6 @@ pub mod nodes;
 #[cfg(test)]
 mod tests;
 
-#[allow(deprecated)]
-pub use crate::deprecated::Places;
 pub use node_finder::NodeFinder;
 pub use nodes::RecoveryRules;
 use std::time::Duration;
@@ -122,3 +120,8 @@ fn reason_to_stay(pod: &Pod) -> Option<&'static str> {
 fn move_interval(moves: usize) -> Duration {
     MOVES.delay(moves.saturating_sub(1))
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NodeFinder`")]
+pub type Places = NodeFinder;

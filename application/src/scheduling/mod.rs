@@ -37,8 +37,6 @@ mod summary;
 mod tests;
 mod weight;
 
-#[allow(deprecated)]
-pub use crate::deprecated::{Situation, Taken};
 pub use budget::Budget;
 pub use context::SchedulingContext;
 pub use demand::{Demand, Load};
@@ -60,3 +58,13 @@ pub use rebalance::{Move, Plan, Rebalancing, rebalance};
 pub use runtime_classes::RuntimeClasses;
 pub use schedule::{DefaultScheduler, Scheduler, schedule};
 pub use weight::Weight;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CycleInput`")]
+pub type Situation<'a> = CycleInput<'a>;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AllocatedResources`")]
+pub type Taken = AllocatedResources;

@@ -26,8 +26,6 @@ mod sets;
 mod storage;
 mod workload;
 
-#[allow(deprecated)]
-pub use crate::deprecated::{LARGEST_GANG, MOST_HOST_NAME};
 pub use affinity::*;
 pub use autoscaling::*;
 pub use batch::*;
@@ -50,3 +48,13 @@ pub use service::*;
 pub use sets::*;
 pub use storage::*;
 pub use workload::*;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_GANG_SIZE`")]
+pub const LARGEST_GANG: usize = MAX_GANG_SIZE;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MAX_HOST_NAME_BYTES`")]
+pub const MOST_HOST_NAME: usize = MAX_HOST_NAME_BYTES;

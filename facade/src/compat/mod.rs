@@ -48,8 +48,6 @@ mod program;
 mod scale;
 mod schedule;
 
-#[allow(deprecated)]
-pub use crate::deprecated::founding_nodes;
 use crate::functions::Registry;
 use crate::simulation::SimulatedNode;
 use crate::{Cluster, ClusterBuilder, Handle, WaitError};
@@ -364,4 +362,10 @@ fn with_compat_defaults(node_id: &str, cluster: ClusterBuilder) -> ClusterBuilde
     } else {
         default_nodes().into_iter().fold(cluster, ClusterBuilder::declared_node)
     }
+}
+
+/// Former name of [`default_nodes`].
+#[deprecated(note = "renamed to `default_nodes`")]
+pub fn founding_nodes() -> [SimulatedNode; 3] {
+    default_nodes()
 }

@@ -27,8 +27,6 @@ pub use crate::api::write::admission_hook::AdmissionHook;
 pub use crate::api::write::bootstrap::SYSTEM_NAMESPACES;
 pub use crate::api::write::evict::EVICTION_REFUSED;
 pub use crate::api::write::field_tracker::{FieldTracker, TrackedUpdate};
-#[allow(deprecated)]
-pub use crate::deprecated::{Changed, Patience};
 pub use builder::ApiBuilder;
 use explain::{Explainer, Explanation};
 pub use fields::supported_fields;
@@ -314,3 +312,13 @@ impl Client for Api {
         })
     }
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ObjectDiff`")]
+pub type Changed = ObjectDiff;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `EvictionTimeouts`")]
+pub type Patience = EvictionTimeouts;

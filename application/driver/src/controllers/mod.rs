@@ -14,8 +14,6 @@ use crate::api::write::disruption::CONTROLLERS;
 use crate::background_write::BackgroundWrite;
 #[doc(hidden)]
 pub use crate::controllers::ReasonLog as Whys;
-#[allow(deprecated)]
-pub use crate::deprecated::Why;
 pub use host::{ControllerHost, Pass};
 pub use meter::ControllerMeter;
 pub use queue::Queue;
@@ -118,3 +116,8 @@ async fn sleep(duration: Option<Duration>, clock: &dyn Clock) {
 
 #[cfg(test)]
 mod tests;
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `Reasons`")]
+pub type Why = Reasons;

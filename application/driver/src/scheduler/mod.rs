@@ -19,8 +19,6 @@ pub use self::queue::{Queue, QueueLengths};
 pub use self::records::{DetailedRecord, Record, Records};
 use crate::api::write::disruption::SCHEDULER;
 use crate::background_write::BackgroundWrite;
-#[allow(deprecated)]
-pub use crate::deprecated::Census;
 use crate::node_agent::LEASE_NAMESPACE;
 use std::future::pending;
 use std::sync::Arc;
@@ -192,3 +190,8 @@ async fn wait(duration: Option<Duration>, clock: &dyn Clock) {
         Some(duration) => clock.sleep(duration).await,
     }
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `QueueLengths`")]
+pub type Census = QueueLengths;

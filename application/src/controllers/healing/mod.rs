@@ -13,8 +13,6 @@ mod tests;
 use super::{Heal, Moment, Outcome, Reconciler};
 use crate::client::{Part, Write};
 use crate::controllers::disruption::budgets::RemainingDisruptions;
-#[allow(deprecated)]
-pub use crate::deprecated::Healings;
 use crate::healing::NodeFinder;
 use crate::snapshot::Snapshot;
 use failures::{Failures, has_new_termination, has_terminations};
@@ -257,3 +255,8 @@ pub(super) fn healing_event(kind: HealingKind, pod: &Pod, problem: &str, action:
         metadata: [("uid".into(), meta.uid.0.clone())].into_iter().collect(),
     }
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `HealingController`")]
+pub type Healings = HealingController;

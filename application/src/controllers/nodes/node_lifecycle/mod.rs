@@ -21,8 +21,6 @@ use crate::client::{Part, Write};
 #[doc(hidden)]
 pub use crate::controllers::nodes::node_lifecycle::HeartbeatTracker as SignsOfLife;
 use crate::controllers::{Moment, Note, Outcome, Reconciler};
-#[allow(deprecated)]
-pub use crate::deprecated::Listening;
 use crate::healing::DefaultHealer;
 use crate::snapshot::Snapshot;
 use ages::TaintAges;
@@ -362,3 +360,8 @@ fn mark_not_ready(pod: &Arc<Pod>, now: Time) -> Write {
     set_condition(&mut updated.status.conditions, condition);
     Write::Update(Object::Pod(Arc::new(updated)), Part::Status)
 }
+
+/// Former name.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ListenGuard`")]
+pub type Listening<'a> = ListenGuard<'a>;
