@@ -1,7 +1,7 @@
 //! # Steersman
 //!
 //! A Kubernetes-compatible orchestrator as a library: an API for `kubectl`, controllers, a
-//! scheduler, nodes that run operating-system processes as pods, and Services in front of them.
+//! scheduler, nodes that run containers, processes and functions as pods, and Services in front of them.
 //!
 //! There is no global state: several clusters can run in one process, and each stops when it is
 //! stopped or dropped. This program runs an async function as three pods behind a Service:
@@ -55,16 +55,17 @@
 //!
 //! | For | See |
 //! |---|---|
-//! | starting and configuring a cluster | [`Cluster`], [`ClusterBuilder`] |
-//! | objects, watches, messages | [`Handle`], to which a [`Cluster`] dereferences |
-//! | async functions as pods | [`functions`] |
-//! | virtual time and injected faults | [`simulation`] |
-//! | your own stores, schedulers and other adapters | [`domain::ports`], [`Scheduling`] |
-//! | a store and other adapters chosen in a file | [`Settings`] |
-//! | scheduling, autoscaling and healing without a cluster | [`services`], [`repositories`] |
+//! | starting a cluster | [`Cluster`], [`ClusterBuilder`], [`Settings`], [`Storage`] |
+//! | objects, watches, messages | [`Handle`], to which a [`Cluster`] dereferences, [`Query`], [`Watch`] |
+//! | its behaviour | [`Scheduling`], [`Autoscaling`], [`Healing`], [`Metrics`], [`Backups`], [`Provisioner`] |
+//! | async functions as pods | [`functions`]: `Context`, `Registry` |
+//! | virtual time and injected faults | [`simulation`]: `Simulation`, `SimulatedCluster`, `RaftSimulation` |
+//! | several servers in one process | `Servers`, with the feature `raft` |
+//! | scheduling, autoscaling and healing without a cluster | [`services`]: `PodScheduler`, `AutoScaler`, `HealthMonitor`, `SelfHealer`, on [`repositories`] |
+//! | your own adapters | the [six ports](guides::ports), and [others](guides::write_an_adapter) in [`domain::ports`] |
 //! | programs written for `KubernetesOrchestrator` | [`compat`] |
 //!
-//! The guides in `docs/guides` of the repository, also in [`guides`], contain complete programs.
+//! Each of these pages has an example, and the [`guides`] have complete programs.
 //!
 //! # Process pods
 //!
@@ -163,29 +164,45 @@ pub fn serve_as_first_process() -> std::io::Result<()> {
 }
 
 /// Guides to embedding a cluster and to testing against one.
+///
+/// # In the repository
+///
+/// The guides to running `steer` are in `docs/guides`, and the programs in `docs/examples`.
+// Of two definitions of a link the first counts, so these replace the paths in the guides.
 #[cfg(all(doc, not(doctest)))]
 pub mod guides {
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/embed.md")]
     pub mod embed {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/kubernetes-orchestrator.md")]
     pub mod kubernetes_orchestrator {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/health-and-scaling.md")]
     pub mod health_and_scaling {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/ports.md")]
     pub mod ports {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/settings.md")]
     pub mod settings {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/test-with-mocks.md")]
     pub mod test_with_mocks {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/test-with-raft.md")]
     pub mod test_with_raft {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/metrics.md")]
     pub mod metrics {}
     #[cfg(feature = "raft")]
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/several-servers.md")]
     pub mod several_servers {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/test-your-operator.md")]
     pub mod test_your_operator {}
+    #[doc = include_str!("guide_links.md")]
     #[doc = include_str!("../guides/write-an-adapter.md")]
     pub mod write_an_adapter {}
 }

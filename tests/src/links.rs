@@ -38,6 +38,8 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
 /// Returns the targets of inline links, except those with a scheme.
 fn links(text: &str) -> Vec<&str> {
     let targets = prose(text).flat_map(|line| line.split("](").skip(1)).filter_map(|rest| rest.split(')').next());
+    let definitions = prose(text).filter_map(|line| Some(line.strip_prefix('[')?.split_once("]: ")?.1));
+    let targets = targets.chain(definitions.filter(|target| !target.starts_with("crate::")));
     targets.filter(|target| !target.contains("://") && !target.starts_with("mailto:")).collect()
 }
 

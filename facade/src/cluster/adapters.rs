@@ -62,6 +62,8 @@ impl ClusterBuilder {
     /// Keeps the lease of the leader in the Redis server at `redis://[USER:PASSWORD@]HOST:PORT/DB`, for
     /// servers that share a PostgreSQL database. Terms still come from the database, so Redis needs no
     /// persistence.
+    ///
+    /// Needs the feature `redis`.
     #[cfg(feature = "redis")]
     #[must_use]
     pub fn redis(mut self, url: &str) -> Self {

@@ -23,6 +23,15 @@ use steersman_http::{AuditLog, TokenTable};
 use steersman_runtime::ImageSettings;
 
 /// Configures and starts a [`Cluster`](super::Cluster).
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// let builder = steersman::Cluster::builder().nodes(0).simulated_nodes(3);
+/// let cluster = builder.listen("127.0.0.1:0".parse()?).start().await?;
+/// assert!(cluster.kubeconfig().is_some());
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct ClusterBuilder {
     pub(crate) data_dir: Option<PathBuf>,
@@ -142,6 +151,8 @@ impl ClusterBuilder {
     /// token. The data directory must be empty, and this server must listen on an address that the
     /// others reach. A server that has joined rejoins at every later start, with or without this
     /// call, and needs no token.
+    ///
+    /// Needs the feature `raft`.
     #[cfg(feature = "raft")]
     #[must_use]
     pub fn join(mut self, server: &str, token: impl Into<Option<JoinToken>>) -> Self {

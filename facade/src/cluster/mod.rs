@@ -67,6 +67,15 @@ pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// [`Cluster::stop`] shuts it down in order. Dropping it ends everything in this process at once
 /// and leaves the processes of pods running, as a crash would.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// let cluster = steersman::Cluster::builder().start().await?;
+/// cluster.apply("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}").await?;
+/// cluster.stop().await;
+/// # Ok(()) }
+/// ```
 pub struct Cluster {
     handle: Handle,
     api: Arc<Api>,
@@ -183,6 +192,8 @@ impl Cluster {
     /// administrator. Operators that are written with `kube` run unchanged.
     ///
     /// Call it within a tokio runtime.
+    ///
+    /// Needs the feature `kube`.
     #[cfg(feature = "kube")]
     pub fn kube_client(&self) -> kube::Client {
         let api = self.http().as_user(steersman_http::User::master("steersman-kube-client"));
@@ -213,6 +224,8 @@ impl Cluster {
 
     /// Issues a token with which one server can join this one within `lifetime`; see
     /// [`ClusterBuilder::join`].
+    ///
+    /// Needs the feature `raft`.
     ///
     /// # Errors
     /// When the store is not replicated ([`Storage::Raft`]), or the token cannot be written.
@@ -245,6 +258,8 @@ impl Cluster {
 
     /// Returns the reason why this server left the Raft cluster, once [`Cluster::removed`] has
     /// completed.
+    ///
+    /// Needs the feature `raft`.
     #[cfg(feature = "raft")]
     pub fn removal_reason(&self) -> StartError {
         let failure = self.membership.as_ref().and_then(|group| group.failure());

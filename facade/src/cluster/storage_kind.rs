@@ -5,6 +5,11 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 /// The store of a cluster's objects.
+///
+/// ```
+/// let builder = steersman::Cluster::builder().storage("memory".parse()?);
+/// # Ok::<(), steersman::InvalidStorage>(())
+/// ```
 #[derive(Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Storage {
@@ -14,16 +19,22 @@ pub enum Storage {
     DataDir,
     /// In the data directory, replicated by Raft: other servers can join this one, and the cluster
     /// survives the loss of any minority.
+    ///
+    /// Needs the feature `raft`.
     #[cfg(feature = "raft")]
     Raft,
     /// In memory. Lost when the cluster ends, even if it has a data directory.
     Memory,
     /// In this SQLite file.
+    ///
+    /// Needs the feature `sqlite`.
     #[cfg(feature = "sqlite")]
     Sqlite(PathBuf),
     /// In this PostgreSQL database, which several servers can share:
     /// `postgres://USER:PASSWORD@HOST:PORT/DATABASE`. Missing parts of the URL come from
     /// PostgreSQL's own variables and files (`PGPASSWORD`, `~/.pgpass`).
+    ///
+    /// Needs the feature `postgres`.
     #[cfg(feature = "postgres")]
     Postgres(String),
 }

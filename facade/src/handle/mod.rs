@@ -38,6 +38,20 @@ const MAX_ATTEMPTS: usize = 20;
 /// Names are those of the Kubernetes API. An empty namespace means `default`, and cluster-scoped
 /// objects such as nodes have none. Typed objects are those of [`domain`](crate::domain); fields
 /// that they do not model are preserved.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// use steersman::domain::ConfigMap;
+///
+/// # let cluster = steersman::Cluster::builder().start().await?;
+/// let handle = cluster.handle().clone();
+/// handle.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: note}}").await?;
+/// handle.edit("default", "note", |note: &mut ConfigMap| _ = note.data.insert("to", "you".into())).await?;
+/// assert_eq!(handle.get::<ConfigMap>("default", "note").await?.data.len(), 1);
+/// handle.delete::<ConfigMap>("default", "note").await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct Handle {
     client: Arc<dyn Client>,

@@ -29,6 +29,18 @@ impl<T> WatchEvent<T> {
 /// If the store has compacted the revision that the watch needs, because `next` was not called for
 /// long, the watch lists again and delivers the difference. Only objects that were created and
 /// deleted in between are missed.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// use steersman::{Query, domain::Secret};
+///
+/// # let cluster = steersman::Cluster::builder().start().await?;
+/// let mut secrets = cluster.watch::<Secret>(&Query::namespace("default"))?;
+/// cluster.apply("{apiVersion: v1, kind: Secret, metadata: {name: key}}").await?;
+/// assert_eq!(secrets.next().await?.object().metadata.name, "key");
+/// # Ok(()) }
+/// ```
 pub struct Watch<T> {
     client: Arc<dyn Client>,
     selection: Selection,

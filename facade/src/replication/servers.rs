@@ -13,17 +13,27 @@ const JOIN_TOKEN_LIFETIME: Duration = Duration::from_secs(600);
 /// Poll interval while waiting for a state of the servers.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Configures and starts [`Servers`]. See [`ClusterBuilder::servers`].
+/// Configures and starts [`Servers`]. See [`ClusterBuilder::servers`]. Needs the feature `raft`.
 #[derive(Clone, Debug)]
 pub struct ServersBuilder {
     options: ClusterBuilder,
     count: u16,
 }
 
-/// Servers that replicate their store by Raft, numbered from 0.
+/// Servers that replicate their store by Raft, numbered from 0. Needs the feature `raft`.
 ///
 /// Each can be stopped, crashed, restarted and cut off from the others. Each has the nodes of the
 /// builder. Dropping them ends all.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// let mut servers = steersman::Cluster::builder().nodes(0).servers(3).start().await?;
+/// servers.crash(servers.wait_for_leader().await).await;
+/// servers.wait_for_leader().await;
+/// servers.stop_all().await;
+/// # Ok(()) }
+/// ```
 pub struct Servers {
     options: ClusterBuilder,
     running: Vec<Option<Cluster>>,
@@ -49,7 +59,7 @@ impl ClusterBuilder {
     /// replicate their store, and tolerate the loss of any minority.
     ///
     /// Each has its state in a folder of the data directory, or of a temporary directory if there
-    /// is none. They listen on loopback.
+    /// is none. They listen on loopback. Needs the feature `raft`.
     #[must_use]
     pub fn servers(self, count: u16) -> ServersBuilder {
         ServersBuilder { options: self, count }
