@@ -126,7 +126,7 @@ impl Address {
     /// Sends a request and returns the response.
     ///
     /// ```
-    /// # async fn example(address: steersman_runtime::task::Address) -> Result<(), steersman_domain::ports::MessageError> {
+    /// # async fn example(address: steersman_functions::Address) -> Result<(), steersman_domain::ports::MessageError> {
     /// let answer: String = address.ask("hello").await?;
     /// # Ok(())
     /// # }

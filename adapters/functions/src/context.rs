@@ -238,11 +238,11 @@ impl Context {
     /// logged.
     ///
     /// ```
-    /// # let registry = steersman_runtime::task::Registry::new();
-    /// registry.register("workers/double", async |mut ctx: steersman_runtime::task::Context, (): ()| {
+    /// # let registry = steersman_functions::Registry::new();
+    /// registry.register("workers/double", async |mut ctx: steersman_functions::Context, (): ()| {
     ///     ctx.answer_each(|value: i64| async move { value.checked_mul(2).ok_or("too large") }).await
     /// })?;
-    /// # Ok::<(), steersman_runtime::task::RegisterError>(())
+    /// # Ok::<(), steersman_functions::RegisterError>(())
     /// ```
     pub async fn answer_each<T, R, E, F, Fut>(&mut self, mut handle: F)
     where
