@@ -59,14 +59,16 @@ pub fn client(trust: Trust) -> ConfigBuilder<ClientConfig, WantsClientCert> {
         .with_custom_certificate_verifier(Arc::new(verifier))
 }
 
-/// Adds the first bundle of the system, and all files in its directories. A host without a bundle gets
-/// the built-in authorities as `roots`.
+/// Adds the bundle of the system, and all files in its directories. A host without a bundle gets the
+/// built-in authorities as `roots`, unless a variable names the file.
 fn with_system(mut all: Vec<CertificateDer<'static>>, roots: &mut RootCertStore) -> Vec<CertificateDer<'static>> {
     let read = |file: PathBuf| certificates(&fs::read(file).unwrap_or_default());
-    let bundles = env::var_os("SSL_CERT_FILE").map(PathBuf::from).into_iter().chain(BUNDLES.map(PathBuf::from));
-    match bundles.map(read).find(|bundle| !bundle.is_empty()) {
-        Some(bundle) => all.extend(bundle),
-        None => roots.roots = webpki_roots::TLS_SERVER_ROOTS.to_vec(),
+    match env::var_os("SSL_CERT_FILE").filter(|file| !file.is_empty()) {
+        Some(file) => all.extend(read(file.into())),
+        None => match BUNDLES.iter().map(|file| read(file.into())).find(|bundle| !bundle.is_empty()) {
+            Some(bundle) => all.extend(bundle),
+            None => roots.roots = webpki_roots::TLS_SERVER_ROOTS.to_vec(),
+        },
     }
     let directories: Vec<PathBuf> = match env::var_os("SSL_CERT_DIR").filter(|list| !list.is_empty()) {
         Some(list) => env::split_paths(&list).collect(),
@@ -136,10 +138,14 @@ impl ServerCertVerifier for Verifier {
         let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
         let parsed = ParsedCertificate::try_from(certificate)?;
         match verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all) {
-            // A trusted certificate needs no chain, and may be an authority, as those of `openssl req -x509`
+            // A trusted certificate needs no chain or signature, and may be an authority, as those of `openssl req -x509`
             // are. Its times are checked before that, and have errors of their own.
-            Err(Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::UnknownIssuer))
-                if trusted.iter().any(|trusted| trusted == certificate) => {}
+            Err(Error::InvalidCertificate(
+                CertificateError::Other(_)
+                | CertificateError::UnknownIssuer
+                | CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+                | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+            )) if trusted.iter().any(|trusted| trusted == certificate) => {}
             verified => verified?,
         }
         verify_server_name(&parsed, name).map(|()| ServerCertVerified::assertion())
