@@ -53,9 +53,16 @@ impl Extra {
         }
     }
 
-    /// Returns the value of a field, or the default if it is absent or has another type.
+    /// Returns the value of a field, or the default if it is absent or has another type. A list
+    /// loses its nulls, which an empty item in YAML gives.
     pub(crate) fn parse<T: Default + serde::de::DeserializeOwned>(&self, field: &str) -> T {
-        self.get(field).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+        let without_nulls = |json| {
+            let items: Vec<Option<serde_json::Value>> = serde_json::from_str(json).ok()?;
+            serde_json::from_str(&items.into_iter().flatten().collect::<serde_json::Value>().to_string()).ok()
+        };
+        self.get(field)
+            .and_then(|json| serde_json::from_str(json).ok().or_else(|| without_nulls(json)))
+            .unwrap_or_default()
     }
 
     /// Replaces a field by that of another entity, with the same text.

@@ -86,3 +86,14 @@ lazy! {
         pub volume_attributes_class_name: Str = "volumeAttributesClassName",
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_item_does_not_hide_the_others() {
+        let spec: ServiceSpec = serde_json::from_str(r#"{"loadBalancerSourceRanges": ["10.0.0.0/8", null]}"#).unwrap();
+        assert_eq!(spec.load_balancer_source_ranges(), ["10.0.0.0/8"]);
+    }
+}
