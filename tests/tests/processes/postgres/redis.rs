@@ -109,6 +109,19 @@ async fn an_empty_or_stale_redis_gives_no_term_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_elected_while_redis_is_down() {
+    let postgres = Postgres::start();
+    let mut redis = Redis::start();
+    let url = database(&postgres, "group").await;
+    let first = join(&url, &redis, "a").await;
+    let term = watch_terms(std::slice::from_ref(&first), 0, 1).await;
+    let second = join(&url, &redis, "b").await;
+    redis.server = None;
+    drop(first);
+    watch_terms(&[second], term, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_changes_between_redis_and_its_database_by_a_setting() {
     let postgres = Postgres::start();
     let redis = Redis::start();

@@ -192,8 +192,10 @@ impl LeaseTask {
     async fn leader(&mut self) -> Result<Vec<PgRow>, LogError> {
         let shared = &self.shared;
         #[cfg(feature = "redis")]
-        if let Some(redis) = &mut self.redis {
-            return redis.leader(shared, &mut self.session).await;
+        if let Some(redis) = &mut self.redis
+            && let Some(rows) = redis.leader(shared, &mut self.session).await?
+        {
+            return Ok(rows);
         }
         if shared.known.borrow().is_self {
             let rows = fetch(&mut self.session, sqlx::query(RENEW).bind(shared.id)).await?;

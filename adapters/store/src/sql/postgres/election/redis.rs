@@ -1,10 +1,11 @@
-//! The lease of the leader as a key in Redis, so that the database is written only when the leader changes.
+//! The lease of the leader as a key in Redis, so that its renewals do not write to the database.
 //!
 //! Redis decides who may lead, and nothing else. A server that holds the key takes the next term from the
 //! database, and leads while both name it. So a Redis that restarts empty, or whose stale replica gives the
 //! key out a second time, can cause a change of the leader, but neither a term twice nor a lower one.
+//! While Redis is unreachable, the lease is in the database.
 
-use super::{DatabaseGroup, LEASE_DURATION, LogError, Session, Shared, SqlError, fetch};
+use super::{DatabaseGroup, LEASE_DURATION, LogError, RENEW_INTERVAL, RENEW_TIMEOUT, Session, Shared, SqlError, fetch};
 use redis::aio::MultiplexedConnection;
 use sqlx::Row as _;
 use sqlx::postgres::PgRow;
@@ -18,7 +19,8 @@ const CLAIM: &str = "local holder = redis.call('GET', KEYS[1])
     redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
     return ARGV[1]";
 /// Tells apart the clusters that share a Redis server.
-const KEY: &str = "SELECT 'steersman:leader:' || current_database() || ':' || 'steersman_leader'::regclass::oid";
+const KEY: &str = "SELECT concat_ws(':', 'steersman:leader', system_identifier, current_database(), \
+    'steersman_leader'::regclass::oid) FROM pg_control_system()";
 /// `$2`: the caller has held the key for a whole lease, so that no earlier holder still counts on it. A
 /// leader that has left needs no such wait.
 const TAKE: &str = "UPDATE steersman_leader \
@@ -34,11 +36,13 @@ pub(super) struct RedisLease {
     key: Option<String>,
     /// Monotonic time since which every claim has succeeded, while this server does not lead.
     held_since: Option<Duration>,
+    /// Monotonic time since which every claim has failed.
+    failing_since: Option<Duration>,
 }
 
 impl DatabaseGroup {
     /// Joins as [`DatabaseGroup::join`] does, with the lease in the Redis server at
-    /// `redis://[USER:PASSWORD@]HOST:PORT/DB`. While that is unreachable, there is no leader.
+    /// `redis://[USER:PASSWORD@]HOST:PORT/DB`.
     ///
     /// # Errors
     /// If the database or Redis is unreachable.
@@ -51,13 +55,18 @@ impl DatabaseGroup {
         let invalid =
             |error: redis::RedisError| SqlError::Unavailable { place: "redis://…".into(), what: error.to_string() };
         let client = redis::Client::open(redis).map_err(invalid)?;
-        let lease = RedisLease { client, connection: None, key: None, held_since: None };
+        let lease = RedisLease { client, connection: None, key: None, held_since: None, failing_since: None };
         Self::start(url, member, clock, |task| task.redis = Some(lease)).await
     }
 }
 
 impl RedisLease {
-    pub(super) async fn leader(&mut self, shared: &Shared, session: &mut Session) -> Result<Vec<PgRow>, LogError> {
+    /// Returns `None` if the lease in the database has to stand in.
+    pub(super) async fn leader(
+        &mut self,
+        shared: &Shared,
+        session: &mut Session,
+    ) -> Result<Option<Vec<PgRow>>, LogError> {
         // Both stay empty if this call fails or is dropped.
         let held_since = self.held_since.take();
         let connection = self.connection.take();
@@ -67,8 +76,16 @@ impl RedisLease {
                 fetch(session, sqlx::query(KEY)).await?.first().and_then(|row| row.try_get(0).ok()).unwrap_or_default()
             }
         };
-        let holder = self.claim(connection, &key, shared.id).await;
-        let holder = holder.map_err(|error| LogError::Refused(format!("Redis: {error}")))?;
+        // The first claim has no deadline, and its failure fails the start.
+        let deadline = if self.key.is_some() { RENEW_INTERVAL } else { Duration::MAX };
+        let claimed = tokio::time::timeout(deadline, self.claim(connection, &key, shared.id)).await;
+        let holder =
+            match claimed.map_err(|error| error.to_string()).and_then(|it| it.map_err(|error| error.to_string())) {
+                Ok(holder) => holder,
+                Err(error) if self.key.is_some() && self.has_failed(shared, &error) => return Ok(None),
+                Err(error) => return Err(LogError::Refused(format!("Redis: {error}"))),
+            };
+        self.failing_since = None;
         self.key = Some(key);
         if holder == shared.id && !shared.known.borrow().is_self {
             let now = shared.clock.monotonic();
@@ -80,7 +97,18 @@ impl RedisLease {
             )
             .await?;
         }
-        fetch(session, sqlx::query(READ).bind(holder)).await
+        fetch(session, sqlx::query(READ).bind(holder)).await.map(Some)
+    }
+
+    /// Notes a failed claim, and returns whether to turn to the database. The leader does so first, and so
+    /// keeps its term.
+    fn has_failed(&mut self, shared: &Shared, error: &str) -> bool {
+        let now = shared.clock.monotonic();
+        let since = *self.failing_since.get_or_insert_with(|| {
+            tracing::warn!(error, "Redis is unreachable: the lease of the leader is in the database meanwhile");
+            now
+        });
+        shared.known.borrow().is_self || now >= since + RENEW_TIMEOUT
     }
 
     /// Returns the ID of the server that holds the key.
