@@ -9,7 +9,7 @@
 use crate::Handle;
 use crate::handle::{options, typed, with_defaults};
 use std::sync::Arc;
-use steersman_application::client::{ApiError, DeleteOptions, Part, Write, only};
+use steersman_application::client::{ApiError, DeleteOptions, Part, Write, WriteOptions, only};
 use steersman_domain::ports::{NodeRepository, PodRepository, RepositoryError};
 use steersman_domain::{Key, Node, Pod, Resource, Revision, Str, Uid};
 #[cfg(feature = "postgres")]
@@ -19,8 +19,8 @@ pub use steersman_store::{InMemoryNodeRepository, InMemoryPodRepository, InMemor
 impl Handle {
     /// Returns the pods of the cluster as a repository, whose writes pass validation and admission.
     ///
-    /// Saving a pod with a node binds it, and with another node replaces it. A change of both the
-    /// status and the rest takes two writes.
+    /// Saving a pod with a node binds it, and with another node replaces it: then the revision is
+    /// checked just before the write, and not with it. A change of both the status and the rest takes two writes.
     pub fn pod_repository(&self) -> Arc<dyn PodRepository> {
         Arc::new(ClusterRepository(self.clone()))
     }
@@ -61,8 +61,11 @@ impl ClusterRepository {
         }
         if old.spec.node_name.is_empty() {
             let node = std::mem::take(&mut pod.spec.node_name);
-            let pod = self.update(pod).await?.key();
-            return self.write(Write::Bind { pod, uid, node }).await;
+            let bind = Write::Bind { pod: pod.key(), uid, node };
+            // A node without room must not leave half of the change.
+            only(self.0.client().write(vec![bind.clone()], &WriteOptions { dry_run: true, ..options() }).await)?;
+            self.update(pod).await?;
+            return self.write(bind).await;
         }
         pod.metadata.uid = Uid::default();
         pod.metadata.resource_version = Revision(0);

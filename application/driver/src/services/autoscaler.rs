@@ -206,8 +206,11 @@ fn limit(template: &Pod) -> u64 {
 
 /// Returns a new pod like another one.
 fn copy(template: &Pod, deployment: &str, suffix: &str) -> Pod {
-    let ObjectMeta { namespace, labels, annotations, .. } = template.metadata.clone();
+    let ObjectMeta { namespace, labels, mut annotations, .. } = template.metadata.clone();
+    annotations.remove(steersman_domain::healing::DEPARTURES);
     let name = names::generated(&format!("{deployment}-"), suffix).into();
     let metadata = ObjectMeta { name, namespace, labels, annotations, ..ObjectMeta::default() };
-    Pod { metadata, spec: template.spec.clone(), ..Pod::default() }
+    let mut spec = template.spec.clone();
+    spec.clear_ephemeral_containers();
+    Pod { metadata, spec, ..Pod::default() }
 }

@@ -1,6 +1,6 @@
 //! The service that restarts and moves pods.
 
-use super::monitor::exit_code;
+use super::monitor::{exit_code, restarts};
 use super::{Finding, PodScheduler, is_lost};
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -11,7 +11,7 @@ use steersman_domain::healing::{Departure, HealingEvent, HealingKind, MAX_HEALIN
 use steersman_domain::ports::{
     self, Clock, Failure, HealInput, NodeRepository, PodRepository, Remedy, RepositoryError, ZoneHealth,
 };
-use steersman_domain::{AlwaysI32, ContainerStatus, Key, Pod, PodPhase, PodStatus, RestartPolicy, Str};
+use steersman_domain::{AlwaysI32, ContainerStatus, Pod, PodPhase, PodStatus, RestartPolicy, Str};
 use tokio::sync::Mutex;
 
 /// The exit code of a container that is killed for its probe.
@@ -70,14 +70,23 @@ impl<C> SelfHealer<C> {
         SelfHealer { clock, ..self }
     }
 
-    /// Acts on a finding, and returns the actions. A node has none while the eviction rate holds it back.
+    /// Acts on a finding, and returns the actions. A finding that is out of date has none, nor has a node
+    /// while the eviction rate holds it back.
     ///
     /// # Errors
     /// When a repository fails. The actions before that stay.
     pub async fn heal(&self, finding: &Finding) -> Result<Vec<HealingEvent>, RepositoryError> {
         let mut state = self.state.lock().await;
         match finding {
-            Finding::Pod { pod, container, reason } => self.heal_pod(&mut state, pod, container, reason).await,
+            Finding::Pod { pod, uid, restarts: seen, container, reason } => {
+                let found = self.scheduler.pods.find(&pod.namespace, &pod.name).await?;
+                match found
+                    .filter(|pod| pod.is_active() && pod.metadata.uid == *uid && restarts(pod, container) == *seen)
+                {
+                    Some(pod) => self.heal_pod(&mut state, pod, container, reason).await,
+                    None => Ok(Vec::new()),
+                }
+            }
             Finding::Node(node) => self.evacuate(&mut state, node).await,
         }
     }
@@ -91,14 +100,12 @@ impl<C> SelfHealer<C> {
     async fn heal_pod(
         &self,
         state: &mut State,
-        key: &Key,
+        pod: Arc<Pod>,
         container: &Str,
         problem: &str,
     ) -> Result<Vec<HealingEvent>, RepositoryError> {
-        let found = self.scheduler.pods.find(&key.namespace, &key.name).await?;
-        let Some(pod) = found.filter(|pod| pod.is_active()) else { return Ok(Vec::new()) };
         let now = self.clock.now();
-        let restart = pod.status.container(container).map_or(0, |status| status.restart_count.0).saturating_add(1);
+        let restart = restarts(&pod, container).saturating_add(1);
         let exit_code = exit_code(&pod, container).unwrap_or(KILLED);
         let failure = |restart| Failure { at: now, container: container.clone(), exit_code, restart };
         let failures: Vec<Failure> = (1..=restart.min(MAX_FAILURES)).map(failure).collect();
@@ -122,9 +129,14 @@ impl<C> SelfHealer<C> {
                     ..Default::default()
                 };
                 healed.status.phase = PodPhase::Pending;
+                healed.status.conditions.retain(|it| !matches!(it.kind.as_str(), "Ready" | "ContainersReady"));
                 healed.status.container_statuses.retain(|other| other.name != *container);
                 healed.status.container_statuses.push(status);
                 HealingKind::PodRestart
+            }
+            Remedy::Move(node) if !ports::NodeView::nodes(&nodes).any(|(other, _)| other.metadata.name == node) => {
+                let obstacle = format!("the healer has selected the node {node:?}, which is not available");
+                return Ok(vec![self.record(state, &pod, HealingKind::PodMove, problem, Err(obstacle))]);
             }
             Remedy::Move(node) => {
                 self.relocate(&mut healed, node, true);
@@ -141,6 +153,9 @@ impl<C> SelfHealer<C> {
 
     async fn evacuate(&self, state: &mut State, node: &Str) -> Result<Vec<HealingEvent>, RepositoryError> {
         let nodes = self.scheduler.nodes.list(None).await?;
+        if nodes.iter().any(|other| other.metadata.name == *node && !is_lost(other)) {
+            return Ok(Vec::new());
+        }
         let lost = nodes.iter().filter(|node| is_lost(node)).count();
         let rate = self.healer.pace(&ZoneHealth { nodes: nodes.len(), lost, all_lost: lost == nodes.len() });
         let now = self.clock.monotonic();

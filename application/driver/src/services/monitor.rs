@@ -16,6 +16,10 @@ pub enum Finding {
     Pod {
         /// Its pod.
         pod: Key,
+        /// The UID of the pod.
+        uid: Uid,
+        /// Its restarts so far. After a further one, the finding is out of date.
+        restarts: i32,
         /// Its name.
         container: Str,
         /// The problem.
@@ -75,7 +79,8 @@ impl HealthMonitor {
                         format!("liveness probe failed: {error}")
                     }
                 };
-                findings.push(Finding::Pod { pod: pod.key(), container: id.1, reason });
+                let restarts = restarts(pod, &container.name);
+                findings.push(Finding::Pod { pod: pod.key(), uid: id.0, restarts, container: id.1, reason });
                 break;
             }
         }
@@ -109,4 +114,8 @@ impl HealthMonitor {
 /// Returns the exit code of a container that has ended with an error.
 pub(super) fn exit_code(pod: &Pod, container: &str) -> Option<i32> {
     Some(pod.status.container(container)?.state.terminated.as_ref()?.exit_code.0).filter(|code| *code != 0)
+}
+
+pub(super) fn restarts(pod: &Pod, container: &str) -> i32 {
+    pod.status.container(container).map_or(0, |status| status.restart_count.0)
 }

@@ -150,7 +150,13 @@ async fn a_probe_counts_at_its_threshold() {
     let reason = "liveness probe failed: refused".into();
     assert_eq!(
         service.check_health().await,
-        Ok(vec![Finding::Pod { pod: probed.key(), container: "main".into(), reason }])
+        Ok(vec![Finding::Pod {
+            pod: probed.key(),
+            uid: probed.metadata.uid.clone(),
+            restarts: 0,
+            container: "main".into(),
+            reason
+        }])
     );
 }
 
@@ -189,6 +195,18 @@ async fn a_healer_gets_the_failures_and_another_node() {
         },
     );
     assert_eq!(heal_all(pods, vec![node("a", 4), node("b", 1)], Arc::new(healer)).await, [HealingKind::PodMove]);
+}
+
+#[tokio::test]
+async fn findings_that_are_out_of_date_change_nothing() {
+    let pod = crashed(2);
+    let healer: SelfHealer<ManualClock> =
+        SelfHealer::new(Arc::new(pods(vec![pod.clone()])), nodes(vec![node("a", 4), node("b", 4)]));
+    let uid = pod.metadata.uid.clone();
+    let restarted = Finding::Pod { pod: pod.key(), uid, restarts: 1, container: "main".into(), reason: String::new() };
+    for finding in [restarted, Finding::Node("a".into())] {
+        assert!(healer.heal(&finding).await.expect("no write").is_empty());
+    }
 }
 
 #[tokio::test]
