@@ -129,6 +129,20 @@ impl Kubectl {
         output.stdout
     }
 
+    /// Deletes a pod that returns under its name, and waits until the old one is gone. `kubectl delete`
+    /// waits for ever if the new one appears between its two lists.
+    ///
+    /// # Panics
+    /// When the pod is missing, or stays for 90 s.
+    pub fn delete_returning_pod(&self, name: &str) {
+        let uid = || self.ok(&["get", "pod", name, "--ignore-not-found", "--output=jsonpath={.metadata.uid}"]);
+        let old = uid();
+        self.ok(&["delete", "pod", name, "--wait=false"]);
+        crate::wait::eventually(COMMAND_TIMEOUT, "the pod is gone", || {
+            if uid() == old { Err(old.clone()) } else { Ok(()) }
+        });
+    }
+
     /// Like [`Kubectl::ok`], with standard input, such as a manifest for `-f -`.
     ///
     /// # Panics

@@ -74,7 +74,7 @@ pub(crate) fn check_postgres(k: &Kubectl) {
     let query = |sql: &str| format!("PGPASSWORD=example psql -h postgres-0.postgres -U postgres -At -c \"{sql}\"");
     wait_until_ready(k, "postgres-0");
     shell_until(k, "postgres-0", &query("create table t as select 'kept' as word"), "SELECT 1");
-    k.ok(&["delete", "pod", "postgres-0"]);
+    k.delete_returning_pod("postgres-0");
     shell_until(k, "postgres-0", &query("select word from t"), "kept");
     has(&k.ok(&["logs", "postgres-0"]), "database system was shut down at");
 }

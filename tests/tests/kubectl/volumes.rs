@@ -31,7 +31,7 @@ fn stateful_set_pods_read_the_data_of_their_predecessors() {
         wait_for_log(k, "diary-0", "a day of diary-0\n");
         wait_for_log(k, "diary-1", "a day of diary-1\n");
         has(&k.ok(&["get", "pvc"]), "page-diary-1");
-        k.ok(&["delete", "pod/diary-1", "--timeout=30s"]);
+        k.delete_returning_pod("diary-1");
         wait_for_log(k, "diary-1", "a day of diary-1\na day of diary-1\n");
 
         // After scaling down, one volume is deleted and the other stays.

@@ -80,7 +80,7 @@ fn pods_find_each_other_by_name_on_one_host() {
     let k = up.kubectl();
     wait_for_chain(apply(&k));
     // A recreated pod has a new address but the same name.
-    k.ok(&["delete", "pod/chain-2", "--timeout=30s"]);
+    k.delete_returning_pod("chain-2");
     k.ok(&["rollout", "status", "statefulset/chain", "--timeout=60s"]);
     wait_for_chain(k.service_address("door", 8080));
 }
