@@ -25,7 +25,7 @@ use tokio::sync::watch;
 /// Default maximum time of a disk operation.
 const DISK_DELAY: Duration = Duration::from_millis(5);
 
-/// What outlives the crashes of a server.
+/// The state of a server that survives its crashes.
 #[derive(Default)]
 pub(super) struct Machine {
     pub(super) server: Option<Server>,
