@@ -1,6 +1,4 @@
 //! Addresses of pods that have a network namespace.
-//!
-//! The host has no route to them. They are reached through their shims, and by Services.
 
 use std::net::Ipv4Addr;
 
@@ -23,6 +21,11 @@ pub fn is_container_address(ip: Ipv4Addr) -> bool {
 /// Returns whether the proxy serves an address: that of a Service, or of a pod on another host.
 pub fn is_proxied_address(ip: Ipv4Addr) -> bool {
     matches!(ip.octets(), [127, 64..=71 | 96..=127, ..])
+}
+
+/// Returns the first address of the /24 of a pod. It stands for the pod's node, and no pod has it.
+pub fn range_of(pod: Ipv4Addr) -> Ipv4Addr {
+    Ipv4Addr::from(pod.to_bits() & !0xff)
 }
 
 /// Returns the range of a node's containers, from that of its processes.

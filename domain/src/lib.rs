@@ -33,6 +33,8 @@ pub mod map;
 pub mod meta;
 pub mod meter;
 pub mod names;
+#[doc(hidden)]
+pub mod network_policy;
 pub mod object;
 pub mod ports;
 #[cfg(test)]

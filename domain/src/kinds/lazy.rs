@@ -80,7 +80,10 @@ lazy! {
         pub external_ips: Vec<Str> = "externalIPs",
         pub load_balancer_class: Option<Str> = "loadBalancerClass",
         pub load_balancer_source_ranges: Vec<Str> = "loadBalancerSourceRanges",
+        pub health_check_node_port: i32 = "healthCheckNodePort",
         pub(crate) external_name: Str = "externalName",
+        pub(crate) external_traffic_policy: Str = "externalTrafficPolicy",
+        pub(crate) internal_traffic_policy: Str = "internalTrafficPolicy",
     }
     PersistentVolumeClaimSpec {
         pub volume_attributes_class_name: Str = "volumeAttributesClassName",

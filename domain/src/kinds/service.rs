@@ -1,6 +1,7 @@
 //! Services and their endpoints.
 
 use crate::entity::{Omit, entity};
+use crate::network_policy::{AddressSet, parse_cidr};
 use crate::{Condition, IntOrString, Kind, Map, ObjectMeta, ObjectReference, Str};
 use serde::{Deserialize, Serialize};
 use serde_json::value::to_raw_value;
@@ -170,6 +171,28 @@ impl Service {
     /// `loadBalancerClass` belongs to another implementation.
     pub fn is_balanced_by_hosts(&self) -> bool {
         self.is_load_balancer() && self.spec.load_balancer_class().is_none()
+    }
+
+    /// Returns whether clients in the cluster reach only the endpoints on their own node.
+    pub fn is_local_internally(&self) -> bool {
+        self.spec.internal_traffic_policy() == "Local"
+    }
+
+    /// Returns whether outside clients reach only the endpoints on the node that they connect to.
+    pub fn is_local_externally(&self) -> bool {
+        self.spec.external_traffic_policy() == "Local"
+    }
+
+    /// Returns the clients that the load balancer admits, by `loadBalancerSourceRanges` or the older
+    /// annotation.
+    #[doc(hidden)]
+    pub fn admitted_clients(&self) -> AddressSet {
+        let field = self.spec.load_balancer_source_ranges();
+        match self.metadata.annotations.get("service.beta.kubernetes.io/load-balancer-source-ranges") {
+            _ if !field.is_empty() => field.iter().filter_map(|range| parse_cidr(range)).collect(),
+            Some(ranges) if !ranges.trim().is_empty() => ranges.split(',').filter_map(parse_cidr).collect(),
+            _ => AddressSet::all(),
+        }
     }
 
     /// Returns the target of a service of type `ExternalName`, without a final dot.

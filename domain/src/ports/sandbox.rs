@@ -45,6 +45,8 @@ pub struct SandboxOptions {
     pub host_network: Option<Ipv4Addr>,
     /// The /24 for the address of a pod with its own network. `None`: that of the runtime.
     pub pod_range: Option<Ipv4Addr>,
+    /// If true, the pod's own network has only a loopback device, until the node connects it to its router.
+    pub is_routed: bool,
     /// If true, the pod shares the IPC namespace and `/dev/shm` of the host.
     pub host_ipc: bool,
     /// The processes that a container sees.

@@ -1,0 +1,150 @@
+//! What NetworkPolicies allow, as addresses and ports. The packet filter of a host, its proxy and
+//! `steer why` all follow [`allows`].
+
+use crate::Protocol;
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// The node condition that is true if the node routes its containers, and so enforces policies. Agents
+/// of earlier releases do not report it.
+pub const POD_NETWORK: &str = "PodNetwork";
+
+/// A set of addresses. Clones are cheap.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct AddressSet(Arc<[(u32, u32)]>);
+
+impl AddressSet {
+    /// Returns the set of all addresses.
+    pub fn all() -> Self {
+        AddressSet(Arc::new([(0, u32::MAX)]))
+    }
+
+    /// Returns whether the set has an address.
+    pub fn contains(&self, address: Ipv4Addr) -> bool {
+        let after = self.0.partition_point(|(first, _)| *first <= address.to_bits());
+        self.0[..after].last().is_some_and(|(_, last)| address.to_bits() <= *last)
+    }
+
+    /// Returns the ranges in ascending order. No two of them touch.
+    pub fn ranges(&self) -> impl Iterator<Item = RangeInclusive<Ipv4Addr>> {
+        self.0.iter().map(|(first, last)| Ipv4Addr::from(*first)..=Ipv4Addr::from(*last))
+    }
+}
+
+impl FromIterator<RangeInclusive<Ipv4Addr>> for AddressSet {
+    fn from_iter<I: IntoIterator<Item = RangeInclusive<Ipv4Addr>>>(ranges: I) -> Self {
+        let ranges = ranges.into_iter().filter(|range| !range.is_empty());
+        let mut all: Vec<(u32, u32)> = ranges.map(|range| (range.start().to_bits(), range.end().to_bits())).collect();
+        all.sort_unstable();
+        all.dedup_by(|next, kept| {
+            let touches = next.0 <= kept.1.saturating_add(1);
+            if touches {
+                kept.1 = kept.1.max(next.1);
+            }
+            touches
+        });
+        AddressSet(all.into())
+    }
+}
+
+/// Returns the addresses of an IPv4 CIDR, such as `10.0.0.0/8`.
+pub fn parse_cidr(text: &str) -> Option<RangeInclusive<Ipv4Addr>> {
+    let (address, prefix) = text.trim().split_once('/')?;
+    let address = address.parse::<Ipv4Addr>().ok()?.to_bits();
+    let hosts = u32::MAX.checked_shr(prefix.parse().ok().filter(|prefix| *prefix <= 32)?).unwrap_or(0);
+    Some(Ipv4Addr::from(address & !hosts)..=Ipv4Addr::from(address | hosts))
+}
+
+/// Ports of one protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PortRange {
+    /// The protocol.
+    pub protocol: Protocol,
+    /// The lowest port.
+    pub first: u16,
+    /// The highest port.
+    pub last: u16,
+}
+
+/// Traffic that a policy allows in one direction.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Rule {
+    /// The other ends.
+    pub peers: AddressSet,
+    /// The ports of the destination. `None`: all traffic, also that without ports.
+    pub ports: Option<Vec<PortRange>>,
+}
+
+impl Rule {
+    /// Returns whether the rule allows traffic with a peer.
+    pub fn matches(&self, peer: Ipv4Addr, port: Option<(Protocol, u16)>) -> bool {
+        let has_port = |range: &PortRange| {
+            port.is_some_and(|(protocol, port)| {
+                protocol == range.protocol && (range.first..=range.last).contains(&port)
+            })
+        };
+        self.peers.contains(peer) && self.ports.as_ref().is_none_or(|ranges| ranges.iter().any(has_port))
+    }
+}
+
+/// The rules of all policies that select one pod. `None`: no policy isolates that direction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Isolation {
+    /// Connections to the pod.
+    pub ingress: Option<Vec<Rule>>,
+    /// Connections from the pod.
+    pub egress: Option<Vec<Rule>>,
+}
+
+/// One end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct End<'a> {
+    /// Its address, after a Service has chosen the endpoint.
+    pub address: Ipv4Addr,
+    /// Its isolation, if it is a pod.
+    pub isolation: Option<&'a Isolation>,
+}
+
+/// Returns whether a new connection is allowed. `port` is `None` for ICMP. A pod always reaches itself.
+pub fn allows(source: End<'_>, destination: End<'_>, port: Option<(Protocol, u16)>) -> bool {
+    let passes =
+        |rules: Option<&Vec<Rule>>, peer| rules.is_none_or(|all| all.iter().any(|rule| rule.matches(peer, port)));
+    source.address == destination.address
+        || passes(source.isolation.and_then(|pod| pod.egress.as_ref()), destination.address)
+            && passes(destination.isolation.and_then(|pod| pod.ingress.as_ref()), source.address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ip(text: &str) -> Ipv4Addr {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn ranges_that_touch_are_merged() {
+        let cidrs = ["10.0.1.0/24", "10.0.0.7/24", "10.0.0.4/30", "255.255.255.255/32", "1.2.3.4/33", "::/0"];
+        let set: AddressSet = cidrs.into_iter().filter_map(parse_cidr).collect();
+        let expected = [ip("10.0.0.0")..=ip("10.0.1.255"), Ipv4Addr::BROADCAST..=Ipv4Addr::BROADCAST];
+        assert_eq!(set.ranges().collect::<Vec<_>>(), expected);
+        assert_eq!(
+            ["9.255.255.255", "10.0.1.255", "10.0.2.0"].map(|text| set.contains(ip(text))),
+            [false, true, false]
+        );
+        assert_eq!(parse_cidr("0.0.0.0/0").into_iter().collect::<AddressSet>(), AddressSet::all());
+    }
+
+    #[test]
+    fn both_ends_must_allow_a_connection() {
+        let ports = Some(vec![PortRange { protocol: Protocol::Tcp, first: 80, last: 81 }]);
+        let web = Isolation { ingress: Some(vec![Rule { peers: AddressSet::all(), ports }]), egress: Some(Vec::new()) };
+        let server = End { address: ip("10.216.0.1"), isolation: Some(&web) };
+        let client = End { address: ip("10.216.0.2"), isolation: None };
+        let tried = [Some((Protocol::Tcp, 81)), Some((Protocol::Tcp, 82)), Some((Protocol::Udp, 80)), None];
+        assert_eq!(tried.map(|port| allows(client, server, port)), [true, false, false, false]);
+        assert!(!allows(End { isolation: Some(&web), ..client }, server, tried[0]));
+        assert!(allows(server, server, None));
+    }
+}
