@@ -7,6 +7,7 @@
 //! | [`controllers`] | what is written so that objects become what their specs say |
 //! | [`autoscaling`] | how many replicas a workload needs |
 //! | [`healing`] | what happens to failing pods and lost nodes |
+//! | [`network`] | which connections of pods are allowed |
 //! | [`pod`] | what a node agent does next for one of its pods |
 //! | [`eviction`] | when a node is short of resources, and which pod it ends |
 //! | [`service_account`] | what a token claims |
@@ -25,6 +26,8 @@ mod deprecated;
 pub mod eviction;
 pub mod healing;
 mod lookup;
+#[doc(hidden)]
+pub mod network;
 #[doc(hidden)]
 pub mod pod;
 pub mod scheduling;

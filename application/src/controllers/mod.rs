@@ -16,6 +16,7 @@ pub mod garbage;
 mod hash;
 pub mod healing;
 pub mod load_balancer;
+pub(crate) mod network_policy;
 pub mod nodes;
 mod outcome;
 mod ownership;
@@ -90,6 +91,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(Autoscalers::new(autoscaler, settings.autoscaler_sync, reported)),
         Box::new(endpoints::EndpointsReconciler),
         Box::new(LoadBalancers),
+        Box::new(network_policy::PolicyPeers::default()),
         Box::new(healing::HealingController::new(healer.clone(), finder)),
         Box::new(Overdue),
         Box::new(Recoveries::new(settings.recovery)),

@@ -255,7 +255,7 @@ fn describe_endpoints(slice: &EndpointSlice) -> String {
             |target| target.name.to_string(),
         );
         let conditions = &endpoint.conditions;
-        match (conditions.ready == Some(true), conditions.terminating == Some(true)) {
+        match (conditions.ready != Some(false), conditions.terminating == Some(true)) {
             (true, _) => names.push(name),
             (false, true) => names.push(format!("{name} (ending)")),
             (false, false) => names.push(format!("{name} (not ready)")),

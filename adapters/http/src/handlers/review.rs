@@ -246,6 +246,7 @@ fn node_rules(node: &str) -> Vec<Value> {
     vec![
         rule(&read, &[""], &["nodes", "services"], &[]),
         rule(&read, &["discovery.k8s.io"], &["endpointslices"], &[]),
+        rule(&read, &["networking.k8s.io"], &["networkpolicies"], &[]),
         rule(&read, &["node.k8s.io"], &["runtimeclasses"], &[]),
         rule(&["create", "update", "patch"], &[""], &["nodes"], &[node]),
         rule(&["update", "patch"], &[""], &["nodes/status"], &[node]),

@@ -4,6 +4,7 @@
 
 use crate::access::attributes::Attributes;
 use std::collections::BTreeSet;
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::recovery::{INSTANCE, RECOVERY};
 use steersman_domain::{DIRECTORY, Key, Kind, Node, Object, PersistentVolume, Service, VOLUME_NODE};
 
@@ -49,6 +50,7 @@ fn denied(reason: impl Into<String>) -> Verdict {
 pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
     let is_read = matches!(attrs.verb, "get" | "list" | "watch");
     let is_self = attrs.name == node;
+    let is_network_policy = NETWORK_POLICY.group == attrs.group && NETWORK_POLICY.plural == attrs.resource;
     match attrs.kind() {
         Some(Kind::Pod) => authorize_pod(node, attrs),
         Some(Kind::ServiceAccount) if (attrs.verb, attrs.subresource) == ("create", "token") => {
@@ -87,6 +89,7 @@ pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Verdict {
         Some(Kind::Service | Kind::EndpointSlice | Kind::RuntimeClass) if is_read && attrs.subresource.is_empty() => {
             Verdict::Allowed
         }
+        None if is_read && attrs.subresource.is_empty() && is_network_policy => Verdict::Allowed,
         // A node's proxy reports ports that it cannot bind.
         Some(Kind::Service) if attrs.subresource == "status" && matches!(attrs.verb, "update" | "patch") => {
             Verdict::Allowed

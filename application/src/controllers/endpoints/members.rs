@@ -1,5 +1,6 @@
 //! Selects the pods of a service and resolves their ports.
 
+use crate::network::policy::named_port;
 use std::net::Ipv4Addr;
 use steersman_domain::meta::condition;
 use steersman_domain::{EndpointPort, IntOrString, Kind, ObjectReference, Pod, Protocol, Service, ServicePort, Str};
@@ -83,13 +84,6 @@ fn resolve(pod: &Pod, port: &ServicePort) -> Option<Port> {
     let name = port.name.clone();
     let app_protocol = port.app_protocol.clone();
     Some(Port { name, protocol: port.protocol, number, app_protocol })
-}
-
-/// Resolves a named port; containers first, then sidecars.
-fn named_port(pod: &Pod, name: &str, protocol: Protocol) -> Option<i32> {
-    let sidecars = pod.spec.init_containers.iter().filter(|c| c.restart_policy.as_deref() == Some("Always"));
-    let mut ports = pod.spec.containers.iter().chain(sidecars).flat_map(|c| c.ports.iter());
-    ports.find(|p| p.name == name && p.protocol == protocol).map(|p| p.container_port)
 }
 
 /// Returns the host name of a pod if the service is its `subdomain`.

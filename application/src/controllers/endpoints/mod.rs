@@ -15,6 +15,7 @@ mod tests;
 use super::{Moment, Note, Outcome, Reconciler};
 use crate::snapshot::Snapshot;
 use members::PodEndpoint;
+pub(super) use slices::delete as delete_slice;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use steersman_domain::ports::Change;

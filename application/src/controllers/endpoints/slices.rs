@@ -195,7 +195,7 @@ fn update(
     Some(Write::Update(EndpointSlice::into_object(Arc::new(slice)), Part::Main))
 }
 
-pub(super) fn delete(slice: &Arc<EndpointSlice>) -> Write {
+pub(in crate::controllers) fn delete(slice: &Arc<EndpointSlice>) -> Write {
     let options = DeleteOptions {
         uid: Some(slice.metadata.uid.clone()),
         resource_version: Some(slice.metadata.resource_version),

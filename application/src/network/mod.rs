@@ -1,0 +1,3 @@
+//! Decisions about the network of pods.
+
+pub mod policy;

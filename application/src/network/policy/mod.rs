@@ -1,0 +1,143 @@
+//! NetworkPolicies as addresses and ports.
+//!
+//! A node knows its own pods, so it decides itself which policies select them. It may not read other
+//! pods, so it cannot resolve the selectors in rules. For `from: [{podSelector: {matchLabels: {app: web}}}]`:
+//!
+//! 1. Server and node both parse the peer into a query, and name it by a hash of its content.
+//! 2. The server's controller writes the addresses of the pods with `app=web` to EndpointSlices in
+//!    `kube-system`, labelled with that hash.
+//! 3. The node passes policies and slices to [`Policies::apply`], and asks [`Policies::isolation`] for
+//!    the rules of each of its pods.
+//!
+//! An edited peer has another hash, and a query without slices has no addresses. So a node that is ahead
+//! of the controller allows too little, never too much.
+
+mod peers;
+mod spec;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use peers::{Members, PeerSlice, Query, SLICE_NAMESPACE, named_port};
+pub(crate) use spec::Policy;
+use spec::{Clause, Ports};
+use std::collections::BTreeMap;
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::network_policy::{AddressSet, Isolation, PortRange, Rule};
+use steersman_domain::{EndpointSlice, Object, Pod, Str};
+
+/// The policies of a cluster, with the addresses of their peers.
+#[derive(Debug, Default)]
+pub struct Policies {
+    /// By namespace, then by name.
+    policies: BTreeMap<Str, BTreeMap<Str, Policy>>,
+    /// By name.
+    slices: BTreeMap<Str, PeerSlice>,
+    /// The union of the slices, by query and named port.
+    peers: BTreeMap<Str, BTreeMap<Option<u16>, AddressSet>>,
+}
+
+impl Policies {
+    /// Records a NetworkPolicy or a slice of peers, or its deletion, and ignores other objects. Returns
+    /// the namespace whose pods may be affected.
+    pub fn apply(&mut self, object: &Object, exists: bool) -> Option<Str> {
+        let meta = object.meta();
+        if let Object::EndpointSlice(slice) = object {
+            return (meta.namespace == SLICE_NAMESPACE).then(|| self.apply_slice(slice, exists))?;
+        }
+        if !NETWORK_POLICY.contains(&object.key()) {
+            return None;
+        }
+        let policies = self.policies.entry(meta.namespace.clone()).or_default();
+        match exists.then(|| Policy::of(object)).flatten() {
+            Some(policy) => policies.insert(meta.name.clone(), policy),
+            None => policies.remove(&meta.name),
+        };
+        if policies.is_empty() {
+            self.policies.remove(&meta.namespace);
+        }
+        Some(meta.namespace.clone())
+    }
+
+    fn apply_slice(&mut self, slice: &EndpointSlice, exists: bool) -> Option<Str> {
+        let name = &slice.metadata.name;
+        let new = PeerSlice::read(slice).filter(|_| exists);
+        let old = match &new {
+            Some(new) => self.slices.insert(name.clone(), new.clone()),
+            None => self.slices.remove(name),
+        };
+        for changed in old.iter().chain(&new) {
+            let mut members = Members::new();
+            for part in self.slices.values().filter(|part| part.query == changed.query) {
+                members.entry(part.port).or_default().extend(&part.addresses);
+            }
+            self.set_peers(&changed.query, members);
+        }
+        old.or(new).map(|slice| slice.namespace)
+    }
+
+    fn set_peers(&mut self, query: &Str, members: Members) {
+        if members.is_empty() {
+            self.peers.remove(query);
+            return;
+        }
+        let sets = members.into_iter().map(|(port, all)| (port, all.into_iter().map(|ip| ip..=ip).collect()));
+        self.peers.insert(query.clone(), sets.collect());
+    }
+
+    /// Returns the names of the policies that select a pod. None selects a pod with `hostNetwork`.
+    pub fn selecting(&self, pod: &Pod) -> Vec<Str> {
+        self.policies_of(pod).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns what the policies that select a pod allow, in a canonical order.
+    pub fn isolation(&self, pod: &Pod) -> Isolation {
+        let direction = |clauses: fn(&Policy) -> Option<&Vec<Clause>>| {
+            let mut lists = self.policies_of(pod).filter_map(|(_, policy)| clauses(policy)).peekable();
+            lists.peek()?;
+            let mut rules: Vec<Rule> = lists.flatten().flat_map(|clause| self.rules(clause, pod)).collect();
+            rules.sort_unstable();
+            rules.dedup();
+            Some(rules)
+        };
+        Isolation {
+            ingress: direction(|policy| policy.ingress.as_ref()),
+            egress: direction(|policy| policy.egress.as_ref()),
+        }
+    }
+
+    fn policies_of(&self, pod: &Pod) -> impl Iterator<Item = (&Str, &Policy)> {
+        self.policies.get(&pod.metadata.namespace).into_iter().flatten().filter(|(_, policy)| policy.selects(pod))
+    }
+
+    /// Returns the rules of a clause for a selected pod, without those that can match nothing.
+    fn rules(&self, clause: &Clause, pod: &Pod) -> Vec<Rule> {
+        let ports = clause.ports.as_ref().map(|ports| port_ranges(ports, pod));
+        let mut rules = Vec::new();
+        match &clause.pods {
+            None => rules.extend(clause.block.clone().map(|peers| Rule { peers, ports })),
+            Some(query) => {
+                for (number, pods) in self.peers.get(&query.id).into_iter().flatten() {
+                    let peers = match &clause.block {
+                        Some(block) => {
+                            pods.ranges().flatten().filter(|ip| block.contains(*ip)).map(|ip| ip..=ip).collect()
+                        }
+                        None => pods.clone(),
+                    };
+                    let named =
+                        |protocol| number.iter().map(|&port| PortRange { protocol, first: port, last: port }).collect();
+                    rules.push(Rule { peers, ports: query.protocol().map(named).or_else(|| ports.clone()) });
+                }
+            }
+        }
+        rules.retain(|rule| rule.peers.ranges().next().is_some() && !rule.ports.as_ref().is_some_and(Vec::is_empty));
+        rules
+    }
+}
+
+fn port_ranges(ports: &Ports, pod: &Pod) -> Vec<PortRange> {
+    let named = ports.named.iter().filter_map(|(protocol, name)| {
+        let port = named_port(pod, name, *protocol)?.try_into().ok()?;
+        Some(PortRange { protocol: *protocol, first: port, last: port })
+    });
+    ports.numbered.iter().copied().chain(named).collect()
+}

@@ -1,0 +1,145 @@
+//! The pods that a rule names, and the EndpointSlices that carry their addresses to the nodes.
+
+use crate::snapshot::Snapshot;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use steersman_domain::object::from_value;
+use steersman_domain::selector::Selector;
+use steersman_domain::{
+    Endpoint, EndpointPort, EndpointSlice, LabelSelector, Map, Namespace, Pod, Protocol, Resource as _, Str,
+};
+
+/// The namespace of the slices. The authors of policies cannot write to it.
+pub(crate) const SLICE_NAMESPACE: &str = "kube-system";
+const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
+const MANAGER: &str = "network-policy-controller.steersman.io";
+const NAMESPACE_LABEL: &str = "steersman.io/policy-namespace";
+const QUERY_LABEL: &str = "steersman.io/policy-peers";
+
+/// The result of a [`Query`]: addresses by the number of its named port, or under `None` without one.
+pub(crate) type Members = BTreeMap<Option<u16>, BTreeSet<Ipv4Addr>>;
+
+/// A selection of pods.
+#[derive(Clone, Debug)]
+pub(crate) struct Query {
+    /// A hash of all other fields. It is cryptographic, so that no policy can be written to get the
+    /// addresses of another.
+    pub(crate) id: Str,
+    /// The namespace of the policy.
+    namespace: Str,
+    /// `None`: only the namespace of the policy.
+    namespaces: Option<Selector>,
+    pods: Selector,
+    /// A named port that the pods must have.
+    port: Option<(Protocol, Str)>,
+}
+
+impl Query {
+    /// Reads the selectors of a peer. `None`: one is invalid.
+    pub(super) fn new(namespace: &Str, peer: &Value, port: Option<(Protocol, Str)>) -> Option<Query> {
+        let namespaces: Option<LabelSelector> = from_value(&peer["namespaceSelector"]).ok()?;
+        let pods = from_value::<Option<LabelSelector>>(&peer["podSelector"]).ok()?.unwrap_or_default();
+        // Servers and agents of all releases must compute the same hash.
+        let text = serde_json::to_vec(&(namespace, &namespaces, &pods, &port)).ok()?;
+        let id: String = Sha256::digest(text)[..20].iter().map(|byte| format!("{byte:02x}")).collect();
+        Some(Query {
+            id: id.into(),
+            namespace: namespace.clone(),
+            namespaces: namespaces.as_ref().map(Selector::from_labels).transpose().ok()?,
+            pods: Selector::from_labels(&pods).ok()?,
+            port,
+        })
+    }
+
+    /// Selects the pods of all namespaces that have a named port.
+    pub(super) fn of_port(namespace: &Str, port: (Protocol, Str)) -> Option<Query> {
+        Query::new(namespace, &json!({"namespaceSelector": {}}), Some(port))
+    }
+
+    pub(super) fn protocol(&self) -> Option<Protocol> {
+        self.port.as_ref().map(|(protocol, _)| *protocol)
+    }
+
+    pub(crate) fn covers(&self, namespace: &Namespace) -> bool {
+        match &self.namespaces {
+            Some(selector) => selector.matches(&namespace.metadata.labels),
+            None => namespace.metadata.name == self.namespace,
+        }
+    }
+
+    /// Returns the entry in [`Members`] of a pod in a namespace that the query covers.
+    pub(crate) fn member(&self, pod: &Pod) -> Option<(Option<u16>, Ipv4Addr)> {
+        if !self.pods.matches(&pod.metadata.labels) || pod.is_terminal() || pod.spec.host_network() {
+            return None;
+        }
+        let port = match &self.port {
+            Some((protocol, name)) => Some(named_port(pod, name, *protocol)?.try_into().ok()?),
+            None => None,
+        };
+        Some((port, pod.status.pod_ip.parse().ok()?))
+    }
+
+    pub(crate) fn resolve(&self, snapshot: &Snapshot) -> Members {
+        let mut members = Members::new();
+        for namespace in snapshot.all::<Namespace>().filter(|namespace| self.covers(namespace)) {
+            let pods = snapshot.in_namespace::<Pod>(&namespace.metadata.name);
+            for (port, address) in pods.filter_map(|pod| self.member(pod)) {
+                members.entry(port).or_default().insert(address);
+            }
+        }
+        members
+    }
+}
+
+/// Resolves a named port; containers first, then sidecars.
+pub(crate) fn named_port(pod: &Pod, name: &str, protocol: Protocol) -> Option<i32> {
+    let sidecars = pod.spec.init_containers.iter().filter(|c| c.restart_policy.as_deref() == Some("Always"));
+    let mut ports = pod.spec.containers.iter().chain(sidecars).flat_map(|c| c.ports.iter());
+    ports.find(|p| p.name == name && p.protocol == protocol).map(|p| p.container_port)
+}
+
+/// The content of one slice: a part of the [`Members`] of a query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PeerSlice {
+    /// The namespace of the policies.
+    pub(crate) namespace: Str,
+    pub(crate) query: Str,
+    pub(crate) port: Option<u16>,
+    pub(crate) addresses: BTreeSet<Ipv4Addr>,
+}
+
+impl PeerSlice {
+    /// Returns the namespace of the policies that a slice serves. `None`: it is another kind of slice.
+    pub(crate) fn namespace_of(slice: &EndpointSlice) -> Option<&Str> {
+        let labels = &slice.metadata.labels;
+        let is_managed = slice.metadata.namespace == SLICE_NAMESPACE && labels.get(MANAGED_BY)? == MANAGER;
+        labels.get(NAMESPACE_LABEL).filter(|_| is_managed)
+    }
+
+    pub(crate) fn read(slice: &EndpointSlice) -> Option<PeerSlice> {
+        Some(PeerSlice {
+            namespace: PeerSlice::namespace_of(slice)?.clone(),
+            query: slice.metadata.labels.get(QUERY_LABEL).cloned().unwrap_or_default(),
+            port: slice.ports.first().and_then(|port| port.port?.try_into().ok()),
+            addresses: slice.endpoints.iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok()).collect(),
+        })
+    }
+
+    /// Returns a slice with this content in place of its own.
+    pub(crate) fn written_to(&self, mut slice: EndpointSlice) -> EndpointSlice {
+        let labels = [(MANAGED_BY, MANAGER), (NAMESPACE_LABEL, &self.namespace), (QUERY_LABEL, &self.query)];
+        let meta = slice.meta_mut();
+        meta.namespace = SLICE_NAMESPACE.into();
+        meta.labels = labels.into_iter().map(|(key, value)| (key, value.into())).collect::<Map<Str>>();
+        let endpoint = |ip: &Ipv4Addr| Endpoint { addresses: vec![ip.to_string().into()], ..Endpoint::default() };
+        let port = |port: u16| EndpointPort { port: Some(port.into()), ..EndpointPort::default() };
+        EndpointSlice {
+            address_type: "IPv4".into(),
+            endpoints: self.addresses.iter().map(endpoint).collect(),
+            ports: self.port.map(port).into_iter().collect(),
+            ..slice
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! A parsed NetworkPolicy. A part that cannot be read allows nothing.
+
+use super::peers::Query;
+use serde_json::Value;
+use std::net::Ipv4Addr;
+use steersman_domain::dynamic::Dynamic;
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
+use steersman_domain::network_policy::{AddressSet, PortRange, parse_cidr};
+use steersman_domain::object::from_value;
+use steersman_domain::selector::Selector;
+use steersman_domain::{LabelSelector, Object, Pod, Protocol, Str};
+
+/// A policy. The clauses of a direction are `None` if it does not isolate that direction.
+#[derive(Clone, Debug)]
+pub(crate) struct Policy {
+    selector: Selector,
+    pub(super) ingress: Option<Vec<Clause>>,
+    pub(super) egress: Option<Vec<Clause>>,
+}
+
+/// A part of a rule: the addresses that both `block` and `pods` contain, with ports.
+#[derive(Clone, Debug)]
+pub(super) struct Clause {
+    pub(super) block: Option<AddressSet>,
+    /// If it has a named port, that replaces `ports`.
+    pub(super) pods: Option<Query>,
+    /// `None`: all traffic.
+    pub(super) ports: Option<Ports>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Ports {
+    pub(super) numbered: Vec<PortRange>,
+    /// Ports of the selected pod.
+    pub(super) named: Vec<(Protocol, Str)>,
+}
+
+impl Policy {
+    /// Parses an object, if it is a NetworkPolicy.
+    pub(crate) fn of(object: &Object) -> Option<Policy> {
+        let value = Dynamic::of(object).filter(|_| NETWORK_POLICY.contains(&object.key()))?.value();
+        let namespace = &object.meta().namespace;
+        let spec = &value["spec"];
+        let selector = from_value::<LabelSelector>(&spec["podSelector"]).unwrap_or_default();
+        let isolates = |direction: &str, by_default: bool| match list(&spec["policyTypes"]) {
+            [] => by_default,
+            types => types.iter().any(|kind| kind == direction),
+        };
+        let ingress = list(&spec["ingress"]).iter().flat_map(|rule| clauses(namespace, &rule["from"], ports(rule)));
+        let egress = list(&spec["egress"]);
+        Some(Policy {
+            selector: Selector::from_labels(&selector).unwrap_or_default(),
+            ingress: isolates("Ingress", true).then(|| ingress.collect()),
+            egress: isolates("Egress", !egress.is_empty())
+                .then(|| egress.iter().flat_map(|rule| egress_clauses(namespace, rule)).collect()),
+        })
+    }
+
+    /// Returns whether the policy selects a pod of its namespace.
+    pub(crate) fn selects(&self, pod: &Pod) -> bool {
+        self.selector.matches(&pod.metadata.labels) && !pod.spec.host_network()
+    }
+
+    pub(crate) fn queries(&self) -> impl Iterator<Item = &Query> {
+        self.ingress.iter().chain(&self.egress).flatten().filter_map(|clause| clause.pods.as_ref())
+    }
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn ports(rule: &Value) -> Option<Ports> {
+    let entries = Some(list(&rule["ports"])).filter(|entries| !entries.is_empty())?;
+    let mut ports = Ports::default();
+    for entry in entries {
+        let Ok(protocol) = from_value::<Option<Protocol>>(&entry["protocol"]) else { continue };
+        let protocol = protocol.unwrap_or_default();
+        let number = |field: &str| u16::try_from(entry[field].as_u64()?).ok();
+        match (&entry["port"], number("port")) {
+            (Value::Null, _) => ports.numbered.push(PortRange { protocol, first: 0, last: u16::MAX }),
+            (Value::String(name), _) => ports.named.push((protocol, name.into())),
+            (_, Some(first)) => {
+                ports.numbered.push(PortRange { protocol, first, last: number("endPort").unwrap_or(first) });
+            }
+            (_, None) => {}
+        }
+    }
+    Some(ports)
+}
+
+/// Returns the addresses of a rule's `ipBlock`s, or all addresses if it has no peers.
+fn blocks(peers: &[Value]) -> Option<AddressSet> {
+    if peers.is_empty() {
+        return Some(AddressSet::all());
+    }
+    let cidr = |value: &Value| parse_cidr(value.as_str()?);
+    let mut ranges = Vec::new();
+    for block in peers.iter().map(|peer| &peer["ipBlock"]) {
+        let Some(whole) = cidr(&block["cidr"]) else { continue };
+        let holes: AddressSet = list(&block["except"]).iter().filter_map(cidr).collect();
+        let mut next = Some(*whole.start());
+        for hole in holes.ranges() {
+            let before = hole.start().to_bits().checked_sub(1).map(Ipv4Addr::from);
+            ranges.extend(next.zip(before).map(|(first, last)| first..=last.min(*whole.end())));
+            next = hole.end().to_bits().checked_add(1).map(|after| Ipv4Addr::from(after).max(*whole.start()));
+        }
+        ranges.extend(next.map(|first| first..=*whole.end()));
+    }
+    (!ranges.is_empty()).then(|| ranges.into_iter().collect())
+}
+
+fn selectors(peers: &[Value]) -> impl Iterator<Item = &Value> {
+    peers.iter().filter(|peer| !peer["podSelector"].is_null() || !peer["namespaceSelector"].is_null())
+}
+
+fn clauses(namespace: &Str, peers: &Value, ports: Option<Ports>) -> Vec<Clause> {
+    let queries = selectors(list(peers)).filter_map(|peer| Query::new(namespace, peer, None));
+    let of_pods = queries.map(|query| Clause { block: None, pods: Some(query), ports: ports.clone() });
+    let of_blocks = blocks(list(peers)).map(|block| Clause { block: Some(block), pods: None, ports: ports.clone() });
+    of_pods.chain(of_blocks).collect()
+}
+
+/// The named ports of an egress rule are those of the peers, so each needs its own queries.
+fn egress_clauses(namespace: &Str, rule: &Value) -> Vec<Clause> {
+    let mut ports = ports(rule);
+    let named = ports.as_mut().map(|ports| std::mem::take(&mut ports.named)).unwrap_or_default();
+    let has_other_ports = ports.as_ref().is_none_or(|ports| !ports.numbered.is_empty());
+    let mut all = if has_other_ports { clauses(namespace, &rule["to"], ports) } else { Vec::new() };
+    let peers = list(&rule["to"]);
+    for port in named {
+        let queries = selectors(peers).filter_map(|peer| Query::new(namespace, peer, Some(port.clone())));
+        all.extend(queries.map(|query| Clause { block: None, pods: Some(query), ports: None }));
+        let of_blocks = blocks(peers).zip(Query::of_port(namespace, port));
+        all.extend(of_blocks.map(|(block, query)| Clause { block: Some(block), pods: Some(query), ports: None }));
+    }
+    all
+}

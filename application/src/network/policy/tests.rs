@@ -1,0 +1,274 @@
+//! The semantics of policies, through the controller and its slices.
+
+use super::*;
+use crate::client::{DeleteOptions, Part, Write};
+use crate::controllers::Reconciler;
+use crate::controllers::network_policy::PolicyPeers;
+use crate::controllers::testing::TestCluster;
+use serde_json::{Value, json};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use steersman_domain::network_policy::{End, allows};
+use steersman_domain::ports::Change;
+use steersman_domain::{Key, Kind, PodPhase, Protocol, Resource as _};
+
+/// A cluster with the controller, and a node that watches it.
+#[derive(Default)]
+struct Fixture {
+    cluster: TestCluster,
+    controller: PolicyPeers,
+    node: Policies,
+    seen: usize,
+}
+
+impl Fixture {
+    /// Has the namespaces `a` and `b`, each with the pods `web` and `db`.
+    fn new() -> Self {
+        let mut fixture = Fixture::default();
+        for (namespace, third) in [("a", 0), ("b", 1)] {
+            fixture.label_namespace(namespace, namespace);
+            fixture.pod(namespace, "web", &format!("10.216.{third}.1"), 8080 + third);
+            fixture.pod(namespace, "db", &format!("10.216.{third}.2"), 5432);
+        }
+        fixture
+    }
+
+    fn put(&mut self, object: Object) {
+        let exists = self.cluster.snapshot.object(&object.key()).is_some();
+        self.cluster.write(&if exists { Write::Update(object, Part::Main) } else { Write::Create(object) }).unwrap();
+    }
+
+    fn delete(&mut self, key: Key) {
+        self.cluster.write(&Write::Delete(key, DeleteOptions::default())).unwrap();
+    }
+
+    fn label_namespace(&mut self, name: &str, team: &str) {
+        let namespace = json!({"metadata": {"name": name, "labels": {"team": team}}});
+        self.put(Object::from_value(Kind::Namespace, namespace).unwrap());
+    }
+
+    fn pod(&mut self, namespace: &str, name: &str, ip: &str, port: i32) {
+        let pod = json!({
+            "metadata": {"namespace": namespace, "name": name, "labels": {"app": name}},
+            "spec": {"containers": [{"name": "c", "ports": [{"name": "main", "containerPort": port}]}]},
+            "status": {"podIP": ip},
+        });
+        self.put(Object::from_value(Kind::Pod, pod).unwrap());
+    }
+
+    fn get(&self, path: &str) -> Option<Pod> {
+        let (namespace, name) = path.split_once('/')?;
+        self.cluster.snapshot.get::<Pod>(namespace, name).map(|pod| Pod::clone(pod))
+    }
+
+    fn edit(&mut self, path: &str, part: Part, change: impl FnOnce(&mut Pod)) {
+        let mut pod = self.get(path).unwrap();
+        change(&mut pod);
+        self.cluster.write(&Write::Update(Object::Pod(Arc::new(pod)), part)).unwrap();
+    }
+
+    /// Writes a policy in `a`, which selects `db` unless it has a selector.
+    fn policy(&mut self, name: &str, mut spec: Value) -> Object {
+        if spec["podSelector"].is_null() {
+            spec["podSelector"] = app("db");
+        }
+        let metadata = json!({"namespace": "a", "name": name});
+        let policy =
+            json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec});
+        let policy = NETWORK_POLICY.object(policy).unwrap();
+        self.put(policy.clone());
+        policy
+    }
+
+    /// Delivers all changes. Returns the number of reconciliations.
+    fn settle(&mut self) -> usize {
+        let mut count = 0;
+        while self.seen < self.cluster.log.len() {
+            let mut keys = std::collections::BTreeSet::new();
+            for change in &self.cluster.log[self.seen..] {
+                match change {
+                    Change::Put { after, .. } => self.node.apply(&after.object, true),
+                    Change::Delete { last, .. } => self.node.apply(&last.object, false),
+                };
+                keys.extend(self.controller.triggers(change, &self.cluster.snapshot));
+            }
+            self.seen = self.cluster.log.len();
+            count += keys.len();
+            for key in keys {
+                self.cluster.reconcile(&mut self.controller, &key);
+            }
+        }
+        assert_eq!(self.cluster.round(&mut [Box::new(PolicyPeers::default())]), 0, "a trigger is missing");
+        count
+    }
+
+    /// The ends are pods, as `namespace/name`, or addresses.
+    fn allows(&mut self, from: &str, to: &str, port: Option<(Protocol, u16)>) -> bool {
+        self.settle();
+        let [from, to] = [from, to].map(|end| match self.get(end) {
+            Some(pod) => (pod.status.pod_ip.parse().unwrap(), self.node.isolation(&pod)),
+            None => (end.parse().unwrap(), Isolation::default()),
+        });
+        allows(End { address: from.0, isolation: Some(&from.1) }, End { address: to.0, isolation: Some(&to.1) }, port)
+    }
+
+    fn tcp(&mut self, from: &str, to: &str, port: u16) -> bool {
+        self.allows(from, to, Some((Protocol::Tcp, port)))
+    }
+
+    fn clients_of_db(&mut self) -> Vec<&'static str> {
+        ["a/web", "b/web", "b/db", "192.0.2.1"].into_iter().filter(|client| self.tcp(client, "a/db", 5432)).collect()
+    }
+
+    fn slice_sizes(&self) -> Vec<usize> {
+        self.cluster.all::<EndpointSlice>().iter().map(|slice| slice.endpoints.len()).collect()
+    }
+}
+
+fn app(name: &str) -> Value {
+    json!({"matchLabels": {"app": name}})
+}
+
+#[test]
+fn peers_select_by_pod_namespace_and_address() {
+    let team_b = json!({"matchLabels": {"team": "b"}});
+    let not_web = json!({"matchExpressions": [{"key": "app", "operator": "NotIn", "values": ["web"]}]});
+    let cases: [(Value, &[&str]); 9] = [
+        (json!([]), &["a/web", "b/web", "b/db", "192.0.2.1"]),
+        (json!([{"podSelector": {}}]), &["a/web"]),
+        (json!([{"namespaceSelector": {}}]), &["a/web", "b/web", "b/db"]),
+        (json!([{"namespaceSelector": team_b, "podSelector": app("web")}]), &["b/web"]),
+        (json!([{"namespaceSelector": team_b}, {"podSelector": app("web")}]), &["a/web", "b/web", "b/db"]),
+        (json!([{"namespaceSelector": {}, "podSelector": not_web}]), &["b/db"]),
+        (
+            json!([{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["0.0.0.0/8", "10.216.1.2/32", "192.0.0.0/2"]}}]),
+            &["a/web", "b/web"],
+        ),
+        (
+            json!([{"ipBlock": {"cidr": "10.216.0.0/16", "except": ["10.216.1.0/24"]}}, {"ipBlock": {"cidr": "10.216.1.2/32"}}]),
+            &["a/web", "b/db"],
+        ),
+        (json!([{"ipBlock": {"cidr": "::/0"}}]), &[]),
+    ];
+    let mut fixture = Fixture::new();
+    for (from, expected) in cases {
+        fixture.policy("p", json!({"ingress": [{"from": from}]}));
+        assert_eq!(fixture.clients_of_db(), expected, "{from}");
+    }
+    assert!(fixture.slice_sizes().is_empty(), "the slices of earlier rules are deleted");
+}
+
+#[test]
+fn policy_types_decide_which_directions_are_isolated() {
+    let mut fixture = Fixture::new();
+    for (spec, expected) in [
+        (json!({}), [false, true]),
+        (json!({"egress": []}), [false, true]),
+        (json!({"egress": [{"ports": [{"port": 53}]}]}), [false, false]),
+        (json!({"policyTypes": ["Egress"], "ingress": []}), [true, false]),
+        (json!({"policyTypes": ["Ingress"], "ingress": [{}], "egress": [{"ports": [{"port": 53}]}]}), [true, true]),
+    ] {
+        fixture.policy("p", spec.clone());
+        assert_eq!([fixture.tcp("a/web", "a/db", 80), fixture.tcp("a/db", "a/web", 80)], expected, "{spec}");
+        assert!(fixture.tcp("b/web", "b/db", 80), "other namespaces are not selected");
+    }
+}
+
+#[test]
+fn policies_add_up_and_end_with_their_deletion() {
+    let mut fixture = Fixture::new();
+    let deny = fixture.policy("deny", json!({"podSelector": {}}));
+    let allow = fixture.policy("allow", json!({"ingress": [{"from": [{"podSelector": app("web")}]}]}));
+    assert_eq!(fixture.clients_of_db(), ["a/web"]);
+    let mut db = fixture.get("a/db").unwrap();
+    assert_eq!(fixture.node.selecting(&db), ["allow", "deny"]);
+    db.spec = serde_json::from_str(r#"{"hostNetwork": true}"#).unwrap();
+    assert_eq!((fixture.node.selecting(&db), fixture.node.isolation(&db)), Default::default());
+    fixture.delete(allow.key());
+    assert!(fixture.clients_of_db().is_empty());
+    fixture.delete(deny.key());
+    assert_eq!(fixture.clients_of_db().len(), 4);
+    assert!(fixture.node.policies.is_empty() && fixture.node.slices.is_empty() && fixture.node.peers.is_empty());
+}
+
+#[test]
+fn ingress_ports_are_numbers_ranges_protocols_and_names() {
+    let mut fixture = Fixture::new();
+    let ports = json!([{"port": 80}, {"port": 90, "endPort": 92}, {"protocol": "UDP"}, {"port": "main"}]);
+    fixture.policy("p", json!({"ingress": [{"ports": ports}]}));
+    let open = [79, 80, 81, 90, 92, 93, 5432, 8080].into_iter().filter(|port| fixture.tcp("a/web", "a/db", *port));
+    assert_eq!(open.collect::<Vec<_>>(), [80, 90, 92, 5432]);
+    assert!(fixture.allows("a/web", "a/db", Some((Protocol::Udp, 7))) && !fixture.allows("a/web", "a/db", None));
+    fixture.policy("p", json!({"ingress": [{"ports": [{"port": "other"}, {"port": "main", "protocol": "UDP"}]}]}));
+    assert!(fixture.clients_of_db().is_empty() && !fixture.allows("a/web", "a/db", Some((Protocol::Udp, 5432))));
+}
+
+#[test]
+fn named_egress_ports_are_those_of_each_destination() {
+    let mut fixture = Fixture::new();
+    let targets =
+        [("a/web", 8080), ("a/web", 8081), ("b/web", 8081), ("b/db", 5432), ("192.0.2.1", 5432), ("b/web", 53)];
+    for (to, expected) in [
+        (json!([]), [true, false, true, true, false, true]),
+        (json!([{"namespaceSelector": {}, "podSelector": app("web")}]), [true, false, true, false, false, true]),
+        (json!([{"ipBlock": {"cidr": "10.216.0.0/24"}}]), [true, false, false, false, false, false]),
+    ] {
+        fixture.policy("p", json!({"egress": [{"to": to, "ports": [{"port": "main"}, {"port": 53}]}]}));
+        assert_eq!(targets.map(|(target, port)| fixture.tcp("a/db", target, port)), expected, "{to}");
+    }
+}
+
+#[test]
+fn peers_follow_labels_and_the_life_of_pods() {
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.settle(), 0, "no work without policies");
+    let peer = json!({"namespaceSelector": {"matchLabels": {"team": "a"}}, "podSelector": app("web")});
+    fixture.policy("p", json!({"ingress": [{"from": [peer]}]}));
+    assert_eq!(fixture.clients_of_db(), ["a/web"]);
+    fixture.pod("b", "other", "10.216.1.3", 80);
+    fixture.edit("a/web", Part::Status, |pod| pod.status.phase = PodPhase::Running);
+    assert_eq!(fixture.settle(), 0, "no query is affected");
+    fixture.label_namespace("b", "a");
+    assert_eq!(fixture.clients_of_db(), ["a/web", "b/web"]);
+    fixture.edit("b/db", Part::Main, |pod| drop(pod.metadata.labels.insert("app", "web".into())));
+    fixture.edit("a/web", Part::Status, |pod| pod.status.phase = PodPhase::Succeeded);
+    assert_eq!(fixture.clients_of_db(), ["b/web", "b/db"]);
+    fixture.delete(fixture.cluster.all::<EndpointSlice>()[0].key());
+    assert_eq!(fixture.clients_of_db(), ["b/web", "b/db"], "a deleted slice is restored");
+}
+
+#[test]
+fn an_edited_policy_allows_nothing_until_its_own_slice_arrives() {
+    let mut fixture = Fixture::new();
+    fixture.policy("p", json!({"ingress": [{"from": [{"namespaceSelector": {}}]}]}));
+    fixture.settle();
+    let old = fixture.cluster.all::<EndpointSlice>()[0].clone();
+    let edited = fixture.policy("p", json!({"ingress": [{"from": [{"podSelector": app("web")}]}]}));
+    assert_eq!(fixture.node.apply(&edited, true).as_deref(), Some("a"));
+    assert_eq!(fixture.node.isolation(&fixture.get("a/db").unwrap()).ingress, Some(Vec::new()));
+    // A copy in a namespace that users can write to is ignored.
+    let mut copy = EndpointSlice::clone(&old);
+    copy.metadata.namespace = "a".into();
+    assert_eq!(fixture.node.apply(&Object::EndpointSlice(Arc::new(copy)), true), None);
+    assert_eq!(fixture.node.apply(&Object::EndpointSlice(old), false).as_deref(), Some("a"));
+}
+
+#[test]
+fn the_hash_of_a_query_is_the_same_in_every_release() {
+    let query = Query::new(&"a".into(), &json!({"podSelector": app("web")}), Some((Protocol::Tcp, "main".into())));
+    assert_eq!(query.unwrap().id, "3716980f2de5f129c9ad3477c89e3b824485a3f0");
+}
+
+#[test]
+fn large_sets_are_split_and_addresses_stay_in_their_slice() {
+    let mut fixture = Fixture::new();
+    for index in 0..1100 {
+        fixture.pod("a", &format!("p{index}"), &Ipv4Addr::from(0x0ad9_0000 + index).to_string(), 80);
+    }
+    fixture.policy("p", json!({"ingress": [{"from": [{"podSelector": {}}]}]}));
+    assert!(fixture.tcp("a/p0", "a/db", 80) && fixture.tcp("a/p1099", "a/db", 80));
+    assert_eq!(fixture.slice_sizes(), [1000, 102]);
+    fixture.delete(Key::new(Kind::Pod, "a", "p0"));
+    assert!(!fixture.tcp("10.217.0.0", "a/db", 80));
+    assert_eq!(fixture.slice_sizes(), [999, 102]);
+}
