@@ -23,4 +23,5 @@ mod reviews;
 mod revocation;
 mod services;
 mod streams;
+mod trust;
 mod watches;
