@@ -260,8 +260,9 @@ pub enum Write {
     Evict(Key, DeleteOptions),
     /// Replaces the pod of this uid by a new one with the same name, in one transaction: watches
     /// deliver a delete and a create event. A new pod that names its node is entered in the node's
-    /// ledger, or rejected with a `Conflict` if it does not fit. Supported only in the cluster's
-    /// own process, not over the network.
+    /// ledger, or rejected with a `Conflict` if it does not fit. The revision in the metadata is a
+    /// precondition for the old pod; 0 disables it. Supported only in the cluster's own process, not
+    /// over the network.
     Replace(Object, Uid),
     /// Binds a pod to a node through the node's ledger. Returns `Conflict` if the pod is already
     /// bound, has another uid, or no longer fits.

@@ -19,8 +19,8 @@ pub use steersman_store::{InMemoryNodeRepository, InMemoryPodRepository, InMemor
 impl Handle {
     /// Returns the pods of the cluster as a repository, whose writes pass validation and admission.
     ///
-    /// Saving a pod with a node binds it, and with another node replaces it: then the revision is
-    /// checked just before the write, and not with it. A change of both the status and the rest takes two writes.
+    /// Saving a pod with a node binds it, and with another node replaces it. A change of both the
+    /// status and the rest takes two writes.
     pub fn pod_repository(&self) -> Arc<dyn PodRepository> {
         Arc::new(ClusterRepository(self.clone()))
     }
@@ -68,7 +68,6 @@ impl ClusterRepository {
             return self.write(bind).await;
         }
         pod.metadata.uid = Uid::default();
-        pod.metadata.resource_version = Revision(0);
         self.write(Write::Replace(with_defaults(&Pod::into_object(Arc::new(pod)))?, uid)).await
     }
 

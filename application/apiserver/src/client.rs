@@ -223,10 +223,10 @@ impl WriteRequest<'_> {
         let revision = object.meta().resource_version;
         let stored = Arc::new(Stored::new(object.key(), revision, object.clone()));
         let mut shown = self.server.present(&self.address.wire, stored).await?.object.clone();
+        shown.meta_mut().resource_version = Revision::default();
         let mut reviewed = if is_new {
             self.review_create(review, shown.clone(), Place::InBatch).await??
         } else {
-            shown.meta_mut().resource_version = Revision::default();
             self.review_update(review, shown.clone(), &UpdateTracker(None), Place::InBatch).await??
         };
         shown.meta_mut().resource_version = revision;

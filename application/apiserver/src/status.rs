@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use steersman_application::client::ApiError;
 use steersman_domain::Key;
 use steersman_domain::validate::FieldError;
-use steersman_driver::api::EVICTION_REFUSED;
+use steersman_driver::api::{EVICTION_REFUSED, NAMESPACE_TERMINATING};
 use steersman_kubernetes::PatchError;
 use steersman_kubernetes::custom::is_type_error;
 
@@ -167,7 +167,7 @@ impl From<ApiError> for Failure {
             ApiError::Conflict { key, .. } => with(StatusCode::CONFLICT, "Conflict", message, details_of(&key)),
             ApiError::Forbidden { key, message: cause } => {
                 let mut failure = with(StatusCode::FORBIDDEN, "Forbidden", message, details_of(&key));
-                if cause.contains("being terminated") {
+                if cause.ends_with(NAMESPACE_TERMINATING) {
                     failure.details["causes"] = json!([{"reason": "NamespaceTerminating",
                         "message": format!("namespace {} is being terminated", key.object_namespace()), "field": "metadata.namespace"}]);
                 }

@@ -36,12 +36,19 @@ async fn a_replacement_is_atomic_and_passes_normal_admission() {
 
     let small = env.write(vec![Write::Replace(replacement(&old, "n3"), uid.clone())]).await.remove(0);
     assert!(small.as_ref().is_err_and(|e| e.to_string().contains("enough resource: cpu")), "{small:?}");
+    let at = |revision| {
+        let mut new = replacement(&old, "n2");
+        new.meta_mut().resource_version = revision;
+        vec![Write::Replace(new, uid.clone())]
+    };
+    let current = old.metadata.resource_version;
+    let stale = env.write(at(steersman_domain::Revision(current.0 - 1))).await.remove(0);
+    assert!(stale.as_ref().is_err_and(|e| e.to_string().contains("has been modified")), "{stale:?}");
     let atomic = WriteOptions { atomic: true, ..WriteOptions::default() };
     for options in [WriteOptions { dry_run: true, ..WriteOptions::default() }, atomic] {
         let is_dry_run = options.dry_run;
         let revision = env.api.head().await.expect("there").revision;
-        let result =
-            env.api.write(vec![Write::Replace(replacement(&old, "n2"), uid.clone())], &options).await.remove(0);
+        let result = env.api.write(at(current), &options).await.remove(0);
         let new = result.expect("it fits").typed::<Pod>().cloned().expect("a pod");
         assert_eq!((new.spec.node_name.as_str(), new.status.phase), ("n2", PodPhase::Pending));
         assert!(new.metadata.uid != uid);

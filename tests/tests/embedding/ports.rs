@@ -3,10 +3,12 @@
 use crate::{TIMEOUT, WEB};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 use steersman::domain::ports::*;
 use steersman::domain::testing::{node, pod, repository};
 use steersman::domain::{Deployment, Pod};
 use steersman::services::PodScheduler;
+use steersman::simulation::SimulatedServers;
 use steersman::{Cluster, Query, Scheduling, SystemClock, TokioSpawner};
 use steersman_driver::node_agent::{SimulatedConfig, SimulatedRuntime};
 
@@ -65,7 +67,11 @@ async fn a_service_binds_and_moves_pods_through_the_ledgers_of_a_cluster() {
     assert_eq!((bound.spec.node_name.as_str(), &bound.metadata.uid), ("a", &pending.metadata.uid));
     let mut second = Pod::clone(&pods.save(pod("q", 1)).await.expect("saved"));
     second.spec.node_name = "a".into();
-    pods.save(second.clone()).await.expect_err("the ledger of the node is full");
+    second.metadata.labels.insert("tier", steersman::domain::Str::from("web"));
+    let error = pods.save(second.clone()).await.expect_err("the ledger of the node is full").to_string();
+    assert!(error.contains("rejected") && error.contains("cpu"), "{error}");
+    let unbound = pods.find(&second.metadata.namespace, "q").await.expect("read").expect("there");
+    assert_eq!(unbound.metadata.resource_version, second.metadata.resource_version, "nor is the label saved");
 
     nodes.save(node("b", 1)).await.expect("saved");
     let mut moved = Pod::clone(&bound);
@@ -73,6 +79,30 @@ async fn a_service_binds_and_moves_pods_through_the_ledgers_of_a_cluster() {
     assert_ne!(pods.save(moved).await.expect("replaced").metadata.uid, bound.metadata.uid);
     pods.save(second).await.expect("there is room again");
     cluster.stop().await;
+}
+
+#[test]
+fn a_move_conflicts_with_a_write_that_comes_after_its_read() {
+    let mut simulation = Cluster::builder().nodes(0).servers(3).simulated_time(1).expect("starts");
+    let scenario = async |servers: &SimulatedServers| {
+        let server = servers.server(servers.wait_for_leader().await);
+        let pods = server.pod_repository();
+        for name in ["a", "b"] {
+            server.node_repository().save(node(name, 1)).await.expect("saved");
+        }
+        let mut bound = pod("p", 1);
+        bound.spec.node_name = "a".into();
+        let mut labelled = Pod::clone(&pods.save(bound).await.expect("saved"));
+        let mut moved = labelled.clone();
+        labelled.metadata.labels.insert("tier", steersman::domain::Str::from("web"));
+        moved.spec.node_name = "b".into();
+        // Both read the pod while the first write waits for the disks.
+        (0..3).for_each(|number| servers.slow_disk(number, Duration::from_millis(200)));
+        let (first, second) = futures_util::future::join(pods.save(labelled), pods.save(moved)).await;
+        assert!(matches!(second, Err(RepositoryError::Conflict { .. })), "{second:?}");
+        assert_eq!(first.expect("saved").spec.node_name, "a");
+    };
+    simulation.run(scenario).expect("ends");
 }
 
 #[tokio::test]

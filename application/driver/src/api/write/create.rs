@@ -4,7 +4,7 @@ use super::bind::{scheduled_condition, uid_mismatch_message};
 use super::open_ledger::OpenLedger;
 use super::parts;
 use crate::api::Api;
-use crate::api::write::batch::{Plan, WriteBatch};
+use crate::api::write::batch::{MODIFIED, Plan, WriteBatch};
 use crate::api::write::keys::{key_of, namespace_key, unchanged};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,6 +23,9 @@ use steersman_domain::{
 };
 use steersman_domain::{JOB_CONTROLLER_UID, JOB_NAME, Job, LabelSelector, Resource as _};
 
+/// End of the message that forbids a new object in a terminating namespace.
+pub const NAMESPACE_TERMINATING: &str = "because it is being terminated";
+
 impl WriteBatch<'_> {
     /// Creates an object with a given or generated name.
     pub(crate) async fn plan_create(&mut self, object: Object) -> Result<Plan, ApiError> {
@@ -31,7 +34,7 @@ impl WriteBatch<'_> {
 
     /// Creates a pod in place of an existing one with the same name, and releases the resources of
     /// the old one.
-    pub(crate) async fn plan_replace(&mut self, object: Object, uid: &Uid) -> Result<Plan, ApiError> {
+    pub(crate) async fn plan_replace(&mut self, mut object: Object, uid: &Uid) -> Result<Plan, ApiError> {
         let key = key_of(&object);
         let old = self.get_existing(&key).await?;
         let Some(pod) = old.typed::<Pod>() else {
@@ -39,6 +42,10 @@ impl WriteBatch<'_> {
         };
         if *uid != pod.metadata.uid {
             return Err(ApiError::Conflict { key, message: uid_mismatch_message(uid, &pod.metadata.uid) });
+        }
+        let expected = std::mem::take(&mut object.meta_mut().resource_version);
+        if expected.0 != 0 && expected != old.revision {
+            return Err(ApiError::Conflict { key, message: MODIFIED.into() });
         }
         let old_ledger = self.release_pod(pod).await?;
         let plan = self.plan_new(object, Some(&old)).await?;
@@ -146,8 +153,7 @@ impl WriteBatch<'_> {
         };
         if stored.typed::<Namespace>().is_some_and(|n| n.is_terminating()) {
             let namespace = key.object_namespace();
-            let message =
-                format!("unable to create new content in namespace {namespace} because it is being terminated");
+            let message = format!("unable to create new content in namespace {namespace} {NAMESPACE_TERMINATING}");
             return Err(ApiError::Forbidden { key, message });
         }
         Ok(unchanged(&stored))
