@@ -5,6 +5,23 @@
 //! | in memory | [`InMemoryPodRepository`], [`InMemoryNodeRepository`] |
 //! | in PostgreSQL | `PostgresRepository`, with the feature `postgres` |
 //! | in a cluster | [`Handle::pod_repository`], [`Handle::node_repository`] |
+//!
+//! ```
+//! use steersman::{Cluster, domain::ports::NodeRepository, repositories::InMemoryNodeRepository};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+//! let cluster = Cluster::builder().nodes(0).start().await?;
+//! let adapters: [&dyn NodeRepository; 2] = [&InMemoryNodeRepository::new(), &*cluster.node_repository()];
+//! for nodes in adapters {
+//!     let mut node = steersman::domain::Node::default();
+//!     node.metadata.name = "a".into();
+//!     nodes.save(node).await?;
+//!     assert_eq!(nodes.list(None).await?.len(), 1);
+//! }
+//! # Ok(())
+//! # }
+//! ```
 
 use crate::Handle;
 use crate::handle::{options, typed, with_defaults};

@@ -1,19 +1,21 @@
 //! Functions as pods. A host program registers them by name, pods of the runtime `task` run them,
 //! and messages reach them by the name of a pod or a Service.
 //!
-//! ```no_run
+//! ```
 //! use steersman::functions::Context;
-//! # async fn run() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
 //! let cluster = steersman::Cluster::builder().start().await?;
-//! cluster.functions().register("workers/echo_worker", async |mut ctx: Context, prefix: String| {
-//!     ctx.answer_each(|text: String| {
-//!         let prefix = prefix.clone();
-//!         async move { Ok::<String, String>(format!("{prefix}: {text}")) }
-//!     })
-//!     .await;
+//! cluster.functions().register("shout", async |mut ctx: Context, suffix: String| {
+//!     ctx.answer_each(|text: String| std::future::ready(Ok::<_, String>(text + &suffix))).await;
 //! })?;
-//! // A pod with `runtimeClassName: task`, `image: workers/echo_worker` and `args: ['"ECHO"']` runs it.
-//! let answer: String = cluster.reach("pod/echo", "default")?.ask("hello").await?;
+//! let pod = r#"{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: shout, args: ['"!"']}]}}"#;
+//! cluster.apply(pod).await?;
+//! let address = cluster.reach("pod/a", "default")?;
+//! address.ready(std::time::Duration::from_secs(30)).await?;
+//! let answer: String = address.ask("hello").await?;
+//! assert_eq!(answer, "hello!");
 //! # Ok(())
 //! # }
 //! ```
@@ -35,13 +37,47 @@ use steersman_domain::ports::{Change, Clock, Entropy, Scope};
 use steersman_domain::{EndpointSlice, Kind, Object, Service, Str};
 use steersman_driver::spawner::{Spawner, Task};
 pub use steersman_functions::{
-    Address, Balance, BoxError, Context, HANG_AFTER, MAILBOX, Message, Outcome, PodIdentity, RegisterError, Registry,
-    Reply, Switchboard, Worker, block_on,
+    Address, Balance, BoxError, HANG_AFTER, MAILBOX, Message, Outcome, PodIdentity, RegisterError, Reply, Switchboard,
+    Worker, block_on,
 };
 use steersman_functions::{TaskConfig, TaskRuntime};
 use steersman_http::k4s::FunctionNames;
 use steersman_http::{ApiService, ServiceConfig};
 use steersman_network::AddressRange;
+
+/// What a running function has of its pod.
+///
+/// ```
+/// use steersman::functions::Context;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// let cluster = steersman::Cluster::builder().start().await?;
+/// let (sender, mut started) = tokio::sync::mpsc::channel(1);
+/// cluster.functions().register("greet", move |ctx: Context, (): ()| {
+///     sender.try_send(ctx.pod().name.clone()).ok();
+///     async move { ctx.stopping().await }
+/// })?;
+/// cluster.apply("{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: greet}]}}").await?;
+/// assert_eq!(started.recv().await.as_deref(), Some("a"));
+/// # Ok(())
+/// # }
+/// ```
+///
+pub use steersman_functions::Context;
+
+/// The functions that pods can name as their image.
+///
+/// ```
+/// use steersman::functions::{Context, Registry};
+///
+/// let registry = Registry::new();
+/// registry.register("greet", async |ctx: Context, name: String| ctx.log(format!("hello, {name}")))?;
+/// assert_eq!(registry.names(), ["greet"]);
+/// # Ok::<(), steersman::functions::RegisterError>(())
+/// ```
+///
+pub use steersman_functions::Registry;
 
 /// Annotation of a Service that selects how it balances messages among its functions: `round-robin`
 /// (the default), `random` or `least-loaded`.

@@ -54,6 +54,20 @@ const MAX_TRACE_LINES: usize = 20;
 /// Clones are cheap and refer to the same cluster. It makes progress only while its
 /// [`Simulation`](super::Simulation) runs, so await its futures in
 /// [`Simulation::run`](super::Simulation::run) or in tasks that are spawned there.
+///
+/// ```
+/// use std::time::Duration;
+/// use steersman::{domain::Node, simulation::Simulation};
+///
+/// Simulation::builder().start()?.run(async |cluster| {
+///     cluster.sleep(Duration::from_secs(10)).await;
+///     cluster.lose_node("node-1")?;
+///     cluster.sleep(Duration::from_secs(90)).await;
+///     assert!(!cluster.get::<Node>("", "node-1").await?.is_ready());
+///     Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
+/// })??;
+/// # Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
+/// ```
 #[derive(Clone)]
 pub struct SimulatedCluster(Arc<Inner>);
 

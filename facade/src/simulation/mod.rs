@@ -78,6 +78,15 @@ pub use trace::{Entry, Names, Trace, TraceHash};
 const STACK_SIZE: usize = 16 << 20;
 
 /// A simulated cluster and its executor. It makes progress only during calls of its methods.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// let mut simulation = steersman::simulation::Simulation::builder().seed(7).start()?;
+/// simulation.run_for(Duration::from_secs(600))?;
+/// assert!(simulation.cluster().now() >= Duration::from_secs(600));
+/// # Ok::<(), steersman::simulation::StartError>(())
+/// ```
 pub struct Simulation {
     // Dropped first, since its tasks belong to the cluster.
     executor: Executor,
