@@ -9,13 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use steersman_domain::meta::{condition, set_condition};
+use steersman_domain::network_policy::{AddressSet, POD_NETWORK};
 use steersman_domain::ports::Change;
 use steersman_domain::{Condition, Key, Kind, Node, Object, Protocol, Resource, Service, Stored, Time};
 
 /// Label of nodes that do not answer for load balancers.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
-/// The older form of `spec.loadBalancerSourceRanges`.
-const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 /// Condition of a service that gets no address. It is absent from all others.
 const PENDING: &str = "LoadBalancerPending";
 /// Maximum number of addresses of a service, so that its status stays small.
@@ -40,7 +39,10 @@ impl Reconciler for LoadBalancers {
             Change::Put { before, after } => (before.as_deref(), Some(&**after)),
             Change::Delete { before, .. } => (Some(&**before), None),
         };
-        let address = |stored: Option<&Stored>| address_of(stored?.typed::<Node>()?);
+        let address = |stored: Option<&Stored>| {
+            let node = stored?.typed::<Node>()?;
+            Some((address_of(node)?, filters_clients(node)))
+        };
         let is_relevant = match change.key().kind {
             Kind::Service => {
                 [before, after].into_iter().filter_map(|s| s?.typed::<Service>()).any(|s| s.is_load_balancer())
@@ -65,14 +67,24 @@ impl Reconciler for LoadBalancers {
         // A service that answers keeps its ports, also against an older one that changes its type.
         services
             .sort_by_cached_key(|s| (is_pending(s) || s.ingress_addresses().is_empty(), s.metadata.creation_timestamp));
+        // A host is left out if one of its nodes does not filter.
         let addresses: BTreeSet<Ipv4Addr> = snapshot.all::<Node>().filter_map(|node| address_of(node)).collect();
+        let open = snapshot.all::<Node>().filter(|node| !filters_clients(node));
+        let open: BTreeSet<Ipv4Addr> = open.filter_map(|node| address_of(node)).collect();
+        let filtering: Vec<Ipv4Addr> = addresses.difference(&open).copied().take(MAX_ADDRESSES).collect();
         let addresses: Vec<Ipv4Addr> = addresses.into_iter().take(MAX_ADDRESSES).collect();
         let mut owners = BTreeMap::new();
         for service in services {
-            let decision = if service.is_balanced_by_hosts() {
-                claim(service, &mut owners).map(|()| &addresses[..])
-            } else {
+            let decision = if !service.is_balanced_by_hosts() {
                 Ok(&[][..])
+            } else if service.admitted_clients() == AddressSet::all() {
+                claim(service, &mut owners).map(|()| &addresses[..])
+            } else if filtering.is_empty() && !addresses.is_empty() {
+                let message = "no ready node enforces loadBalancerSourceRanges, so the ports stay closed: update \
+                    the agents";
+                Err(Obstacle { reason: "SourceRangesUnsupported", message: message.into() })
+            } else {
+                claim(service, &mut owners).map(|()| &filtering[..])
             };
             report(service, decision, now.time, &mut outcome);
         }
@@ -84,6 +96,11 @@ impl Reconciler for LoadBalancers {
 fn address_of(node: &Node) -> Option<Ipv4Addr> {
     let internal = node.status.addresses.iter().find(|address| address.kind == "InternalIP")?;
     internal.address.parse().ok().filter(|_| node.is_ready() && node.metadata.labels.get(EXCLUDED).is_none())
+}
+
+/// Returns whether a node's proxy enforces source ranges. Agents that predate them lack the condition.
+fn filters_clients(node: &Node) -> bool {
+    condition(&node.status.conditions, POD_NETWORK).is_some()
 }
 
 fn is_pending(service: &Service) -> bool {
@@ -98,11 +115,6 @@ struct Obstacle {
 
 /// Takes all ports of a service, or none.
 fn claim(service: &Service, owners: &mut BTreeMap<(Protocol, i32), Key>) -> Result<(), Obstacle> {
-    if restricts_clients(service) {
-        let message = "loadBalancerSourceRanges is not enforced, so the ports stay closed: remove it, and filter \
-            clients with the hosts' firewall";
-        return Err(Obstacle { reason: "SourceRangesUnsupported", message: message.into() });
-    }
     let ports = || service.spec.ports.iter().map(|port| (port.protocol, port.port));
     if let Some(((protocol, port), owner)) = ports().find_map(|port| Some((port, owners.get(&port)?))) {
         let message = format!("{protocol} port {port} of the hosts belongs to {owner}: choose another port");
@@ -110,16 +122,6 @@ fn claim(service: &Service, owners: &mut BTreeMap<(Protocol, i32), Key>) -> Resu
     }
     owners.extend(ports().map(|port| (port, service.key())));
     Ok(())
-}
-
-fn restricts_clients(service: &Service) -> bool {
-    let field = service.spec.load_balancer_source_ranges();
-    let ranges: Vec<&str> = match service.metadata.annotations.get(SOURCE_RANGES) {
-        _ if !field.is_empty() => field.iter().map(|range| range.as_str()).collect(),
-        Some(ranges) if !ranges.trim().is_empty() => ranges.split(',').collect(),
-        _ => return false,
-    };
-    !ranges.iter().any(|range| range.trim() == "0.0.0.0/0")
 }
 
 /// Writes the status of a service if it changes.
@@ -146,5 +148,31 @@ fn report(service: &Service, decision: Result<&[Ipv4Addr], Obstacle>, now: Time,
             let uid = service.metadata.uid.clone();
             outcome.write_with_event(write, Note { about: service.key(), uid, is_warning: true, reason, message });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controllers::testing::TestCluster;
+    use serde_json::json;
+
+    #[test]
+    fn source_ranges_get_only_the_addresses_of_nodes_that_enforce_them() {
+        let mut cluster = TestCluster::default();
+        let spec = json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ["10.0.0.0/8"], "ports": [{"port": 80}]});
+        cluster.create::<Service>(serde_json::from_value(json!({"metadata": {"name": "s"}, "spec": spec})).unwrap());
+        let mut add_node = |address: &str, other_condition: &str| {
+            let conditions = json!([{"type": "Ready", "status": "True"}, {"type": other_condition, "status": "False"}]);
+            let status = json!({"addresses": [{"type": "InternalIP", "address": address}], "conditions": conditions});
+            cluster.create::<Node>(
+                serde_json::from_value(json!({"metadata": {"name": address}, "status": status})).unwrap(),
+            );
+            cluster.reconcile(&mut LoadBalancers, &all_services());
+            let service = cluster.get::<Service>("s");
+            (is_pending(&service), service.ingress_addresses())
+        };
+        assert_eq!(add_node("192.0.2.1", "DiskPressure"), (true, vec![]));
+        assert_eq!(add_node("192.0.2.2", POD_NETWORK), (false, vec![Ipv4Addr::new(192, 0, 2, 2)]));
     }
 }

@@ -183,6 +183,11 @@ impl Service {
         self.spec.external_traffic_policy() == "Local"
     }
 
+    /// Returns whether the service has a port on which each node says if it has endpoints.
+    pub fn needs_health_check_port(&self) -> bool {
+        self.is_load_balancer() && self.is_local_externally()
+    }
+
     /// Returns the clients that the load balancer admits, by `loadBalancerSourceRanges` or the older
     /// annotation.
     #[doc(hidden)]

@@ -54,10 +54,33 @@ pub(super) fn check(service: &Service, errors: &mut Errors) {
     }
     addresses(service, &path, errors);
     errors.ratcheting(|errors| external_addresses(service, &path.field("externalIPs"), errors));
+    errors.ratcheting(|errors| traffic_policies(service, &path, errors));
+}
+
+fn traffic_policies(service: &Service, path: &Path<'_>, errors: &mut Errors) {
+    let spec = &service.spec;
+    let policies = [
+        ("externalTrafficPolicy", spec.external_traffic_policy()),
+        ("internalTrafficPolicy", spec.internal_traffic_policy()),
+    ];
+    for (field, policy) in policies.iter().filter(|(_, policy)| !policy.is_empty()) {
+        errors.one_of(&path.field(field), policy, &["Cluster", "Local"]);
+    }
+    let port = spec.health_check_node_port();
+    if port != 0 && !service.needs_health_check_port() {
+        let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
+        errors.invalid(&path.field("healthCheckNodePort"), port, detail);
+    }
 }
 
 /// Validates a change of a Service.
 pub(super) fn update(new: &Service, old: &Service, errors: &mut Errors) {
+    // Earlier releases stored any value, or none. Such a Service can still get a valid port.
+    let port = old.spec.health_check_node_port();
+    let has_port = old.needs_health_check_port() && NODE_PORTS.contains(&port);
+    if has_port && new.needs_health_check_port() && new.spec.health_check_node_port() != port {
+        errors.forbidden(&Path::root().field("spec").field("healthCheckNodePort"), "field is immutable");
+    }
     let class = new.spec.load_balancer_class();
     if new.is_load_balancer() && old.is_load_balancer() && class != old.spec.load_balancer_class() {
         errors.invalid(

@@ -411,6 +411,8 @@ fn ratcheting_cases() -> Vec<(Kind, Value, &'static str)> {
             json!({"spec": {"securityContext": {"sysctls": [{"name": "net.core.somaxconn"}, {"name": "foo-"}]}}}),
             "spec.securityContext.sysctls[1].name: Invalid value: \"foo-\"",
         ),
+        (Kind::Service, json!({"spec": {"healthCheckNodePort": 30000}}), "spec.healthCheckNodePort: Invalid value"),
+        (Kind::Service, json!({"spec": {"internalTrafficPolicy": "Near"}}), "spec.internalTrafficPolicy: Unsupported"),
         (
             Kind::Service,
             json!({"spec": {"externalIPs": ["10.0.0.1", "x"]}}),

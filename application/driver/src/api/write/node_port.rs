@@ -3,11 +3,14 @@
 
 use super::open_ledger::OpenLedger;
 use crate::api::write::batch::WriteBatch;
+use serde_json::value::to_raw_value;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use steersman_application::client::ApiError;
 use steersman_domain::validate::{FieldError, FieldErrorKind, NODE_PORTS};
 use steersman_domain::{AddressLedger, Protocol, Service, Str};
+
+const HEALTH_CHECK: &str = "healthCheckNodePort";
 
 /// Formats a node port as in the ledger.
 fn entry(protocol: Protocol, port: i32) -> Str {
@@ -15,7 +18,21 @@ fn entry(protocol: Protocol, port: i32) -> Str {
 }
 
 fn allocated_ports(service: &Service) -> impl Iterator<Item = Str> {
-    service.spec.ports.iter().filter(|p| p.node_port > 0).map(|p| entry(p.protocol, p.node_port))
+    let ports = service.spec.ports.iter().filter(|p| p.node_port > 0).map(|p| entry(p.protocol, p.node_port));
+    ports.chain(health_check_port(service).map(health_check_entry))
+}
+
+/// Returns the `healthCheckNodePort` of a service that needs and has one.
+fn health_check_port(service: &Service) -> Option<i32> {
+    Some(service.spec.health_check_node_port()).filter(|port| *port != 0 && service.needs_health_check_port())
+}
+
+fn health_check_entry(port: i32) -> Str {
+    entry(Protocol::Tcp, port)
+}
+
+fn set_health_check_port(service: &mut Service, port: i32) {
+    service.spec.extra.insert(HEALTH_CHECK, to_raw_value(&port).expect("a number is valid JSON"));
 }
 
 impl WriteBatch<'_> {
@@ -50,6 +67,13 @@ pub(crate) fn preserve(new: &mut Service, old: &Service) {
         // This default came with the node ports.
         new.spec.extra.remove("externalTrafficPolicy");
     }
+    match (health_check_port(old), new.spec.health_check_node_port()) {
+        (Some(previous), 0) if new.needs_health_check_port() => set_health_check_port(new, previous),
+        (Some(previous), requested) if requested == previous && !new.needs_health_check_port() => {
+            new.spec.extra.remove(HEALTH_CHECK);
+        }
+        _ => {}
+    }
     for port in &mut new.spec.ports {
         let previous = previous_port(Some(old), port.protocol, port.port);
         match (has_node_ports, port.node_port) {
@@ -82,39 +106,55 @@ fn allocate_ports(
     // Requested ports are allocated first, so that none of them goes to another port of the
     // service.
     for (at, port) in new.spec.ports.iter().enumerate().filter(|(_, p)| p.node_port != 0) {
-        let path = format!("spec.ports[{at}].nodePort");
-        if !NODE_PORTS.contains(&port.node_port) {
-            let first = NODE_PORTS.start();
-            let last = NODE_PORTS.end();
-            let detail = format!("provided port is not in the valid range. The range of valid ports is {first}-{last}");
-            return Err(FieldError::new(FieldErrorKind::Invalid, path, detail).value(port.node_port));
+        take(&mut taken, port.protocol, port.node_port, format!("spec.ports[{at}].nodePort"))?;
+    }
+    let path = format!("spec.{HEALTH_CHECK}");
+    match health_check_port(new) {
+        // Earlier releases stored the field unchecked, so an unchanged value is never refused.
+        Some(port) if old.and_then(health_check_port) == Some(port) => drop(taken.insert(health_check_entry(port))),
+        Some(port) => take(&mut taken, Protocol::Tcp, port, path)?,
+        None if new.needs_health_check_port() => {
+            let port = take_free(&mut taken, Protocol::Tcp, random, path)?;
+            set_health_check_port(new, port);
         }
-        if !taken.insert(entry(port.protocol, port.node_port)) {
-            let detail = "provided port is already allocated";
-            return Err(FieldError::new(FieldErrorKind::Invalid, path, detail).value(port.node_port));
-        }
+        None => {}
     }
     let allocates = new.is_node_port() || new.spec.allocate_load_balancer_node_ports() != Some(false);
     for (at, port) in new.spec.ports.iter_mut().enumerate().filter(|(_, p)| allocates && p.node_port == 0) {
-        let Some(free) = find_free(&taken, port.protocol, random) else {
-            let detail = "all node ports are allocated: delete a service of type NodePort";
-            return Err(FieldError::new(FieldErrorKind::Invalid, format!("spec.ports[{at}].nodePort"), detail));
-        };
-        port.node_port = free;
-        taken.insert(entry(port.protocol, free));
+        port.node_port = take_free(&mut taken, port.protocol, random, format!("spec.ports[{at}].nodePort"))?;
     }
     ledger.node_ports = taken.into_iter().collect();
     Ok(())
 }
 
-/// Returns a free node port. The search starts at random, so that a released port is not reused at
+/// Allocates the node port that the field at `path` requests.
+fn take(taken: &mut BTreeSet<Str>, protocol: Protocol, port: i32, path: String) -> Result<(), FieldError> {
+    let detail = if !NODE_PORTS.contains(&port) {
+        let first = NODE_PORTS.start();
+        let last = NODE_PORTS.end();
+        format!("provided port is not in the valid range. The range of valid ports is {first}-{last}")
+    } else if !taken.insert(entry(protocol, port)) {
+        "provided port is already allocated".into()
+    } else {
+        return Ok(());
+    };
+    Err(FieldError::new(FieldErrorKind::Invalid, path, detail).value(port))
+}
+
+/// Allocates a free node port. The search starts at random, so that a released port is not reused at
 /// once.
-fn find_free(taken: &BTreeSet<Str>, protocol: Protocol, random: u64) -> Option<i32> {
+fn take_free(taken: &mut BTreeSet<Str>, protocol: Protocol, random: u64, path: String) -> Result<i32, FieldError> {
     let range: RangeInclusive<i32> = NODE_PORTS;
     let count = range.end() - range.start() + 1;
     let start = i32::try_from(random % u64::from(count.unsigned_abs())).unwrap_or(0);
     let ports = (0..count).map(|step| range.start() + (start + step) % count);
-    ports.into_iter().find(|port| !taken.contains(&entry(protocol, *port)))
+    ports.into_iter().find(|port| taken.insert(entry(protocol, *port))).ok_or_else(|| {
+        FieldError::new(
+            FieldErrorKind::Invalid,
+            path,
+            "all node ports are allocated: delete a service of type NodePort",
+        )
+    })
 }
 
 #[cfg(test)]
