@@ -92,6 +92,7 @@ pub fn all_with_api(settings: &Settings, api: &Arc<ApiBoard>) -> Vec<Box<dyn Rec
         Box::new(endpoints::EndpointsReconciler),
         Box::new(LoadBalancers),
         Box::new(network_policy::PolicyPeers::default()),
+        Box::new(network_policy::UnenforcedPolicies),
         Box::new(healing::HealingController::new(healer.clone(), finder)),
         Box::new(Overdue),
         Box::new(Recoveries::new(settings.recovery)),

@@ -4,6 +4,7 @@ use crate::scheduling::{Nodes, Profile, Scheduler, SchedulingContext};
 use crate::snapshot::Snapshot;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::Placement;
 use steersman_domain::{
     Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod, Resource, RuntimeClass, StorageClass, Str,
@@ -65,6 +66,9 @@ impl NodeFinder {
     }
 
     fn catch_up(&mut self, snapshot: &Snapshot) {
+        if !snapshot.dynamic(&NETWORK_POLICY).eq(self.seen.dynamic(&NETWORK_POLICY)) {
+            self.context.set_policies(snapshot.dynamic(&NETWORK_POLICY));
+        }
         for (key, class) in snapshot.changed_since::<RuntimeClass>(&self.seen) {
             match class {
                 Some(class) => self.context.put_class(class),

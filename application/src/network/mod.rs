@@ -1,3 +1,4 @@
 //! Decisions about the network of pods.
 
+pub(crate) mod attachment;
 pub mod policy;

@@ -4,9 +4,10 @@ use super::demand::Demand;
 use super::index::demands::FilterSelection;
 use super::profile::Profile;
 use super::runtime_classes::RuntimeClasses;
+use crate::network::policy::Policies;
 use std::ops::Deref;
 use std::sync::Arc;
-use steersman_domain::{Pod, RuntimeClass};
+use steersman_domain::{Kind, Object, Pod, RuntimeClass};
 
 /// Scheduler profiles, runtime classes and defaults.
 #[derive(Clone, Debug, Default)]
@@ -66,6 +67,16 @@ impl SchedulingContext {
     /// Removes a RuntimeClass. Returns whether it existed.
     pub fn remove_class(&mut self, name: &str) -> bool {
         self.runtimes.remove(name)
+    }
+
+    /// Records a NetworkPolicy or its deletion. Returns whether the object is one.
+    pub fn apply_policy(&mut self, object: &Object, exists: bool) -> bool {
+        object.kind() == Kind::DYNAMIC && self.runtimes.policies.apply(object, exists).is_some()
+    }
+
+    /// Replaces all NetworkPolicies.
+    pub fn set_policies<'a>(&mut self, policies: impl IntoIterator<Item = &'a Object>) {
+        self.runtimes.policies = Policies::from_iter(policies);
     }
 
     /// Removes all runtime classes.

@@ -58,6 +58,8 @@ pub struct Demand {
     pub(super) need: FreeResources,
     /// True if it requests resources that the node order does not track.
     pub(super) needs_untracked: bool,
+    /// True for containers that a NetworkPolicy selects.
+    pub(super) is_isolated: bool,
 }
 
 impl Demand {
@@ -71,6 +73,7 @@ impl Demand {
         Demand {
             need: need(&load.request),
             needs_untracked: load.request.storage_bytes > 0 || !load.request.extended.is_empty(),
+            is_isolated: runtimes.isolates(pod),
             load,
             handler: runtimes.handler(pod).into(),
             selector,

@@ -1,5 +1,7 @@
 //! Runtime classes, and the runtime of pods that name none.
 
+use crate::network::attachment::CONTAINER;
+use crate::network::policy::Policies;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steersman_domain::{Pod, RuntimeClass, Str};
@@ -9,6 +11,8 @@ use steersman_domain::{Pod, RuntimeClass, Str};
 pub struct RuntimeClasses {
     classes: BTreeMap<Str, Arc<RuntimeClass>>,
     default_runtime: Str,
+    /// Only the container runtime enforces them. They need no version: each pod is checked anew.
+    pub(super) policies: Policies,
     /// Incremented by each change; invalidates results that were computed from an older state.
     version: u64,
 }
@@ -16,7 +20,7 @@ pub struct RuntimeClasses {
 impl RuntimeClasses {
     /// Creates an empty list. `default_runtime` is the runtime of pods without `runtimeClassName`.
     pub(super) fn new(default_runtime: &str) -> Self {
-        RuntimeClasses { classes: BTreeMap::new(), default_runtime: default_runtime.into(), version: 1 }
+        RuntimeClasses { default_runtime: default_runtime.into(), version: 1, ..RuntimeClasses::default() }
     }
 
     /// Returns the RuntimeClass of a pod, if it exists.
@@ -32,6 +36,11 @@ impl RuntimeClasses {
             _ if !pod.spec.runtime_class_name.is_empty() => &pod.spec.runtime_class_name,
             _ => &self.default_runtime,
         }
+    }
+
+    /// Returns whether a pod needs a node that enforces NetworkPolicies.
+    pub(super) fn isolates(&self, pod: &Pod) -> bool {
+        self.policies.selects(pod) && self.handler(pod) == CONTAINER
     }
 
     /// Adds or updates a RuntimeClass.

@@ -33,6 +33,38 @@ async fn a_change_of_type_allocates_and_releases_addresses() {
     assert_eq!(change(spec).await["ports"][0]["nodePort"], Value::Null);
 }
 
+#[tokio::test]
+async fn a_local_load_balancer_keeps_a_health_check_port_while_it_needs_one() {
+    let env = TestEnv::new().await;
+    let service = |name: &str, port: Value| {
+        let spec = json!({
+            "type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": port, "ports": [{"port": 80}],
+        });
+        json!({"metadata": {"name": name}, "spec": spec})
+    };
+    let change =
+        async |name: &str, spec: Value| env.patch(&format!("{SERVICES}/{name}"), "merge", &json!({"spec": spec})).await;
+    let created = env.post(SERVICES, &service("a", Value::Null)).await;
+    let spec = created.expect(201)["spec"].clone();
+    let port = spec["healthCheckNodePort"].clone();
+    assert!(port.is_number() && port != spec["ports"][0]["nodePort"] && created.warnings().is_empty(), "{spec}");
+    for refused in [port.clone(), json!(80)] {
+        let failure = env.post(SERVICES, &service("b", refused)).await.expect(422);
+        assert_eq!(failure["details"]["causes"][0]["field"], "spec.healthCheckNodePort", "{failure}");
+    }
+
+    let kept = change("a", json!({"healthCheckNodePort": null})).await.expect(200);
+    assert_eq!(kept["spec"]["healthCheckNodePort"], port);
+    let other = if port == 30000 { 30001 } else { 30000 };
+    change("a", json!({"healthCheckNodePort": other})).await.failure(422, "Invalid");
+
+    let released = change("a", json!({"externalTrafficPolicy": "Cluster"})).await.expect(200);
+    assert_eq!(released["spec"]["healthCheckNodePort"], Value::Null);
+    env.post(SERVICES, &service("b", port.clone())).await.expect(201);
+    change("b", json!({"type": "ClusterIP"})).await.expect(200);
+    env.post(SERVICES, &service("c", port)).await.expect(201);
+}
+
 /// Kubernetes' messages for these errors show its regular expressions or its Go types.
 #[tokio::test]
 async fn invalid_changes_are_refused_at_their_fields() {
@@ -52,11 +84,9 @@ async fn invalid_changes_are_refused_at_their_fields() {
         let path = format!("/apis/{group}.k8s.io/v1/{resource}");
         let created = env.post(&path, &json!({"metadata": {"name": "a"}, "spec": spec})).await;
         created.expect(201);
-        assert!(
-            matches!(&created.warnings()[..], [only] if only.contains("is only stored")),
-            "{:?}",
-            created.warnings()
-        );
+        let is_only_stored: Vec<bool> = created.warnings().iter().map(|text| text.contains("is only stored")).collect();
+        let expected: &[bool] = if resource.ends_with("networkpolicies") { &[] } else { &[true] };
+        assert_eq!(is_only_stored, expected, "{:?}", created.warnings());
         let refused = env.patch(&format!("{path}/a"), "merge", &json!({"spec": change})).await.expect(422);
         assert_eq!(refused["details"]["causes"][0]["field"], field, "{refused}");
     }

@@ -6,6 +6,7 @@ use super::explain::{Explanation, PredictedPlacement};
 use super::{Api, PageQuery};
 use std::sync::Arc;
 use steersman_application::client::{ApiError, Client as _, Selection, WriteOptions};
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::meta::ObjectMeta;
 use steersman_domain::ports::{Change, Scope};
 use steersman_domain::{Key, Kind, Object, OwnerReference, Pod, PodTemplateSpec, Resource, Revision, Stored, Str};
@@ -165,8 +166,8 @@ impl Api {
     /// would be scheduled first and change the result.
     async fn scheduler_objects(&self, mut at: Option<Revision>) -> Result<Vec<Arc<Stored>>, ApiError> {
         let mut all = Vec::new();
-        for kind in SCHEDULER_KINDS {
-            let selection = Selection { scope: Scope::kind(kind), ..Selection::default() };
+        for scope in SCHEDULER_KINDS.into_iter().map(Scope::kind).chain([NETWORK_POLICY.scope()]) {
+            let selection = Selection { scope, ..Selection::default() };
             let page = self.list_page(&selection, &PageQuery { at, ..PageQuery::default() }).await?;
             at = at.or(Some(page.revision));
             all.extend(page.items);

@@ -81,6 +81,7 @@ impl SchedulerCore {
         self.queue = Queue::default();
         self.gated.clear();
         self.context.clear_classes();
+        self.context.set_policies([]);
     }
 
     /// Applies a change of a node, pod, namespace or runtime class.
@@ -113,7 +114,7 @@ impl SchedulerCore {
                 self.put_heartbeat(lease);
                 false
             }
-            _ => false,
+            other => self.context.apply_policy(other, true),
         };
         if wake {
             self.queue.wake();
@@ -191,7 +192,7 @@ impl SchedulerCore {
                 self.nodes.remove_storage_class(&class.metadata.name);
                 false
             }
-            _ => false,
+            other => self.context.apply_policy(other, false),
         };
         if wake {
             self.queue.wake();

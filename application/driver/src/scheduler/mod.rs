@@ -24,6 +24,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 use steersman_application::client::{ApiError, Client, Selection, Write, WriteOptions};
+use steersman_domain::dynamic::builtin::NETWORK_POLICY;
 use steersman_domain::ports::{Change, Clock, Scope, StoreError, WatchStream};
 use steersman_domain::{Kind, Revision};
 
@@ -45,6 +46,7 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
     core.reset();
     let mut namespaces = open(core, client, Kind::Namespace).await?;
     let mut classes = open(core, client, Kind::RuntimeClass).await?;
+    let mut policies = open_scope(core, client, NETWORK_POLICY.scope()).await?;
     let mut budgets = open(core, client, Kind::PodDisruptionBudget).await?;
     let mut storage = StorageWatches {
         classes: open(core, client, Kind::StorageClass).await?,
@@ -61,6 +63,7 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
                 biased;
                 changes = namespaces.next() => changes,
                 changes = classes.next() => changes,
+                changes = policies.next() => changes,
                 changes = budgets.next() => changes,
                 changes = storage.next() => changes,
                 changes = nodes.next() => changes,
@@ -71,10 +74,10 @@ async fn list_and_watch(core: &mut SchedulerCore, client: &dyn Client, clock: &d
         };
         let changes = event_writer.run_alongside(changed).await?;
         apply_changes(core, &changes);
-        // Includes all available changes in this pass. Changes of claims are applied before their
+        // Includes all available changes in this pass. Changes of claims and policies are applied before their
         // pods.
         drain(core, &mut pods).await?;
-        for stream in [&mut storage.classes, &mut storage.volumes, &mut storage.claims] {
+        for stream in [&mut storage.classes, &mut storage.volumes, &mut storage.claims, &mut policies] {
             drain(core, stream).await?;
         }
         let pass = core.pass();

@@ -17,16 +17,24 @@ mod spec;
 #[cfg(test)]
 mod tests;
 
+use super::attachment::is_simulated;
+use crate::snapshot::Snapshot;
 pub(crate) use peers::{Members, PeerSlice, Query, SLICE_NAMESPACE, named_port};
 pub(crate) use spec::Policy;
 use spec::{Clause, Ports};
 use std::collections::BTreeMap;
 use steersman_domain::dynamic::builtin::NETWORK_POLICY;
-use steersman_domain::network_policy::{AddressSet, Isolation, PortRange, Rule};
-use steersman_domain::{EndpointSlice, Object, Pod, Str};
+use steersman_domain::meta::condition;
+use steersman_domain::network_policy::{AddressSet, Isolation, POD_NETWORK, PortRange, Rule};
+use steersman_domain::{Condition, EndpointSlice, Node, Object, Pod, Str};
+
+/// Returns whether a node enforces policies. A simulated one does, since its pods have no traffic.
+pub fn is_enforced_on(node: &Node) -> bool {
+    condition(&node.status.conditions, POD_NETWORK).is_some_and(Condition::is_true) || is_simulated(node)
+}
 
 /// The policies of a cluster, with the addresses of their peers.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Policies {
     /// By namespace, then by name.
     policies: BTreeMap<Str, BTreeMap<Str, Policy>>,
@@ -36,7 +44,27 @@ pub struct Policies {
     peers: BTreeMap<Str, BTreeMap<Option<u16>, AddressSet>>,
 }
 
+impl<'a> FromIterator<&'a Object> for Policies {
+    fn from_iter<I: IntoIterator<Item = &'a Object>>(objects: I) -> Self {
+        let mut policies = Policies::default();
+        for object in objects {
+            policies.apply(object, true);
+        }
+        policies
+    }
+}
+
 impl Policies {
+    /// Returns the policies of a snapshot, with the peers that the controller writes for its pods.
+    pub(crate) fn resolved(snapshot: &Snapshot) -> Self {
+        let mut all = Policies::from_iter(snapshot.dynamic(&NETWORK_POLICY));
+        let queries = all.policies.values().flat_map(BTreeMap::values).flat_map(Policy::queries);
+        for query in Vec::from_iter(queries.cloned()) {
+            all.set_peers(&query.id, query.resolve(snapshot));
+        }
+        all
+    }
+
     /// Records a NetworkPolicy or a slice of peers, or its deletion, and ignores other objects. Returns
     /// the namespace whose pods may be affected.
     pub fn apply(&mut self, object: &Object, exists: bool) -> Option<Str> {
@@ -87,6 +115,18 @@ impl Policies {
     /// Returns the names of the policies that select a pod. None selects a pod with `hostNetwork`.
     pub fn selecting(&self, pod: &Pod) -> Vec<Str> {
         self.policies_of(pod).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns whether any policy selects a pod.
+    pub fn selects(&self, pod: &Pod) -> bool {
+        self.policies_of(pod).next().is_some()
+    }
+
+    /// Returns the names of the policies that isolate one direction of a pod.
+    pub(crate) fn isolating(&self, pod: &Pod, is_egress: bool) -> impl Iterator<Item = &Str> {
+        let isolates =
+            move |policy: &Policy| if is_egress { policy.egress.is_some() } else { policy.ingress.is_some() };
+        self.policies_of(pod).filter(move |(_, policy)| isolates(policy)).map(|(name, _)| name)
     }
 
     /// Returns what the policies that select a pod allow, in a canonical order.

@@ -16,6 +16,7 @@
 //! Embedding programs add filters by [`Profile::filter`](super::Profile::filter) instead.
 
 mod inter_pod_affinity;
+mod network_policy_enforced;
 mod node_affinity;
 mod node_name;
 mod node_ports;
@@ -29,6 +30,7 @@ mod volume_restrictions;
 
 use super::Filter;
 pub use inter_pod_affinity::InterPodAffinity;
+pub use network_policy_enforced::NetworkPolicyEnforced;
 pub use node_affinity::NodeAffinity;
 pub use node_name::NodeName;
 pub use node_ports::NodePorts;
@@ -50,6 +52,7 @@ pub fn built_in() -> Vec<Arc<dyn Filter>> {
         Arc::new(TaintToleration),
         Arc::new(NodeAffinity),
         Arc::new(RuntimeOffered),
+        Arc::new(NetworkPolicyEnforced),
         Arc::new(NodePorts),
         Arc::new(NodeResourcesFit),
         Arc::new(VolumeRestrictions),

@@ -33,6 +33,7 @@ pub(crate) struct ClassRules<'a> {
 struct ClassKey {
     profile: Str,
     handler: Str,
+    is_isolated: bool,
     selector: Selector,
     affinity: Option<Shared<NodeAffinity>>,
     tolerations: Vec<Shared<Toleration>>,
@@ -46,6 +47,7 @@ impl ClassKey {
         ClassKey {
             profile: rules.profile.clone(),
             handler: demand.handler.clone(),
+            is_isolated: demand.is_isolated,
             selector: demand.selector.clone(),
             affinity: spec.affinity.as_ref().and_then(|a| a.node_affinity.clone()),
             tolerations: demand.tolerations.clone(),
@@ -65,6 +67,7 @@ impl ClassKey {
         same_affinity
             && self.profile == *rules.profile
             && self.handler == demand.handler
+            && self.is_isolated == demand.is_isolated
             && self.selector == demand.selector
             && self.tolerations.len() == demand.tolerations.len()
             && self.tolerations.iter().zip(&demand.tolerations).all(|(a, b)| Shared::ptr_eq(a, b) || a == b)

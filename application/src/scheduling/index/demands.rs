@@ -129,10 +129,12 @@ impl Demands {
     }
 
     fn find_marked(&mut self, pod: &Arc<Pod>, mark: u8, runtimes: &RuntimeClasses) -> usize {
+        let is_isolated = runtimes.isolates(pod);
         // Pods of one template can differ in labels, such as an index. If terms use these labels,
         // the demands differ too.
         let same = |demand: &Arc<Demand>| {
             is_same_demand(&demand.pod, pod)
+                && demand.is_isolated == is_isolated
                 && (demand.terms.is_empty() || demand.pod.metadata.labels == pod.metadata.labels)
         };
         let fits = |entry: &DemandEntry| entry.demand.as_ref().is_some_and(same);

@@ -99,6 +99,46 @@ fn reasons_are_counted() {
 }
 
 #[test]
+fn containers_that_a_policy_selects_need_a_node_that_enforces_it() {
+    let policy = serde_json::json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"namespace": "d", "name": "p"},
+        "spec": {"podSelector": {"matchLabels": {"app": "db"}}},
+    });
+    let policy = steersman_domain::dynamic::builtin::NETWORK_POLICY.object(policy).unwrap();
+    let mut context = SchedulingContext::new(default_profiles(), "container");
+    let mut host = Node::clone(&node("n1", 1000));
+    host.status.runtime_handlers.push(NodeRuntimeHandler { name: "container".into(), ..Default::default() });
+    let mut nodes = Nodes::default();
+    nodes.put_node(Arc::new(host.clone()));
+    let mut template = pod("", 1);
+    template.metadata.namespace = "d".into();
+    let mut fits = |nodes: &mut Nodes, context: &SchedulingContext, app: &str, runtime: &str| {
+        template.metadata.name = format!("{}x", template.metadata.name).into();
+        template.metadata.labels.insert("app", app.into());
+        template.spec.runtime_class_name = runtime.into();
+        match schedule(nodes, &[Arc::new(template.clone())], context).remove(0).placement {
+            Placement::Unschedulable(reason) if reason.contains("didn't enforce the pod's NetworkPolicy") => false,
+            Placement::Node(_) => true,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(fits(&mut nodes, &context, "db", ""));
+    assert!(context.apply_policy(&policy, true));
+    assert!(!fits(&mut nodes, &context, "db", ""));
+    assert!(fits(&mut nodes, &context, "web", "") && fits(&mut nodes, &context, "db", "process"));
+    host.status.runtime_handlers.push(NodeRuntimeHandler { name: "simulated".into(), ..Default::default() });
+    nodes.put_node(Arc::new(host.clone()));
+    assert!(fits(&mut nodes, &context, "db", ""), "a simulated node runs nothing");
+    host.status.daemon_endpoints.kubelet_endpoint.port = 10250;
+    nodes.put_node(Arc::new(host.clone()));
+    assert!(!fits(&mut nodes, &context, "db", ""), "a machine that also simulates");
+    let routed = steersman_domain::Condition::new("PodNetwork", true, "", "", steersman_domain::Time::from_secs(1));
+    host.status.conditions.push(routed);
+    assert!(nodes.put_node(Arc::new(host)));
+    assert!(fits(&mut nodes, &context, "db", ""));
+}
+
+#[test]
 fn runtime_overhead_counts() {
     let mut heavy = pod("heavy", 600);
     heavy.spec.overhead = [("cpu", Quantity::from_milli(300))].into_iter().collect();

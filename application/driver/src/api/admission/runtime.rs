@@ -78,11 +78,5 @@ fn ignored_fields(spec: &PodSpec, runtime: &str) -> Vec<String> {
             container.volume_mounts.iter().enumerate().filter(|(_, mount)| runtime == CONTAINER && is_shared(mount));
         fields.extend(shared.map(|(mount, _)| format!("containers[{index}].volumeMounts[{mount}].mountPropagation")));
     }
-    if runtime == CONTAINER && !spec.host_network() {
-        for (index, container) in spec.containers.iter().enumerate() {
-            let ports = container.ports.iter().enumerate().filter(|(_, port)| port.host_port != 0);
-            fields.extend(ports.map(|(port, _)| format!("containers[{index}].ports[{port}].hostPort")));
-        }
-    }
     fields
 }
