@@ -1,4 +1,5 @@
 //! Decisions about the network of pods.
 
 pub(crate) mod attachment;
+pub mod connection;
 pub mod policy;

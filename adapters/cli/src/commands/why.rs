@@ -1,12 +1,16 @@
 //! `steer why`: explains the state of an object. For pods the server records every decision. For
 //! other kinds it shows conditions, events and the pods that are not ready.
 
+mod connection;
+
 use crate::client::{self, Api, ApiRequest, Discovery, Resource, TargetFlags, has_status};
 use crate::commands::past::PointInTime;
 use crate::commands::{describe, events, logs};
 use crate::out;
 use clap::Args;
+use connection::ConnectionFlags;
 use serde_json::{Map, Value};
+use steersman_domain::{Key, Kind};
 
 /// Maximum pods explained below another object; more would scroll the object off the screen.
 const MAX_PODS: usize = 5;
@@ -22,6 +26,8 @@ pub struct Why {
     /// Show the state at a revision, at a time (2006-01-02T15:04:05Z) or some time ago (10m)
     #[arg(long, value_name = "WHEN")]
     at: Option<PointInTime>,
+    #[command(flatten)]
+    connection: ConnectionFlags,
     #[command(flatten)]
     target: TargetFlags,
 }
@@ -50,12 +56,17 @@ impl ReadPoint<'_> {
 pub async fn run(args: Why) -> anyhow::Result<()> {
     let api = Api::new(&args.target.client)?;
     let namespace = args.target.namespace(&api.namespace);
-    let (resource, name) = client::resolve_one(&args.what, &Discovery::load(&api).await?)?;
+    let discovery = Discovery::load(&api).await?;
+    let (resource, name) = client::resolve_one(&args.what, &discovery)?;
     let path = resource.path(Some(&namespace), Some(&name));
     let revision = match &args.at {
         Some(at) => at.revision(&api).await?,
         None => String::new(),
     };
+    let pod = resource.is("", "Pod").then(|| Key::new(Kind::Pod, &namespace, &name));
+    if let Some(connection) = args.connection.connection(pod, &discovery)? {
+        return args.connection.explain(&api, &connection, &revision).await;
+    }
     let now = ReadPoint { now: out::now(), revision: &revision };
     if resource.is("", "Pod") {
         return match explain_pod(&api, &path, &name, now).await {

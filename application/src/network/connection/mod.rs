@@ -1,0 +1,142 @@
+//! Explains whether a pod can connect to a pod or a Service, from the objects alone.
+
+mod path;
+#[cfg(test)]
+mod tests;
+
+use super::policy::Policies;
+use crate::snapshot::Snapshot;
+use path::{Paths, Peer};
+use serde::Serialize;
+use steersman_domain::{Endpoint, EndpointSlice, Key, Kind, Pod, Protocol, Service, Str};
+
+/// A connection to explain.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    /// The client, a pod.
+    pub from: Key,
+    /// A pod or a Service.
+    pub to: Key,
+    /// The protocol.
+    pub protocol: Protocol,
+    /// The port of `to`.
+    pub port: u16,
+}
+
+/// The result for one endpoint, or an obstacle before any is chosen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// True if nothing stops the connection.
+    pub works: bool,
+    /// The cause in CamelCase, such as `IngressDenied`.
+    pub reason: &'static str,
+    /// The NetworkPolicies that decide, as `namespace/name`.
+    pub policies: Vec<String>,
+    /// The explanation.
+    pub message: String,
+}
+
+impl Finding {
+    fn stop(reason: &'static str, message: String) -> Self {
+        Finding { works: false, reason, policies: Vec::new(), message }
+    }
+}
+
+/// Returns at least one finding. The connection works if all of them do.
+///
+/// The snapshot needs the nodes, the runtime classes, and the namespaces of both ends with their pods,
+/// NetworkPolicies, Services and EndpointSlices.
+pub fn explain(snapshot: &Snapshot, connection: &Connection) -> Vec<Finding> {
+    let Connection { from, to, protocol, port } = connection;
+    let findings = Peer::pod(snapshot, from).and_then(|source| {
+        let paths = Paths { snapshot, policies: Policies::resolved(snapshot), source, protocol: *protocol };
+        if to.kind == Kind::Pod {
+            return Ok(vec![paths.direct(&Peer::pod(snapshot, to)?, *port)]);
+        }
+        let service = snapshot.get::<Service>(&to.namespace, &to.name);
+        let missing = || Finding::stop("NotFound", format!("service {}/{} does not exist", to.namespace, to.name));
+        through_service(&paths, service.ok_or_else(missing)?, *port)
+    });
+    findings.unwrap_or_else(|obstacle| vec![obstacle])
+}
+
+fn through_service(paths: &Paths<'_>, service: &Service, port: u16) -> Result<Vec<Finding>, Finding> {
+    let meta = &service.metadata;
+    let name = format!("service {}/{}", meta.namespace, meta.name);
+    if let Some(target) = service.external_name() {
+        return Err(Finding::stop("ExternalName", format!("{name} is an alias of {target}, which is not checked")));
+    }
+    let ports = &service.spec.ports;
+    let served = ports.iter().find(|known| known.port == i32::from(port) && known.protocol == paths.protocol);
+    // The name of a headless Service resolves to its pods, so all their ports are reachable.
+    let served = served.filter(|_| !service.is_headless());
+    if served.is_none() && !service.is_headless() {
+        let known: Vec<String> = ports.iter().map(|known| format!("{}/{}", known.port, known.protocol)).collect();
+        let message = format!("{name} has no port {port}/{}, only {}", paths.protocol, known.join(", "));
+        return Err(Finding::stop("PortMissing", message));
+    }
+    let target_port = |slice: &EndpointSlice| {
+        let Some(served) = served else { return Some(port) };
+        let found = slice.ports.iter().find(|known| known.name.clone().unwrap_or_default() == served.name)?;
+        u16::try_from(found.port?).ok()
+    };
+    let slices = paths.snapshot.in_namespace::<EndpointSlice>(&meta.namespace);
+    let slices = slices.filter(|slice| slice.metadata.labels.get("kubernetes.io/service-name") == Some(&meta.name));
+    let all: Vec<(&Endpoint, Option<u16>)> =
+        slices.flat_map(|slice| slice.endpoints.iter().map(|endpoint| (endpoint, target_port(slice)))).collect();
+    if all.is_empty() {
+        let selector: Vec<String> = service.spec.selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let why = match selector.is_empty() {
+            true => "it has no selector, and no EndpointSlice lists any".to_owned(),
+            false => format!("no pod with an address matches {}", selector.join(",")),
+        };
+        return Err(Finding::stop("NoEndpoints", format!("{name} has no endpoints: {why}")));
+    }
+    let mut endpoints: Vec<(&Endpoint, u16)> = all.iter().filter_map(|(one, port)| Some((*one, (*port)?))).collect();
+    if endpoints.is_empty() {
+        let message = format!("no endpoint of {name} has the targetPort of its port {port}");
+        return Err(Finding::stop("PortMissing", message));
+    }
+    if service.is_local_internally() && !service.is_headless() {
+        endpoints.retain(|(endpoint, _)| paths.is_local(endpoint.node_name.as_deref().unwrap_or_default()));
+        if endpoints.is_empty() {
+            let message = format!("{name} has internalTrafficPolicy Local, and no endpoint on the client's node");
+            return Err(Finding::stop("NoLocalEndpoints", message));
+        }
+    }
+    let is_ready = |endpoint: &Endpoint| endpoint.conditions.ready != Some(false);
+    let is_draining = |endpoint: &Endpoint| {
+        let conditions = &endpoint.conditions;
+        !service.is_headless() && conditions.terminating == Some(true) && conditions.serving != Some(false)
+    };
+    let has_ready = endpoints.iter().any(|(endpoint, _)| is_ready(endpoint));
+    let usable = endpoints.iter().filter(|(one, _)| if has_ready { is_ready(one) } else { is_draining(one) });
+    let findings = usable.map(|(endpoint, port)| match peer_of(paths.snapshot, endpoint) {
+        Ok(peer) if service.is_headless() => paths.direct(&peer, *port),
+        Ok(peer) => paths.filtered(&peer, *port),
+        Err(obstacle) => obstacle,
+    });
+    let findings: Vec<Finding> = findings.collect();
+    if findings.is_empty() {
+        let names: Vec<Str> = endpoints.iter().map(|(endpoint, _)| name_of(endpoint)).collect();
+        let message = format!("no endpoint of {name} is ready: {}", names.join(", "));
+        return Err(Finding::stop("EndpointsNotReady", message));
+    }
+    Ok(findings)
+}
+
+fn name_of(endpoint: &Endpoint) -> Str {
+    endpoint.target_ref.as_ref().map(|target| &target.name).or(endpoint.addresses.first()).cloned().unwrap_or_default()
+}
+
+/// Policies apply to the pod that has an address, also if the endpoint does not name it.
+fn peer_of<'a>(snapshot: &'a Snapshot, endpoint: &Endpoint) -> Result<Peer<'a>, Finding> {
+    let address = endpoint.addresses.first().cloned().unwrap_or_default();
+    let named = endpoint.target_ref.as_ref().and_then(|target| snapshot.get::<Pod>(&target.namespace, &target.name));
+    let pod = named.or_else(|| snapshot.all::<Pod>().find(|pod| !pod.is_terminal() && pod.status.pod_ip == address));
+    match (pod, address.parse()) {
+        (Some(pod), _) => Peer::running(snapshot, pod),
+        (None, Ok(address)) => Ok(Peer::outside(address)),
+        (None, Err(_)) => Err(Finding::stop("NoEndpoints", format!("the endpoint {address} is no IPv4 address"))),
+    }
+}
