@@ -55,3 +55,94 @@ fn why_explains_the_result_for_each_node() {
     let up = SteerUp::start_with(Options { data: Some(data), ..options() });
     has(&steer_why(&up, "pod/here"), &format!("placed on {node}"));
 }
+
+const CONNECTED: &str = "
+apiVersion: v1
+kind: Pod
+metadata: {name: client}
+spec: {containers: [{name: main, image: web}]}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: db, labels: {app: db}}
+spec: {containers: [{name: main, image: db, ports: [{name: sql, containerPort: 5432}]}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: db}
+spec: {selector: {app: db}, ports: [{port: 15432, targetPort: sql}]}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: db}
+spec:
+  podSelector: {matchLabels: {app: db}}
+  ingress: [{from: [{podSelector: {matchLabels: {app: web}}}], ports: [{port: sql}]}]
+";
+
+#[test]
+fn a_selected_container_waits_for_a_node_that_enforces_its_policy() {
+    let up = SteerUp::start_with(Options::with(&["--nodes", "0"]));
+    let k = up.kubectl();
+    apply(&k, "apiVersion: v1\nkind: Node\nmetadata: {name: old}");
+    let report = |condition: &str| {
+        let status = serde_json::json!({"status": {
+            "allocatable": {"cpu": "1", "memory": "1Gi", "pods": "9"},
+            "runtimeHandlers": [{"name": "container"}],
+            "conditions": [{"type": "Ready", "status": "True"}, {"type": "PodNetwork", "status": condition}],
+        }});
+        k.ok(&["patch", "node", "old", "--subresource=status", "--type=merge", "-p", &status.to_string()]);
+    };
+    report("False");
+    apply(&k, "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: deny}\nspec: {podSelector: {}}");
+    let spec = "{runtimeClassName: container, tolerations: [{operator: Exists}], containers: [{name: c, image: db}]}";
+    apply(&k, &format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: db}}\nspec: {spec}"));
+    k.wait_for_output(TIMEOUT, &["describe", "pod", "db"], &["didn't enforce the pod's NetworkPolicy"]);
+    report("True");
+    k.wait_for(TIMEOUT, "pod/db", "{.spec.nodeName}", "old");
+    report("False");
+    let reason = "{.status.conditions[?(@.type=='NetworkPolicyEnforced')].reason}";
+    k.wait_for(TIMEOUT, "pod/db", reason, "NetworkPolicyNotEnforced");
+    k.wait_for_output(TIMEOUT, &["get", "events"], &["NetworkPolicyNotEnforced"]);
+}
+
+#[test]
+fn why_explains_a_connection() {
+    let up = SteerUp::start_with(Options::with(&[
+        "--nodes",
+        "0",
+        "--simulated-nodes",
+        "2",
+        "--default-runtime",
+        "simulated",
+    ]));
+    let k = up.kubectl();
+    apply(&k, CONNECTED);
+    k.wait_for(TIMEOUT, "pod/client", "{.status.phase}", "Running");
+    k.wait_for(
+        TIMEOUT,
+        "endpointslices",
+        "{.items[?(@.metadata.generateName=='db-')].endpoints[*].conditions.ready}",
+        "true",
+    );
+    let why = |flags: &str| {
+        let mut command = Command::new(binary());
+        command.args(["why", "pod/client"]).args(flags.split(' ')).env("KUBECONFIG", up.kubeconfig());
+        let output = command.output().expect("steer starts");
+        (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    };
+    let (code, output) = why("--to service/db --port 15432");
+    has(
+        &output,
+        "no ingress rule of NetworkPolicy default/db allows pod default/client to reach pod default/db on port 5432",
+    );
+    assert_eq!(code, Some(1));
+    has(&why("--to service/db --port 15432 --protocol UDP").1, "has no port 15432/UDP, only 15432/TCP");
+    has(&why("--to pod/db --to-namespace kube-system --port 1").1, "pod kube-system/db does not exist");
+
+    k.ok(&["label", "pod", "client", "app=web"]);
+    let (code, output) = why("--to pod/db --port 5432 -o json");
+    assert_eq!(code, Some(0), "{output}");
+    let result: Value = serde_json::from_str(&output).expect("JSON");
+    assert!(result["works"] == true && result["findings"][0]["policies"][0] == "default/db", "{result}");
+}

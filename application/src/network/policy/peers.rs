@@ -21,6 +21,9 @@ const QUERY_LABEL: &str = "steersman.io/policy-peers";
 /// The result of a [`Query`]: addresses by the number of its named port, or under `None` without one.
 pub(crate) type Members = BTreeMap<Option<u16>, BTreeSet<Ipv4Addr>>;
 
+/// The protocol and the name of a container port.
+pub(super) type NamedPort = (Protocol, Str);
+
 /// A selection of pods.
 #[derive(Clone, Debug)]
 pub(crate) struct Query {
@@ -33,12 +36,12 @@ pub(crate) struct Query {
     namespaces: Option<Selector>,
     pods: Selector,
     /// A named port that the pods must have.
-    port: Option<(Protocol, Str)>,
+    port: Option<NamedPort>,
 }
 
 impl Query {
     /// Reads the selectors of a peer. `None`: one is invalid.
-    pub(super) fn new(namespace: &Str, peer: &Value, port: Option<(Protocol, Str)>) -> Option<Query> {
+    pub(super) fn new(namespace: &Str, peer: &Value, port: Option<NamedPort>) -> Option<Query> {
         let namespaces: Option<LabelSelector> = from_value(&peer["namespaceSelector"]).ok()?;
         let pods = from_value::<Option<LabelSelector>>(&peer["podSelector"]).ok()?.unwrap_or_default();
         // Servers and agents of all releases must compute the same hash.
@@ -54,7 +57,7 @@ impl Query {
     }
 
     /// Selects the pods of all namespaces that have a named port.
-    pub(super) fn of_port(namespace: &Str, port: (Protocol, Str)) -> Option<Query> {
+    pub(super) fn of_port(namespace: &Str, port: NamedPort) -> Option<Query> {
         Query::new(namespace, &json!({"namespaceSelector": {}}), Some(port))
     }
 

@@ -1,6 +1,6 @@
 //! A parsed NetworkPolicy. A part that cannot be read allows nothing.
 
-use super::peers::Query;
+use super::peers::{NamedPort, Query};
 use serde_json::Value;
 use std::net::Ipv4Addr;
 use steersman_domain::dynamic::Dynamic;
@@ -32,7 +32,7 @@ pub(super) struct Clause {
 pub(super) struct Ports {
     pub(super) numbered: Vec<PortRange>,
     /// Ports of the selected pod.
-    pub(super) named: Vec<(Protocol, Str)>,
+    pub(super) named: Vec<NamedPort>,
 }
 
 impl Policy {
